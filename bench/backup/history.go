@@ -69,7 +69,7 @@ func (h *history) coffer(ctx context.Context) error {
 	}
 	home := filepath.Dir(h.caches)
 	for _, args := range [][]string{
-		{"setup", "--system=false", "--yes", "--folder", h.source, "--target", target, "--paper-key", filepath.Join(home, "key")},
+		{"setup", "--yes", "--folder", h.source, "--target", target, "--paper-key", filepath.Join(home, "key")},
 		{"backup"},
 	} {
 		if _, _, err := bench.Run(ctx, h.env, h.r.programs["coffer"], args...); err != nil {

@@ -30,7 +30,7 @@ func newTools(r *runner, workload string) ([]*tool, error) {
 	}
 	tools := []*tool{
 		{name: "coffer", restored: filepath.Join(r.target, workload), commands: map[string][]string{
-			"prepare": {"setup", "--system=false", "--yes", "--folder", source, "--target", "http://" + r.minio.Address + "/coffer", "--paper-key", filepath.Join(home, "key")},
+			"prepare": {"setup", "--yes", "--folder", source, "--target", "http://" + r.minio.Address + "/coffer", "--paper-key", filepath.Join(home, "key")},
 			"backup":  {"backup"},
 			"restore": {"restore", source, "--to", r.target},
 			"forget":  {"forget"}, // see prepare

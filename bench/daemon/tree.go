@@ -45,7 +45,7 @@ func (b *benchmark) setUp(ctx context.Context) error {
 	if err := os.Mkdir(filepath.Join(b.dir, "store"), 0o700); err != nil {
 		return err
 	}
-	_, _, err := bench.Run(ctx, b.env, filepath.Join(b.bin, "coffer"), "setup", "--system=false", "--yes", "--target", filepath.Join(b.dir, "store"),
+	_, _, err := bench.Run(ctx, b.env, filepath.Join(b.bin, "coffer"), "setup", "--yes", "--target", filepath.Join(b.dir, "store"),
 		"--folder", filepath.Join(b.dir, "source"), "--paper-key", filepath.Join(b.dir, "key"))
 	if err != nil {
 		return err

@@ -46,7 +46,7 @@ func (b *benchmark) startCoffer(ctx context.Context) (*target, error) {
 		return nil, err
 	}
 	for _, args := range [][]string{
-		{"setup", "--yes", "--system=false", "--folder", empty, "--target", "http://" + b.server.Address + "/coffer", "--paper-key", filepath.Join(b.dir, "paper")},
+		{"setup", "--yes", "--folder", empty, "--target", "http://" + b.server.Address + "/coffer", "--paper-key", filepath.Join(b.dir, "paper")},
 		{"s3", "on", "--listen", address},
 	} {
 		if _, _, err := bench.Run(ctx, c.env, program, args...); err != nil {

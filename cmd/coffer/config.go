@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -32,6 +33,20 @@ func (a *app) configCommand() *cobra.Command {
 		})
 	cmd.RunE = func(*cobra.Command, []string) error { return a.configShow() }
 	return cmd
+}
+
+// watchSettings returns a function that names the settings file, if the file has changed since the call and is not the
+// usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
+func (a *app) watchSettings() func() {
+	if absolute(a.configFile) == config.UsualFile() {
+		return func() {}
+	}
+	before, _ := os.ReadFile(a.configFile) // a missing file counts as empty
+	return func() {
+		if after, _ := os.ReadFile(a.configFile); !bytes.Equal(before, after) {
+			a.note("  Changed %s.", config.FolderName(absolute(a.configFile)))
+		}
+	}
 }
 
 func (a *app) configShow() error {

@@ -31,7 +31,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	anna := newPerson(t)
 	anna.write("Recipes/cake.md", "butter")
 
-	s := anna.types("setup", "--system=false")
+	s := anna.types("setup")
 	s.Reads(`Your home folder will be backed up: \d+ B, without caches and trash\.`)
 	s.Reads(`Where to\?`)
 	number := s.Reads(`(\d)  Backup +disk +\d+ MB free`)[1]
@@ -105,7 +105,7 @@ func ready(t *testing.T) *person {
 	if err := os.Remove(p.path("target/.keep")); err != nil {
 		t.Fatal(err)
 	}
-	p.run(exitOK, "setup", "--system=false", "--yes", "--target", p.path("target"), "--paper-key", p.path("..", filepath.Base(p.home)+".key"))
+	p.run(exitOK, "setup", "--yes", "--target", p.path("target"), "--paper-key", p.path("..", filepath.Base(p.home)+".key"))
 	t.Cleanup(func() { os.Remove(p.home + ".key") })
 	return p
 }
@@ -117,6 +117,17 @@ func (p *person) addSecond() {
 		p.t.Fatal(err)
 	}
 	p.run(exitOK, "target", "add", p.path("second"))
+}
+
+// A command that changes settings names their file, unless it is the usual one.
+func TestUnusualSettings(t *testing.T) {
+	p := newPerson(t)
+	p.env = []string{"COFFER_CONFIG=" + p.path("other.toml")}
+	for _, args := range [][]string{{"setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key")}, {"skip", "*.iso"}, {"backup"}, {"off", "--yes"}} {
+		if got := p.run(exitOK, args...); strings.HasSuffix(got, "  Changed ~/other.toml.\n") == (args[0] == "backup") {
+			t.Errorf("coffer %s prints\n%s", args[0], got)
+		}
+	}
 }
 
 // A machine whose key file is damaged says how to get the key back.
@@ -137,8 +148,8 @@ func TestDamagedKeyFile(t *testing.T) {
 // command works.
 func TestSetupElsewhere(t *testing.T) {
 	other, p, paper := ready(t), newPerson(t), filepath.Join(t.TempDir(), "paper")
-	p.run(exitWrongKey, "setup", "--system=false", "--yes", "--target", other.path("target"), "--paper-key", paper)
-	p.run(exitOK, "setup", "--system=false", "--yes", "--target", t.TempDir(), "--paper-key", paper)
+	p.run(exitWrongKey, "setup", "--yes", "--target", other.path("target"), "--paper-key", paper)
+	p.run(exitOK, "setup", "--yes", "--target", t.TempDir(), "--paper-key", paper)
 	p.run(exitOK, "key", "try", "--paper-key", paper)
 }
 
@@ -226,7 +237,7 @@ func TestSingleFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.Remove(old.home + ".key") })
-	old.run(exitOK, "setup", "--system=false", "--yes", "--folder", old.path("Notes/notes.txt"), "--target", old.path("target"), "--paper-key", old.home+".key")
+	old.run(exitOK, "setup", "--yes", "--folder", old.path("Notes/notes.txt"), "--target", old.path("target"), "--paper-key", old.home+".key")
 	old.run(exitOK, "backup")
 	old.sees("~/Notes/notes.txt 1 version, last today …", "find", "notes")
 	check := func(p *person) {
@@ -904,7 +915,7 @@ func TestChooseTarget(t *testing.T) {
 	if err := os.Mkdir(p.path("usb"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := p.types("setup", "--system=false", "--paper-key", p.path("key"))
+	s := p.types("setup", "--paper-key", p.path("key"))
 	number := s.Reads(`(\d)  a bucket \(S3\)\r\n  \d  a folder\r\n> `)[1]
 	s.Types("")
 	s.Reads(`✗ Nothing is chosen\.\r\n  Type a number from 1 to \d\.\r\n> `)

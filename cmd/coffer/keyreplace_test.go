@@ -776,7 +776,7 @@ func TestReplaceKeyOfDrive(t *testing.T) {
 	p.env = []string{"RCLONE_CONFIG_DISK_TYPE=local"}
 	place, drive := p.path("drive"), "rclone:disk:"+p.path("drive")
 	p.write("letter", "dear")
-	p.run(exitOK, "setup", "--system=false", "--yes", "--target", drive, "--paper-key", old)
+	p.run(exitOK, "setup", "--yes", "--target", drive, "--paper-key", old)
 	p.run(exitOK, "backup")
 	other := p.successor()
 	other.run(exitOK, "recover", "--yes", "--target", drive, "--paper-key", old)
@@ -827,7 +827,7 @@ func TestReplaceKeyOfDriveTwice(t *testing.T) {
 	p.env = []string{"RCLONE_CONFIG_DISK_TYPE=local"}
 	place, drive := p.path("drive"), "rclone:disk:"+p.path("drive")
 	p.write("letter", "dear")
-	p.run(exitOK, "setup", "--system=false", "--yes", "--target", drive, "--paper-key", filepath.Join(keys, "0"))
+	p.run(exitOK, "setup", "--yes", "--target", drive, "--paper-key", filepath.Join(keys, "0"))
 	p.run(exitOK, "backup")
 	other := p.successor()
 	other.run(exitOK, "recover", "--yes", "--target", drive, "--paper-key", filepath.Join(keys, "0"))
@@ -952,7 +952,7 @@ func TestReplaceKeyOnFullDisk(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large) // never fails
 	p.write("large", string(large))
 	p.write("letter", "dear")
-	p.run(exitOK, "setup", "--system=false", "--yes", "--target", disk, "--paper-key", old)
+	p.run(exitOK, "setup", "--yes", "--target", disk, "--paper-key", old)
 	p.run(exitOK, "backup")
 	if got := p.run(exitFailed, "key", "replace", "--paper-key", next); !strings.Contains(got, "no room for a copy") {
 		t.Errorf("got %s", got)
@@ -995,7 +995,7 @@ func TestKillReplaceKey(t *testing.T) {
 			}
 			target, keys := place(t, p), t.TempDir()
 			old, next := filepath.Join(keys, "old"), filepath.Join(keys, "next")
-			p.run(exitOK, "setup", "--system=false", "--yes", "--target", target, "--paper-key", old)
+			p.run(exitOK, "setup", "--yes", "--target", target, "--paper-key", old)
 			for i := range 5 {
 				p.write("letter", strings.Repeat("x", i))
 				p.run(exitOK, "backup")
@@ -1121,7 +1121,7 @@ func TestCancelReplaceKeyInVault(t *testing.T) {
 // yet. When it runs again, it continues.
 func TestInterruptKeyReplace(t *testing.T) {
 	v, c := testvault.New(t, 3), newComputer(t)
-	c.coffer(exitOK, "setup", "--system=false", "--target", t.TempDir(), "--folder", c.home, "--vault", c.write("invitation", v.Invite()),
+	c.coffer(exitOK, "setup", "--target", t.TempDir(), "--folder", c.home, "--vault", c.write("invitation", v.Invite()),
 		"--password-file", c.write("password", vaultPassword), "--paper-key", filepath.Join(t.TempDir(), "key"))
 	p := &person{t: t, home: c.home}
 	begin := func(args ...string) *testuser.Terminal {

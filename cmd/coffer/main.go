@@ -11,6 +11,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/spf13/cobra"
+
 	"coffer/backup"
 )
 
@@ -27,7 +29,10 @@ func run(args []string, a *app) int {
 	context.AfterFunc(ctx, stop) // a second signal ends the program at once
 	root := a.root()
 	root.SetArgs(args)
+	nameSettings := func() {}
+	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
 	err := root.ExecuteContext(ctx)
+	nameSettings()
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled
 	}

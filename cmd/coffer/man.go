@@ -30,8 +30,9 @@ coffer.toml - settings of coffer
 
 const manTail = `
 
-**Files.** The settings are in ~/.config/coffer/coffer.toml, for root in /etc/coffer/coffer.toml. $COFFER_CONFIG
-names another file. The key of this machine is in ~/.local/state/coffer. You may delete ~/.cache/coffer.
+**Files.** The settings are in ~/.config/coffer/coffer.toml, and the key is in ~/.local/state/coffer. You may delete
+~/.cache/coffer. As root, coffer means the whole machine, and uses /etc/coffer/coffer.toml, /var/lib/coffer and
+/var/cache/coffer. $COFFER_CONFIG names another settings file. The key and the cache then stay in the home folder.
 
 **Exit status.** `
 

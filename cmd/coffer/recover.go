@@ -32,7 +32,6 @@ type recoverFlags struct {
 	password passwordFlags
 	yes      bool
 	noFiles  bool
-	system   bool
 }
 
 func (a *app) recoverCommand() *cobra.Command {
@@ -55,14 +54,13 @@ On a machine that has lost only its key, recover gets the key back.`,
 	fl.StringVar(&f.paperKey, "paper-key", "", "read the paper key from this `FILE`; - is standard input")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing; put all files back")
 	fl.BoolVar(&f.noFiles, "no-files", false, "get the settings back, but no files")
-	fl.BoolVar(&f.system, "system", os.Geteuid() == 0, "set up the service of the whole machine; the default for root")
 	fl.StringVar(&f.password.card, "card", "", "read the line on your card from this `FILE`; - is standard input")
 	f.password.addFile(cmd)
 	return cmd
 }
 
 func (a *app) recover(ctx context.Context, f *recoverFlags) error {
-	settings := a.newSettings(f.system)
+	settings := new(config.User)
 	if _, err := os.Lstat(a.configFile); err == nil {
 		return a.recoverKey(ctx, f)
 	}

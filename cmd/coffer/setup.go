@@ -23,7 +23,6 @@ import (
 type setupFlags struct {
 	target   string
 	folders  []string
-	system   bool
 	yes      bool
 	programs bool
 	paperKey string
@@ -37,18 +36,18 @@ func (a *app) setupCommand() *cobra.Command {
 		Short: "Start backing up this machine",
 		Long: `Setup asks where to back up to, and what should open your backups if this machine
 is lost. Then it starts the service, which backs up by itself.
+It backs up your home folder. As root, it backs up the whole machine.
 
 Each question has a flag. A bucket's access key comes from AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY.`,
 		Example: `  coffer setup
   coffer setup --target /media/anna/Backup --paper-key laptop.key
-  coffer setup --system --yes --target s3://s3.example.org/web1 --paper-key web1.key`,
+  sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key web1.key`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.setup(cmd.Context(), &f) },
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.target, "target", "", "back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringArrayVar(&f.folders, "folder", nil, "back up this `PATH`, not the home folder; repeat for several")
-	fl.BoolVar(&f.system, "system", os.Geteuid() == 0, "back up the whole machine; the default for root")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing")
 	addPrograms(cmd, &f.programs)
 	fl.StringVar(&f.paperKey, "paper-key", "", "write the paper key to this new `FILE`")
@@ -67,7 +66,7 @@ type setUp struct {
 }
 
 func (a *app) setup(ctx context.Context, f *setupFlags) error {
-	settings := a.newSettings(f.system)
+	settings := new(config.User)
 	if _, err := os.Lstat(a.configFile); err == nil {
 		return machine.ErrSetUp
 	}
@@ -105,21 +104,11 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	return a.begin(ctx, m, &f.password)
 }
 
-// newSettings returns empty settings for a user, or for the whole machine. For the whole machine, it also changes
-// a.configFile.
-func (a *app) newSettings(system bool) *config.User {
-	if system && os.Getenv("COFFER_CONFIG") == "" && a.configFile == config.UserFile() {
-		a.configFile = config.SystemFile
-		return config.System()
-	}
-	return &config.User{}
-}
-
 // chooseFolders adds the folders to the settings, and returns their size. It asks no question, because "coffer add" can
 // add more folders later.
 func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setupFlags) (size int64, err error) {
 	paths := f.folders
-	if len(paths) == 0 && f.system {
+	if len(paths) == 0 && a.configFile == config.SystemFile {
 		paths = []string{"/"}
 	} else if len(paths) == 0 {
 		paths = []string{"~"}

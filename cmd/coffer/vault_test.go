@@ -69,7 +69,7 @@ func (c *computer) write(name, text string) string {
 func (c *computer) setUp(v *testvault.Vault, target string) (card string) {
 	c.t.Helper()
 	c.write("Recipes/cake.md", "butter")
-	out := c.coffer(exitOK, "setup", "--json", "--system=false", "--target", target,
+	out := c.coffer(exitOK, "setup", "--json", "--target", target,
 		"--vault", c.write("invitation", v.Invite()), "--password-file", c.write("password", vaultPassword))
 	var answer setUp
 	if err := json.Unmarshal([]byte(out), &answer); err != nil {
@@ -173,7 +173,7 @@ func TestRecoverWithMistakes(t *testing.T) {
 // TestOwnServer makes a vault of one server from its address and code.
 func TestOwnServer(t *testing.T) {
 	s, disk, c := testvault.NewServer(t, "Anna"), t.TempDir(), newComputer(t)
-	c.coffer(exitOK, "setup", "--system=false", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
+	c.coffer(exitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.coffer(exitUsage, "password", "--password-file", c.write("password", vaultPassword))
 	line := client.Card{Address: s.Listing.Address, Code: s.Code}.String()
 	c.coffer(exitOK, "password", "--vault", c.write("line", line), "--password-file", c.write("password", vaultPassword))
@@ -205,7 +205,7 @@ func TestTypingErrors(t *testing.T) {
 // TestSetupAgain repeats a setup that failed because one server was down. The invitation still works.
 func TestSetupAgain(t *testing.T) {
 	v, c := testvault.New(t, 3), newComputer(t)
-	args := []string{"setup", "--json", "--system=false", "--target", t.TempDir(), "--vault", c.write("invitation", v.Invite()), "--password-file", c.write("password", vaultPassword)}
+	args := []string{"setup", "--json", "--target", t.TempDir(), "--vault", c.write("invitation", v.Invite()), "--password-file", c.write("password", vaultPassword)}
 	v.Servers[2].Down.Store(true)
 	c.coffer(exitNoVault, args...)
 	v.Servers[2].Down.Store(false)

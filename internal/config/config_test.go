@@ -95,18 +95,26 @@ func TestDefaultsInUnit(t *testing.T) {
 	}
 }
 
+// Only the user decides which file is used, not the files that exist.
 func TestUserFile(t *testing.T) {
 	plainEnvironment(t)
-	if got, want := UserFile(), "/home/anna/.config/coffer/coffer.toml"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	is := func(got, want string) {
+		t.Helper()
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	}
+	is(usualFile(1000), "/home/anna/.config/coffer/coffer.toml")
 	t.Setenv("XDG_CONFIG_HOME", "/etc/anna")
-	if got, want := UserFile(), "/etc/anna/coffer/coffer.toml"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	is(usualFile(1000), "/etc/anna/coffer/coffer.toml")
+	is(usualFile(0), "/etc/coffer/coffer.toml")
+	is(UserFile(), usualFile(os.Geteuid()))
 	t.Setenv("COFFER_CONFIG", "/tmp/x.toml")
-	if got, want := UserFile(), "/tmp/x.toml"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	is(UserFile(), "/tmp/x.toml")
+
+	for dir, want := range map[string]string{"/etc/coffer": "/var/lib/coffer /var/cache/coffer", "/tmp": "/home/anna/.local/state/coffer /home/anna/.cache/coffer"} {
+		u, _ := new(User).Completed(dir) // the missing target does not matter
+		is(u.StateDir+" "+u.CacheDir, want)
 	}
 }
 

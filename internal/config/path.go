@@ -55,35 +55,40 @@ func Expand(dir, path string) (string, error) {
 	return filepath.Clean(path), nil
 }
 
-// SystemFile is the settings file of the service that backs up the whole machine.
-const SystemFile = "/etc/coffer/coffer.toml"
+// The folders of the whole machine. Settings in systemDir keep their state and cache in the other two.
+const (
+	systemDir      = "/etc/coffer"
+	systemStateDir = "/var/lib/coffer"
+	systemCacheDir = "/var/cache/coffer"
+)
 
-// System returns settings for the service that backs up the whole machine. They only contain the paths of its state
-// and cache.
-func System() *User { return &User{StateDir: "/var/lib/coffer", CacheDir: "/var/cache/coffer"} }
+// SystemFile is the settings file of the whole machine.
+const SystemFile = systemDir + "/coffer.toml"
 
-// UserFile returns the default settings file: $COFFER_CONFIG, $XDG_CONFIG_HOME/coffer/coffer.toml or
-// ~/.config/coffer/coffer.toml. For root, it returns [SystemFile] if only that file exists. On Windows, it is
-// %AppData%\coffer\coffer.toml.
-func UserFile() string {
-	if file := os.Getenv("COFFER_CONFIG"); file != "" {
-		return file
-	}
-	file := filepath.Join(configDir(), "coffer.toml")
-	if os.Geteuid() == 0 && !exists(file) && exists(SystemFile) {
+// UsualFile returns the settings file of the user who runs the program. For root, it is [SystemFile]. For others, it is
+// $XDG_CONFIG_HOME/coffer/coffer.toml or ~/.config/coffer/coffer.toml, and on Windows %AppData%\coffer\coffer.toml.
+func UsualFile() string { return usualFile(os.Geteuid()) }
+
+func usualFile(uid int) string {
+	if uid == 0 {
 		return SystemFile
 	}
-	return file
+	return filepath.Join(configDir(), "coffer.toml")
 }
 
-// defaultDir returns the first folder in the variable service, which systemd sets, such as STATE_DIRECTORY. Without
-// this variable, it returns own.
-func defaultDir(service, own string) string {
-	first, _, _ := strings.Cut(os.Getenv(service), ":")
-	return cmp.Or(first, own)
+// UserFile returns the settings file to use if no flag names one: $COFFER_CONFIG, or [UsualFile].
+func UserFile() string { return cmp.Or(os.Getenv("COFFER_CONFIG"), UsualFile()) }
+
+// defaultDirs returns the folders for the state and the cache of the settings in dir.
+func defaultDirs(dir string) (state, cache string) {
+	if dir == systemDir {
+		return systemStateDir, systemCacheDir
+	}
+	return cmp.Or(unitDir("STATE_DIRECTORY"), userStateDir()), cmp.Or(unitDir("CACHE_DIRECTORY"), userCacheDir())
 }
 
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
+// unitDir returns the first folder in a variable that systemd sets, or "".
+func unitDir(variable string) string {
+	first, _, _ := strings.Cut(os.Getenv(variable), ":")
+	return first
 }

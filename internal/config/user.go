@@ -19,8 +19,8 @@ import (
 
 // User is the content of coffer.toml.
 type User struct {
-	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the gateway; default $STATE_DIRECTORY, then $XDG_STATE_HOME/coffer
-	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time; default $CACHE_DIRECTORY, then $XDG_CACHE_HOME/coffer
+	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the gateway; for the default, see defaultDirs
+	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time; for the default, see defaultDirs
 	Control  string `toml:"control,omitempty"`   // unix socket of the service; default control.sock in StateDir
 	Host     string `toml:"host,omitempty"`      // name of this machine in the backups; default: the host name
 
@@ -188,8 +188,8 @@ func (u *User) Complete(dir string) error {
 }
 
 func (u *User) complete(d *document) {
-	u.StateDir = cmp.Or(u.StateDir, defaultDir("STATE_DIRECTORY", userStateDir()))
-	u.CacheDir = cmp.Or(u.CacheDir, defaultDir("CACHE_DIRECTORY", userCacheDir()))
+	state, cache := defaultDirs(d.dir)
+	u.StateDir, u.CacheDir = cmp.Or(u.StateDir, state), cmp.Or(u.CacheDir, cache)
 	d.path("state_dir", &u.StateDir)
 	d.path("cache_dir", &u.CacheDir)
 	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))

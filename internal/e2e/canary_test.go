@@ -60,7 +60,7 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 	m.write("wrong", wrong+"\n")
 	m.write("invitation", v.invite(level))
 	m.write("files/"+name+"-dir/"+name+".txt", strings.Repeat(content+"\n", 3000))
-	setup, errOut, code := m.say("coffer", "setup", "--system=false", "--yes", "--folder", m.path("files"), "--target", target,
+	setup, errOut, code := m.say("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", target,
 		"--vault", m.path("invitation"), "--password-file", m.path("password"), "--paper-key", m.path("key"))
 	_, card, ok := strings.Cut(setup, "Your card:")
 	if code != 0 || !ok {

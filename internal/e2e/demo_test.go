@@ -126,7 +126,7 @@ func (m *machine) protect(v *vault, person, target, password string) (card strin
 	m.t.Helper()
 	m.write("password", password+"\n")
 	m.write("invitation", v.invite(person))
-	out := m.must("coffer", "setup", "--system=false", "--yes", "--folder", m.path("files"), "--target", target,
+	out := m.must("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", target,
 		"--vault", m.path("invitation"), "--password-file", m.path("password"))
 	_, card, _ = strings.Cut(out, "Your card:")
 	card, _, _ = strings.Cut(card, "\n")

@@ -11,7 +11,7 @@ mkdir -p "$FULL" src
 mount -t tmpfs -o size=6m tmpfs "$FULL"
 head -c 500000 /dev/urandom >src/small
 mkdir -p up
-coffer setup --system=false --yes --target "$PWD/up" --paper-key key --folder "$PWD/src"
+coffer setup --yes --target "$PWD/up" --paper-key key --folder "$PWD/src"
 coffer backup
 cp -a src was
 head -c 20000000 /dev/urandom >src/large

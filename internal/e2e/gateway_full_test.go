@@ -77,7 +77,7 @@ func TestGatewayFull(t *testing.T) {
 			full := m.path(folder)
 			sh.do(fmt.Sprintf("mkdir -p '%s' && mount -t tmpfs -o size=100m tmpfs '%[1]s'", full))
 			address := freeAddress(t)
-			sh.do(fmt.Sprintf("mkdir -p src up && '%s' setup --system=false --yes --folder src --target up --paper-key key >setup.out 2>&1 && '%[1]s' s3 on --listen %s >>setup.out 2>&1", program(t, "coffer"), address))
+			sh.do(fmt.Sprintf("mkdir -p src up && '%s' setup --yes --folder src --target up --paper-key key >setup.out 2>&1 && '%[1]s' s3 on --listen %s >>setup.out 2>&1", program(t, "coffer"), address))
 			env := sh.do(fmt.Sprintf("'%s' s3 env", program(t, "coffer")))
 			g := &killedGateway{machine: m, t: t, address: address, keys: s3Keys(env)}
 			start := fmt.Sprintf("'%s' >>cofferd.log 2>&1 & echo $!", program(t, "cofferd"))

@@ -121,7 +121,7 @@ func (m *machine) setUp(target, address string) {
 			m.t.Fatal(err)
 		}
 	}
-	m.must("coffer", "setup", "--system=false", "--yes", "--folder", m.path("src"), "--target", target, "--paper-key", m.path("key"))
+	m.must("coffer", "setup", "--yes", "--folder", m.path("src"), "--target", target, "--paper-key", m.path("key"))
 	if address != "" {
 		m.must("coffer", "s3", "on", "--listen", address)
 	}

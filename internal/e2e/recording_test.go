@@ -34,9 +34,6 @@ func TestRecording(t *testing.T) {
 		t.Helper()
 		fmt.Fprintf(&screen, "%s$ %s\n", prompt, command)
 		args := strings.Fields(strings.ReplaceAll(command, "/media/usb-disk", disk))[1:]
-		if args[0] == "setup" {
-			args = append(args, "--system=false") // also if root makes the recording
-		}
 		cmd := exec.Command(program(t, "coffer"), args...)
 		cmd.Env, cmd.Dir = append(m.env, "TERM=dumb"), m.home
 		s := testuser.Start(t, cmd)
@@ -47,7 +44,7 @@ func TestRecording(t *testing.T) {
 			dialogue = dialogue[2:]
 		}
 		s.Ends(0)
-		screen.WriteString(s.Text())
+		screen.WriteString(strings.Replace(s.Text(), "  Changed ~/coffer.toml.\n", "", 1)) // only a test keeps its settings there
 		return s.Text()
 	}
 	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",

@@ -53,7 +53,7 @@ func TestShortOutage(t *testing.T) {
 	data := make([]byte, 64<<20)
 	rand.NewChaCha8([32]byte{}).Read(data)
 	m.write("files/big", string(data))
-	m.must("coffer", "setup", "--system=false", "--yes", "--folder", m.path("files"), "--target", "sftp://"+server.Address+dir, "--paper-key", m.path("key"))
+	m.must("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", "sftp://"+server.Address+dir, "--paper-key", m.path("key"))
 	during := func(begun func() bool, args ...string) {
 		t.Helper()
 		cmd := exec.Command(program(t, "coffer"), args...)
@@ -95,7 +95,7 @@ func testRemote(t *testing.T, m *machine, target string, killServer func(coffer 
 		}
 	}
 	edit(0)
-	m.must("coffer", "setup", "--system=false", "--yes", "--folder", m.path("files"), "--target", target, "--paper-key", m.path("key"))
+	m.must("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", target, "--paper-key", m.path("key"))
 	m.must("coffer", "backup")
 	killed := 0
 	for round := 1; round <= 4; round++ {

@@ -49,7 +49,7 @@ func TestTranscripts(t *testing.T) {
 	anna.write("Recipes/cake.md", "butter")
 
 	key := filepath.Join(t.TempDir(), "key")
-	s := anna.types("coffer", "setup", "--system=false", "--paper-key", key)
+	s := anna.types("coffer", "setup", "--paper-key", key)
 	s.Sees(`Your home folder will be backed up: …, without caches and trash.
 
 Where to?`)
