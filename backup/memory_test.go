@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"maps"
 	"slices"
 	"strings"
@@ -20,6 +21,8 @@ type plain struct{}
 func (plain) ListsLate() bool         { return false }
 func (plain) Locker() upstream.Locker { return nil }
 func (plain) Close() error            { return nil }
+
+func (plain) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
 // memory is a Bucket in memory. It is faster than files.
 type memory struct {

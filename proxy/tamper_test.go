@@ -138,6 +138,8 @@ func (*liar) ListsLate() bool         { return false }
 func (*liar) Locker() upstream.Locker { return nil }
 func (*liar) Close() error            { return nil }
 
+func (*liar) Free(context.Context) (int64, error) { return 1 << 40, nil }
+
 func (l *liar) Delete(_ context.Context, name string) error {
 	return l.call("delete", name, func() error {
 		delete(l.objects, name)

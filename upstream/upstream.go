@@ -57,6 +57,9 @@ type Bucket interface {
 	// a store, ModTime is from the clock of the writer.
 	ListsLate() bool
 
+	// Free returns how many more bytes the store has room for, or [math.MaxInt64] if it does not say.
+	Free(ctx context.Context) (int64, error)
+
 	// Locker returns the object lock of the store, or nil if objects are not locked.
 	Locker() Locker
 

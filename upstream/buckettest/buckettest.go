@@ -31,7 +31,7 @@ func Run(t *testing.T, s Store) {
 	run(t, s, map[string]func(*testing.T, upstream.Bucket){
 		"PutGet": testPutGet, "Ranges": testRanges, "Absent": testAbsent, "UnknownSize": testUnknownSize,
 		"WrongSize": testWrongSize, "Rewind": testRewind, "DeleteAll": testDeleteAll,
-		"BadNames": testBadNames, "Cancelled": testCancelled, "Big": testBig,
+		"BadNames": testBadNames, "Cancelled": testCancelled, "Big": testBig, "Free": testFree,
 		"List":     func(t *testing.T, b upstream.Bucket) { testList(t, b, s.Flat) },
 		"ListMany": func(t *testing.T, b upstream.Bucket) { testListMany(t, b, s.Page+50) },
 		"Names":    func(t *testing.T, b upstream.Bucket) { testNames(t, b, s.Names) },
@@ -720,4 +720,10 @@ func parallel(t *testing.T, n int, names []string, fn func(string) error) {
 	}
 	close(work)
 	wg.Wait()
+}
+
+func testFree(t *testing.T, b upstream.Bucket) {
+	if free, err := b.Free(t.Context()); err != nil || free < 1<<20 {
+		t.Errorf("an empty bucket has room for %d bytes: %v", free, err)
+	}
 }

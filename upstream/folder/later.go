@@ -124,6 +124,10 @@ func (l *Later) do(fn func(*Bucket) error) error {
 	return err
 }
 
+func (l *Later) Free(ctx context.Context) (int64, error) {
+	return with(l, func(b *Bucket) (int64, error) { return b.Free(ctx) })
+}
+
 func (l *Later) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	return with(l, func(b *Bucket) (upstream.Info, error) { return b.Put(ctx, name, body, size, o) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"os"
 
 	"coffer/internal/disk"
@@ -72,4 +73,13 @@ func (f *Bucket) keepReserve() {
 	default:
 		f.reserved.Store(false) // there may be room later
 	}
+}
+
+// Free implements [upstream.Bucket]. Some network and FUSE file systems do not report their size.
+func (f *Bucket) Free(context.Context) (int64, error) {
+	free, whole, err := disk.Room(f.dir)
+	if err != nil || whole <= 0 {
+		return math.MaxInt64, nil
+	}
+	return free, nil
 }

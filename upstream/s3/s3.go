@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -160,6 +161,8 @@ func (s *Bucket) key(name string) (string, error) {
 }
 
 func (s *Bucket) ListsLate() bool { return false }
+
+func (s *Bucket) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
 func (s *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
 	key, err := s.key(name)

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"path"
 	"strings"
 	"sync"
@@ -426,20 +427,30 @@ func (b *Bucket) explain(ctx context.Context, s *session, err error) error {
 	if !errors.As(err, &status) || status.FxCode() != sftp.ErrSSHFxFailure {
 		return err
 	}
-	if strings.Contains(strings.ToLower(err.Error()), "no space") {
+	if strings.Contains(strings.ToLower(err.Error()), "no space") || b.free(ctx, s) < leastFree {
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	}
-	if _, ok := s.HasExtension("statvfs@openssh.com"); !ok {
-		return err
-	}
-	_ = call(ctx, s, func() error {
-		disk, statErr := s.StatVFS(b.path(layout.Own))
-		if statErr == nil && disk.Bavail*disk.Frsize < leastFree {
-			err = fmt.Errorf("%w: %w", upstream.ErrFull, err)
-		}
+	return err
+}
+
+func (b *Bucket) Free(ctx context.Context) (free int64, err error) {
+	err = b.do(ctx, "measuring", "", retry.Always, func(s *session) error {
+		free = b.free(ctx, s)
 		return nil
 	})
-	return err
+	return free, err
+}
+
+// free returns the free space of the server's disk, or [math.MaxInt64] if the server does not report it.
+func (b *Bucket) free(ctx context.Context, s *session) int64 {
+	if _, ok := s.HasExtension("statvfs@openssh.com"); !ok {
+		return math.MaxInt64
+	}
+	disk, err := ask(ctx, s, func() (*sftp.StatVFS, error) { return s.StatVFS(b.path(layout.Own)) })
+	if err != nil || disk.Blocks == 0 {
+		return math.MaxInt64
+	}
+	return int64(min(disk.Bavail*disk.Frsize, math.MaxInt64))
 }
 
 // leastFree is the free space, in bytes, below which a failed write counts as a full disk.
