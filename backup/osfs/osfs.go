@@ -84,6 +84,14 @@ func (d *Dir) ReadSmall(name string, most int) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, int64(most)))
 }
 
+// MoveAway moves a file to a name that no other program uses. If this name exists, the error is fs.ErrExist.
+func (d *Dir) MoveAway(name string, to *Dir, as string) error {
+	if err := to.Stat(as, new(tree.Entry)); !errors.Is(err, fs.ErrNotExist) {
+		return cmp.Or(err, fs.ErrExist)
+	}
+	return d.Rename(name, to, as)
+}
+
 // CacheTag is the name of the file that marks a directory as a cache.
 const CacheTag = "CACHEDIR.TAG"
 

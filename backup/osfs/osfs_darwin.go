@@ -7,3 +7,12 @@ func mknodat(int, string, uint32, uint64) error { return unix.ENOTSUP }
 func moveat(from int, name string, to int, as string) error {
 	return unix.RenameatxNp(from, name, to, as, unix.RENAME_EXCL)
 }
+
+// exchangeat trusts only APFS, because a driver that ignores the flag would replace the other file.
+func exchangeat(from int, name string, to int, as string) error {
+	var st unix.Statfs_t
+	if unix.Fstatfs(from, &st) != nil || unix.ByteSliceToString(st.Fstypename[:]) != "apfs" {
+		return unix.ENOTSUP
+	}
+	return unix.RenameatxNp(from, name, to, as, unix.RENAME_SWAP)
+}

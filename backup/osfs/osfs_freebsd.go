@@ -8,6 +8,8 @@ func mknodat(dirfd int, name string, mode uint32, dev uint64) error {
 
 func moveat(int, string, int, string) error { return unix.ENOSYS }
 
+func exchangeat(int, string, int, string) error { return unix.ENOSYS }
+
 func listXattrs(fd int, b []byte) (int, error) {
 	return unix.FlistxattrNS(fd, unix.EXTATTR_NAMESPACE_USER, b)
 }

@@ -160,6 +160,10 @@ func moveat(from int, name string, to int, as string) error {
 	return unix.Renameat2(from, name, to, as, unix.RENAME_NOREPLACE)
 }
 
+func exchangeat(from int, name string, to int, as string) error {
+	return unix.Renameat2(from, name, to, as, unix.RENAME_EXCHANGE)
+}
+
 func syncFS(fd int) error { return unix.Syncfs(fd) }
 
 // setTimes is utimensat(2) with a null path, for which x/sys has no wrapper.

@@ -3,7 +3,6 @@
 package osfs
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -54,20 +53,27 @@ func (d *Dir) Rename(name string, to *Dir, as string) error {
 	})
 }
 
-// Move moves a name. If the new name exists, the error is fs.ErrExist.
+// Move moves a name that no other program uses. If the new name exists, the error is fs.ErrExist.
+//
+// Some file systems cannot rename on this condition. There, Move makes a hard link and removes the old name. Without
+// hard links, it can only check first, so it replaces a file that appears between two system calls.
 func (d *Dir) Move(name string, to *Dir, as string) error {
+	err := d.with(func(from int) error {
+		return to.with(func(fd int) error { return moveat(from, name, fd, as) })
+	})
+	if err != unix.EINVAL && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	if d.Link(name, to, as) == nil {
+		return d.Remove(name)
+	}
+	return d.MoveAway(name, to, as)
+}
+
+// Exchange exchanges two existing names in one step. Many file systems cannot do this, and return an error.
+func (d *Dir) Exchange(name string, to *Dir, as string) error {
 	return d.with(func(from int) error {
-		return to.with(func(fd int) error {
-			err := moveat(from, name, fd, as)
-			if err != unix.EINVAL && err != unix.ENOSYS && err != unix.ENOTSUP {
-				return err
-			}
-			var st unix.Stat_t // this file system does not support moveat, so check first
-			if err := unix.Fstatat(fd, as, &st, unix.AT_SYMLINK_NOFOLLOW); err != unix.ENOENT {
-				return cmp.Or(err, error(unix.EEXIST))
-			}
-			return unix.Renameat(from, name, fd, as)
-		})
+		return to.with(func(fd int) error { return exchangeat(from, name, fd, as) })
 	})
 }
 

@@ -57,7 +57,7 @@ func (d *Dir) Rename(name string, to *Dir, as string) error {
 	const fileRenameInformationEx = 65
 	// Only this call can replace a file that another program has open.
 	err := d.rename(name, to, as, windows.DELETE, windows.FILE_RENAME_REPLACE_IF_EXISTS|windows.FILE_RENAME_POSIX_SEMANTICS|windows.FILE_RENAME_IGNORE_READONLY_ATTRIBUTE, fileRenameInformationEx)
-	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || OtherDisk(err) {
+	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) {
 		return err
 	}
 	return d.rename(name, to, as, windows.DELETE, windows.FILE_RENAME_REPLACE_IF_EXISTS, windows.FileRenameInformation) // FAT, older systems
@@ -67,6 +67,9 @@ func (d *Dir) Rename(name string, to *Dir, as string) error {
 func (d *Dir) Move(name string, to *Dir, as string) error {
 	return d.rename(name, to, as, windows.DELETE, 0, windows.FileRenameInformation)
 }
+
+// Exchange fails, because Windows cannot exchange two names in one step.
+func (d *Dir) Exchange(string, *Dir, string) error { return errors.ErrUnsupported }
 
 // rename renames or links a name. FILE_RENAME_INFORMATION and FILE_LINK_INFORMATION have the same layout.
 func (d *Dir) rename(name string, to *Dir, as string, access, flags, class uint32) error {
@@ -100,9 +103,6 @@ func (d *Dir) rename(name string, to *Dir, as string, access, flags, class uint3
 		})
 	})
 }
-
-// OtherDisk reports whether a Link or Rename failed because the new name is in another file system.
-func OtherDisk(err error) bool { return errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) }
 
 // Remove removes a file or an empty directory, if it exists.
 func (d *Dir) Remove(name string) error {

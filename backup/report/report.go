@@ -55,7 +55,6 @@ type Report struct {
 	Statistics
 	Failed   []FileError   `json:"failed"`             // not saved or not restored
 	Warnings []FileError   `json:"warnings"`           // saved or restored incompletely, for example without the owner, or changed while they were read
-	Created  []string      `json:"created,omitempty"`  // by a restore: new paths
 	Replaced []string      `json:"replaced,omitempty"` // by a restore: paths whose old content was moved away
 	Cleared  []string      `json:"cleared,omitempty"`  // by a restore: paths that were moved away, because the snapshot does not contain them
 	KeptIn   string        `json:"keptIn,omitempty"`   // where a restore has moved replaced and cleared files
@@ -115,9 +114,6 @@ func (l *Log) Replaced(path string) { add(l, &l.report.Replaced, path) }
 
 // Cleared records a path that the restore moved away, because the snapshot does not contain it.
 func (l *Log) Cleared(path string) { add(l, &l.report.Cleared, path) }
-
-// Created records a path that did not exist before the restore.
-func (l *Log) Created(path string) { add(l, &l.report.Created, path) }
 
 // LeftOut records a path of the last backup that a rule leaves out now.
 func (l *Log) LeftOut(path string) { add(l, &l.report.LeftOut, path) }

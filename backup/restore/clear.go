@@ -68,7 +68,7 @@ func (x *restorer) tryClear(d *outDir, name, path string, spare *ignore.Rules) e
 		return err
 	}
 	if !some {
-		if err = x.putAside(d, name, &tree.Entry{}, step{}); err == nil {
+		if err = x.putAside(d, &tree.Entry{Name: name}); err == nil {
 			x.log.Cleared(path)
 		}
 		return err

@@ -23,7 +23,7 @@ type outDir struct {
 	path     string                     // for messages
 	rel      string                     // path in the snapshot
 	e        *tree.Entry                // attributes to set at the end; nil for a directory that existed
-	fresh    bool                       // made by this restore, so it contains nothing else
+	fresh    bool                       // made by this restore
 	before   atomic.Pointer[tree.Entry] // attributes of an existing directory; nil after they are in the record for Undo
 	touched  sync.Once
 	was      uint32        // original mode, while the owner temporarily has more rights; otherwise 0
@@ -80,21 +80,19 @@ var errOwn = errors.New("belongs to coffer")
 
 func (x *restorer) openDir(up, d *outDir) (err error) {
 	var old tree.Entry
-	if d.fresh = up.fresh; !d.fresh {
-		err = up.Stat(d.name, &old)
-		d.fresh = errors.Is(err, fs.ErrNotExist)
-		switch {
-		case err != nil && !d.fresh:
+	err = up.Stat(d.name, &old)
+	switch d.fresh = errors.Is(err, fs.ErrNotExist); {
+	case d.fresh:
+	case err != nil:
+		return err
+	case x.isOwn(&old):
+		return errOwn
+	case old.Type != tree.Dir:
+		d.fresh = true
+		if err := x.putAside(up, &old); err != nil {
 			return err
-		case err == nil && x.isOwn(&old):
-			return errOwn
-		case err == nil && old.Type != tree.Dir:
-			d.fresh = true
-			if err := x.putAside(up, d.name, &old, step{}); err != nil {
-				return err
-			}
-			x.log.Replaced(d.path)
 		}
+		x.log.Replaced(d.path)
 	}
 	if d.fresh {
 		x.touch(up)
@@ -102,7 +100,6 @@ func (x *restorer) openDir(up, d *outDir) (err error) {
 		if err := up.Mkdir(d.name); err != nil {
 			return err
 		}
-		x.log.Created(d.path)
 	} else {
 		d.device, d.mounted = old.Device, old.Flags&tree.Mounted != 0
 	}

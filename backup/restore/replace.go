@@ -17,6 +17,9 @@ import (
 
 // Without Options.Discard, a restore never deletes files. Instead, it moves them to the folder Replaced/TIME at the top
 // of the restored folder. This is in the same file system, so nothing is copied.
+//
+// Another program may save a file at any moment. So a restore and Undo never rename a file over another one, and they
+// delete a file only after they have moved it to a name that no other program uses.
 
 // Replaced is the name of the folder for replaced files.
 const Replaced = "Replaced"
@@ -114,33 +117,75 @@ func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.D
 	return d, nil
 }
 
-// putAside moves an existing file to Replaced, and records the step. If the file system has hard links, the file keeps
-// its old name, too, until the new file takes this name. So there is always a file with this name.
-func (x *restorer) putAside(d *outDir, name string, old *tree.Entry, by step) error {
+// prepare returns the folder that receives the existing file old, and records the step s.
+func (x *restorer) prepare(d *outDir, old *tree.Entry, s step) (*osfs.Dir, error) {
 	if x.holdsOwn(old) {
-		return errHoldsOwn
+		return nil, errHoldsOwn
 	}
-	to, err := d.replaced.open(x, d)
+	kept, err := d.replaced.open(x, d)
+	if err != nil {
+		return nil, err
+	}
+	x.touch(d)
+	s.Kept, s.Old = []byte(kept.path+"/"+old.Name), old.Inode
+	x.record.add(d.below(old.Name), s)
+	return kept.Dir, nil
+}
+
+// putAside moves an existing file to Replaced. old is the result of Stat.
+func (x *restorer) putAside(d *outDir, old *tree.Entry) error {
+	kept, err := x.prepare(d, old, step{})
 	if err != nil {
 		return err
 	}
-	x.touch(d)
-	by.Kept, by.Inode = []byte(to.path+"/"+name), old.Inode
-	x.record.add(d.below(name), by)
-	linked := by.Type != 0 && old.Type != tree.Dir && d.Link(name, to.Dir, name) == nil // some file systems have no links
-	if !linked {
-		err = move(d.Dir, name, to.Dir)
-	}
-	if err != nil {
+	return moveToReplaced(d.Dir, old.Name, kept)
+}
+
+func moveToReplaced(d *osfs.Dir, name string, kept *osfs.Dir) error {
+	if err := move((*osfs.Dir).MoveAway, d, name, kept, name); err != nil {
 		return fmt.Errorf("moving the existing file to %s: %w", Replaced, err)
 	}
 	return nil
 }
 
-// move moves a name to another directory, where the name must be free. Only a writable directory can be moved, so move
-// makes a read-only directory writable during the call.
-func move(from *osfs.Dir, name string, to *osfs.Dir) error {
-	err := from.Move(name, to, name)
+// replace gives the name of old to the complete file with its tempName, and moves old to Replaced.
+func (x *restorer) replace(d *outDir, old *tree.Entry) error {
+	name, temp := old.Name, tempName(old.Name)
+	var e tree.Entry
+	if err := d.Stat(temp, &e); err != nil {
+		return err
+	}
+	s := creation(&e)
+	s.New = e.Inode
+	kept, err := x.prepare(d, old, s)
+	if err == nil {
+		err = move((*osfs.Dir).MoveAway, d.Dir, temp, kept, name)
+	}
+	if err != nil || move((*osfs.Dir).Exchange, d.Dir, name, kept, name) == nil {
+		return err
+	}
+	// The file system cannot exchange, or the existing file has vanished.
+	if err := move((*osfs.Dir).MoveAway, kept, name, d.Dir, temp); err != nil {
+		return err
+	}
+	if err := unlessGone(moveToReplaced(d.Dir, name, kept)); err != nil {
+		return err
+	}
+	err = move((*osfs.Dir).Move, d.Dir, temp, d.Dir, name)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("another program has just saved it, so it stays; the earlier file is in %s", Replaced)
+	}
+	return err
+}
+
+// beforeMove lets tests save a file, or stop, between any two steps.
+var beforeMove = func() {}
+
+// move calls how, which is Move, MoveAway or Exchange. Only a writable directory can be moved, so move makes a
+// read-only directory writable during the call.
+func move(how func(*osfs.Dir, string, *osfs.Dir, string) error, from *osfs.Dir, name string, to *osfs.Dir, as string) error {
+	beforeMove()
+	err := how(from, name, to, as)
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
@@ -153,8 +198,8 @@ func move(from *osfs.Dir, name string, to *osfs.Dir) error {
 	if was == 0 {
 		return err
 	}
-	err = from.Move(name, to, name)
-	if moved, openErr := to.Dir(name); err == nil && openErr == nil {
+	err = how(from, name, to, as)
+	if moved, openErr := to.Dir(as); err == nil && openErr == nil {
 		sub = moved
 	}
 	return errors.Join(err, sub.Chmod(was))
@@ -194,37 +239,30 @@ func (x *restorer) create(d *outDir, name string, make func(name string) error) 
 	return err
 }
 
-// place renames a complete file from its tempName. An existing file of that name moves to Replaced. recorded means that
-// the record for Undo already contains the new file.
+// place renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has
+// appeared a moment ago. recorded means that the record for Undo already contains the new file.
 func (x *restorer) place(d *outDir, e *tree.Entry, recorded bool) error {
-	name := e.Name
-	path, temp := tree.Join(d.path, name), tempName(name)
-	made := creation(e)
+	temp, made := tempName(e.Name), creation(e)
 	var old tree.Entry
-	err := fs.ErrNotExist
-	if !d.fresh {
-		err = d.Stat(name, &old)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
+	if d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist) {
 		if !recorded {
-			x.record.add(d.below(name), made)
+			x.record.add(d.below(e.Name), made)
 		}
-		if err = d.Move(temp, d.Dir, name); err == nil {
-			x.log.Created(path)
+		if err := move((*osfs.Dir).Move, d.Dir, temp, d.Dir, e.Name); !errors.Is(err, fs.ErrExist) {
+			return err
 		}
-		return err
 	}
-	if err != nil {
+	if err := d.Stat(e.Name, &old); err != nil {
 		return fmt.Errorf("examining the existing file: %w", err)
 	}
 	if x.o.Discard && old.Type == tree.File && e.Type == tree.File {
 		made.Discarded = true
-		x.record.add(d.below(name), made)
-	} else if err := x.putAside(d, name, &old, made); err != nil {
-		return err
+		x.record.add(d.below(e.Name), made)
+		return d.Rename(temp, d.Dir, e.Name)
 	}
-	if err = d.Rename(temp, d.Dir, name); err == nil && !made.Discarded {
-		x.log.Replaced(path)
+	err := x.replace(d, &old)
+	if err == nil {
+		x.log.Replaced(tree.Join(d.path, e.Name))
 	}
 	return err
 }

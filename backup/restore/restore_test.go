@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -144,7 +143,7 @@ func TestReplacedAndUndo(t *testing.T) {
 	rep := f.restore()
 	f.want(map[string]string{"same": "same", "deep/er/cake": "saved", "gone/file": "saved", "was a file": "saved", "was a dir/x": "saved", "new": "mine",
 		"Replaced/TIME/deep/er/cake": "mine", "Replaced/TIME/was a file/precious": "mine", "Replaced/TIME/was a dir": "mine"})
-	if len(rep.Replaced) != 3 || !strings.HasPrefix(rep.KeptIn, f.dir+"/Replaced/") || !slices.Contains(rep.Created, f.dir+"/gone/file") {
+	if len(rep.Replaced) != 3 || !strings.HasPrefix(rep.KeptIn, f.dir+"/Replaced/") {
 		t.Errorf("%+v", rep)
 	}
 	undone, err := Undo(f.record)
@@ -256,15 +255,9 @@ func TestMountedDiskLosesData(t *testing.T) {
 	f.write(map[string]string{"disk/large": string(large)})
 	f.backup()
 	f.dir = t.TempDir()
-	run := func(script string) {
-		t.Helper()
-		if out, err := exec.Command("bash", "-euc", script, f.dir).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-	}
-	run(`mkdir "$0/disk" "$0/thin"; mount -t tmpfs -o size=3m none "$0/thin"; truncate -s 16M "$0/thin/image"
-		mkfs.ext4 -q -O ^has_journal "$0/thin/image"; mount -o loop "$0/thin/image" "$0/disk"`)
-	defer run(`umount "$0/disk" "$0/thin"`)
+	shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
+		mkfs.ext4 -q -O ^has_journal thin/image; mount -o loop thin/image disk`)
+	defer shell(t, f.dir, "umount disk thin")
 	s := Snapshot{Root: &f.saved.Root, Place: f.dir, Itself: true}
 	if rep, err := Run(t.Context(), f.st, s, Options{To: f.dir}); err == nil {
 		t.Errorf("the restore reported success: %+v", rep)

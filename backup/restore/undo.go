@@ -44,7 +44,7 @@ type step struct {
 	To        []byte    // target of the restore; a path may contain any bytes
 	Path      []byte    `json:",omitempty"` // below To
 	Kept      []byte    `json:",omitempty"` // where the earlier file goes, below To
-	Inode     uint64    `json:",omitempty"` // of the earlier file
+	Old, New  uint64    `json:",omitempty"` // with Kept: inodes of the earlier file and of the restored file
 	Discarded bool      `json:",omitempty"` // the earlier file is deleted
 	Was       []byte    `json:",omitempty"` // the encoded entry from before the restore, if only attributes change
 	Type      tree.Type `json:",omitempty"` // Type, Size and Time describe the restored file; 0: there is no file
@@ -184,7 +184,6 @@ func Undo(file string) (report.Report, error) {
 		return report.Report{}, ErrNoUndo
 	}
 	var log report.Log
-	var files int64
 	targets := make(map[string]*undoer)
 	for _, s := range slices.Backward(steps) {
 		u := targets[string(s.To)]
@@ -201,21 +200,20 @@ func Undo(file string) (report.Report, error) {
 	}
 	for _, to := range slices.Backward(slices.Sorted(maps.Keys(targets))) {
 		targets[to].finish()
-		files += targets[to].files
 	}
 	if log.Failures() == 0 {
 		err = osfs.RemoveFile(file)
 	}
-	return log.Report(report.Statistics{Files: files}), err
+	return log.Report(report.Statistics{}), err
 }
 
 // undoer undoes steps below one target.
 type undoer struct {
-	to    string
-	dirs  map[string]*undoDir // by path relative to the target
-	made  int64               // number of directories that the restore created on the way to the target
-	log   *report.Log
-	files int64
+	to   string
+	dirs map[string]*undoDir // by path relative to the target
+	made int64               // number of directories that the restore created on the way to the target
+	back map[string]bool     // paths whose earlier file is back
+	log  *report.Log
 }
 
 type undoDir struct {
@@ -225,7 +223,7 @@ type undoDir struct {
 }
 
 func newUndoer(to string, log *report.Log) *undoer {
-	u := &undoer{to: to, log: log}
+	u := &undoer{to: to, log: log, back: make(map[string]bool)}
 	top, err := osfs.Open(to)
 	if err != nil {
 		log.Failed(to, err)
@@ -272,31 +270,49 @@ func (u *undoer) undo(s *step) error {
 	if err != nil && len(s.Kept) == 0 {
 		return unlessGone(err)
 	}
+	name := path.Base(p)
 	var now tree.Entry
 	if err == nil {
-		err = d.Stat(path.Base(p), &now)
+		_ = d.Move(asideName(name), d.Dir, name) // exists if an earlier Undo was killed
+		err = d.Stat(name, &now)
 	}
-	if len(s.Kept) > 0 {
+	switch {
+	case len(s.Kept) > 0:
 		return u.moveBack(d, p, s, &now, err)
-	}
-	if err != nil {
+	case err != nil:
 		return unlessGone(err)
-	}
-	if len(s.Was) > 0 {
-		return reset(d.Dir, path.Base(p), s, &now)
-	}
-	if s.Discarded {
+	case len(s.Was) > 0:
+		return reset(d.Dir, name, s, &now)
+	case s.Discarded:
 		return errors.New("it stays, because the restore did not keep the earlier file")
-	}
-	if !s.left(&now) {
+	case !s.left(&now) && u.back[p]: // the name was free when the restore planned the file, but not later
+		return nil
+	case !s.left(&now):
 		return errChangedSince
-	}
-	if s.Type == tree.Dir {
+	case s.Type == tree.Dir:
 		_ = u.removeDir(p) // fails if it contains new files
 		return nil
 	}
-	u.files++
-	return d.Remove(path.Base(p))
+	return s.remove(d.Dir, name)
+}
+
+// asideName returns the name under which Undo examines a file before it deletes it. Unlike a file with a tempName, this
+// file may be the only copy of an edit.
+func asideName(name string) string { return ".coffer-undo-" + tempName(name)[len(tempPrefix):] }
+
+// remove deletes a restored file, unless a program has just saved it.
+func (s *step) remove(d *osfs.Dir, name string) error {
+	aside := asideName(name)
+	if err := move((*osfs.Dir).MoveAway, d, name, d, aside); err != nil {
+		return unlessGone(err)
+	}
+	if s.leftAt(d, aside) {
+		return d.Remove(aside)
+	}
+	if err := move((*osfs.Dir).Move, d, aside, d, name); err != nil {
+		return fmt.Errorf("it has changed since the restore, and is now called %s: %v", aside, err)
+	}
+	return errChangedSince
 }
 
 // unlessGone returns err, unless the user has deleted the file.
@@ -316,6 +332,12 @@ func (s *step) left(now *tree.Entry) bool {
 	return same && s.Type != 0
 }
 
+func (s *step) leftAt(d *osfs.Dir, name string) bool {
+	beforeMove()
+	var e tree.Entry
+	return d.Stat(name, &e) == nil && s.left(&e)
+}
+
 // moveBack moves a file from Replaced back to p. d is the directory of p, or nil if it cannot be opened. now and err
 // are the result of Stat for p.
 func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err error) error {
@@ -331,23 +353,44 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err er
 		err = from.Stat(name, &old)
 	}
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && !gone && s.left(now) && now.Inode != s.Inode:
+	case errors.Is(err, fs.ErrNotExist) && !gone && s.left(now) && now.Inode != s.Old:
 		return fmt.Errorf("it stays, because the file from before the restore is no longer in %s", Replaced)
 	case err != nil: // it is back already, or was never moved
 		return unlessGone(err)
 	case d == nil:
 		return fmt.Errorf("its folder is gone; the file from before the restore is %s", tree.Join(u.to, kept))
-	case !gone && sameFile(now, &old): // the restore was killed before it replaced the file
+	case s.left(&old) && old.Inode == s.New, !gone && sameFile(now, &old): // the restore or an earlier Undo was killed
 		return from.Remove(name)
-	case !gone && !s.left(now):
-		return fmt.Errorf("it has changed since the restore, and stays; the file from before the restore is %s", tree.Join(u.to, kept))
+	case gone:
+		err = move((*osfs.Dir).Move, from.Dir, name, d.Dir, name)
+	case s.left(now):
+		err = s.exchange(from.Dir, d.Dir, name)
+	default:
+		err = errChangedSince
 	}
-	if err = d.Remove(name); err == nil {
-		err = move(from.Dir, name, d.Dir)
+	if errors.Is(err, fs.ErrExist) {
+		err = errChangedSince
 	}
-	u.files++
+	if err != nil {
+		return fmt.Errorf("%w; the file from before the restore is %s", err, tree.Join(u.to, kept))
+	}
+	u.back[p] = true
 	u.log.Replaced(tree.Join(u.to, p))
-	return err
+	return nil
+}
+
+// exchange replaces a restored file in d by the earlier file in kept, unless a program has just saved it.
+func (s *step) exchange(kept, d *osfs.Dir, name string) error {
+	if move((*osfs.Dir).Exchange, kept, name, d, name) != nil {
+		if err := s.remove(d, name); err != nil {
+			return err
+		}
+		return move((*osfs.Dir).Move, kept, name, d, name)
+	}
+	if s.leftAt(kept, name) {
+		return kept.Remove(name)
+	}
+	return cmp.Or(move((*osfs.Dir).Exchange, d, name, kept, name), errChangedSince)
 }
 
 // removeDir removes a directory, which may contain incomplete files of a restore that was killed.

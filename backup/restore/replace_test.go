@@ -1,0 +1,101 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/internal/testuser"
+)
+
+// disks returns a folder that can exchange names. For root, it also returns an exFAT disk, which can neither exchange
+// names nor link files.
+func disks(t *testing.T) []string {
+	if os.Geteuid() != 0 {
+		return []string{t.TempDir()}
+	}
+	testuser.LockDisks(t)
+	dir := t.TempDir()
+	shell(t, dir, `mkdir disk; truncate -s 16M image; mkfs.exfat image; mount -o loop -t exfat-fuse image disk >/dev/null 2>&1`)
+	t.Cleanup(func() { shell(t, dir, "umount --lazy disk") })
+	return []string{t.TempDir(), filepath.Join(dir, "disk")}
+}
+
+func shell(t *testing.T, dir, script string) {
+	t.Helper()
+	cmd := exec.Command("bash", "-euc", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// TestSaveAndKill saves a file as editors do, and kills the process, before each step of a restore and its Undo. The
+// edit is never lost. Without an edit, Undo brings back the earlier state.
+func TestSaveAndKill(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"doc": "saved"})
+	f.backup()
+	defer func() { beforeMove = func() {} }()
+	const never = 10 // more than the number of steps
+	for _, disk := range disks(t) {
+		for _, before := range []map[string]string{{"doc": "mine"}, {}} {
+			for i := range (never + 1) * (never + 1) {
+				save, kill, steps, saved := i/(never+1), i%(never+1), 0, false
+				f.dir = filepath.Join(disk, fmt.Sprint(len(before), i))
+				must(t, errors.Join(os.RemoveAll(f.record), os.Mkdir(f.dir, 0o755)))
+				f.write(before)
+				ended := make(chan bool)
+				beforeMove = func() {
+					if steps == save {
+						f.write(map[string]string{"doc.new": "the edit"})
+						saved = os.Rename(filepath.Join(f.dir, "doc.new"), filepath.Join(f.dir, "doc")) == nil
+					}
+					if steps++; steps == kill+1 {
+						close(ended)
+						select {}
+					}
+				}
+				go func() {
+					if _, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record}); err != nil {
+						t.Error(err)
+					}
+					_, _ = Undo(f.record) // fails after some edits
+					close(ended)
+				}()
+				<-ended
+				beforeMove = func() {}
+				rep, _ := Undo(f.record)
+				got := f.files()
+				maps.DeleteFunc(got, func(name, _ string) bool { return strings.Contains(name, ".fuse_hidden") }) // deleted, but still open
+				ok := maps.Equal(got, before) && len(rep.Failed) == 0
+				if saved {
+					ok = slices.Contains(slices.Collect(maps.Values(got)), "the edit") && got["doc"] != ""
+				}
+				if !ok || steps > never {
+					t.Fatal(disk, before, "save at", save, "kill at", kill, "of", steps, got, rep.Failed)
+				}
+			}
+		}
+	}
+}
+
+// Files and folders that appear while a restore reads its data are not overwritten, and Undo brings them back.
+func TestNameIsTakenMeanwhile(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"new/a": "saved", "new/sub/b": "saved too"})
+	f.backup()
+	f.dir = t.TempDir()
+	mine := map[string]string{"new/a": "mine", "new/sub/c": "mine too"}
+	f.bucket.before = func() { f.bucket.before = nil; f.write(mine) }
+	f.restore(func(o *Options) { o.Batch = 1 })
+	f.want(map[string]string{"new/a": "saved", "new/sub/b": "saved too", "new/sub/c": "mine too", "Replaced/TIME/new/a": "mine"})
+	f.undo(0)
+	f.want(mine)
+}
