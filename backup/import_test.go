@@ -38,7 +38,7 @@ func TestImportResticS3(t *testing.T) {
 		f.write(fmt.Sprint("new", i), random(uint64(100+i), 30<<10))
 		runRestic(t, env, "-r", repo, "backup", "--host", "host", "--tag", fmt.Sprint(i), f.src)
 	}
-	bucket, err := s3.Open(t.Context(), s3.Config{Endpoint: server.Endpoint, Bucket: "restic", Prefix: "some/prefix/", PathStyle: true,
+	bucket, err := s3.Open(t.Context(), s3.Config{Endpoint: server.Endpoint, Bucket: "restic", Prefix: "some/prefix/",
 		AccessKey: server.Access, SecretKey: s3.NewSecret(server.Secret)})
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/upstream"
+	"coffer/upstream/retry"
 )
 
 const (
@@ -272,7 +273,7 @@ func (j *job) backup(ctx context.Context) {
 	if wait, _ := j.due(time.Now()); wait > 0 {
 		return // paused, locked or unplugged meanwhile
 	}
-	run, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	run, cancel := context.WithCancelCause(retry.Long(context.WithoutCancel(ctx)))
 	defer cancel(nil)
 	turn := j.begin(cancel)
 	defer context.AfterFunc(ctx, func() { j.stop(errStopping) })()

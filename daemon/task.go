@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/disk"
+	"coffer/upstream/retry"
 )
 
 // Task is regular work at a target, for example a check. Each target runs its own tasks.
@@ -178,7 +179,7 @@ func (u *taskScheduler) next() (next Task, due bool) {
 
 func (u *taskScheduler) do(ctx context.Context, t Task) {
 	defer u.t.work()()
-	run, cancel := context.WithCancelCause(ctx)
+	run, cancel := context.WithCancelCause(retry.Long(ctx))
 	defer cancel(nil)
 	u.mu.Lock()
 	u.running, u.cancel = t.Name, cancel

@@ -142,7 +142,9 @@ type Info struct {
 // [errors.ErrUnsupported].
 type PutOptions struct {
 	// IfAbsent writes only if no object has this name. Otherwise, the error is
-	// ErrExists. Only one of several concurrent writers succeeds.
+	// ErrExists. Only one of several concurrent writers succeeds, except on cloud
+	// drives and on S3 services without conditional writes. There, a store looks
+	// first and then writes.
 	IfAbsent bool
 
 	// IfMatch replaces only an object with this ETag. Otherwise, the error is

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/upstream/retry"
 )
 
 func main() {
@@ -31,7 +32,7 @@ func run(args []string, a *app) int {
 	root.SetArgs(args)
 	nameSettings := func() {}
 	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
-	err := root.ExecuteContext(ctx)
+	err := root.ExecuteContext(retry.Long(ctx))
 	nameSettings()
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled

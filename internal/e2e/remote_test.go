@@ -3,14 +3,21 @@ package e2e
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"coffer/internal/testminio"
 	"coffer/internal/testssh"
+	"coffer/upstream/retry"
 )
 
 // TestRemoteTargets backs up to an SFTP server and over rclone. It kills coffer, the
@@ -81,6 +88,45 @@ func TestShortOutage(t *testing.T) {
 	if back, err := os.ReadFile(m.path("back", "files", "big")); err != nil || string(back) != string(data) {
 		t.Errorf("%d bytes came back, %v", len(back), err)
 	}
+}
+
+// The requests before and after the real work of a backup wait for the storage, too.
+func TestOutageAtBothEnds(t *testing.T) {
+	t.Parallel()
+	s3 := testminio.Start(t)
+	to, err := url.Parse(s3.Endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var mu sync.Mutex
+	var begins []func(*http.Request) bool // each of them begins an outage, in this order
+	var down, seen int
+	var saved bool
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		saved = saved || r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/snapshots/")
+		if down == 0 && len(begins) > 0 && begins[0](r) {
+			down, begins = retry.Default+1, begins[1:]
+		}
+		fail := down > 0
+		down = max(down-1, 0)
+		mu.Unlock()
+		if fail {
+			w.WriteHeader(http.StatusBadGateway)
+			return
+		}
+		httputil.NewSingleHostReverseProxy(to).ServeHTTP(w, r)
+	}))
+	defer front.Close()
+	m := newMachine(t, "AWS_ACCESS_KEY_ID="+s3.Access, "AWS_SECRET_ACCESS_KEY="+s3.Secret)
+	m.setUp(front.URL+"/both-ends", "")
+	m.write("src/letter", "Dear Anna,")
+	mu.Lock()
+	begins = append(begins,
+		func(*http.Request) bool { seen++; return seen == 3 }, // the first two ask for the region, and get the first answer
+		func(r *http.Request) bool { return saved && strings.HasSuffix(r.URL.Path, ".json") })
+	mu.Unlock()
+	m.must("coffer", "backup")
 }
 
 func testRemote(t *testing.T, m *machine, target string, killServer func(coffer int)) {

@@ -123,8 +123,6 @@ func FromConfig(t config.Target, limits *limit.Limits) (Config, error) {
 	}
 	return Config{At: at, Disk: t.Disk, Config: s3.Config{
 		Endpoint: at.Endpoint, Bucket: at.Bucket, Prefix: at.Prefix, Region: t.Region,
-		// Amazon expects the bucket in the host name. All others accept it in the path.
-		PathStyle:     !strings.HasSuffix(at.Endpoint, ".amazonaws.com"),
 		AccessKeyFile: t.AccessKeyFile, SecretKeyFile: t.SecretKeyFile, Class: t.StorageClass,
 		IAM: t.IAM, CAFile: t.CAFile,
 		Lock:   s3.Lock{Mode: t.Lock.Mode, Days: t.Lock.Days, Prefix: repository},

@@ -4,11 +4,14 @@
 package retry
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,7 +19,7 @@ import (
 	"coffer/upstream"
 )
 
-// Policy limits the repetitions of one request.
+// Policy limits the repetitions of a request. Each storage has a Policy of its own.
 type Policy struct {
 	Retries int         // after the first attempt
 	Log     *zap.Logger // nil logs nothing
@@ -25,38 +28,89 @@ type Policy struct {
 // Default is the usual number of retries. The delays between them add up to at most 7 seconds. See also [Long].
 const Default = 5
 
-// outage is how long a long operation waits for a storage that has answered before. A router restarts in this time.
+// outage is how long a long task waits for a storage that has answered before. A router restarts in this time.
 const outage = 5 * time.Minute
 
+// longKey is the key of a [sync.Map] in a context. It contains the *Policy of each storage that has answered.
 type longKey struct{}
 
-// Long marks the context of a long operation, such as a backup. Once the storage has answered, a short failure of the
-// network does not end the operation.
+// Long marks the context of a long task. Once a storage has answered, a short failure of the network does not end the
+// task. A task within another one shares its mark. Each command and each job of the service is marked as a whole, so
+// the first and the last request of a backup are as patient as the others.
 func Long(ctx context.Context) context.Context {
-	return context.WithValue(ctx, longKey{}, new(atomic.Bool))
+	if ctx.Value(longKey{}) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, longKey{}, new(sync.Map))
 }
 
 // Always is for requests that may be repeated after any error.
 func Always(error) bool { return true }
 
+// Put is like [Policy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
+// with a condition may find the object of an attempt whose answer was lost. This counts as success.
+func (p *Policy) Put(ctx context.Context, b upstream.Bucket, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
+	rewind, repeated := upstream.Rewinder(body), false
+	err = p.Do(ctx, func(error) bool {
+		repeated = rewind != nil && rewind() == nil
+		return repeated
+	}, func() error {
+		info, err = try()
+		return err
+	})
+	if !repeated || !errors.Is(err, upstream.ErrExists) {
+		return info, err
+	}
+	if err := rewind(); err != nil {
+		return upstream.Info{}, err
+	}
+	return compare(ctx, b, name, body)
+}
+
+// compare describes the object at name if its content is body. Otherwise, it returns [upstream.ErrExists].
+func compare(ctx context.Context, b upstream.Bucket, name string, body io.Reader) (upstream.Info, error) {
+	there, info, err := b.Get(ctx, name, 0, -1)
+	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
+		err = upstream.ErrExists
+	}
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	defer there.Close()
+	want, got := sha256.New(), sha256.New()
+	n, err := io.Copy(want, body)
+	if err == nil {
+		_, err = io.Copy(got, io.LimitReader(there, n+1))
+	}
+	if err == nil && !bytes.Equal(want.Sum(nil), got.Sum(nil)) {
+		return upstream.Info{}, upstream.ErrExists
+	}
+	return info, err
+}
+
 // Do calls try until it succeeds or fails for good. It repeats only after [upstream.ErrUnavailable], and only if again
-// returns true. For example, a conditional write that may have succeeded must not be repeated, because it would find
-// its own object.
-func (p Policy) Do(ctx context.Context, again func(error) bool, try func() error) error {
-	answered, long := ctx.Value(longKey{}).(*atomic.Bool)
+// returns true.
+func (p *Policy) Do(ctx context.Context, again func(error) bool, try func() error) error {
+	answered, long := ctx.Value(longKey{}).(*sync.Map)
 	var failed time.Time // since when
 	for n := 0; ; n++ {
 		err := try()
-		if err == nil || !errors.Is(err, upstream.ErrUnavailable) {
-			if long {
-				answered.Store(true)
+		if !errors.Is(err, upstream.ErrUnavailable) {
+			if long && ctx.Err() == nil {
+				answered.LoadOrStore(p, nil)
 			}
 			return err
 		}
 		if n == 0 {
 			failed = time.Now()
 		}
-		patient := long && answered.Load() && time.Since(failed) < outage
+		patient := false
+		if long {
+			if time.Since(failed) >= outage { // the task waits once, not once for each request
+				answered.Delete(p)
+			}
+			_, patient = answered.Load(p)
+		}
 		if n >= p.Retries && !patient || !again(err) {
 			return err
 		}

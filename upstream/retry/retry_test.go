@@ -30,7 +30,7 @@ func TestDo(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, tries := time.Now(), 0
-			err := Policy{Retries: Default}.Do(t.Context(), tt.again, func() error {
+			err := (&Policy{Retries: Default}).Do(t.Context(), tt.again, func() error {
 				tries++
 				return tt.errs[min(tries, len(tt.errs))-1]
 			})
@@ -41,34 +41,32 @@ func TestDo(t *testing.T) {
 	}
 }
 
-// A long operation survives an outage of some minutes, but not a storage that never answers.
+// A long task waits for a storage that has answered in any part of the task, but only once, and not for another storage.
 func TestLong(t *testing.T) {
-	for _, answers := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, began := Long(t.Context()), time.Now()
-			do := func(try func() error) error { return Policy{Retries: Default}.Do(ctx, Always, try) }
-			if answers {
-				_ = do(func() error { return upstream.ErrNotExist })
-			}
-			err := do(func() error {
-				if time.Since(began) < 4*time.Minute {
+	synctest.Test(t, func(t *testing.T) {
+		task, known, other := Long(t.Context()), &Policy{Retries: Default}, &Policy{Retries: Default}
+		_ = known.Do(Long(task), Always, func() error { return upstream.ErrNotExist })
+		for i, tt := range []struct {
+			p          *Policy
+			away, wait time.Duration
+		}{{other, time.Minute, 0}, {known, 4 * time.Minute, 4 * time.Minute}, {known, time.Hour, outage}, {known, time.Minute, 0}} {
+			began := time.Now()
+			err := tt.p.Do(Long(task), Always, func() error {
+				if time.Since(began) < tt.away {
 					return upstream.ErrUnavailable
 				}
 				return nil
 			})
-			if (err == nil) != answers || !answers && time.Since(began) > 30*time.Second {
-				t.Errorf("answers %v: %v after %v", answers, err, time.Since(began))
+			if took := time.Since(began); (err == nil) != (tt.wait == tt.away) || took < tt.wait || took > tt.wait+20*time.Second {
+				t.Errorf("%d: %v after %v", i, err, took)
 			}
-			if err := do(func() error { return upstream.ErrUnavailable }); err == nil {
-				t.Error("no error")
-			}
-		})
-	}
+		}
+	})
 }
 
 func TestDoCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	err := Policy{Retries: Default}.Do(ctx, Always, func() error {
+	err := (&Policy{Retries: Default}).Do(ctx, Always, func() error {
 		cancel()
 		return upstream.ErrUnavailable
 	})

@@ -15,14 +15,13 @@ import (
 
 // Config describes an S3 bucket and how to reach it.
 type Config struct {
-	Endpoint  string // https://HOST[:PORT], or http:// without TLS
-	Bucket    string // must exist, unless Create is set
-	Prefix    string // precedes every name; usually ends with "/"
-	Region    string // if empty, the store is asked for it
-	PathStyle bool   // https://HOST/BUCKET, as many self-hosted stores need; always used for IP addresses
-	Class     string // storage class of new objects; empty selects the store's default
-	CAFile    string // PEM file with the only authorities to trust; "": the authorities that the system trusts
-	Create    bool   // Open creates the bucket if it does not exist
+	Endpoint string // https://HOST[:PORT], or http:// without TLS
+	Bucket   string // must exist, unless Create is set
+	Prefix   string // precedes every name; usually ends with "/"
+	Region   string // if empty, the store is asked for it
+	Class    string // storage class of new objects; empty selects the store's default
+	CAFile   string // PEM file with the only authorities to trust; "": the authorities that the system trusts
+	Create   bool   // Open creates the bucket if it does not exist
 
 	// The access key. If these fields are empty, it comes from the files (one line each), from
 	// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from ~/.aws/credentials,

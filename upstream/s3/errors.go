@@ -46,7 +46,7 @@ func classify(ctx context.Context, err error) error {
 	var answer minio.ErrorResponse
 	var own *bodyError
 	switch {
-	case err == nil, errors.Is(err, upstream.ErrDamaged), errors.Is(err, errNoBucket), errors.Is(err, errCallback):
+	case err == nil, errors.Is(err, upstream.ErrDamaged), errors.Is(err, upstream.ErrUnavailable), errors.Is(err, errNoBucket), errors.Is(err, errCallback):
 		return err
 	case errors.As(err, &own):
 		return own

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +16,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -77,12 +80,13 @@ func answer(r *http.Request, status int, code string) *http.Response {
 
 var errBroken = &net.OpError{Op: "read", Net: "tcp", Err: errors.New("connection reset by peer")}
 
-// lose drops the answers of successful requests.
+// lose drops the first answers to requests that change something.
 func lose(times int) func(int, *http.Response) (*http.Response, error) {
-	return func(n int, r *http.Response) (*http.Response, error) {
-		if n >= times {
+	return func(_ int, r *http.Response) (*http.Response, error) {
+		if times == 0 || r.Request.Method == http.MethodHead {
 			return r, nil
 		}
+		times--
 		return nil, errors.Join(errBroken, r.Body.Close())
 	}
 }
@@ -147,6 +151,79 @@ func TestRetry(t *testing.T) {
 	}
 }
 
+// A conditional write is repeated, too. It tells its own object from the object of another writer.
+func TestConditionLost(t *testing.T) {
+	b, w := openWire(t, 3)
+	w.reset(nil, lose(1))
+	first := buckettest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
+	w.reset(nil, lose(1))
+	buckettest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
+	w.reset(func(n int, r *http.Request) (*http.Response, error) {
+		if n == 0 {
+			return nil, errBroken
+		}
+		return nil, nil
+	}, nil)
+	if _, err := b.Put(t.Context(), "object", strings.NewReader("secon"), 5, upstream.PutOptions{IfAbsent: true}); !errors.Is(err, upstream.ErrExists) {
+		t.Errorf("got %v, want ErrExists", err)
+	}
+}
+
+// MinIO stands behind a front that refuses or ignores what some services do not know. Conditions still hold, and every
+// write keeps the protection that the service offers.
+func TestPlainServices(t *testing.T) {
+	server := testminio.Start(t)
+	for _, tt := range []struct {
+		name, refuses string // refuses matches the query and the names of headers
+		status        int
+		code, keeps   string // keeps matches the last request
+	}{
+		{"B2", `If-|Checksum|Trailer|location`, 501, "NotImplemented", `Content-Md5`},
+		{"Aliyun", `If-|location`, 400, "NotImplemented", `Checksum`},
+		{"no checksums", `Checksum|Trailer`, 400, "InvalidArgument", `Content-Md5.* If-Match`},
+		{"no location", `location`, 405, "MethodNotAllowed", `If-Match.*Checksum`},
+		{"ignores conditions", `^$`, 0, "", `Checksum`},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			last, refused, c := "", 0, s3Config(t, server)
+			var mu sync.Mutex // parts are sent concurrently
+			c.Transport = &wire{before: func(_ int, r *http.Request) (*http.Response, error) {
+				mu.Lock()
+				defer mu.Unlock()
+				last = r.URL.RawQuery + " " + strings.Join(slices.Sorted(maps.Keys(r.Header)), " ")
+				if regexp.MustCompile(tt.refuses).MatchString(last) {
+					refused++
+					return answer(r, tt.status, tt.code), nil
+				}
+				if tt.status == 0 && r.Header.Get("If-None-Match") != "" && r.Header.Get("X-Amz-Meta-Late") != "" {
+					t.Error("the write would replace the object")
+				}
+				return nil, nil
+			}}
+			b, err := s3.Open(t.Context(), c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			first := buckettest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
+			refused = 0
+			for _, o := range []upstream.PutOptions{{IfAbsent: true, Meta: map[string]string{"late": "yes"}}, {IfMatch: "other"}} {
+				if _, err := b.Put(t.Context(), "object", strings.NewReader("x"), 1, o); !errors.Is(err, upstream.ErrExists) {
+					t.Errorf("%+v: got %v, want ErrExists", o, err)
+				}
+			}
+			for _, size := range []int64{17 << 20, -1} { // a stream, and parts
+				if _, err := b.Put(t.Context(), fmt.Sprint("long", size), buckettest.Stream(bytes.NewReader(make([]byte, 17<<20))), size, upstream.PutOptions{IfAbsent: true}); err != nil {
+					t.Error(err)
+				}
+			}
+			buckettest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
+			if refused > 0 || !regexp.MustCompile(tt.keeps).MatchString(last) {
+				t.Errorf("%d more requests were refused, and the last one was %s", refused, last)
+			}
+		})
+	}
+}
+
 // Requests that cannot be repeated safely are sent once.
 func TestNoRetry(t *testing.T) {
 	b, w := openWire(t, 3)
@@ -155,18 +232,6 @@ func TestNoRetry(t *testing.T) {
 	if !errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
 		t.Errorf("stream: %v after %d requests", err, w.count())
 	}
-	w.reset(nil, lose(1))
-	_, err = b.Put(t.Context(), "cond", strings.NewReader("data"), 4, upstream.PutOptions{IfAbsent: true})
-	if !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrExists) || w.count() != 1 {
-		t.Errorf("IfAbsent: %v after %d requests", err, w.count())
-	}
-	w.reset(func(n int, r *http.Request) (*http.Response, error) {
-		if n == 0 {
-			return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
-		}
-		return nil, nil
-	}, nil)
-	buckettest.Put(t, b, "cond2", []byte("data"), upstream.PutOptions{IfAbsent: true}) // the first request never reached the server, so it can be repeated
 	w.reset(func(n int, r *http.Request) (*http.Response, error) { return answer(r, 403, "AccessDenied"), nil }, nil)
 	if _, err := b.Head(t.Context(), "cond"); err == nil || errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
 		t.Errorf("denied: %v after %d requests", err, w.count())

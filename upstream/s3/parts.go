@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/upstream"
+	"coffer/upstream/limit"
 	"coffer/upstream/retry"
 )
 
@@ -64,15 +65,21 @@ func (s *Bucket) putPart(ctx context.Context, name, id string, number int, body 
 		return "", err
 	}
 	var done minio.ObjectPart
+	var want features
+	if s.local && size > 0 {
+		want = checksums
+	}
 	err = s.do(ctx, "part", func(error) bool { return src.rewind != nil }, func(ctx context.Context) error {
-		return src.send(func(r io.Reader) (err error) {
-			var opts minio.PutObjectPartOptions
-			if s.local && size > 0 {
-				summed := newSummedReader(r)
-				r, opts.Trailer, opts.DisableContentSha256 = summed, summed.trailer, true
-			}
-			done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, opts)
-			return answered(done.ETag, err)
+		return s.negotiate(want, src.rewind != nil, func(use features) error {
+			return src.send(func(r io.Reader) (err error) {
+				var opts minio.PutObjectPartOptions
+				if use&checksums != 0 {
+					summed := newSummedReader(r)
+					r, opts.Trailer, opts.DisableContentSha256 = summed, summed.trailer, true
+				}
+				done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, opts)
+				return answered(done.ETag, err)
+			})
 		})
 	})
 	return unquote(done.ETag), err
@@ -126,17 +133,19 @@ func (s *Bucket) complete(ctx context.Context, name, id string, parts []upstream
 	for i, p := range parts {
 		list[i] = minio.CompletePart{PartNumber: p.Number, ETag: p.ETag}
 	}
-	var opts minio.PutObjectOptions
-	setConditions(&opts, o)
 	lost := false // an attempt without an answer may have succeeded
 	again := func(err error) bool {
 		lost = lost || !noEffect(err)
 		return true
 	}
 	var done minio.UploadInfo
-	err = s.do(ctx, "complete", again, func(ctx context.Context) error {
-		done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, opts)
-		return err
+	err = s.retry.Do(ctx, again, func() error {
+		return s.write(ctx, name, o, 0, true, func(use features) (err error) {
+			var opts minio.PutObjectOptions
+			setConditions(&opts, o, use)
+			done, err = s.core.CompleteMultipartUpload(limit.WithKind(ctx, "complete"), s.bucket, key, id, list, opts)
+			return err
+		})
 	})
 	want := joinedETag(parts)
 	if err != nil && !(lost && want != "" && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists))) {

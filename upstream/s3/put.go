@@ -3,9 +3,11 @@ package s3
 import (
 	"bytes"
 	"context"
+	"crypto/md5" // Content-MD5 only detects errors of transmission
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"hash"
 	"hash/crc32"
 	"io"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/upstream"
+	"coffer/upstream/limit"
 	"coffer/upstream/retry"
 )
 
@@ -46,32 +49,40 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	sum, err := src.checksum()
-	if err != nil {
-		return upstream.Info{}, err
+	var want features
+	if src.summable() || size > 0 && (s.local || s.locks(name) || o.Retention != nil) { // object lock requires a checksum
+		want = checksums
 	}
-	opts := s.writeOptions(name, o)
-	setConditions(&opts, o)
-	if sum != "" {
-		opts.UserMetadata["x-amz-checksum-crc32c"] = sum // the library sends it as a header
-		opts.DisableContentSha256 = true
-	} else if (s.local || opts.Mode != "" || opts.LegalHold != "") && size > 0 { // object lock requires a checksum
-		opts.Checksum, opts.DisableContentSha256 = minio.ChecksumCRC32C, s.local // in a trailer
-	}
-	again := func(err error) bool {
-		return src.rewind != nil && (!o.IfAbsent && o.IfMatch == "" || noEffect(err))
-	}
-	var done minio.UploadInfo
-	err = s.do(ctx, "put", again, func(ctx context.Context) error {
-		return src.send(func(r io.Reader) (err error) {
-			done, err = s.core.PutObject(ctx, s.bucket, key, r, size, "", "", opts)
-			return answered(done.ETag, err)
+	ctx = limit.WithKind(ctx, "put")
+	return s.retry.Put(ctx, s, name, src.r, func() (upstream.Info, error) {
+		var done minio.UploadInfo
+		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
+			opts := s.writeOptions(name, o)
+			setConditions(&opts, o, use)
+			var crc, digest string
+			switch {
+			case src.summable() && use&checksums != 0:
+				crc, err = src.checksum(crc32.New(castagnoli))
+				opts.UserMetadata["x-amz-checksum-crc32c"], opts.DisableContentSha256 = crc, true // the library sends it as a header
+			case src.summable():
+				digest, err = src.checksum(md5.New())
+				opts.DisableContentSha256 = true
+			case use&checksums != 0:
+				opts.Checksum, opts.DisableContentSha256 = minio.ChecksumCRC32C, s.local // in a trailer
+			}
+			if err != nil {
+				return err
+			}
+			return src.send(func(r io.Reader) (err error) {
+				done, err = s.core.PutObject(ctx, s.bucket, key, r, size, digest, "", opts)
+				return answered(done.ETag, err)
+			})
 		})
+		if err != nil {
+			return upstream.Info{}, err
+		}
+		return upstream.Info{Name: name, Size: size, ModTime: time.Now(), ETag: unquote(done.ETag), Meta: o.Meta}, nil
 	})
-	if err != nil {
-		return upstream.Info{}, err
-	}
-	return upstream.Info{Name: name, Size: size, ModTime: time.Now(), ETag: unquote(done.ETag), Meta: o.Meta}, nil
 }
 
 // answered returns err, or an error if a successful answer has no ETag. Such an answer
@@ -110,7 +121,10 @@ func metaHeaders(meta map[string]string) map[string]string {
 	return headers
 }
 
-func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions) {
+func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions, use features) {
+	if use&conditions == 0 {
+		return
+	}
 	if o.IfAbsent {
 		opts.SetMatchETagExcept("*")
 	}
@@ -140,16 +154,17 @@ func newSource(body io.Reader, size int64) (*source, error) {
 // read twice.
 const maxSummed = 64 << 20
 
-// checksum returns the CRC32C of the body in base64, or "" if the body should be read only once.
-func (s *source) checksum() (string, error) {
+// summable reports whether the body may be read twice.
+func (s *source) summable() bool {
 	_, memory := s.r.(interface{ Len() int })
-	if s.rewind == nil || !memory && s.size > maxSummed {
-		return "", nil
-	}
-	sum := crc32.New(castagnoli)
-	_, err := upstream.CopyBody(context.Background(), sum, s.r, s.size)
+	return s.rewind != nil && (memory || s.size <= maxSummed)
+}
+
+// checksum returns the sum of a summable body in base64.
+func (s *source) checksum(sum hash.Hash) (string, error) {
+	err := s.rewind()
 	if err == nil {
-		err = s.rewind()
+		_, err = upstream.CopyBody(context.Background(), sum, s.r, s.size)
 	}
 	if err != nil {
 		return "", &bodyError{err}

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -27,7 +28,8 @@ import (
 //
 // Every read verifies a sealed object, so uploads use the cheapest checksum that is safe.
 // Over TLS, this is a CRC32C if the body can be read twice, and none otherwise. Plain HTTP
-// needs signed chunks (SHA-256). On loopback, a CRC32C after the body is enough.
+// needs signed chunks (SHA-256). On loopback, a CRC32C after the body is enough. A service
+// that refuses CRC32C gets an MD5 instead.
 type Bucket struct {
 	core    minio.Core
 	class   string // storage class
@@ -37,7 +39,8 @@ type Bucket struct {
 	region  string
 	retry   retry.Policy
 	maxCopy int64
-	local   bool // on loopback, where nobody can change requests
+	local   bool          // on loopback, where nobody can change requests
+	refused atomic.Uint32 // features; see negotiate
 	log     *zap.Logger
 }
 
@@ -75,17 +78,12 @@ func newBucket(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	lookup := minio.BucketLookupAuto
-	if c.PathStyle {
-		lookup = minio.BucketLookupPath
-	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
-		Creds:        creds,
-		Secure:       u.Scheme == "https",
-		Transport:    transport,
-		Region:       c.Region,
-		BucketLookup: lookup,
-		MaxRetries:   1, // this package knows which requests may be repeated
+		Creds:      creds,
+		Secure:     u.Scheme == "https",
+		Transport:  locator{transport},
+		Region:     c.Region,
+		MaxRetries: 1, // this package knows which requests may be repeated
 	})
 	if err != nil {
 		return nil, err
@@ -164,14 +162,21 @@ func (s *Bucket) ListsLate() bool { return false }
 
 func (s *Bucket) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
-func (s *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (s *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
+	err = s.retry.Do(ctx, retry.Always, func() error {
+		info, err = s.stat(ctx, name)
+		return err
+	})
+	return info, err
+}
+
+// stat is one attempt of Head.
+func (s *Bucket) stat(ctx context.Context, name string) (upstream.Info, error) {
 	key, err := s.key(name)
 	var found minio.ObjectInfo
 	if err == nil {
-		err = s.do(ctx, "head", retry.Always, func(ctx context.Context) error {
-			found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
-			return err
-		})
+		found, err = s.core.StatObject(limit.WithKind(ctx, "head"), s.bucket, key, minio.StatObjectOptions{})
+		err = classify(ctx, err)
 	}
 	if err == nil && found.Size < 0 {
 		err = fmt.Errorf("storage gives no size: %w", upstream.ErrDamaged)

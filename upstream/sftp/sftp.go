@@ -72,12 +72,12 @@ func New(c Config) *Bucket {
 
 // Open checks that the folder exists and contains a bucket.
 func (b *Bucket) Open(ctx context.Context) error {
-	return b.do(ctx, "opening", "", retry.Always, func(s *session) error { return b.mounted(ctx, s) })
+	return b.do(ctx, "opening", "", func(s *session) error { return b.mounted(ctx, s) })
 }
 
 // Create creates the folder and the files of an empty bucket, unless they exist.
 func (b *Bucket) Create(ctx context.Context) error {
-	return b.do(ctx, "creating", "", retry.Always, func(s *session) error {
+	return b.do(ctx, "creating", "", func(s *session) error {
 		err := b.mounted(ctx, s)
 		if !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
 			return err
@@ -106,7 +106,7 @@ func (b *Bucket) CreateFolders(ctx context.Context, names []string) error {
 	if len(b.c.Folders) == 0 {
 		return nil
 	}
-	return b.do(ctx, "creating folders", "", retry.Always, func(s *session) error { return b.createFolders(ctx, s, names) })
+	return b.do(ctx, "creating folders", "", func(s *session) error { return b.createFolders(ctx, s, names) })
 }
 
 const partSuffix = ".part" // of a file that is being written
@@ -168,16 +168,18 @@ func (b *Bucket) mounted(ctx context.Context, s *session) error {
 	return err
 }
 
-// do calls fn with a connection, and describes its error. If the storage was unavailable, it repeats the call, unless
-// again returns false.
-func (b *Bucket) do(ctx context.Context, verb, name string, again func(error) bool, fn func(*session) error) error {
-	err := b.c.Retry.Do(ctx, again, func() error {
+// do calls fn with a connection, and describes its error. If the storage was unavailable, it repeats the call.
+func (b *Bucket) do(ctx context.Context, verb, name string, fn func(*session) error) error {
+	return b.describeError(verb, name, b.c.Retry.Do(ctx, retry.Always, func() error {
 		s, err := b.connect(ctx)
 		if err != nil {
 			return err
 		}
 		return fn(s)
-	})
+	}))
+}
+
+func (b *Bucket) describeError(verb, name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -187,19 +189,22 @@ func (b *Bucket) do(ctx context.Context, verb, name string, again func(error) bo
 	return fmt.Errorf("%s %q at %s: %w", verb, name, b.c.Address, err)
 }
 
-func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (info upstream.Info, err error) {
+func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	rewind := upstream.Rewinder(body)
-	again := func(error) bool { return rewind != nil && !o.IfAbsent && o.IfMatch == "" && rewind() == nil }
-	err = b.do(ctx, "storing", name, again, func(s *session) error {
+	info, err := b.c.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
+		s, err := b.connect(ctx)
+		if err != nil {
+			return info, err
+		}
 		if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
-			return err
+			return info, err
 		}
 		if len(o.Meta) > 0 {
-			return fmt.Errorf("metadata: %w", errors.ErrUnsupported)
+			return info, fmt.Errorf("metadata: %w", errors.ErrUnsupported)
 		}
-		err := o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
+		err = o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 		if err != nil {
-			return err
+			return info, err
 		}
 		info, err = b.put(ctx, s, name, body, size, !o.IfAbsent)
 		if o.Reserve && rewind != nil && errors.Is(err, upstream.ErrFull) && b.freeReserve(ctx, s) && rewind() == nil {
@@ -208,9 +213,9 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 		if o.Reserve && err == nil {
 			_ = b.tidy(ctx, s) // if the disk is full, a later call creates the reserve
 		}
-		return err
+		return info, err
 	})
-	return info, err
+	return info, b.describeError("storing", name, err)
 }
 
 func (b *Bucket) put(ctx context.Context, s *session, name string, body io.Reader, size int64, replace bool) (upstream.Info, error) {
@@ -308,7 +313,7 @@ func (b *Bucket) makeDir(ctx context.Context, s *session, dir string) error {
 }
 
 func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
-	err = b.do(ctx, "reading", name, retry.Always, func(s *session) error {
+	err = b.do(ctx, "reading", name, func(s *session) error {
 		f, i, err := b.open(ctx, s, name)
 		if err != nil {
 			return err
@@ -322,7 +327,7 @@ func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (r io.ReadC
 }
 
 func (b *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
-	err = b.do(ctx, "describing", name, retry.Always, func(s *session) error {
+	err = b.do(ctx, "describing", name, func(s *session) error {
 		info, err = b.describe(ctx, s, name)
 		return err
 	})
@@ -367,7 +372,7 @@ const listers = 8
 // List implements [upstream.Bucket]. The ETag is empty, because List opens no file.
 func (b *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var called error // by fn
-	err := b.do(ctx, "listing", prefix, retry.Always, func(s *session) error {
+	err := b.do(ctx, "listing", prefix, func(s *session) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
 		return layout.Walk(ctx, prefix, after, listers, read, func(name string, e fs.DirEntry) error {
 			file, err := e.Info()
@@ -404,7 +409,7 @@ func (b *Bucket) readDir(ctx context.Context, s *session, dir string) ([]fs.DirE
 const maxCopies = 100
 
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.do(ctx, "deleting", name, retry.Always, func(s *session) error {
+	return b.do(ctx, "deleting", name, func(s *session) error {
 		if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 			return err
 		}
@@ -434,7 +439,7 @@ func (b *Bucket) explain(ctx context.Context, s *session, err error) error {
 }
 
 func (b *Bucket) Free(ctx context.Context) (free int64, err error) {
-	err = b.do(ctx, "measuring", "", retry.Always, func(s *session) error {
+	err = b.do(ctx, "measuring", "", func(s *session) error {
 		free = b.free(ctx, s)
 		return nil
 	})

@@ -1,0 +1,96 @@
+package s3
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/upstream"
+)
+
+// features is a set of parts of a write that some services refuse, for example Backblaze B2 and Aliyun.
+type features uint32
+
+const (
+	checksums  features = 1 << iota // x-amz-checksum-crc32c, as a header or a trailer
+	conditions                      // If-Match and If-None-Match
+)
+
+// negotiate calls send with the wanted features, except those that the service has refused before. If the service
+// refuses the request, negotiate tries it with fewer features, and remembers which ones it had to leave out. Services
+// do not agree on an error code, so only a request that succeeds shows what was refused. again says whether send may be
+// called twice.
+func (s *Bucket) negotiate(want features, again bool, send func(use features) error) (err error) {
+	want &^= features(s.refused.Load())
+	for _, without := range []features{0, checksums, conditions, checksums | conditions} {
+		if without&^want != 0 {
+			continue
+		}
+		err = send(want &^ without)
+		var answer minio.ErrorResponse
+		errors.As(err, &answer)
+		missing := answer.StatusCode == http.StatusNotImplemented || answer.Code == minio.NotImplemented
+		switch {
+		case err == nil:
+			s.refused.Or(uint32(without))
+			return nil
+		case !again && missing && want != 0: // the caller's next attempt has one feature less
+			s.refused.Or(uint32(cmp.Or(want&checksums, conditions)))
+			return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+		case !again, !missing && (answer.StatusCode != http.StatusBadRequest || answerKind(answer) != nil):
+			return err
+		}
+	}
+	return err
+}
+
+// write sends a request that creates the object at name, if the conditions of o hold. It looks at the object first,
+// because some services refuse conditions and others ignore them. Only a service that supports them makes this atomic.
+func (s *Bucket) write(ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error) error {
+	if err := o.CheckTarget(func() (upstream.Info, error) { return s.stat(ctx, name) }); err != nil {
+		return err
+	}
+	if o.IfAbsent || o.IfMatch != "" {
+		want |= conditions
+	}
+	return classify(ctx, s.negotiate(want, again, send))
+}
+
+// regionInHost finds the region in a name such as s3.us-west-004.backblazeb2.com.
+var regionInHost = regexp.MustCompile(`(?:^|\.)s3\.([a-z0-9]+-[a-z0-9-]+)\.[^.]+\.`)
+
+// locator answers the library's question for the region of a bucket (?location), if the service refuses it. Otherwise,
+// the library would send no other request.
+type locator struct{ http.RoundTripper }
+
+func (l locator) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := l.RoundTripper.RoundTrip(req)
+	refusals := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
+	if err != nil || !req.URL.Query().Has("location") || !slices.Contains(refusals, resp.StatusCode) {
+		return resp, err
+	}
+	body, err := io.ReadAll(resp.Body)
+	if err := errors.Join(err, resp.Body.Close()); err != nil {
+		return nil, err
+	}
+	var answer minio.ErrorResponse
+	_ = xml.Unmarshal(body, &answer) // a refusal need not have a body
+	if answerKind(answer) == nil {
+		region := cmp.Or(answer.Region, resp.Header.Get("X-Amz-Bucket-Region"))
+		if m := regionInHost.FindStringSubmatch(req.URL.Host); m != nil {
+			region = cmp.Or(region, m[1])
+		}
+		resp.StatusCode, body = http.StatusOK, []byte("<LocationConstraint>"+region+"</LocationConstraint>")
+	}
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	return resp, nil
+}
