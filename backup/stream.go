@@ -6,15 +6,28 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
 	"coffer/backup/scan"
 	"coffer/backup/tree"
+	"coffer/internal/human"
 )
 
+// ShrunkError means that a stream has less than a tenth of its last size. AllowUnmounted in [BackupOptions] accepts it.
+type ShrunkError struct {
+	Last *Snapshot
+	Size int64
+}
+
+func (e *ShrunkError) Error() string {
+	return fmt.Sprintf("%s shrank from %s to %s, so its version of %s stays", e.Last.Source, human.Size(e.Last.Stats.Bytes),
+		human.Size(e.Size), human.When(e.Last.Time, time.Now()))
+}
+
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
-// part of o.Source. It only uses Source, Host, User, Tags, Time and Settings of o. If body
+// part of o.Source. It only uses Source, Host, User, Tags, Time, Settings and AllowUnmounted of o. If body
 // returns an error, there is no snapshot, because the content may be incomplete.
 func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*Snapshot, Report, error) {
 	name := path.Base(o.Source)
@@ -54,10 +67,14 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 	rep := Report{Statistics: Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
 	s := &Snapshot{Time: o.Time.UTC(), End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths, Tags: o.Tags,
 		Program: "coffer", Stats: rep.Statistics, Settings: o.Settings, root: top}
-	for _, old := range r.Own(run.all) {
+	var last *Snapshot
+	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.all), OldestFirst(time.Now()))) {
 		if old.Source == s.Source {
-			s.Parent = old.ID
+			s.Parent, last = old.ID, old
 		}
+	}
+	if last != nil && !o.AllowUnmounted && file.Size < last.Stats.Bytes/10 {
+		return nil, rep, &ShrunkError{last, file.Size}
 	}
 	run.follow(s)
 	r.metrics.count(&rep)

@@ -14,6 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup"
+	"coffer/internal/config"
 	"coffer/internal/serve"
 )
 
@@ -39,8 +41,17 @@ const (
 
 // BackupRequest asks for backups.
 type BackupRequest struct {
-	Folders []string `json:"folders"`        // names; empty: all
-	Keep    string   `json:"keep,omitempty"` // if not empty, the backups get this name, and are kept for good
+	Folders []string `json:"folders"`          // names; empty: all
+	Keep    string   `json:"keep,omitempty"`   // if not empty, the backups get this name, and are kept for good
+	Shrunk  bool     `json:"shrunk,omitempty"` // save the output of a command even if it is much smaller than last time
+}
+
+// Apply changes the options for a backup of f, as q asks.
+func (q BackupRequest) Apply(f config.Folder, o *backup.BackupOptions) {
+	if q.Keep != "" {
+		o.Tags, o.SkipUnchanged = append(o.Tags, q.Keep), false
+	}
+	o.AllowUnmounted = o.AllowUnmounted || q.Shrunk && len(f.Command) > 0
 }
 
 type pauseRequest struct {

@@ -355,7 +355,7 @@ func (d *Daemon) Backup(ctx context.Context, q BackupRequest, fn func(Event)) ([
 	events := d.Subscribe(listening)
 	done := make(chan Event, len(jobs))
 	for _, j := range jobs {
-		j.ask(request{done, q.Keep})
+		j.ask(request{done, q})
 	}
 	hear := func(e Event) {
 		ours := slices.ContainsFunc(jobs, func(j *job) bool { return j.f.c.Name == e.Folder && j.t.c.Name == e.Target })

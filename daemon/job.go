@@ -48,7 +48,7 @@ type job struct {
 // request asks for a backup.
 type request struct {
 	done chan<- Event // receives the last event of the backup; it must have a buffer
-	keep string       // name of the backup; "": it gets none
+	BackupRequest
 }
 
 // turn is a running backup.
@@ -321,9 +321,7 @@ func (j *job) save(ctx context.Context, t *turn) (*backup.Snapshot, backup.Repor
 	o := j.f.c.Options
 	o.Progress, o.Stop, o.Changed = j.progress, t.stop, j.fresh
 	for _, r := range t.asked {
-		if r.keep != "" {
-			o.Tags, o.SkipUnchanged = append(o.Tags, r.keep), false
-		}
+		r.Apply(j.f.c.Folder, &o)
 	}
 	snapshot, report, err := repo.Backup(ctx, j.f.c.Folder, o)
 	if errors.Is(err, backup.ErrUnconfirmed) && snapshot != nil {

@@ -12,6 +12,8 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/upstream"
 )
 
 // commandTime is how long a command from the settings may run.
@@ -87,11 +89,13 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 	}
 	o.Settings, o.Targets = t.m.exportSettings(), t.m.targetIDs()
 	if len(f.Command) > 0 {
-		o = backup.BackupOptions{Source: o.Source, Host: o.Host, Tags: o.Tags, Settings: o.Settings}
 		err = readOutput(ctx, f, func(out io.Reader) error {
 			s, r, err = repo.BackupStream(ctx, o, out)
 			return err
 		})
+		if shrunk := new(backup.ShrunkError); errors.As(err, &shrunk) {
+			err = upstream.WithHint(shrunk, "If this is right: coffer backup "+human.ShellWord(f.Name))
+		}
 		return s, r, err
 	}
 	if bucket := t.m.bucketOf(f.Name); bucket != "" {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/machine/database"
 )
 
 // stopTime is how long a command may still run after SIGTERM, before it is killed.
@@ -29,7 +31,7 @@ func RunShell(ctx context.Context, username, line string) error {
 }
 
 // readOutput runs the command whose output is backed up as f, for at most an hour, and calls read with the output. The
-// output ends with an error unless the command succeeds, so an incomplete dump is never saved as complete.
+// output ends with an error unless the command succeeds and its output looks complete, so a bad dump is never saved.
 func readOutput(ctx context.Context, f config.Folder, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	out, in := io.Pipe()
@@ -38,8 +40,9 @@ func readOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	defer cancel()
 	defer out.Close()
 	running.Go(func() {
-		err := run(ctx, f.User, f.Command, in)
-		if err != nil {
+		var printed database.Output
+		err := run(ctx, f.User, f.Command, io.MultiWriter(in, &printed))
+		if err = cmp.Or(err, printed.Err()); err != nil {
 			err = fmt.Errorf("nothing was saved, because %s failed: %w", f.Command[0], err)
 		}
 		in.CloseWithError(err)

@@ -29,8 +29,9 @@ func (a *app) addCommand() *cobra.Command {
 		Long: `Add backs up another folder or file from now on.
 
 With --as, it backs up what a command prints, such as a database dump. The output appears
-in the backups as the file --as PATH. If the command fails, there is no backup, and "coffer
-status" says why. A command may take an hour.`,
+in the backups as the file --as PATH. If the command fails, prints nothing or prints only the
+beginning of a dump, the last version stays, and "coffer status" says why. A command may take
+an hour.`,
 		Example: `  coffer add /srv/photos
   coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,

@@ -23,7 +23,8 @@ func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup [PATH]...",
 		Short: "Back up now",
-		Long: `Backup backs up all folders, or only the folders that contain a PATH.
+		Long: `Backup backs up all folders, or only the folders that contain a PATH. If the output
+of a command has shrunk to less than a tenth, it is saved only if you name its PATH.
 
 Exit status 3 means that some files could not be read. Everything else is saved.`,
 		Example: "  coffer backup\n  coffer backup ~/Documents --keep before-upgrade",
@@ -53,10 +54,11 @@ func (a *app) backup(ctx context.Context, m *machine.Machine, paths []string, ke
 	if err != nil {
 		return err
 	}
-	results, err := a.backupByService(ctx, m.Settings, folders, keep)
+	q := daemon.BackupRequest{Keep: keep, Shrunk: len(paths) > 0}
+	results, err := a.backupByService(ctx, m.Settings, folders, q)
 	alone := errors.Is(err, daemon.ErrNotRunning)
 	if alone {
-		results, err = a.backupHere(ctx, m, folders, keep)
+		results, err = a.backupHere(ctx, m, folders, q)
 	}
 	if err != nil {
 		return err
@@ -117,8 +119,7 @@ func folderAt(u *config.User, path string) (config.Folder, error) {
 }
 
 // backupByService lets the service back up, and shows its progress.
-func (a *app) backupByService(ctx context.Context, u *config.User, folders []config.Folder, keep string) ([]saved, error) {
-	q := daemon.BackupRequest{Keep: keep}
+func (a *app) backupByService(ctx context.Context, u *config.User, folders []config.Folder, q daemon.BackupRequest) ([]saved, error) {
 	for _, f := range folders {
 		q.Folders = append(q.Folders, f.Name)
 	}
@@ -165,14 +166,12 @@ func (a *app) backupByService(ctx context.Context, u *config.User, folders []con
 }
 
 // backupHere backs up to each target, without the service.
-func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []config.Folder, keep string) ([]saved, error) {
+func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []config.Folder, q daemon.BackupRequest) ([]saved, error) {
 	var all []saved
 	for _, t := range m.Targets() {
 		for _, f := range folders {
 			o := m.BackupOptions(f)
-			if keep != "" {
-				o.Tags, o.SkipUnchanged = []string{keep}, false
-			}
+			q.Apply(f, &o)
 			began := time.Now()
 			meter := a.meter(f.Name)
 			o.Progress = meter.update

@@ -646,6 +646,29 @@ func TestRecoverMovedTarget(t *testing.T) {
 	other.sees("target  folder  "+p.path("moved"), "target")
 }
 
+// A bad dump never replaces a good one.
+func TestBadDump(t *testing.T) {
+	p := ready(t)
+	good := "--\n-- PostgreSQL database cluster dump\n" + strings.Repeat("row\n", 500) + "-- PostgreSQL database dump complete\n-- PostgreSQL database cluster dump complete\n"
+	p.write("dump", good)
+	p.run(exitOK, "add", "--as", "/dumps/shop.sql", "--", "cat", p.path("dump"))
+	p.run(exitOK, "backup")
+	for dump, want := range map[string]string{
+		"":                  "cat failed: it printed nothing.",
+		good[:len(good)-45]: "cat failed: its dump is cut off.",
+		"/*M!999999\\- enable the sandbox mode */ \n-- MariaDB dump 10.19\n" + good[50:]: "its dump is cut off.",
+		"tiny": "stays.\n  If this is right: coffer backup /dumps/shop.sql\n",
+	} {
+		p.write("dump", dump)
+		if got := p.run(exitFailed, "backup"); !strings.Contains(got, want) || p.run(exitOK, "restore", "/dumps/shop.sql", "--to", "-") != good {
+			t.Errorf("got %q, want %q and the good dump", got, want)
+		}
+	}
+	p.write("dump", "tiny")
+	p.run(exitOK, "backup", "/dumps/shop.sql")
+	p.run(exitOK, "backup")
+}
+
 func TestCommandOutput(t *testing.T) {
 	p := ready(t)
 	p.sees("✓ Tried it: 5 B in 0s.\n✓ Next: … 02:30. To try it now: coffer backup /dumps/shop.sql", "add", "--as", "/dumps/shop.sql", "--schedule", "02:30", "--", "echo", "dump")
