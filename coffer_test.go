@@ -106,7 +106,6 @@ var homes = map[string][]string{
 	"github.com/rogpeppe/go-internal": {"none"},
 	"pgregory.net/rapid":              {"none"},
 	"github.com/invopop/jsonschema":   {"none"},
-	"golang.org/x/net":                {"cmd/"},
 	"testing":                         {"internal/", "upstream/buckettest"}, // programs must not import it, because it registers flags
 }
 

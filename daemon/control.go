@@ -34,8 +34,7 @@ import (
 //
 // An error has the status 400 and the body refusal.
 const (
-	maxBody      = 64 << 10         // bytes
-	writeTimeout = 30 * time.Second // for one line of an answer
+	maxBody      = 64 << 10 // bytes
 	controlDrain = 5 * time.Second
 )
 
@@ -125,15 +124,8 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 func (d *Daemon) serveControl(ctx context.Context, l net.Listener) error {
 	defer os.Remove(d.c.Control)
 	d.log.Info("control socket", zap.String("path", d.c.Control))
-	s := &http.Server{
-		Handler:           onlyOwner(d.handler(ctx.Done())),
-		ConnContext:       withPeer,
-		ReadHeaderTimeout: 10 * time.Second,
-		ReadTimeout:       time.Minute,
-		IdleTimeout:       time.Minute,
-		MaxHeaderBytes:    16 << 10,
-	}
-	if err := serve.HTTP(ctx, l, s, controlDrain); err != nil {
+	s := serve.Server{Handler: onlyOwner(d.handler(ctx.Done())), Drain: controlDrain}
+	if err := s.Run(ctx, l); err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}
 	return nil
@@ -221,8 +213,7 @@ func (d *Daemon) streamBackup(w http.ResponseWriter, r *http.Request, stop <-cha
 	w.Header().Set("Content-Type", "application/jsonl")
 	c, lines := http.NewResponseController(w), json.NewEncoder(w)
 	send := func(e Event) {
-		err := c.SetWriteDeadline(time.Now().Add(writeTimeout))
-		if err = errors.Join(err, lines.Encode(e), c.Flush()); err != nil {
+		if err := errors.Join(lines.Encode(e), c.Flush()); err != nil {
 			cancel() // the client left, but the backup continues
 		}
 	}
@@ -233,7 +224,6 @@ func (d *Daemon) streamBackup(w http.ResponseWriter, r *http.Request, stop <-cha
 	case ctx.Err() == nil: // no backup has begun
 		refuse(w, err)
 	}
-	_ = c.SetWriteDeadline(time.Time{}) // the client may send another request on this connection
 }
 
 // readBody decodes JSON. It refuses unknown fields. An empty body does not change v.

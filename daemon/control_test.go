@@ -236,26 +236,12 @@ func TestStaleSocket(t *testing.T) {
 
 // TestPeer: only the user of the service and root get an answer.
 func TestPeer(t *testing.T) {
-	h := onlyOwner(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "in") }))
-	for _, tt := range []struct {
-		name string
-		uid  any
-		want int
-	}{
-		{"owner", uint32(os.Geteuid()), 200},
-		{"root", uint32(0), 200},
-		{"other", uint32(os.Geteuid() + 4242), 400},
-		{"unknown", nil, 400},
-	} {
-		r := httptest.NewRequest("GET", "/v1/status", nil)
-		if tt.uid != nil {
-			r = r.WithContext(context.WithValue(r.Context(), peerKey{}, tt.uid))
-		}
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, r)
-		if w.Code != tt.want {
-			t.Errorf("%s: got %d, want %d", tt.name, w.Code, tt.want)
-		}
+	if own := uint32(os.Geteuid()); !trusted(own) || !trusted(0) || trusted(own+4242) {
+		t.Error("the wrong users are trusted")
+	}
+	w := httptest.NewRecorder()
+	if onlyOwner(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/v1/status", nil)); w.Code != http.StatusBadRequest {
+		t.Errorf("an unknown user gets the status %d", w.Code)
 	}
 	if _, err := peer(new(net.TCPConn)); err == nil {
 		t.Error("a TCP connection has a peer")

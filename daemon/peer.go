@@ -1,29 +1,19 @@
 package daemon
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/http"
 	"os"
+
+	"coffer/internal/serve"
 )
 
 // ErrNotOwner means that another user sent the request.
 var ErrNotOwner = errors.New("the control socket is for its owner")
 
-// peerKey is the context key of the client's user id.
-type peerKey struct{}
-
-// withPeer adds the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
+// peer returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
 // because some file systems ignore them.
-func withPeer(ctx context.Context, c net.Conn) context.Context {
-	uid, err := peer(c)
-	if err != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, peerKey{}, uid)
-}
-
 func peer(c net.Conn) (uid uint32, err error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
@@ -44,8 +34,7 @@ func trusted(uid uint32) bool { return uid == 0 || uid == uint32(os.Geteuid()) }
 // onlyOwner accepts requests only from the user of the service and from root.
 func onlyOwner(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		uid, known := r.Context().Value(peerKey{}).(uint32)
-		if !known || !trusted(uid) {
+		if uid, err := peer(serve.Conn(r)); err != nil || !trusted(uid) {
 			refuse(w, ErrNotOwner)
 			return
 		}

@@ -10,7 +10,6 @@ import (
 	"path"
 	"strconv"
 	"strings"
-	"time"
 
 	"coffer/proxy/index"
 	"coffer/proxy/s3"
@@ -49,17 +48,13 @@ func (p *Proxy) postForm(w http.ResponseWriter, rq *request) error {
 }
 
 // readForm reads the fields up to the file, which comes last. The client is unknown until the fields are read. Until
-// then, all forms count as one client for [admission], and have the size and time limits of headers.
+// then, all forms count as one client for [admission].
 func (p *Proxy) readForm(rq *request) (form map[string]string, file *multipart.Part, err error) {
 	leave, err := p.admit.enter(rq.Context(), "")
 	if err != nil {
 		return nil, nil, err
 	}
 	defer leave()
-	if body, ok := rq.Body.(*guardedBody); ok {
-		body.until = time.Now().Add(readHeaderTimeout)
-		defer func() { body.until = time.Time{} }()
-	}
 	head := &formHead{ReadCloser: rq.Body, left: maxFormHead}
 	rq.Body = head
 	reader, err := rq.MultipartReader()

@@ -69,10 +69,8 @@ func (g *gateway) start() {
 		g.t.Fatal(err)
 	}
 	g.Proxy = p
-	s := httptest.NewUnstartedServer(p)
-	s.Config = Server(p, zap.NewNop())
-	s.Start()
-	g.server, g.url = s, s.URL
+	g.server = httptest.NewServer(p)
+	g.url = g.server.URL
 }
 
 // restartTLS starts the gateway again on an https address.
@@ -84,9 +82,7 @@ func (g *gateway) restartTLS() {
 		g.t.Fatal(err)
 	}
 	g.Proxy = p
-	g.server = httptest.NewUnstartedServer(p)
-	g.server.Config = Server(p, zap.NewNop())
-	g.server.StartTLS()
+	g.server = httptest.NewTLSServer(p)
 	g.url = g.server.URL
 }
 

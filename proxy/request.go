@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/internal/serve"
 	"coffer/proxy/index"
 	"coffer/proxy/objects"
 	"coffer/proxy/s3"
@@ -43,17 +44,15 @@ type request struct {
 // answer records the status and size of a response. They are for the log, and show whether an error can still be sent.
 type answer struct {
 	http.ResponseWriter
-	control *http.ResponseController
-	status  int
-	sent    int64
-	late    atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
+	status int
+	sent   int64
+	late   atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
 }
 
 func (a *answer) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
 	}
-	a.extend() // the response may have no body
 	a.ResponseWriter.WriteHeader(status)
 }
 
@@ -61,26 +60,19 @@ func (a *answer) Write(b []byte) (int, error) {
 	if a.status == 0 {
 		a.status = http.StatusOK
 	}
-	a.extend()
 	n, err := a.ResponseWriter.Write(b)
 	a.sent += int64(n)
 	return n, err
 }
-
-// extend gives the client bodyTimeout from now to read more of the response.
-func (a *answer) extend() {
-	_ = a.control.SetWriteDeadline(time.Now().Add(bodyTimeout)) // not every ResponseWriter has one
-}
-
-// Unwrap lets http.ResponseController reach the connection.
-func (a *answer) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // ServeHTTP answers one S3 request. If something fails after the first byte of the response, it panics with
 // [http.ErrAbortHandler] to close the connection.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := p.now()
 	continueEmpty(w, r)
-	a := &answer{ResponseWriter: w, control: http.NewResponseController(w)}
+	a := &answer{ResponseWriter: w}
+	r = r.WithContext(r.Context()) // net/http must see its own body
+	r.Body = clientBody{r.Body}
 	rq := &request{Request: r, id: newRequestID(), query: r.URL.Query(), op: unknownOperation, answer: a}
 	h := w.Header()
 	h.Set("X-Amz-Request-Id", rq.id)
@@ -88,7 +80,6 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Server", "coffer")
 	p.metrics.running.Inc()
 	defer p.metrics.running.Dec()
-	rq.Request = guard(a, r)
 	var err error = errReopening
 	if p.life.TryRLock() {
 		defer p.life.RUnlock()
@@ -163,8 +154,9 @@ func (p *Proxy) authenticate(rq *request) error {
 	return p.authorize(rq)
 }
 
-// run waits until [admission] lets the request run, finds its bucket, and calls its handler.
+// run waits until [admission] lets a verified request run, finds its bucket, and calls its handler.
 func (p *Proxy) run(w http.ResponseWriter, rq *request, handle func(*Proxy, http.ResponseWriter, *request) error) error {
+	serve.Trust(rq.Request)
 	leave, err := p.admit.enter(rq.Context(), rq.who.ID)
 	if err != nil {
 		return err

@@ -82,9 +82,8 @@ func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
 			a.late.Store(true)
 			text = xml.Header
 		}
-		a.extend()
 		_, _ = io.WriteString(a.ResponseWriter, text)
-		_ = a.control.Flush()
+		_ = http.NewResponseController(a.ResponseWriter).Flush()
 	}
 }
 

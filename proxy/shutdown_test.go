@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-
-	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"coffer/internal/serve"
@@ -39,7 +37,7 @@ func TestStopped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		servers.Go(func() error { return serve.HTTP(ctx, l, Server(p, zap.NewNop()), drain) })
+		servers.Go(func() error { return serve.Server{Handler: p, Drain: drain}.Run(ctx, l) })
 		return "http://" + l.Addr().String()
 	}
 	patient, impatient := start(time.Minute), start(time.Second) // on a busy machine, the whole transfer may take seconds
@@ -88,7 +86,7 @@ func TestStopped(t *testing.T) {
 	if err = errors.Join(err, <-ended); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(began); took > bodyTimeout/2 {
+	if took := time.Since(began); took > 30*time.Second {
 		t.Errorf("it took %v to stop", took)
 	}
 	close(gone)

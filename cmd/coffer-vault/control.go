@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	httpserve "coffer/internal/serve"
 	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
@@ -61,7 +62,7 @@ func serveControl(ctx context.Context, dir string, n *node.Node, stop func()) er
 		json.NewEncoder(w).Encode(s)
 	})
 	mux.HandleFunc("POST /stop", func(http.ResponseWriter, *http.Request) { stop() })
-	return serveUntil(ctx, l, mux)
+	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
 
 // serveMetrics answers Prometheus until ctx is done.
@@ -72,16 +73,7 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	return serveUntil(ctx, l, mux)
-}
-
-func serveUntil(ctx context.Context, l net.Listener, h http.Handler) error {
-	s := &http.Server{Handler: h, ReadTimeout: 10 * time.Second}
-	defer context.AfterFunc(ctx, func() { s.Close() })()
-	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
 
 // localStatus is the answer to GET /status on the control socket.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
-	"golang.org/x/net/netutil"
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/scan"
@@ -31,11 +30,8 @@ import (
 	"coffer/upstream"
 )
 
-const (
-	gatewayDrain   = 60 * time.Second // time for running requests when the service stops
-	gatewayWrite   = 60 * time.Second // time for a client to accept a TLS record
-	maxConnections = 2048             // of clients of the gateway
-)
+// gatewayDrain is the time for running requests when the service stops.
+const gatewayDrain = time.Minute
 
 // gateway runs the S3 endpoint. If its settings have a fault, the service still makes backups.
 type gateway struct {
@@ -220,13 +216,13 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 		if all == nil {
 			return nil
 		}
-		l := netutil.LimitListener(all[0], maxConnections)
+		l, s := all[0], serve.Server{Handler: e.Proxy, Drain: gatewayDrain}
 		g.log.Info("gateway", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
-			l = serve.TLS(l, &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}, gatewayWrite)
+			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}
 		}
-		return serve.HTTP(ctx, l, proxy.Server(e.Proxy, g.log), gatewayDrain)
+		return s.Run(ctx, l)
 	})
 	parts.Go(func() error { return e.Run(life) })
 	return parts.Wait()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net"
-	"net/http"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,7 +16,6 @@ import (
 
 const (
 	webDrain = 5 * time.Second  // time for running downloads when the service stops
-	webWrite = 2 * time.Minute  // time for a browser to accept a part of a response
 	webOpens = 10 * time.Second // time to open a port, which may be in use
 )
 
@@ -71,12 +69,7 @@ func (p *webPage) run(ctx context.Context, d *daemon.Daemon) error {
 	servers, ctx := errgroup.WithContext(ctx) // if one server fails, both end
 	for _, l := range all {
 		p.log.Info("local page", zap.Stringer("listen", l.Addr()))
-		servers.Go(func() error {
-			return serve.HTTP(ctx, serve.Listener(l, webWrite), &http.Server{
-				Handler: page, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
-				MaxHeaderBytes: 32 << 10, ErrorLog: zap.NewStdLog(p.log),
-			}, webDrain)
-		})
+		servers.Go(func() error { return serve.Server{Handler: page, Drain: webDrain}.Run(ctx, l) })
 	}
 	for {
 		select {

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"coffer/internal/serve"
 )
 
 // csp allows the page to load its own style sheet, script and pictures, and nothing else.
@@ -61,6 +63,7 @@ func ownRequest(r *http.Request) bool {
 func (w *Web) signedIn(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if w.access.signedIn(r) {
+			serve.Trust(r)
 			next.ServeHTTP(rw, r)
 			return
 		}

@@ -1,12 +1,18 @@
-// Package serve runs an HTTP server until its context is done, and then waits for running requests.
+// Package serve runs all HTTP servers of coffer. They have the same limits against slow and greedy clients, and wait for
+// running requests when they stop.
 package serve
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
+	"net/netip"
+	"os"
 	"sync"
 	"time"
 )
@@ -14,34 +20,84 @@ import (
 // newConnGrace is how long a stopping server waits for the first request of a new connection.
 const newConnGrace = time.Second
 
-// HTTP serves on l until ctx is done. Then it closes l, waits for running requests for at most drain, closes all
-// connections, and returns nil. Until the connections are closed, the contexts of their requests are not done. HTTP
-// replaces s.BaseContext and s.ConnState.
+// Server describes an HTTP server.
+type Server struct {
+	Handler http.Handler
+	Drain   time.Duration // time for running requests when the server stops
+	TLS     *tls.Config   // nil: plain HTTP
+
+	// Other serves application protocols of TLS.NextProtos that are not HTTP. The connection is trusted, so the function
+	// must refuse strangers at once. It is closed when the function returns. With Other, there is no HTTP/2.
+	Other map[string]func(*tls.Conn)
+}
+
+// build returns the http.Server, with all limits that net/http can enforce.
+func (s Server) build() *http.Server {
+	h := &http.Server{
+		Handler: limit(s.Handler), ErrorLog: log.New(panics{}, "", 0),
+		ReadHeaderTimeout: headerTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeaderBytes,
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			if t, ok := c.(*tls.Conn); ok {
+				c = t.NetConn()
+			}
+			return context.WithValue(ctx, connKey{}, c)
+		},
+	}
+	if s.Other != nil {
+		h.TLSNextProto = make(map[string]func(*http.Server, *tls.Conn, http.Handler))
+	}
+	for name, serve := range s.Other {
+		h.TLSNextProto[name] = func(_ *http.Server, c *tls.Conn, _ http.Handler) {
+			c.NetConn().(*conn).trust()
+			serve(c)
+		}
+	}
+	return h
+}
+
+// panics is the log of net/http. It drops mistakes of clients, because strangers could fill the disk with them.
+type panics struct{}
+
+func (panics) Write(b []byte) (int, error) {
+	if bytes.HasPrefix(b, []byte("http: panic")) || bytes.HasPrefix(b, []byte("http2: panic")) {
+		return os.Stderr.Write(b)
+	}
+	return len(b), nil
+}
+
+// Run serves on l until ctx is done. Then it closes l, waits for running requests, closes all connections, and returns
+// nil. Until the connections are closed, the contexts of their requests are not done.
 //
 // [http.Server.Shutdown] is not enough, because it drops the first request of a new connection.
-func HTTP(ctx context.Context, l net.Listener, s *http.Server, drain time.Duration) error {
+func (s Server) Run(ctx context.Context, l net.Listener) error {
+	l = &listener{Listener: l, strangers: make(map[netip.Prefix][]*conn)}
+	if s.TLS != nil {
+		l = tls.NewListener(l, s.TLS)
+	}
 	base, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
-	s.BaseContext = func(net.Listener) context.Context { return base }
+	h := s.build()
+	h.BaseContext = func(net.Listener) context.Context { return base }
 	conns := &connections{busy: make(map[net.Conn]time.Time), changed: make(chan struct{}, 1)}
-	s.ConnState = conns.note
+	h.ConnState = conns.note
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
+	go func() { served <- h.Serve(l) }()
 	select {
 	case err := <-served:
-		return fmt.Errorf("serving on %s: %w", l.Addr(), errors.Join(err, s.Close()))
+		return fmt.Errorf("serving on %s: %w", l.Addr(), errors.Join(err, h.Close()))
 	case <-ctx.Done():
 	}
 	if err := l.Close(); err != nil {
-		return errors.Join(err, s.Close())
+		return errors.Join(err, h.Close())
 	}
 	if err := <-served; !errors.Is(err, net.ErrClosed) { // all connections are known from now on
-		return errors.Join(err, s.Close())
+		return errors.Join(err, h.Close())
 	}
-	s.SetKeepAlivesEnabled(false)
-	conns.drain(drain)
+	h.SetKeepAlivesEnabled(false)
+	conns.drain(s.Drain)
 	cut()
-	if err := s.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+	if err := h.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return err
 	}
 	return nil

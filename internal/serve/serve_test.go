@@ -2,14 +2,11 @@ package serve_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"coffer/internal/serve"
@@ -24,7 +21,7 @@ func start(t *testing.T, h http.Handler, drain time.Duration) (url string, stop 
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- serve.HTTP(ctx, l, &http.Server{Handler: h}, drain) }()
+	go func() { done <- serve.Server{Handler: h, Drain: drain}.Run(ctx, l) }()
 	return "http://" + l.Addr().String(), cancel, done
 }
 
@@ -91,7 +88,7 @@ func TestListenerFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
-	if err := serve.HTTP(t.Context(), l, &http.Server{}, time.Second); err == nil {
+	if err := new(serve.Server).Run(t.Context(), l); err == nil {
 		t.Error("no error for a closed listener")
 	}
 }
@@ -106,7 +103,7 @@ func TestNoneLost(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() {
-			ended <- serve.HTTP(ctx, l, &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok") })}, time.Minute)
+			ended <- serve.Server{Drain: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok") })}.Run(ctx, l)
 		}()
 		// This client connects before the server stops, and sends its request afterwards.
 		c, err := net.Dial("tcp", l.Addr().String())
@@ -149,24 +146,4 @@ func TestSilentClient(t *testing.T) {
 	if took := time.Since(begin); took > 20*time.Second {
 		t.Errorf("ended after %v", took)
 	}
-}
-
-// TestPrompt: if a client does not read, a write to it fails after a while.
-func TestPrompt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, tt := range []struct{ deadline, want time.Duration }{{0, time.Second}, {time.Minute, time.Minute}} {
-			near, far := net.Pipe()
-			c := serve.Prompt(near, time.Second)
-			if tt.deadline > 0 {
-				c.SetDeadline(time.Now().Add(tt.deadline))
-			}
-			began := time.Now()
-			if _, err := c.Write([]byte("x")); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != tt.want {
-				t.Errorf("deadline %v: %v after %v", tt.deadline, err, time.Since(began))
-			}
-			if _, err := far.Read(make([]byte, 1)); err != io.EOF {
-				t.Errorf("deadline %v: the connection is still open: %v", tt.deadline, err)
-			}
-		}
-	})
 }

@@ -104,12 +104,7 @@ func (s *Server) Run(ctx context.Context) error {
 // Serve answers requests on l until ctx is done.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	s.c.Log.Info("metrics", zap.Stringer("listen", l.Addr()))
-	return serve.HTTP(ctx, l, &http.Server{
-		Handler:           s,
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       time.Minute,
-		MaxHeaderBytes:    16 << 10,
-	}, time.Second)
+	return serve.Server{Handler: s, Drain: time.Second}.Run(ctx, l)
 }
 
 func loopback(host string) bool {

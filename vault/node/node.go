@@ -48,7 +48,6 @@ type Node struct {
 	self      protocol.Server
 	ledger    *ledger.Ledger
 	manifests *manifests
-	http      *http.Server
 	pairing   pairing
 	metrics   metrics
 	busy      chan struct{} // a slot for each request
@@ -83,7 +82,6 @@ func New(c Config) (*Node, error) {
 	}
 	n.ledger.NoDelays = c.NoDelays
 	n.metrics = newMetrics(c.Metrics, n)
-	n.http = n.server()
 	return n, nil
 }
 
@@ -93,11 +91,7 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var all sync.WaitGroup
-	all.Go(func() {
-		if err := n.http.ServeTLS(newListener(n.c.Listener, maxConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
-			cancel(err)
-		}
-	})
+	all.Go(func() { cancel(n.server().Run(ctx, n.c.Listener)) })
 	all.Go(func() {
 		n.ledger.Run(ctx, func(err error) { n.c.Log.Warn("destroying keys; trying again in 10 seconds", zap.Error(err)) })
 	})
@@ -114,10 +108,6 @@ func (n *Node) Run(ctx context.Context) error {
 			cancel(err)
 		}
 	}
-	drain, stop := context.WithTimeout(context.Background(), 5*time.Second)
-	defer stop()
-	n.http.Shutdown(drain)
-	n.http.Close()
 	all.Wait()
 	err := n.ledger.Close()
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {

@@ -10,23 +10,23 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/internal/serve"
 	"coffer/raftstore"
 	"coffer/vault/ledger"
 	"coffer/vault/protocol"
 )
 
 const (
-	maxConnections = 1024 // a stranger can make each use 200 KB
-	maxRequests    = 512  // requests at once; the server refuses others with Busy
-	maxAsking      = 16   // requests at once that ask other servers for a box
-	maxVouched     = 100  // new boxes without an invitation at once; then one every 10 s
-	orderTime      = 10 * time.Second
-	maxAhead       = 24 * time.Hour // how far the time in a record's number may be ahead of the clock and of the last record
+	maxRequests = 512 // requests at once; the server refuses others with Busy
+	maxAsking   = 16  // requests at once that ask other servers for a box
+	maxVouched  = 100 // new boxes without an invitation at once; then one every 10 s
+	orderTime   = 10 * time.Second
+	maxAhead    = 24 * time.Hour // how far the time in a record's number may be ahead of the clock and of the last record
 )
 
 // server returns the HTTP server. Clients and other servers use the same port: Raft has its own TLS application
 // protocol.
-func (n *Node) server() *http.Server {
+func (n *Node) server() serve.Server {
 	mux := http.NewServeMux()
 	handle(n, mux, protocol.PathRead, func(_ *http.Request, q *protocol.Read) (*protocol.Contents, error) { return n.ledger.Read(q) })
 	handle(n, mux, protocol.PathPut, n.put)
@@ -40,23 +40,17 @@ func (n *Node) server() *http.Server {
 	handle(n, mux, protocol.PathStatus, func(*http.Request, *protocol.ReadStatus) (*protocol.Status, error) { return n.Status(), nil })
 	handle(n, mux, protocol.PathCount, n.count)
 	handle(n, mux, protocol.PathChange, n.change)
-	return &http.Server{
-		Handler: mux,
-		TLSConfig: &tls.Config{
+	return serve.Server{
+		Handler: mux, Drain: 5 * time.Second,
+		TLS: &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{n.c.Certificate},
 			ClientAuth: tls.RequestClientCert, NextProtos: []string{"http/1.1", raftstore.Protocol},
 		},
-		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){
-			raftstore.Protocol: func(_ *http.Server, conn *tls.Conn, _ http.Handler) {
-				if l := n.log.Load(); l != nil {
-					conn.NetConn().(*clientConn).forget()
-					l.Serve(conn)
-				}
-			},
-		},
-		ReadHeaderTimeout: 10 * time.Second, // also for the TLS handshake
-		ReadTimeout:       30 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 8 << 10,
-		ErrorLog: zap.NewStdLog(zap.NewNop()), // otherwise, strangers could fill the disk with errors
+		Other: map[string]func(*tls.Conn){raftstore.Protocol: func(conn *tls.Conn) {
+			if l := n.log.Load(); l != nil {
+				l.Serve(conn)
+			}
+		}},
 	}
 }
 

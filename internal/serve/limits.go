@@ -1,0 +1,97 @@
+package serve
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"time"
+)
+
+// The limits of every server. A handler may work for as long as it needs.
+const (
+	maxConnections = 1024 // a stranger can make each use 200 KB
+	maxStreams     = 100  // requests at once on a connection with HTTP/2
+	maxHeaderBytes = 32 << 10
+
+	headerTime   = 10 * time.Second // for the headers of a request, and for the TLS handshake
+	strangerTime = 30 * time.Second // for the whole body of a request, unless the client is trusted
+	maxPause     = time.Minute      // while a client sends a body or receives a response
+	idleTime     = 2 * time.Minute  // between two requests
+)
+
+// connKey is the key of a *conn in the context of a request.
+type connKey struct{}
+
+// Trust records that the client of r has proved who it is. Its connection is no longer closed to make room for another
+// one. It may send a body for any time, if it does not pause for a minute.
+func Trust(r *http.Request) {
+	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
+		c.trust()
+	}
+}
+
+// Conn returns the connection of r as the listener has accepted it, or nil if [Server.Run] has not received r.
+func Conn(r *http.Request) net.Conn {
+	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
+		return c.Conn
+	}
+	return nil
+}
+
+// limit sets the deadlines for the bodies of requests and responses. The errors of control need no check: a deadline
+// can always be set while the connection is open.
+func limit(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		if r.Body != http.NoBody {
+			b := &body{r.Body, control, r.Context().Value(connKey{}).(*conn), time.Now().Add(strangerTime)}
+			if r.ProtoMajor == 1 { // if the handler does not read the body, net/http does
+				_ = control.SetReadDeadline(b.until)
+			}
+			r = r.WithContext(r.Context()) // net/http must see its own body, or it reads all of it before it sends an error
+			r.Body = b
+		}
+		if r.ProtoMajor == 2 { // a client can stop one response, and still read from the connection
+			s := stream{w, control}
+			defer s.extend() // for the end of the response, which is in a buffer
+			w = s
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// body is the body of a request. If the client is too slow, Read returns [os.ErrDeadlineExceeded].
+type body struct {
+	io.ReadCloser
+	control *http.ResponseController
+	conn    *conn
+	until   time.Time // the deadline for a stranger
+}
+
+func (b *body) Read(p []byte) (int, error) {
+	if b.conn.trusted.Load() {
+		b.until = time.Now().Add(maxPause)
+	}
+	_ = b.control.SetReadDeadline(b.until)
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF { // net/http now reads only to notice that the client hangs up, and a timeout would look the same
+		_ = b.control.SetReadDeadline(time.Time{})
+	}
+	return n, err
+}
+
+// stream is a response with HTTP/2.
+type stream struct {
+	http.ResponseWriter
+	control *http.ResponseController
+}
+
+func (s stream) extend() { _ = s.control.SetWriteDeadline(time.Now().Add(maxPause)) }
+
+func (s stream) Write(b []byte) (int, error) {
+	s.extend()
+	return s.ResponseWriter.Write(b)
+}
+
+// Unwrap lets [http.ResponseController] reach the connection.
+func (s stream) Unwrap() http.ResponseWriter { return s.ResponseWriter }

@@ -1,0 +1,117 @@
+package serve
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// listener keeps at most maxConnections open. When another one arrives, it closes the oldest untrusted connection of
+// the address that has the most of them. So a stranger who opens many loses only his own. IPv6 addresses count by their
+// /64 network.
+type listener struct {
+	net.Listener
+
+	mu        sync.Mutex
+	open      int
+	strangers map[netip.Prefix][]*conn // oldest first
+}
+
+// Accept implements [net.Listener].
+func (l *listener) Accept() (net.Conn, error) {
+	accepted, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{Conn: accepted, l: l, from: network(accepted.RemoteAddr())}
+	l.mu.Lock()
+	l.strangers[c.from] = append(l.strangers[c.from], c)
+	var victim *conn
+	if l.open++; l.open > maxConnections {
+		most := l.strangers[c.from]
+		for _, all := range l.strangers {
+			if len(all) >= len(most) && all[0] != c {
+				most = all
+			}
+		}
+		victim = most[0]
+	}
+	l.mu.Unlock()
+	if victim != nil {
+		victim.Close()
+	}
+	return c, nil
+}
+
+func network(a net.Addr) netip.Prefix {
+	address, _ := netip.ParseAddrPort(a.String())
+	ip := address.Addr().Unmap().WithZone("")
+	p, _ := ip.Prefix(min(ip.BitLen(), 64))
+	return p
+}
+
+// conn is a connection of a listener.
+type conn struct {
+	net.Conn
+	l       *listener
+	from    netip.Prefix
+	trusted atomic.Bool // see Trust
+	closed  atomic.Bool
+	bound   atomic.Bool // a write deadline is set
+}
+
+func (c *conn) trust() {
+	if !c.trusted.Swap(true) {
+		c.leave(0)
+	}
+}
+
+// Close implements [net.Conn].
+func (c *conn) Close() error {
+	if !c.closed.Swap(true) {
+		c.leave(1)
+	}
+	return c.Conn.Close()
+}
+
+// leave removes c from the strangers, and frees places for other connections.
+func (c *conn) leave(places int) {
+	l := c.l
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open -= places
+	l.strangers[c.from] = slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
+	if len(l.strangers[c.from]) == 0 {
+		delete(l.strangers, c.from)
+	}
+}
+
+// SetDeadline implements [net.Conn].
+func (c *conn) SetDeadline(t time.Time) error {
+	c.bound.Store(!t.IsZero())
+	return c.Conn.SetDeadline(t)
+}
+
+// SetWriteDeadline implements [net.Conn].
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.bound.Store(!t.IsZero())
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// Write fails after maxPause, unless another deadline is set. A limit for responses would not be enough, because TLS
+// also writes when a client asks for new keys (RFC 8446, 4.6.3).
+func (c *conn) Write(b []byte) (int, error) {
+	if !c.bound.Load() {
+		if err := c.Conn.SetWriteDeadline(time.Now().Add(maxPause)); err != nil {
+			return 0, err
+		}
+	}
+	n, err := c.Conn.Write(b)
+	if err != nil {
+		c.Close() // otherwise, TLS would continue to read
+	}
+	return n, err
+}
