@@ -84,6 +84,9 @@ type Config struct {
 	// solve the problem, the error has an [upstream.Hint].
 	Open func(ctx context.Context, target string) (Repo, error)
 	Key  Key
+	// Inspect runs whenever a target is connected, even if backups are paused or locked. It returns news for the user,
+	// or "". It may be nil.
+	Inspect func(target string) string
 	// Hold returns why backups over the network must wait, such as "on battery", or "".
 	Hold func() string
 	// Problems returns the problems that other parts of the process know.
@@ -243,6 +246,7 @@ func (d *Daemon) replace(s Settings) {
 		if now.running[name] = old.running[name]; t == nil || t.c != c {
 			t = newTarget(d, c)
 			start(name, t.scheduler.run)
+			t.inspect()
 		}
 		t.scheduler.reload(s.Tasks)
 		now.targets = append(now.targets, t)

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,6 +56,8 @@ func TestPluggedIn(t *testing.T) {
 	c := alone(t.TempDir())
 	c.Settings = Settings{Folders: []Folder{docs}, Targets: []Target{{Name: "Backup", Kind: "USB disk", Disk: uuid}}}
 	c.Open, c.Notify, c.Started = open, news.tell, func() { close(started) }
+	var inspected atomic.Int32
+	c.Inspect = func(string) string { inspected.Add(1); return "" }
 	d := New(c)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
@@ -109,6 +112,9 @@ func TestPluggedIn(t *testing.T) {
 				t.Fatalf("headline %+v", d.Status().Headline)
 			}
 		}
+	}
+	if n := inspected.Load(); n != 2 {
+		t.Errorf("the disk was plugged in twice, and inspected %d times", n)
 	}
 	news.mu.Lock()
 	defer news.mu.Unlock()

@@ -139,13 +139,13 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 		return p, true
 	}
 	for _, b := range t.Backups {
-		if b.Failures == 0 || t.works() {
+		if b.Failures == 0 || t.works() && b.cause != "full" { // a small folder may still fit on a full disk
 			continue
 		}
 		p.Kind, p.Cause, p.Hint, p.After = "failing", b.cause, b.Hint, failingTold
 		p.Text = fmt.Sprintf("Nothing has reached %q%s: %s.", t.Name, since, b.Error)
 		if b.cause == "full" || b.cause == "read-only" {
-			p.Text = fmt.Sprintf("%q is %s.", t.Name, b.cause)
+			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, elsewhere(st, now))
 		}
 		return p, true
 	}
@@ -168,6 +168,17 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	return p, false
 }
 
+// elsewhere names a target where all folders are up to date, as the end of a sentence. It returns "" if there is none.
+func elsewhere(st *Status, now time.Time) string {
+	for _, t := range st.Targets {
+		behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.upToDate(t.Here, now) })
+		if !behind && (t.Here || !t.Seen.IsZero()) && len(upkeepProblems(&t)) == 0 {
+			return fmt.Sprintf("; %q has everything", t.Name)
+		}
+	}
+	return ""
+}
+
 // works reports whether the last backup of any folder succeeded. If so, the target is not the cause when another folder
 // fails.
 func (t *TargetStatus) works() bool {
@@ -188,7 +199,7 @@ func upkeepProblems(t *TargetStatus) (all []Problem) {
 // folderProblems reports a folder that fails although its target works.
 func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) {
 	for _, t := range st.Targets {
-		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool { return b.Folder == f.Name && b.Failures > 0 })
+		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool { return b.Folder == f.Name && b.Failures > 0 && b.cause != "full" })
 		if i < 0 || !t.works() || !t.Here {
 			continue
 		}

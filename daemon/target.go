@@ -31,13 +31,14 @@ const (
 
 // target runs the backups and the tasks of one [Target].
 type target struct {
-	d         *Daemon
-	c         Target
-	scheduler *taskScheduler
-	looking   sync.Mutex // held while look waits for the folder; protects looked
-	looked    time.Time
-	places    chan struct{} // has room for the running backups
-	long      chan struct{} // has room for one long backup; see place
+	d          *Daemon
+	c          Target
+	scheduler  *taskScheduler
+	looking    sync.Mutex // held while look waits for the folder; protects looked
+	looked     time.Time
+	inspecting sync.Mutex    // held during Config.Inspect
+	places     chan struct{} // has room for the running backups
+	long       chan struct{} // has room for one long backup; see place
 
 	mu        sync.Mutex
 	here      bool // the disk is mounted, or the folder existed at the last access
@@ -140,7 +141,24 @@ func (t *target) returned() {
 		e.Result = fmt.Sprintf("The folder of %q is back", t.c.Name)
 	}
 	t.d.events.publish(e)
+	t.inspect()
 	t.catchUp(0)
+}
+
+// inspect runs [Config.Inspect] in the background. Until it ends, the disk is not safe to remove.
+func (t *target) inspect() {
+	if t.d.c.Inspect == nil || t.c.Network || !t.isHere() {
+		return
+	}
+	done := t.use()
+	go func() { // the service does not wait for it, because a network share may hang
+		defer done()
+		t.inspecting.Lock()
+		defer t.inspecting.Unlock()
+		if text := t.d.c.Inspect(t.c.Name); text != "" {
+			t.d.news(text)
+		}
+	}()
 }
 
 // look checks whether the folder of the target still exists, so that the status is up to date.
@@ -237,17 +255,25 @@ func (t *target) mount() {
 // on reports whether d is the target's disk.
 func (t *target) on(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.c.Disk) }
 
-// work counts a backup or a task at the target. The caller calls done at the end. The last done flushes the disk.
+// work is [target.use] for a backup or a task. It asks the user to keep a new disk plugged in.
 func (t *target) work() (done func()) {
+	done = t.use()
 	t.mu.Lock()
-	t.working++
-	t.flushed = false
 	tell := !t.came.IsZero() && !t.told
 	t.told = t.told || tell
 	t.mu.Unlock()
 	if tell {
 		t.d.news(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.c.Name))
 	}
+	return done
+}
+
+// use counts a user of the target. The caller calls done at the end. The last done flushes the disk.
+func (t *target) use() (done func()) {
+	t.mu.Lock()
+	t.working++
+	t.flushed = false
+	t.mu.Unlock()
 	return func() {
 		t.mu.Lock()
 		t.working--

@@ -8,8 +8,6 @@ import (
 	"io"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -60,9 +58,6 @@ func (t *Target) Backup(ctx context.Context, f config.Folder, o backup.BackupOpt
 		s, r, err := t.backup(ctx, repo, f, o)
 		if ctx.Err() != nil {
 			return s, r, err
-		}
-		if err := t.updatePrograms(); err != nil {
-			t.m.options.Log.Warn("the restore programs on the disk are old", zap.String("target", t.Name), zap.Error(err))
 		}
 		if err == nil { // after an error, do not write there: the folder may be the mount point of an unplugged disk
 			t.explain()

@@ -62,6 +62,7 @@ func (m *Machine) Findings(ctx context.Context) []Finding {
 	for _, t := range m.targets {
 		f.target(ctx, t)
 	}
+	f.all = append(f.all, m.SameDisk()...)
 	f.vault(ctx)
 	f.secrets()
 	f.room()

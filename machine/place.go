@@ -76,6 +76,46 @@ func NewTarget(address string) (config.Target, error) {
 	return t, nil
 }
 
+// SameDisk returns a warning for each target that is on the same physical disk as a folder that is backed up. It
+// accesses no network disk.
+func (m *Machine) SameDisk() (all []Finding) {
+	for _, t := range m.targets {
+		all = append(all, t.SameDisk()...)
+	}
+	return all
+}
+
+// SameDisk is [Machine.SameDisk] for one target.
+func (t *Target) SameDisk() []Finding {
+	own := drives(t.Dir())
+	if len(own) == 0 || !hasBackups(t.Dir()) { // an empty mount point is not the disk that belongs there
+		return nil
+	}
+	for _, f := range t.m.Settings.Folders {
+		if len(f.Command) > 0 || f.Bucket != "" {
+			continue
+		}
+		if slices.ContainsFunc(drives(f.Path), func(d string) bool { return slices.Contains(own, d) }) {
+			return []Finding{{Check: "disk", State: "warning", Fix: "Back up to another disk or a bucket: coffer target add",
+				Text: fmt.Sprintf("%q is on the same disk as %s, so it is no backup if this disk fails", t.Name, f.Name)}}
+		}
+	}
+	return nil
+}
+
+// drives returns the physical drives that store path. It returns nil if path does not exist, because the disk that
+// belongs there may be unplugged.
+func drives(path string) []string {
+	if path == "" || config.OnShare(path) {
+		return nil
+	}
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return nil
+	}
+	return disk.Drives(path)
+}
+
 // hasBackups reports whether a folder is a target. Names in a target may end with "=".
 func hasBackups(path string) bool {
 	file := filepath.Join(path, keyring.ProfileName)

@@ -3,9 +3,11 @@ package machine
 import (
 	"bytes"
 	"errors"
-	"io/fs"
+	"fmt"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
 
 	"go.uber.org/zap"
 
@@ -59,24 +61,90 @@ func (t *Target) TakesPrograms() bool {
 	return err == nil && t.Dir() != "" && exists(filepath.Join(from, programsNote)) && disk.Portable(t.Dir())
 }
 
-// AddPrograms copies the restore programs next to the backups. It writes programsNote last, because updatePrograms
-// compares only this file.
+// AddPrograms copies the restore programs next to the backups.
 func (t *Target) AddPrograms() error {
 	from, err := programs()
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = copyPrograms(from, t.Dir())
 	}
-	err = filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
-		rel, _ := filepath.Rel(from, path)
-		if err != nil || d.IsDir() || rel == programsNote {
-			return err
+	return err
+}
+
+// CheckPrograms compares the restore programs at the target with those of this machine, and replaces those that differ.
+// Someone who had the disk could have changed them to steal the next key that is typed, and an old program might not
+// read new backups. It returns a message for the user, or "" if nothing differed. Without programs at the target or on
+// this machine, it does nothing.
+func (t *Target) CheckPrograms() string {
+	from, err := programs()
+	dir := t.Dir()
+	if err != nil || dir == "" || !exists(filepath.Join(from, programsNote)) || len(programsIn(dir)) == 0 {
+		return ""
+	}
+	switch changed, err := copyPrograms(from, dir); {
+	case err != nil:
+		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. coffer cannot replace them: %v.", t.Name, err)
+	case changed:
+		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. This is normal after an update of coffer.", t.Name)
+	}
+	return ""
+}
+
+// programsFolder contains a program for each system. restore.sh runs the one that "uname" names.
+const programsFolder = "restore"
+
+var programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+
+// programsIn lists the files in dir that a person would run to restore, with relative paths. Other files may belong to
+// the user.
+func programsIn(dir string) (found []string) {
+	for _, folder := range []string{".", programsFolder} {
+		if info, err := os.Stat(filepath.Join(dir, folder)); err != nil || !info.IsDir() {
+			continue
 		}
-		return copyProgram(path, filepath.Join(t.Dir(), rel))
-	})
-	if err != nil {
-		return err
+		entries, _ := os.ReadDir(filepath.Join(dir, folder))
+		for _, e := range entries {
+			if name := path.Join(folder, e.Name()); programName.MatchString(name) {
+				found = append(found, name)
+			}
+		}
 	}
-	return copyProgram(filepath.Join(from, programsNote), filepath.Join(t.Dir(), programsNote))
+	return found
+}
+
+// copyPrograms makes the programs and programsNote in the folder to equal to those in from. It first removes all that
+// differ, so that none of them stays if the disk is full.
+func copyPrograms(from, to string) (changed bool, err error) {
+	remove := func(name string) {
+		changed, err = true, errors.Join(err, os.Remove(filepath.Join(to, name)))
+	}
+	if info, e := os.Lstat(filepath.Join(to, programsFolder)); e == nil && !info.IsDir() { // a symlink could lead to any folder
+		if remove(programsFolder); err != nil {
+			return true, err
+		}
+	}
+	same := make(map[string]bool)
+	for _, name := range append(programsIn(to), programsNote) {
+		if same[name] = sameContent(filepath.Join(from, name), filepath.Join(to, name)); !same[name] && exists(filepath.Join(to, name)) {
+			remove(name)
+		}
+	}
+	for _, name := range append(programsIn(from), programsNote) {
+		if !same[name] {
+			changed, err = true, errors.Join(err, copyProgram(filepath.Join(from, name), filepath.Join(to, name)))
+		}
+	}
+	return changed, err
+}
+
+// sameContent reports whether other is a regular file with the content of own.
+func sameContent(own, other string) bool {
+	want, err := os.ReadFile(own)
+	info, e := os.Lstat(other)
+	if err != nil || e != nil || !info.Mode().IsRegular() || info.Size() != int64(len(want)) {
+		return false
+	}
+	got, err := os.ReadFile(other)
+	return err == nil && bytes.Equal(got, want)
 }
 
 func copyProgram(from, to string) error {
@@ -88,28 +156,4 @@ func copyProgram(from, to string) error {
 		return err
 	}
 	return durable.WriteFile(to, b, 0o700)
-}
-
-// updatePrograms replaces restore programs of another version. An old program might not read
-// new backups.
-func (t *Target) updatePrograms() error {
-	if t.Dir() == "" || !exists(filepath.Join(t.Dir(), "restore.sh")) {
-		return nil // the user did not want restore programs there
-	}
-	there, err := os.ReadFile(filepath.Join(t.Dir(), programsNote))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	from, e := programs()
-	if err := errors.Join(err, e); err != nil {
-		return err
-	}
-	here, err := os.ReadFile(filepath.Join(from, programsNote))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && bytes.Equal(here, there) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return t.AddPrograms()
 }

@@ -64,6 +64,11 @@ func (a *app) backup(ctx context.Context, m *machine.Machine, paths []string, ke
 		return err
 	}
 	err = errors.Join(a.answer(results), a.reportBackups(results))
+	for _, t := range m.Targets() { // without the service, nothing else notices that a disk was plugged in
+		if text := t.CheckPrograms(); text != "" {
+			a.note("! %s", text)
+		}
+	}
 	if alone && slices.ContainsFunc(m.Targets(), (*machine.Target).NeedsKey) { // "coffer key replace" was not finished
 		if _, failed := a.replaceKeys(ctx, m); failed != nil {
 			a.printError(failed) // the exit status is that of the backup

@@ -130,6 +130,29 @@ func TestUnusualSettings(t *testing.T) {
 	}
 }
 
+// A target on the disk of the files is allowed, with a warning. A symlink does not hide it, and another disk gets none.
+func TestSameDisk(t *testing.T) {
+	p, other := newPerson(t), testuser.PlugIn(t, "Backup")
+	if err := os.Symlink(t.TempDir(), filepath.Join(other.Path, "link")); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		warnings int
+		args     []string
+	}{
+		{1, []string{"setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key")}},
+		{0, []string{"target", "add", other.Path}},
+		{1, []string{"status"}},
+		{1, []string{"target", "add", filepath.Join(other.Path, "link")}},
+		{2, []string{"status", "--full"}},
+	} {
+		out, err := p.command(tt.args...).CombinedOutput()
+		if strings.Count(string(out), "is on the same disk as ~,") != tt.warnings || err != nil && tt.args[0] != "status" { // no service runs
+			t.Errorf("coffer %v: %v, want %d warnings:\n%s", tt.args, err, tt.warnings, out)
+		}
+	}
+}
+
 // A machine whose key file is damaged says how to get the key back.
 func TestDamagedKeyFile(t *testing.T) {
 	p := ready(t)

@@ -101,6 +101,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err := a.offerPrograms(ctx, m.Targets()[0], f.programs || f.yes); err != nil {
 		return err
 	}
+	a.warn(m.SameDisk())
 	return a.begin(ctx, m, &f.password)
 }
 

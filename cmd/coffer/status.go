@@ -35,7 +35,7 @@ type status struct {
 	Text     string            `json:"text"`
 	Service  *daemon.Status    `json:"service" jsonschema:"nullable"` // null: it does not run
 	Targets  []target          `json:"targets"`
-	Findings []machine.Finding `json:"findings,omitempty"` // without --full, only a replacement of the key that is not finished
+	Findings []machine.Finding `json:"findings,omitempty"` // without --full, only those that need no request
 }
 
 func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool) error {
@@ -55,7 +55,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 	if full || forBug {
 		s.Findings = m.Findings(ctx)
 	} else {
-		s.Findings = m.Unfinished()
+		s.Findings = append(m.Unfinished(), m.SameDisk()...)
 	}
 	if forBug {
 		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))
@@ -162,5 +162,12 @@ func printFindings(w io.Writer, all []machine.Finding) {
 		if f.Fix != "" {
 			fmt.Fprintf(w, "    %s\n", human.Printable(f.Fix))
 		}
+	}
+}
+
+// warn shows findings that do not stop a command.
+func (a *app) warn(all []machine.Finding) {
+	for _, f := range all {
+		a.note("! %s\n  %s", human.Sentence(f.Text), f.Fix)
 	}
 }

@@ -94,6 +94,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
+	a.warn(added.SameDisk())
 	if err := a.offerPrograms(ctx, added, programs); err != nil {
 		return err
 	}

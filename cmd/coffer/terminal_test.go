@@ -70,7 +70,7 @@ func (p *person) run(status int, args ...string) string {
 	if got := cmd.ProcessState.ExitCode(); got != status {
 		p.t.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, out)
 	}
-	return strings.Replace(string(out), "  Changed ~/.config/coffer/coffer.toml.\n", "", 1) // only root sees this line
+	return testuser.Ordinary(string(out))
 }
 
 // sees runs coffer and compares what it prints with lines of a transcript.

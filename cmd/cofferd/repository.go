@@ -138,6 +138,15 @@ func (r *repository) problems() (all []daemon.Problem) {
 // keyTold is the time that a replacement of the key may take before the user gets a message.
 const keyTold = 3 * 24 * time.Hour
 
+// checkPrograms implements [daemon.Config.Inspect].
+func (r *repository) checkPrograms(target string) string {
+	t, err := r.machine().Target(target)
+	if err != nil {
+		return "" // it was removed from the settings
+	}
+	return t.CheckPrograms()
+}
+
 // targetRepo implements [daemon.Repo].
 type targetRepo struct{ *machine.Target }
 

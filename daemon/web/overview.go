@@ -49,6 +49,9 @@ func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
 			b.Rest = append(b.Rest, p)
 		}
 	}
+	for _, f := range w.c.Machine().SameDisk() { // not a problem of the service, because the user would be reminded of it
+		b.Rest = append(b.Rest, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
+	}
 	for _, t := range st.Targets {
 		b.Targets = append(b.Targets, describeTarget(t, now))
 	}

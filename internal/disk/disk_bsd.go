@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +39,18 @@ func List() ([]Disk, error) {
 		all = append(all, d)
 	}
 	return all, nil
+}
+
+// drive finds disk3 in /dev/disk3s5, and ada0 in /dev/ada0p2.
+var drive = regexp.MustCompile(`^/dev/[a-z]+[0-9]+`)
+
+// Drives returns the name of the drive that stores path. It returns nil if this is unknown, as on a network disk.
+func Drives(path string) []string {
+	var st unix.Statfs_t
+	if unix.Statfs(path, &st) != nil {
+		return nil
+	}
+	return drive.FindStringSubmatch(unix.ByteSliceToString(st.Mntfromname[:]))
 }
 
 func syncFS(int) error { return unix.Sync() }

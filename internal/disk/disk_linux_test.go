@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,6 +73,37 @@ func TestPlugged(t *testing.T) {
 	cancel()
 	if err := <-watching; err != nil {
 		t.Error(err)
+	}
+}
+
+// Partitions, bind mounts and subvolumes are on the drive that contains them. A file system may span two drives.
+func TestDrives(t *testing.T) {
+	dir := t.TempDir()
+	sh := func(script string) string { return run(t, "bash", "-euc", `cd "$0"; `+script, dir) }
+	var loops []string
+	for _, image := range []string{"one", "two"} {
+		loop := sh("truncate -s 300M " + image + "; losetup --find --show --partscan " + image)
+		t.Cleanup(func() { run(t, "losetup", "--detach", loop) })
+		loops = append(loops, filepath.Base(loop))
+	}
+	t.Cleanup(func() { sh("umount --quiet sub 'bound here' btrfs ext4 || true") })
+	sh(`a=/dev/` + loops[0] + ` b=/dev/` + loops[1] + `; addpart $a 1 2048 32768; addpart $a 2 40960 500000
+		mkfs.ext4 -q ${a}p1; mkfs.btrfs -q ${a}p2 $b; mkdir ext4 btrfs sub 'bound here'
+		mount ${a}p1 ext4; mkdir ext4/in; mount --bind ext4/in 'bound here'
+		mount -o device=$b ${a}p2 btrfs; btrfs subvolume create btrfs/home; mount -o subvol=home ${a}p2 sub`)
+	for path, want := range map[string][]string{"ext4/absent": loops[:1], "bound here": loops[:1], "btrfs/home": loops, "sub/absent": loops, "ext42": Drives(dir)} {
+		if got := Drives(filepath.Join(dir, path)); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+			t.Errorf("%s is on %q, want %q", path, got, want)
+		}
+	}
+	if got := Drives("/proc/self"); got != nil { // like a network disk, it has no device
+		t.Errorf("/proc is on %q", got)
+	}
+
+	// LUKS on LVM on a partition, as sysfs shows it. Not every kernel that runs tests has the device mapper.
+	sh(`mkdir -p sda/sda3 dm-0/slaves dm-1/slaves; touch sda/sda3/partition; ln -s ../../sda/sda3 dm-0/slaves; ln -s ../../dm-0 dm-1/slaves`)
+	if got := drivesOf(filepath.Join(dir, "dm-1")); !slices.Equal(got, []string{"sda"}) {
+		t.Errorf("dm-1 is on %q", got)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"unsafe"
 
@@ -50,6 +51,14 @@ func drive(name string) (d Disk, ok bool) {
 	d.ReadOnly = flags&windows.FILE_READ_ONLY_VOLUME != 0
 	d.External = kind == windows.DRIVE_REMOVABLE || !strings.EqualFold(name, os.Getenv("SystemDrive")) // USB disks count as fixed
 	return d, true
+}
+
+// Drives returns a name for the volume that stores path. It returns nil for a network disk.
+func Drives(path string) []string {
+	if d, ok := drive(filepath.VolumeName(path)); ok {
+		return []string{d.UUID}
+	}
+	return nil
 }
 
 // ntfsSerial returns the whole serial number of a volume. GetVolumeInformation returns only one half of it.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"coffer/internal/testuser"
 )
 
 // All commands in the quick start work, in their order.
@@ -35,6 +37,7 @@ export COFFER_CONFIG=$HOME/.config/coffer/coffer.toml
 	}
 	_, port, _ := strings.Cut(freeAddress(t), ":")
 	script = strings.ReplaceAll(script, "9421", port) // another program may use this port
+	script = strings.ReplaceAll(script, "/media/anna/Backup", testuser.PlugIn(t, "Backup").Path)
 	// A person types slowly enough for the service to start.
 	script = regexp.MustCompile(`(?m)^cofferd .*$`).ReplaceAllString(script, "$0\nuntil ! coffer status | grep 'does not run' >/dev/null; do sleep 0.1; done")
 

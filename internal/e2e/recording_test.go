@@ -44,7 +44,7 @@ func TestRecording(t *testing.T) {
 			dialogue = dialogue[2:]
 		}
 		s.Ends(0)
-		screen.WriteString(strings.Replace(s.Text(), "  Changed ~/coffer.toml.\n", "", 1)) // only a test keeps its settings there
+		screen.WriteString(testuser.Ordinary(s.Text()))
 		return s.Text()
 	}
 	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestDiskRestoresItself restores an exFAT disk in a root directory that has a shell, the disk
@@ -50,8 +51,32 @@ func TestDiskRestoresItself(t *testing.T) {
 	m.must(m.path("usr/bin/coffer"), "restore", m.path("docs"), "--to", m.path("disk"))
 	bash(`cd disk/docs; test "$(cat README %72eadme 'at 12%3A00')" = "READMEreadmeat 12:00"; test -e %FF; rm -r ../docs`)
 
-	// After an update of the package, the next backup also updates the programs on the disk.
-	bash(`echo newer >> "usr/lib/coffer/restore/READ ME.txt"; echo newer > docs/letter`)
-	m.must(m.path("usr/bin/coffer"), "backup")
-	bash(`cmp "usr/lib/coffer/restore/READ ME.txt" "disk/READ ME.txt"`)
+	// Someone changes the programs. The next backup puts the real ones back, and keeps the user's files.
+	const same = `diff -r -x notes usr/lib/coffer/restore/restore disk/restore; for f in restore.sh "READ ME.txt"; do cmp "usr/lib/coffer/restore/$f" "disk/$f"; done
+		test ! -e disk/restore.exe; test -e disk/restore/notes`
+	for _, change := range []string{
+		`echo mine >disk/restore/notes; echo steal >disk/restore.sh`,
+		`printf X | dd conv=notrunc status=none bs=1 seek=99999 of=$(echo disk/restore/Linux-*)`,
+		`rm disk/restore.sh "disk/READ ME.txt"; echo steal | tee disk/RESTORE.EXE disk/restore/Darwin-arm64`,
+		`echo newer >>"usr/lib/coffer/restore/READ ME.txt"`,
+		``,
+	} {
+		bash(change)
+		if out, errOut, code := m.run(m.path("usr/bin/coffer"), "backup"); code != 0 || strings.Contains(errOut, "has replaced the restore programs") != (change != "") {
+			t.Errorf("%s: exit status %d\n%s%s", change, code, out, errOut)
+		}
+		bash(same)
+	}
+
+	// The service compares them, too.
+	copyFile(t, program(t, "cofferd"), m.path("usr/bin/cofferd"), 0o755)
+	service := exec.CommandContext(t.Context(), m.path("usr/bin/cofferd"))
+	service.Env = m.env
+	replaced := func() bool { b, _ := os.ReadFile(m.path("disk/restore.sh")); return strings.HasPrefix(string(b), "#!") }
+	bash(`echo steal >disk/restore.sh`)
+	if err := service.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = service.Wait() })
+	eventually(t, "the program is replaced at the start", time.Minute, replaced)
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -75,3 +76,9 @@ func (d *Disk) Unplug() {
 	d.t.Helper()
 	d.run("umount", "--lazy", d.Path)
 }
+
+var artefacts = regexp.MustCompile(`(?m)^(  Changed ~/(\.config/coffer/)?coffer\.toml\.|(\n  )?! .* is on the same disk as .*\n.*)\n`)
+
+// Ordinary removes the lines that coffer prints only because a test keeps its targets next to its files, and its
+// settings in an unusual file.
+func Ordinary(output string) string { return artefacts.ReplaceAllString(output, "") }

@@ -1,0 +1,25 @@
+package daemon
+
+import (
+	"testing"
+	"time"
+)
+
+// A full disk is one problem, also if a small folder still fits. The text says whether another target has everything.
+func TestOneDiskFull(t *testing.T) {
+	now := time.Now()
+	notes := BackupStatus{Folder: "notes", Saved: now}
+	for want, photos := range map[string]BackupStatus{
+		`"small" is full; "Backup" has everything.`: {Folder: "photos", Saved: now},
+		`"small" is full.`:                          {Folder: "photos", Saved: now, Changed: now.Add(-time.Hour)},
+	} {
+		st := &Status{Targets: []TargetStatus{
+			{Name: "small", Here: true, Backups: []BackupStatus{notes, {Folder: "photos", Failures: 1, cause: "full"}}},
+			{Name: "Backup", Here: true, Backups: []BackupStatus{notes, photos}},
+		}}
+		p, _ := targetProblem(st, &st.Targets[0], now)
+		if more := folderProblems(st, &FolderStatus{Name: "photos"}, now); p.Text != want || len(more) > 0 {
+			t.Errorf("got %q and %v, want %q", p.Text, more, want)
+		}
+	}
+}

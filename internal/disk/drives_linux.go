@@ -1,0 +1,67 @@
+package disk
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they
+// are unknown, as on a network disk. It does not access path.
+func Drives(path string) []string {
+	table, _ := os.ReadFile(mountTable)
+	var at, number, kind, source string
+	for line := range strings.Lines(string(table)) {
+		own, fs, _ := strings.Cut(line, " - ")
+		a, b := strings.Fields(own), strings.Fields(fs)
+		if len(a) < 5 || len(b) < 2 {
+			continue
+		}
+		if dir := unescape(a[4]); len(dir) >= len(at) && strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") {
+			at, number, kind, source = dir, a[2], b[0], unescape(b[1])
+		}
+	}
+	switch kind {
+	case "":
+		return nil
+	case "btrfs": // it has no device number, and may have several devices
+		if device, err := filepath.EvalSymlinks(source); err == nil {
+			source = device
+		}
+		found, _ := filepath.Glob("/sys/fs/btrfs/*/devices/" + filepath.Base(source))
+		if len(found) == 0 {
+			return []string{source}
+		}
+		return drivesIn(filepath.Dir(found[0]))
+	case "zfs":
+		pool, _, _ := strings.Cut(source, "/")
+		return []string{"zfs " + pool}
+	case "overlay", "tmpfs":
+		return []string{number}
+	}
+	return drivesOf("/sys/dev/block/" + number)
+}
+
+// drivesOf follows a block device in sysfs through partitions, LVM, LUKS and RAID.
+func drivesOf(link string) []string {
+	device, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
+		device = filepath.Dir(device)
+	}
+	if below := drivesIn(filepath.Join(device, "slaves")); below != nil {
+		return below
+	}
+	return []string{filepath.Base(device)}
+}
+
+// drivesIn returns the drives of all block devices in a folder of sysfs.
+func drivesIn(dir string) (all []string) {
+	links, _ := os.ReadDir(dir)
+	for _, l := range links {
+		all = append(all, drivesOf(filepath.Join(dir, l.Name()))...)
+	}
+	return all
+}
