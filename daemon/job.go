@@ -10,6 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"coffer/backup"
+	"coffer/internal/calendar"
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/upstream"
@@ -118,7 +119,10 @@ func (j *job) run(ctx context.Context) {
 			}
 			j.backup(ctx)
 		}
-		wait, _ := j.due(time.Now())
+		wait, reason := j.due(time.Now())
+		if reason == "schedule" { // the clock or the time zone may change meanwhile
+			wait = min(wait, time.Minute)
+		}
 		timer.Reset(max(wait, 0))
 	}
 }
@@ -171,7 +175,7 @@ func (j *job) scheduled(now time.Time) time.Time {
 	if saved.IsZero() {
 		return now.Round(0) // the first backup need not wait
 	}
-	return j.f.schedule.Next(saved.In(time.Local)).Add(j.f.offset)
+	return j.f.schedule.Next(saved.In(calendar.Zone())).Add(j.f.offset)
 }
 
 // retry repeats a failed backup at once, because new settings may have removed the cause.

@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
+	"coffer/internal/calendar"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -124,7 +125,7 @@ func dayName(t, now time.Time) string {
 
 // describe returns the line for an event. ok is false if the page does not show the event.
 func describe(e daemon.Event, now time.Time) (l activityLine, ok bool) {
-	l = activityLine{Time: e.Time.Local().Format("15:04"), at: e.Time, Folder: e.Folder}
+	l = activityLine{Time: e.Time.In(calendar.Zone()).Format("15:04"), at: e.Time, Folder: e.Folder}
 	switch e.Kind {
 	case daemon.Saved:
 		l.saved(e)
@@ -221,10 +222,9 @@ const (
 func sent(all []daemon.Event, now time.Time) *chart {
 	var days [chartDays]int64
 	var top, total int64
-	today := time.Date(now.Year(), now.Month(), now.Day(), 12, 0, 0, 0, now.Location())
+	today := calendar.Day(now)
 	for _, e := range all {
-		t := e.Time.In(now.Location())
-		back := int(today.Sub(time.Date(t.Year(), t.Month(), t.Day(), 12, 0, 0, 0, now.Location())).Hours()+1) / 24
+		back := int(today.Sub(calendar.Day(e.Time.In(now.Location()))).Hours()) / 24
 		if e.Kind == daemon.Saved && e.Report != nil && back >= 0 && back < chartDays {
 			days[chartDays-1-back] += e.Report.Uploaded
 			top = max(top, days[chartDays-1-back])

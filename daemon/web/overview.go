@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/daemon"
+	"coffer/internal/calendar"
 	"coffer/internal/human"
 )
 
@@ -43,7 +44,7 @@ func pageHeadline(h daemon.Headline) daemon.Headline {
 func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
 	now := time.Now()
 	st := w.c.Service.Status()
-	b := overviewBody{Status: st, Tomorrow: untilMorning(now).String()}
+	b := overviewBody{Status: st, Tomorrow: untilMorning(calendar.Now()).String()}
 	for _, p := range st.Problems {
 		if p.Minor || st.Headline.State != "problem" || len(b.Rest) > 0 || p.Target != st.Headline.Target {
 			b.Rest = append(b.Rest, p)
@@ -62,7 +63,7 @@ func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
 
 // untilMorning returns the time until six o'clock tomorrow.
 func untilMorning(now time.Time) time.Duration {
-	return time.Date(now.Year(), now.Month(), now.Day()+1, 6, 0, 0, 0, now.Location()).Sub(now).Round(time.Minute)
+	return calendar.At(calendar.Day(now).AddDate(0, 0, 1), 6*time.Hour, now.Location()).Sub(now).Round(time.Minute)
 }
 
 // Scheduled returns when the schedule starts the next backup of a folder. It returns the zero time if there is no

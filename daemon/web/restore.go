@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
+	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -39,10 +40,10 @@ func choose(r *http.Request) (c chosen, err error) {
 	c.Machine, c.Path = r.FormValue("machine"), r.FormValue("path")
 	if at := r.FormValue("at"); at != "" {
 		if c.At, err = time.Parse(time.RFC3339Nano, at); err != nil {
-			if c.At, err = time.ParseInLocation(time.DateOnly, at, time.Local); err != nil {
+			if c.At, err = time.Parse(time.DateOnly, at); err != nil {
 				return c, &problem{http.StatusBadRequest, "This is not a date.", ""}
 			}
-			c.At = c.At.AddDate(0, 0, 1).Add(-time.Second) // the end of that day
+			c.At = calendar.At(c.At, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
 		}
 	}
 	if c.Path != "" && c.Path[0] != '/' && c.Path[0] != '~' {
@@ -129,7 +130,7 @@ func (w *Web) restore(rw http.ResponseWriter, r *http.Request) error {
 	}
 	b := restoreBody{chosen: c, Word: strings.TrimSpace(r.FormValue("find")), Crumbs: crumbs(c.Path), Headline: w.c.Service.Status().Headline}
 	if !c.At.IsZero() {
-		b.Day = c.At.Local().Format(time.DateOnly)
+		b.Day = c.At.In(calendar.Zone()).Format(time.DateOnly)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()

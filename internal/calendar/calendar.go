@@ -1,9 +1,11 @@
-// Package calendar parses schedules such as "02:30", "Sat 12:00", "Mon..Fri 20:15" and "Mon,Thu
-// 06:00", in local time.
+// Package calendar converts between local days and moments, and parses schedules such as "02:30", "Sat 12:00",
+// "Mon..Fri 20:15" and "Mon,Thu 06:00".
 package calendar
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 )
@@ -76,19 +78,72 @@ func day(name string) int {
 	return -1
 }
 
-// Next returns the next time of the schedule after t. An empty schedule has none, so Next returns the zero time. If
-// summer time begins and skips the time in the schedule, Next returns a later time on that day.
+// Next returns the next time of the schedule after t, in the time zone of t. An empty schedule has none, so Next returns
+// the zero time.
 func (s Schedule) Next(t time.Time) (next time.Time) {
 	for _, e := range s {
 		for d := range 8 {
-			at := time.Date(t.Year(), t.Month(), t.Day()+d, e.Hour, e.Minute, 0, 0, t.Location())
-			if e.Days[time.Date(t.Year(), t.Month(), t.Day()+d, 12, 0, 0, 0, t.Location()).Weekday()] && at.After(t) {
-				if next.IsZero() || at.Before(next) {
-					next = at
-				}
-				break
+			day := Day(t).AddDate(0, 0, d)
+			at := At(day, time.Duration(e.Hour)*time.Hour+time.Duration(e.Minute)*time.Minute, t.Location())
+			if e.Days[day.Weekday()] && at.After(t) && (next.IsZero() || at.Before(next)) {
+				next = at
 			}
 		}
 	}
 	return next
+}
+
+// Day returns the date of t in its time zone, as midnight in UTC. All such days have 24 hours, so they can be added
+// and compared.
+func Day(t time.Time) time.Time { return wall(t).Truncate(24 * time.Hour) }
+
+// At returns the moment when the clocks in zone show clock on a [Day]. A clock of 24 hours means the next midnight. If
+// the clocks show this time twice, At returns the first moment. If they skip it, At returns a moment after the gap: 03:30
+// instead of 02:30.
+func At(day time.Time, clock time.Duration, zone *time.Location) time.Time {
+	want := day.Add(clock)
+	by := func(near time.Duration) time.Time { // with the offset from UTC that the zone has at a time near want
+		_, offset := want.Add(near).In(zone).Zone()
+		return want.Add(-time.Duration(offset) * time.Second).In(zone)
+	}
+	before, after := by(-24*time.Hour), by(24*time.Hour)
+	if !wall(before).Equal(want) && wall(after).Equal(want) {
+		return after
+	}
+	return before
+}
+
+// wall returns the time in UTC at which clocks show the same as they show at t in its zone.
+func wall(t time.Time) time.Time {
+	_, offset := t.Zone()
+	return t.UTC().Add(time.Duration(offset) * time.Second)
+}
+
+// Now returns the current time in [Zone].
+func Now() time.Time { return time.Now().In(Zone()) }
+
+// Zone returns the time zone that this machine has now. [time.Local] stays the zone that it had at the start of the
+// process, which is wrong for a service after a journey.
+func Zone() *time.Location {
+	if now := readZone(); !bytes.Equal(now, firstZone) {
+		if zone, err := time.LoadLocationFromTZData("Local", now); err == nil {
+			return zone
+		}
+	}
+	return time.Local
+}
+
+var firstZone = readZone()
+
+// readZone returns the file that defines the local time zone, or nil if the zone does not come from a file of its own.
+func readZone() []byte {
+	file, set := os.LookupEnv("TZ")
+	if !set {
+		file = "/etc/localtime"
+	}
+	if file = strings.TrimPrefix(file, ":"); !strings.HasPrefix(file, "/") {
+		return nil
+	}
+	content, _ := os.ReadFile(file)
+	return content
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"coffer/internal/calendar"
 )
 
 // Size formats a number of bytes, such as "512 B", "1.5 kB" or "82 MB". Units are powers of 1000. A
@@ -38,15 +40,14 @@ func Roughly(d time.Duration) string {
 // When formats a time, such as "today 09:12", "yesterday 18:40", "Thursday 18:40", "3 December 14:02"
 // or "3 December 2025".
 func When(t, now time.Time) string {
-	t, now = t.Local(), now.Local()
-	midnight := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.Local)
-	switch {
-	case !t.Before(midnight.AddDate(0, 0, 1)):
-	case !t.Before(midnight):
+	zone := calendar.Zone()
+	t, now = t.In(zone), now.In(zone)
+	switch days := calendar.Day(now).Sub(calendar.Day(t)) / (24 * time.Hour); {
+	case days == 0:
 		return "today " + t.Format("15:04")
-	case !t.Before(midnight.AddDate(0, 0, -1)):
+	case days == 1:
 		return "yesterday " + t.Format("15:04")
-	case !t.Before(midnight.AddDate(0, 0, -6)):
+	case days > 1 && days < 7:
 		return t.Format("Monday 15:04")
 	}
 	if t.Year() != now.Year() {
@@ -67,7 +68,8 @@ func Moments(list []time.Time, now time.Time) []string {
 	precise := slices.Clone(texts)
 	for i, t := range list {
 		if i > 0 && texts[i-1] == texts[i] || i+1 < len(texts) && texts[i+1] == texts[i] {
-			precise[i] = strings.TrimSuffix(texts[i], t.Local().Format(" 15:04")) + t.Local().Format(" 15:04:05")
+			t = t.In(calendar.Zone())
+			precise[i] = strings.TrimSuffix(texts[i], t.Format(" 15:04")) + t.Format(" 15:04:05")
 		}
 	}
 	return precise

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"coffer/internal/calendar"
 )
 
 // ago matches times such as "5 minutes ago", "10m", "2d", "an hour ago" and "last week".
@@ -48,20 +50,18 @@ func ParseUntil(s string, now time.Time) (time.Time, error) {
 			}
 		}
 	}
-	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, now.Location())
-	day, err := parseDay(strings.Join(words, " "), today, clock)
+	day, err := parseDay(strings.Join(words, " "), calendar.Day(now), clock)
 	if err != nil {
 		return day, fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
 	}
-	moment := func(day time.Time) time.Time { // local time, also on a day when the clocks change
-		return time.Date(day.Year(), day.Month(), day.Day(), 0, 0, int(end.Seconds()), -1, day.Location())
-	}
+	moment := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
 	if len(words) == 0 && moment(day).After(now.Add(time.Minute)) {
 		day = day.AddDate(0, 0, -1) // in the morning, 18:40 means yesterday
 	}
 	return moment(day), nil
 }
 
+// parseDay returns a [calendar.Day].
 func parseDay(s string, today time.Time, clock bool) (time.Time, error) {
 	switch s {
 	case "":
@@ -91,12 +91,12 @@ func parseDay(s string, today time.Time, clock bool) (time.Time, error) {
 		}
 	}
 	for _, layout := range []string{"2006-01-02", "2 January 2006"} {
-		if day, err := time.ParseInLocation(layout, s, today.Location()); err == nil {
+		if day, err := time.Parse(layout, s); err == nil {
 			return day, nil
 		}
 	}
-	day, err := time.ParseInLocation("2 January", s, today.Location())
-	day = time.Date(today.Year(), day.Month(), day.Day(), 0, 0, 0, 0, today.Location())
+	day, err := time.Parse("2 January", s)
+	day = time.Date(today.Year(), day.Month(), day.Day(), 0, 0, 0, 0, time.UTC)
 	if day.After(today) {
 		day = day.AddDate(-1, 0, 0)
 	}
