@@ -68,7 +68,7 @@ var mayImport = map[string][]string{
 	"daemon/power":        {},
 	"daemon/upkeep":       {"backup", "daemon", "upstream"},
 	"daemon/web":          {"backup", "daemon", "keyring", "machine", "upstream"},
-	"machine":             {".", "backup", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client"},
+	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client"},
 	"machine/database":    {},
 	"configs":             {},
 	"cmd/coffer":          {"machine", ".", "backup", "configs", "daemon", "keyring", "proxy", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},

@@ -50,7 +50,7 @@ type Config struct {
 	Folder   string                // folder of the repository below repo/, if the key of the target was replaced
 	Keys     *seal.Keys            // required: the keys of the target
 	CacheDir string                // private folder for the cache; may be lost or full; empty: no cache
-	StateDir string                // private folder where this machine records its snapshots; may be lost or full; empty: none
+	StateDir string                // private folder with the HistoryFile, the same for all targets; may be lost or full; empty: none
 	Workers  int                   // goroutines that compress and seal; 0: one for each core
 	Uploads  int                   // uploads at the same time; 0: 3
 	Log      *zap.Logger           // nil logs nothing
@@ -72,8 +72,7 @@ var (
 	ErrCorrupt = store.ErrCorrupt
 	// ErrBadSnapshot means that a snapshot is damaged. To remove it, pass its ID to [Repo.Forget].
 	ErrBadSnapshot = errors.New("a snapshot cannot be opened")
-	// ErrRollback means that the storage lacks snapshots that this machine has seen. The error is a
-	// [*RollbackError]. [Repo.Accept] accepts the loss.
+	// ErrRollback means that the storage lacks snapshots that this machine has seen. [Repo.Accept] accepts the loss.
 	ErrRollback = errors.New("the storage shows an older state than it had")
 	// ErrUnmounted means that a source is suddenly empty, or no longer a mount point.
 	ErrUnmounted = scan.ErrUnmounted
@@ -97,7 +96,7 @@ func (missing) Is(target error) bool { return target == ErrNotExist }
 // Snapshot is the state of one source at one time.
 type Snapshot struct {
 	ID      string     `json:"id"`               // 32 hex digits; commands accept the first few
-	Time    time.Time  `json:"time"`             // when the run began
+	Time    time.Time  `json:"time"`             // when the run began, in the time zone that the machine had
 	End     time.Time  `json:"end"`              // when the last data was stored
 	Host    string     `json:"host"`             // name of the machine
 	User    string     `json:"user"`             // user who made the backup
@@ -123,6 +122,7 @@ type Snapshot struct {
 	history    pack.Name
 	earlier    []pastline    // older histories of the same machine; see history.go
 	later      time.Duration // see the method order
+	stored     time.Time     // when the storage received it, by the clock of the storage; zero: unknown
 	unrecorded bool          // the state folder could not record that this machine wrote the snapshot
 	beside     []chunk.ID    // chunks of half-read files, which the tree does not contain
 	replaces   [][16]byte    // checkpoints that are not needed any more

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"coffer/backup/pack"
 	"coffer/backup/store"
@@ -58,19 +57,15 @@ func (f *fromRepo) snapshots(ctx context.Context) ([]*foreignSnapshot, error) {
 			return nil, err
 		}
 	}
-	all := slices.DeleteFunc(hideReplaced(l.counted), func(s *Snapshot) bool { return s.Incomplete && !f.whole })
-	slices.SortFunc(all, OldestFirst(time.Now()))
-	own := f.r.Own(all)
+	all := slices.DeleteFunc(shown(l.counted), func(s *Snapshot) bool { return s.Incomplete && !f.whole })
+	f.r.memory.view(func(m *machineState) { // the copy of a thief's snapshot would count as this machine's
+		all = slices.DeleteFunc(all, func(s *Snapshot) bool { return !m.owns(s) && s.in(m.History, m.Earlier, true) })
+	})
 	var out []*foreignSnapshot
 	for _, s := range all {
 		x := *s
 		x.ID, x.Parent, x.generation, x.replaced = "", "", 0, nil
 		x.name, x.first, x.replaces, x.beside = pack.Name{}, pack.Name{}, nil, nil
-		// If the copy does not replace r, this machine has a different history in each repository. So clear the field:
-		// publish sets it to the history there.
-		if !f.whole && slices.Contains(own, s) {
-			x.history = pack.Name{}
-		}
 		x.Origin = cmp.Or(s.Origin, "coffer:"+s.first.String())
 		out = append(out, &foreignSnapshot{x, f.entry(&s.root), func() bool {
 			_, err := f.r.readRemovals(ctx)

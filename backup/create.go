@@ -64,9 +64,6 @@ func (o *BackupOptions) fill(ctx context.Context) (err error) {
 			o.User = u.Username
 		}
 	}
-	if o.Time.IsZero() {
-		o.Time = time.Now()
-	}
 	if o.ExcludeFiles == nil {
 		o.ExcludeFiles = []string{".cofferignore"}
 	}
@@ -106,6 +103,7 @@ func (r *Repo) backup(ctx context.Context, o *BackupOptions) (*Snapshot, Report,
 	if err != nil {
 		return nil, Report{}, err
 	}
+	p.start(o)
 	x := &run{publishing: p, o: o, trees: trees, drafts: *p}
 	x.drafts.losses = -1 // look up every chunk, because a checkpoint may contain directories that the scan has not read
 	x.compareWith(ctx)
@@ -169,8 +167,7 @@ func (r *Repo) lockSource(key string) (trees string, unlock func(), err error) {
 // reverse, the source counts as new.
 func (x *run) compareWith(ctx context.Context) {
 	same := func(s *Snapshot) bool { return s.Source == utf8(x.o.Source) && slices.Equal(s.Paths, x.o.Paths) }
-	all := slices.Clone(x.all)
-	slices.SortFunc(all, OldestFirst(time.Now()))
+	all := slices.SortedFunc(slices.Values(x.all), OldestFirst)
 	var last *Snapshot
 	for _, s := range x.r.Own(all) {
 		if same(s) {
@@ -228,29 +225,29 @@ func (x *run) checkpoint(ctx context.Context, res *scan.Result) error {
 
 func (x *run) snapshot(res *scan.Result) *Snapshot {
 	o := x.o
-	s := &Snapshot{Time: o.Time.UTC(), End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths,
+	s := &Snapshot{Time: o.Time.Round(0), later: x.later, End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths,
 		Tags: o.Tags, Program: "coffer", Stats: res.Report.Statistics, Partial: res.Partial, Settings: o.Settings,
 		root: res.Root, itself: res.Itself, users: res.Users, groups: res.Groups, replaces: x.outdated()}
 	if x.parent != nil {
 		s.Parent = x.parent.ID
 	}
-	x.drafts.follow(s)
+	x.later++ // so that the next snapshot of this run is newer
 	return s
 }
 
 // outdated returns the checkpoints that later snapshots of this machine have replaced. The next snapshot lists them, so
 // that a prune removes them.
 func (x *run) outdated() (names [][16]byte) {
-	x.r.memory.with(func(m *machineState) { names = slices.Clone(m.Replaced) })
+	x.r.memory.view(func(m *machineState) { names = slices.Clone(m.Replaced) })
 	return names
 }
 
 // outdate remembers that s replaces the earlier checkpoints of its source. They are needed until s is confirmed, so
 // only the next snapshot can list them.
 func (x *run) outdate(s *Snapshot) {
-	x.r.memory.with(func(m *machineState) {
+	_ = x.r.memory.with(func(m *machineState) {
 		for _, c := range x.drafts.all {
-			if c != s && c.Incomplete && c.Source == s.Source && slices.Equal(c.Paths, s.Paths) && slices.Contains(m.Own, [16]byte(c.first)) &&
+			if c != s && c.Incomplete && c.Source == s.Source && slices.Equal(c.Paths, s.Paths) && slices.Contains(m.Wrote, c.version()) &&
 				!slices.Contains(m.Replaced, [16]byte(c.name)) {
 				m.Replaced = append(m.Replaced, c.name)
 			}

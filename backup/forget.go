@@ -12,8 +12,8 @@ import (
 )
 
 // Keep is a set of rules. A snapshot is kept if it has a tag or if any rule keeps it. Daily: 7 keeps the newest
-// snapshot of each of the last 7 days that have one; weeks and months work in the same way. Days begin at midnight in
-// the time zone of this machine. Snapshots with a time in the future are always kept, and the rules ignore them.
+// snapshot of each of the last 7 days that have one; weeks and months work in the same way. The day of a snapshot is
+// its day in the time zone in which it was made.
 type Keep struct {
 	Last, Daily, Weekly, Monthly int
 
@@ -21,209 +21,165 @@ type Keep struct {
 }
 
 // Empty reports whether no rule is set. Then everything is kept.
-func (k *Keep) Empty() bool {
-	return k.Last+k.Daily+k.Weekly+k.Monthly == 0 && k.Within == 0
-}
+func (k *Keep) Empty() bool { return *k == Keep{} }
 
 // ForgetOptions choose the snapshots to forget, either by IDs or by the rules in Keep. The rules apply to the snapshots
-// of this machine, and to each source separately.
+// that this machine wrote. So no other snapshot can displace them.
 type ForgetOptions struct {
 	Keep   Keep
 	IDs    []string // the first digits are enough. IDs may belong to any machine, and replace the rules in Keep
-	Host   string   // apply Keep to the machines with this name instead
+	Host   string   // apply Keep to each machine with this name instead
 	Source string   // only snapshots of this source
 	DryRun bool
 }
 
-// ForgetReport lists the snapshots that were kept and removed. With DryRun, nothing was removed.
-type ForgetReport struct {
-	Kept    []*Snapshot         `json:"kept"`
-	Removed []*Snapshot         `json:"removed"`
-	Reasons map[string][]string `json:"reasons"` // by ID: the rules that keep the snapshot
-}
+// ForgetReport lists the snapshots that were kept and removed, oldest first. With DryRun, nothing was removed.
+type ForgetReport struct{ Kept, Removed []*Snapshot }
 
 // Forget removes snapshots. Unforget can bring them back until Prune has deleted their data.
-func (r *Repo) Forget(ctx context.Context, o ForgetOptions) (ForgetReport, error) {
-	rep := ForgetReport{Reasons: make(map[string][]string)}
+func (r *Repo) Forget(ctx context.Context, o ForgetOptions) (rep ForgetReport, err error) {
 	if o.Keep.Empty() && len(o.IDs) == 0 {
 		return rep, errors.New("no rule says what to keep")
 	}
 	l, err := r.list(ctx)
-	if err == nil && l.unchecked != nil {
+	if err == nil {
 		err = l.unchecked
 	}
 	if err != nil {
 		return rep, err
 	}
-	all := hideReplaced(slices.Clone(l.counted))
-	if len(o.IDs) > 0 {
+	all := shown(l.counted)
+	if len(o.IDs) == 0 {
+		rep.Removed = r.byRules(all, &o)
+	} else {
 		for _, bad := range l.damaged { // no prune is possible until they are forgotten
 			all = append(all, &Snapshot{ID: bad.name.String(), name: bad.name})
 		}
 		for _, gone := range l.missing {
-			all = append(all, &Snapshot{ID: pack.Name(gone.Name).String(), name: gone.Name})
+			all = append(all, &Snapshot{ID: gone.Name.String(), name: gone.Name})
 		}
-		err = rep.byID(all, o.IDs)
-	} else {
-		r.byRules(&rep, all, &o)
+		rep.Removed, err = byID(all, o.IDs...)
 	}
+	rep.Kept = slices.DeleteFunc(all, func(s *Snapshot) bool { return slices.Contains(rep.Removed, s) })
 	if err != nil || o.DryRun || len(rep.Removed) == 0 {
 		return rep, err
 	}
-	return rep, r.remove(ctx, namesOf(rep.Removed), nil)
+	return rep, r.forget(ctx, rep.Removed...)
 }
 
-// namesOf returns the names of snapshots and of their earlier versions.
-func namesOf(all []*Snapshot) (names []pack.Name) {
+// forget removes snapshots and their earlier versions. First it records that this machine is responsible.
+func (r *Repo) forget(ctx context.Context, all ...*Snapshot) error {
+	var names []pack.Name
 	for _, s := range all {
 		names = append(append(names, s.name), s.replaced...)
 	}
-	return names
+	_ = r.memory.with(func(m *machineState) { // a full state disk must not prevent freeing space
+		for i, o := range m.Seen {
+			m.Seen[i].Needed = o.Needed && !slices.Contains(names, o.Name)
+		}
+	})
+	return r.remove(ctx, names, nil)
 }
 
 // Unforget brings back snapshots that were forgotten, as long as their data is still there. ids are beginnings of their
-// old IDs. The snapshots get new IDs.
+// old IDs. Without ids, it brings back as many as possible of [Repo.Deleted].
 func (r *Repo) Unforget(ctx context.Context, ids []string) ([]*Snapshot, error) {
-	l, err := r.list(ctx)
+	_, forgotten, err := r.listAll(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("bringing back snapshots: %w", err)
+		return nil, err
 	}
-	forgotten := &listing{}
-	if err := r.readSnapshots(ctx, forgotten, l.removed); err != nil {
-		return nil, fmt.Errorf("bringing back snapshots: %w", err)
+	if len(ids) == 0 {
+		deleted, _ := r.Deleted()
+		forgotten = shown(slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return !slices.Contains(deleted, s.ID) }))
+	} else if forgotten, err = byID(shown(forgotten), ids...); err != nil {
+		return nil, err
 	}
-	var rep ForgetReport
-	if err := rep.byID(hideReplaced(forgotten.counted), ids); err != nil {
-		return nil, fmt.Errorf("bringing back snapshots: %w", err)
-	}
+	return r.Revive(ctx, forgotten)
+}
+
+// Revive stores those snapshots again that were forgotten, and returns them with their new IDs. If the data of one is
+// gone, it continues with the others, and also returns an error.
+func (r *Repo) Revive(ctx context.Context, all []*Snapshot) (back []*Snapshot, failed error) {
 	p, err := r.begin(ctx)
-	for _, s := range rep.Removed {
-		if err == nil {
-			err = p.rewrite(ctx, s)
-		}
-	}
 	if err != nil {
-		return nil, fmt.Errorf("bringing back snapshots: %w", err)
-	}
-	return rep.Removed, nil
-}
-
-func (rep *ForgetReport) byID(all []*Snapshot, ids []string) error {
-	hit := make(map[string]bool)
-	for _, id := range ids {
-		n := 0
-		for _, s := range all {
-			if id != "" && strings.HasPrefix(s.ID, id) {
-				hit[s.ID] = true
-				n++
-			}
-		}
-		switch {
-		case n == 0:
-			return fmt.Errorf("%q: %w", id, ErrNoSnapshot)
-		case n > 1:
-			return fmt.Errorf("%q: %w", id, ErrAmbiguous)
-		}
+		return nil, err
 	}
 	for _, s := range all {
-		if hit[s.ID] {
-			rep.Removed = append(rep.Removed, s)
-		} else {
-			rep.Kept = append(rep.Kept, s)
-		}
-	}
-	return nil
-}
-
-// byRules applies the rules to each source of each machine separately. It ignores checkpoints. It always keeps the
-// newest snapshot, the last snapshot that this machine wrote, and all snapshots that a clone of this machine wrote.
-func (r *Repo) byRules(rep *ForgetReport, all []*Snapshot, o *ForgetOptions) {
-	own := make(map[*Snapshot]bool)
-	for _, s := range r.Own(all) {
-		own[s] = true
-	}
-	stays := make(map[*Snapshot]bool)
-	r.memory.with(func(m *machineState) {
-		last := make(map[string]*Snapshot) // by source: the last one written, even if the clock was set back
-		for s := range own {
-			stays[s] = m.foreign(s)
-			if old := last[s.Source]; !s.Incomplete && (old == nil || m.written(s) > m.written(old)) {
-				last[s.Source] = s
-			}
-		}
-		for _, s := range last {
-			stays[s] = stays[s] || m.written(s) >= 0
-		}
-	})
-	groups := make(map[string][]*Snapshot)
-	for _, s := range all {
-		chosen := own[s] && o.Host == "" || o.Host != "" && s.Host == o.Host
-		if !chosen || o.Source != "" && s.Source != o.Source || s.Incomplete {
-			rep.Kept = append(rep.Kept, s)
+		if !r.st.Removed(s.name) {
 			continue
 		}
-		machine := s.History
-		if own[s] {
-			machine = ""
-		}
-		groups[machine+"\x00"+s.Source] = append(groups[machine+"\x00"+s.Source], s)
-	}
-	now := time.Now()
-	order := OldestFirst(now)
-	for _, g := range groups {
-		slices.SortFunc(g, order)
-		o.Keep.reasons(g, now, rep.Reasons)
-		for i, s := range g {
-			if len(rep.Reasons[s.ID]) > 0 || i == len(g)-1 || stays[s] {
-				rep.Kept = append(rep.Kept, s)
-			} else {
-				rep.Removed = append(rep.Removed, s)
-			}
+		if err := p.rewrite(ctx, s); err == nil {
+			back = append(back, s)
+		} else if failed = fmt.Errorf("bringing back snapshots: %w", err); !errors.Is(err, errOvertaken) {
+			break
 		}
 	}
-	slices.SortFunc(rep.Kept, order)
-	slices.SortFunc(rep.Removed, order)
+	return back, failed
 }
 
-// reasons finds the rules that keep each snapshot of group, which is sorted, oldest first. It adds the rules to out.
-func (k *Keep) reasons(group []*Snapshot, now time.Time, out map[string][]string) {
-	keep := func(s *Snapshot, why string) { out[s.ID] = append(out[s.ID], why) }
-	for len(group) > 0 && group[0].moment(now).IsZero() {
-		keep(group[0], "from the future")
-		group = group[1:]
-	}
-	if len(group) == 0 {
-		return
-	}
-	newest := group[len(group)-1].moment(now)
-	for _, s := range group {
-		if k.Within > 0 && newest.Sub(s.moment(now)) < k.Within {
-			keep(s, "within")
+// byID returns the snapshots whose IDs begin with ids. Each of ids must match exactly one.
+func byID(all []*Snapshot, ids ...string) (found []*Snapshot, err error) {
+	for _, id := range ids {
+		hits := slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return id == "" || !strings.HasPrefix(s.ID, id) })
+		switch {
+		case len(hits) == 0:
+			return nil, fmt.Errorf("%q: %w", id, ErrNoSnapshot)
+		case len(hits) > 1:
+			return nil, fmt.Errorf("%q: %w", id, ErrAmbiguous)
 		}
-		if len(s.Tags) > 0 { // the user has named this backup
-			keep(s, "tag "+s.Tags[0])
-		}
+		found = append(found, hits[0])
 	}
+	slices.SortFunc(found, OldestFirst)
+	return slices.Compact(found), nil
+}
+
+// byRules returns the snapshots that no rule keeps. It looks at each machine and source separately, and ignores
+// checkpoints. all is sorted, oldest first.
+func (r *Repo) byRules(all []*Snapshot, o *ForgetOptions) (removed []*Snapshot) {
+	groups := make(map[[4]any][]*Snapshot)
+	r.memory.view(func(m *machineState) {
+		for _, s := range all {
+			wrote := m.wrote(s)
+			chosen := o.Host == "" && wrote || o.Host != "" && o.Host == s.Host
+			if g := [4]any{s.history, s.Host, s.Source, wrote}; chosen && !s.Incomplete && (o.Source == "" || o.Source == s.Source) {
+				groups[g] = append(groups[g], s)
+			}
+		}
+	})
+	for _, g := range groups {
+		removed = append(removed, o.Keep.expired(g)...)
+	}
+	slices.SortFunc(removed, OldestFirst)
+	return removed
+}
+
+// expired returns the snapshots of group that no rule keeps. group is sorted, oldest first. Its last one always stays.
+func (k *Keep) expired(group []*Snapshot) []*Snapshot {
+	last := group[len(group)-1]
+	kept := map[*Snapshot]bool{last: true}
 	for _, rule := range []struct {
-		name  string
-		count int
-		slot  func(time.Time) string
+		left int
+		slot func(*Snapshot) string
 	}{
-		{"last", k.Last, func(t time.Time) string { return t.Format(time.RFC3339Nano) }},
-		{"daily", k.Daily, func(t time.Time) string { return t.Format("2006-01-02") }},
-		{"weekly", k.Weekly, func(t time.Time) string { y, w := t.ISOWeek(); return fmt.Sprint(y, w) }},
-		{"monthly", k.Monthly, func(t time.Time) string { return t.Format("2006-01") }},
+		{k.Last, func(s *Snapshot) string { return s.ID }},
+		{k.Daily, func(s *Snapshot) string { return s.Time.Format(time.DateOnly) }},
+		{k.Weekly, func(s *Snapshot) string { return fmt.Sprint(s.Time.ISOWeek()) }},
+		{k.Monthly, func(s *Snapshot) string { return s.Time.Format("2006-01") }},
 	} {
-		left, last := rule.count, ""
+		previous := ""
 		for _, s := range slices.Backward(group) {
-			slot := rule.slot(s.moment(now).Local())
-			if rule.name == "last" {
-				slot = s.ID
-			}
-			if left > 0 && slot != last {
-				keep(s, rule.name)
-				left, last = left-1, slot
+			if slot := rule.slot(s); rule.left > 0 && slot != previous {
+				kept[s], rule.left, previous = true, rule.left-1, slot
 			}
 		}
 	}
+	newest := last.Time
+	for _, t := range []time.Time{time.Now(), last.stored} { // a clock that was ahead must not make the others look old
+		if !t.IsZero() && t.Before(newest) {
+			newest = t
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(group), func(s *Snapshot) bool {
+		return kept[s] || len(s.Tags) > 0 || k.Within > 0 && newest.Sub(s.Time) < k.Within
+	})
 }

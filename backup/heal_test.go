@@ -218,6 +218,8 @@ func TestCopyIntoAfterTheft(t *testing.T) {
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	to := f.second(seal.NewKey())
+	to.conf.StateDir = f.conf.StateDir
+	to.reopen()
 	if rep, err := f.repo.CopyInto(t.Context(), to.repo, CopyOptions{}); err != nil || len(rep.Snapshots) != 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
@@ -291,7 +293,7 @@ func TestHistories(t *testing.T) {
 	heir.CacheDir, heir.StateDir = t.TempDir(), t.TempDir()
 	r, err = Open(heir)
 	must(t, err)
-	r.Continue(third, time.Now())
+	must(t, Continue(heir.StateDir, third, time.Time{}))
 	if own := r.Own(all); len(own) != 1 || own[0].ID != third.ID {
 		t.Errorf("the new machine has %d snapshots", len(own))
 	}

@@ -1,127 +1,122 @@
 package backup
 
 import (
-	"path/filepath"
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/backup/pack"
-	"coffer/seal"
+	"coffer/internal/calendar"
 )
 
-// A history is the sequence of snapshots of one machine. It has a random id, because a host name can change, and two
-// machines may have the same one.
+// A history is the sequence of snapshots of one machine, at all its targets. It has a random id, because a host name
+// can change, and two machines may have the same one.
 
-// beginRun returns the history of this machine, and the earlier histories that it continues. If the history contains
-// snapshots that this machine did not write, the machine was cloned, or restored from an old image. Then beginRun
-// begins a new history that continues the old one. lasts reports whether the state folder can be written.
-func (r *Repo) beginRun(all []*Snapshot) (history pack.Name, earlier []pastline, lasts bool) {
-	lasts = r.memory.with(func(m *machineState) {
-		m.Own = slices.DeleteFunc(m.Own, func(n [16]byte) bool { // keep the name of a removed snapshot while a later version of it exists
-			return r.st.Removed(n) && !slices.ContainsFunc(all, func(s *Snapshot) bool { return s.first == n })
-		})
-		m.Replaced = slices.DeleteFunc(m.Replaced, func(n [16]byte) bool { return r.st.Removed(n) })
+// pastline is an earlier history, which a machine continues.
+type pastline struct {
+	ID     pack.Name `cbor:"1,keyasint"`
+	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.order] do not belong to the machine
+	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the storage received later
+}
+
+// join chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
+// a clone or a thief, or this machine was restored from an old image. Then join begins a new history that continues the
+// old one.
+func (p *publishing) join() {
+	_ = p.r.memory.with(func(m *machineState) {
+		m.Replaced = slices.DeleteFunc(m.Replaced, func(n [16]byte) bool { return p.r.st.Removed(n) })
 		stranger := func(s *Snapshot) bool {
-			return s.history == m.History && !s.unrecorded && !slices.Contains(m.Own, [16]byte(s.first))
+			return s.history == m.History && !s.unrecorded && s.Origin == "" && !m.wrote(s)
 		}
-		zero := m.History == [16]byte{}
-		if !zero && !slices.ContainsFunc(all, stranger) {
-			return
+		if slices.ContainsFunc(p.all, stranger) {
+			p.r.log.Warn("another machine writes to the history of this one, so this one begins a new history")
+			m.tick(calendar.Now())
+			m.Earlier, m.History = append(m.Earlier, pastline{ID: m.History, Until: m.Last}), pack.Name{}
 		}
-		if !zero {
-			r.log.Warn("another machine writes to the history of this one, so this one begins a new history")
-			m.Earlier = append(m.Earlier, pastline{m.History, time.Now().UTC(), true})
-		}
+		p.history, p.earlier = m.id(), m.Earlier
+	})
+}
+
+func (m *machineState) id() pack.Name {
+	if m.History == (pack.Name{}) {
 		m.History = pack.NewName(nil)
-	})
-	r.memory.with(func(m *machineState) {
-		for _, p := range m.Earlier {
-			earlier = append(earlier, pastline{ID: p.ID, Until: p.Until})
-		}
-	})
-	return r.history(), earlier, lasts
+	}
+	return m.History
 }
 
-// history returns the history of this machine. It may be zero before the first backup.
-func (r *Repo) history() (n pack.Name) {
-	r.memory.with(func(m *machineState) { n = m.History })
-	return n
+// HistoryID returns the id of this machine's history, and creates it if there is none. dir is [Config.StateDir].
+func HistoryID(dir string) (id string) {
+	_ = (&stateFile{dir: dir}).with(func(m *machineState) { id = m.id().String() })
+	return id
 }
 
-// HistoryID returns the id of this machine's history at a target, and creates it if there is none. So the backups at
-// one target can contain the history ids of all targets. dir is [Config.StateDir].
-func HistoryID(dir string, id seal.StoreID) string {
-	r := Repo{memory: &stateFile{path: memoryPath(dir, id), log: zap.NewNop()}}
-	r.memory.with(func(m *machineState) {
-		if m.History == [16]byte{} {
-			m.History = pack.NewName(nil)
-		}
-	})
-	return r.history().String()
-}
-
-// Own returns the snapshots of this machine. These are all snapshots in its history, and the snapshots in earlier
-// histories up to the time when this machine took them over.
-func (r *Repo) Own(all []*Snapshot) (own []*Snapshot) {
-	r.memory.with(func(m *machineState) {
-		for _, s := range all {
-			if m.includes(s) {
-				own = append(own, s)
+// start sets the time of a backup, if it is zero. It sorts the backup after all others of this machine, whatever the
+// clock says.
+func (p *publishing) start(o *BackupOptions) {
+	err := p.r.memory.with(func(m *machineState) {
+		for _, s := range p.all {
+			if s.order().After(m.Last) && m.owns(s) {
+				m.Last = s.order()
 			}
 		}
+		if o.Time.IsZero() {
+			o.Time = calendar.Now() // under the lock, so that runs at the same time do not look like a wrong clock
+		}
+		m.tick(o.Time)
+		p.later = m.Ahead
+	})
+	p.unrecorded = err != nil
+}
+
+// tick advances Last to now + Ahead. If the clock was set back, it increases Ahead first.
+func (m *machineState) tick(now time.Time) {
+	const most = 200 * 365 * 24 * time.Hour // a Duration must not overflow
+	now = now.Round(0).UTC()
+	m.Ahead = max(m.Ahead, min(m.Last.Sub(now), most)+1)
+	m.Last = now.Add(m.Ahead)
+}
+
+// Own returns the snapshots of this machine: those in its history, and those that it has taken over.
+func (r *Repo) Own(all []*Snapshot) (own []*Snapshot) {
+	r.memory.view(func(m *machineState) {
+		own = slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !m.owns(s) })
 	})
 	return own
 }
 
-func (m *machineState) includes(s *Snapshot) bool { return s.in(m.History, m.Earlier) }
+// owns reports whether s belongs to this machine. A snapshot that it has stored again after a theft does.
+func (m *machineState) owns(s *Snapshot) bool {
+	return s.in(m.History, m.Earlier, false) || s.in(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
+}
+
+// wrote reports whether this machine wrote s into its present history.
+func (m *machineState) wrote(s *Snapshot) bool {
+	return s.history == m.History && slices.Contains(m.Wrote, s.version())
+}
 
 // Continues reports whether old also belongs to the machine that wrote s.
-func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier) }
+func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier, false) }
 
-// in reports whether s belongs to history, or to an earlier history up to its time Until.
-func (s *Snapshot) in(history pack.Name, earlier []pastline) bool {
-	return s.history != pack.Name{} && s.history == history ||
-		slices.ContainsFunc(earlier, func(p pastline) bool { return s.history == p.ID && !s.Time.After(p.Until) })
+// in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
+func (s *Snapshot) in(history pack.Name, earlier []pastline, trusted bool) bool {
+	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p pastline) bool {
+		return s.history == p.ID && !s.order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
+	})
 }
 
-// foreign reports whether a clone of this machine may have written s. The rules of Forget never remove such snapshots.
-func (m *machineState) foreign(s *Snapshot) bool {
-	shared := s.history == m.History || slices.ContainsFunc(m.Earlier, func(p pastline) bool { return p.Used && s.history == p.ID })
-	return shared && m.written(s) < 0
+// storedBy reports whether the storage is known to have had s at time t. A zero t means any time.
+func (s *Snapshot) storedBy(t time.Time) bool {
+	return t.IsZero() || !s.stored.IsZero() && !s.stored.After(t)
 }
 
-// written returns the position of s in the list of snapshots that this machine wrote, or -1.
-func (m *machineState) written(s *Snapshot) int { return slices.Index(m.Own, [16]byte(s.first)) }
-
-// Succeed is called after the snapshots of an earlier repository were copied to r. The snapshots that belonged to this
-// machine in the earlier repository then also belong to it in r.
-func (r *Repo) Succeed(earlier seal.StoreID) {
-	if r.memory.path == "" {
-		return
+// Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
+// targets. If stolen is not zero, it leaves out those that a storage received later. dir is [Config.StateDir].
+func Continue(dir string, last *Snapshot, stolen time.Time) error {
+	until := last.order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
+	earlier := append(slices.Clone(last.earlier), pastline{ID: last.history, Until: until})
+	for i := range earlier {
+		if earlier[i].Stolen.IsZero() {
+			earlier[i].Stolen = stolen.UTC()
+		}
 	}
-	old := &stateFile{path: memoryPath(filepath.Dir(r.memory.path), earlier), log: r.log}
-	old.read()
-	lines := append(slices.Clone(old.last.Earlier), pastline{old.last.History, time.Now().UTC(), false})
-	r.memory.with(func(m *machineState) {
-		for _, l := range lines {
-			known := func(o pastline) bool { return o.ID == l.ID }
-			if l.ID != [16]byte{} && l.ID != m.History && !slices.ContainsFunc(m.Earlier, known) {
-				m.Earlier = append(m.Earlier, l)
-			}
-		}
-	})
-}
-
-// Continue makes this machine the successor of the machine that the snapshot last belongs to. Snapshots of the other
-// machine also belong to this machine if they are not newer than until.
-func (r *Repo) Continue(last *Snapshot, until time.Time) {
-	r.memory.with(func(m *machineState) {
-		for _, p := range append(slices.Clone(last.earlier), pastline{ID: last.history, Until: until.UTC()}) {
-			if p.ID != m.History {
-				m.Earlier = append(m.Earlier, p)
-			}
-		}
-	})
+	return (&stateFile{dir: dir}).with(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
 }

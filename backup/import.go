@@ -95,7 +95,7 @@ func (f *fromRestic) snapshots(ctx context.Context) ([]*foreignSnapshot, error) 
 		}
 		tags := slices.Clone(x.Tags)
 		slices.Sort(tags)
-		s := &foreignSnapshot{Snapshot: Snapshot{Time: x.Time.UTC(), End: x.Time.UTC(), Host: x.Host, User: x.User, Paths: slices.Clone(x.Paths),
+		s := &foreignSnapshot{Snapshot: Snapshot{Time: x.Time, End: x.Time.UTC(), Host: x.Host, User: x.User, Paths: slices.Clone(x.Paths),
 			Tags: slices.Compact(tags), Source: f.source(x.Paths), Program: cmp.Or(x.Program, "restic"), Origin: "restic:" + id.String()}}
 		if s.top, s.itself, err = f.top(ctx, x); err != nil {
 			return nil, fmt.Errorf("snapshot %.8s: %w", x.ID, err)

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
-	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,151 +20,153 @@ import (
 	"coffer/seal"
 )
 
-// machineState is what this machine remembers about a target: its history, and which snapshots it has seen and written.
-// It may be lost or out of date, because only warnings and the choice of snapshots depend on it.
+// HistoryFile is the file in [Config.StateDir] that stores a machine's history, for all its repositories.
+const HistoryFile = "history"
+
+// machineState is what this machine remembers. It may be lost or out of date, because only warnings and the choice of
+// snapshots depend on it.
 type machineState struct {
-	Version  int          `cbor:"1,keyasint"`
-	History  [16]byte     `cbor:"2,keyasint"`           // may be zero until the first backup
-	Earlier  []pastline   `cbor:"3,keyasint,omitempty"` // earlier histories that History continues
-	Own      [][16]byte   `cbor:"4,keyasint,omitempty"` // snapshots that this machine wrote
-	Seen     []seenObject `cbor:"5,keyasint,omitempty"` // snapshots that this machine found
-	Replaced [][16]byte   `cbor:"6,keyasint,omitempty"` // checkpoints that a saved snapshot replaced
+	History pack.Name             `cbor:"1,keyasint"` // zero until it is needed
+	Earlier []pastline            `cbor:"2,keyasint"` // earlier histories that History continues
+	Last    time.Time             `cbor:"3,keyasint"` // the highest [Snapshot.order] so far
+	Ahead   time.Duration         `cbor:"4,keyasint"` // how far the clock was set back in total
+	Repos   map[string]*repoState `cbor:"5,keyasint"` // by store id
+
+	*repoState `cbor:"-"` // the entry of Repos for the open repository
 }
 
-const memoryVersion = 1
-
-// pastline is an earlier history. Its snapshots up to Until belong to this machine.
-type pastline struct {
-	ID    [16]byte  `cbor:"1,keyasint"`
-	Until time.Time `cbor:"2,keyasint"`
-	Used  bool      `cbor:"3,keyasint,omitempty"` // another machine, such as a clone, also writes to it
+type repoState struct {
+	Wrote    []version    `cbor:"1,keyasint"` // snapshots that this machine wrote
+	Seen     []seenObject `cbor:"2,keyasint"` // snapshots that this machine found
+	Replaced [][16]byte   `cbor:"3,keyasint"` // checkpoints that a saved snapshot replaced
 }
 
 type seenObject struct {
-	Name [16]byte `cbor:"1,keyasint"`
-	Time int64    `cbor:"2,keyasint"` // of the snapshot, Unix seconds
+	Name    pack.Name `cbor:"1,keyasint"`
+	Time    int64     `cbor:"2,keyasint"` // of the snapshot, Unix seconds
+	Version version   `cbor:"3,keyasint"`
+	Needed  bool      `cbor:"4,keyasint,omitempty"` // a backup of this machine, which it has not tried to remove
+	Deleted int64     `cbor:"5,keyasint,omitempty"` // when this machine noticed that another one had removed it, Unix seconds
 }
 
 // stateFile stores a machineState. If the state folder cannot be used, it keeps the state only until the process ends.
 type stateFile struct {
 	sync.Mutex
-	path string // empty: the state is only kept in memory
-	log  *zap.Logger
-	last machineState
+	dir   string // empty: the state is only kept in memory
+	store seal.StoreID
+	log   *zap.Logger // may be nil
+	last  machineState
 }
 
-func newStateFile(c *Config) *stateFile {
-	x := &stateFile{log: c.Log}
-	if c.StateDir != "" {
-		x.path = memoryPath(c.StateDir, c.Keys.Store())
-	}
-	return x
-}
-
-func memoryPath(dir string, store seal.StoreID) string {
-	return filepath.Join(dir, "target-"+store.String())
-}
-
-// with locks the state against other processes, calls fn, which may change it, and saves it. It reports whether the
-// state was saved.
-func (x *stateFile) with(fn func(*machineState)) (lasts bool) {
+// view calls fn with the state, which fn must not change.
+func (x *stateFile) view(fn func(*machineState)) {
 	x.Lock()
 	defer x.Unlock()
-	if x.path == "" {
-		fn(&x.last)
-		return false
-	}
-	err := durable.MkdirAll(filepath.Dir(x.path), 0o700)
-	if err == nil {
-		var unlock func()
-		if unlock, err = flock.Lock(x.path + ".lock"); err == nil {
-			defer unlock()
+	x.read()
+	fn(&x.last)
+}
+
+// with locks the state against other processes, calls fn, which may change it, and saves it.
+func (x *stateFile) with(fn func(*machineState)) error {
+	x.Lock()
+	defer x.Unlock()
+	path, err := filepath.Join(x.dir, HistoryFile), errors.New("there is no state folder")
+	if x.dir != "" {
+		if err = durable.MkdirAll(x.dir, 0o700); err == nil {
+			var unlock func()
+			if unlock, err = flock.Lock(path + ".lock"); err == nil {
+				defer unlock()
+			}
 		}
 	}
 	before := x.read()
 	fn(&x.last)
-	x.last.Version = memoryVersion
-	now, merr := store.Encoding.Marshal(&x.last)
-	if merr != nil {
-		panic("backup: internal error: " + merr.Error()) // the type has only plain fields
-	}
-	if slices.Equal(before, now) {
-		return true
-	}
+	var now []byte
 	if err == nil {
-		err = durable.WriteFile(x.path, now, 0o600)
+		now, err = store.Encoding.Marshal(&x.last)
 	}
-	if err != nil {
-		x.log.Warn("this machine cannot remember its snapshots", zap.Error(err))
+	if err == nil && !bytes.Equal(before, now) {
+		err = durable.WriteFile(path, now, 0o600)
 	}
-	return err == nil
+	if err != nil && x.dir != "" {
+		cmp.Or(x.log, zap.NewNop()).Warn("this machine cannot remember its snapshots", zap.Error(err))
+	}
+	return err
 }
 
-// read reads the file. If it does not exist, the last known state stays.
-func (x *stateFile) read() []byte {
-	raw, err := os.ReadFile(x.path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+// read reads the file, and returns its content. If it cannot be read, the last known state stays.
+func (x *stateFile) read() (raw []byte) {
+	if x.dir != "" {
+		var m machineState
+		var err error
+		if raw, err = os.ReadFile(filepath.Join(x.dir, HistoryFile)); err == nil {
+			err = store.Decoding.Unmarshal(raw, &m)
+		}
+		if err == nil {
+			x.last = m
+		} else if !errors.Is(err, os.ErrNotExist) {
+			cmp.Or(x.log, zap.NewNop()).Warn("the file with this machine's history cannot be read", zap.Error(err))
+		}
 	}
-	var m machineState
-	if err == nil {
-		err = store.Decoding.Unmarshal(raw, &m)
-	}
-	if err == nil && m.Version != memoryVersion {
-		err = fmt.Errorf("version %d: %w", m.Version, ErrVersion)
-	}
-	if err != nil {
-		x.log.Warn("the file with this machine's history cannot be read", zap.Error(err))
-		return nil
-	}
-	x.last = m
+	id := x.store.String()
+	x.last.repoState = cmp.Or(x.last.Repos[id], &repoState{})
+	repos := map[string]*repoState{id: x.last.repoState}
+	maps.Copy(repos, x.last.Repos)
+	x.last.Repos = repos
 	return raw
 }
 
-// RollbackError means that snapshots which this machine has seen are missing, and that no
-// removal names them.
-type RollbackError struct {
-	Missing []string  // names of snapshots
-	Since   time.Time // time of the oldest missing snapshot
-}
-
-func (e *RollbackError) Error() string {
-	n := fmt.Sprintf("%d snapshots since %s are missing", len(e.Missing), e.Since.Local().Format("Monday 2 January 15:04"))
-	if len(e.Missing) == 1 {
-		n = "the snapshot of " + e.Since.Local().Format("Monday 2 January 15:04") + " is missing"
-	}
-	return "the storage shows an older state: " + n
-}
-
-// Is makes the error an ErrRollback.
-func (e *RollbackError) Is(target error) bool { return target == ErrRollback }
-
-// unlisted returns the snapshots that this machine has seen and for which known returns false.
-func (x *stateFile) unlisted(known func(pack.Name) bool) (missing []seenObject) {
-	x.with(func(m *machineState) {
-		missing = slices.DeleteFunc(slices.Clone(m.Seen), func(o seenObject) bool { return known(o.Name) })
-	})
-	return missing
-}
-
-// saw adds snapshots to the list of seen snapshots, and deletes removed snapshots from it. Missing and damaged
-// snapshots stay in the list.
+// saw records snapshots that exist, and forgets removed ones. Missing and damaged snapshots stay on record. So does a
+// backup of this machine that another machine has removed, until a version of it is back.
 func (x *stateFile) saw(found []*Snapshot, removed func(pack.Name) bool) {
-	x.with(func(m *machineState) {
-		seen := make(map[[16]byte]bool, len(m.Seen))
-		m.Seen = slices.DeleteFunc(slices.Clone(m.Seen), func(o seenObject) bool { return removed(o.Name) })
+	_ = x.with(func(m *machineState) {
+		seen, exists := make(map[pack.Name]bool), make(map[version]bool)
 		for _, o := range m.Seen {
 			seen[o.Name] = true
 		}
 		for _, s := range found {
 			if !seen[s.name] {
-				m.Seen = append(m.Seen, seenObject{s.name, s.Time.Unix()})
+				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: s.version(), Needed: !s.Incomplete && m.wrote(s)})
 			}
 		}
-		slices.SortFunc(m.Seen, func(a, b seenObject) int { return pack.Name(a.Name).Compare(b.Name) })
+		for _, o := range m.Seen {
+			exists[o.Version] = exists[o.Version] || o.Deleted == 0 && !removed(o.Name)
+		}
+		var next []seenObject
+		for _, o := range m.Seen {
+			switch {
+			case o.Deleted == 0 && !removed(o.Name):
+				next = append(next, o)
+			case exists[o.Version]:
+			case o.Needed:
+				o.Deleted = cmp.Or(o.Deleted, time.Now().Unix())
+				next = append(next, o)
+			default:
+				m.Wrote = slices.DeleteFunc(m.Wrote, func(v version) bool { return v == o.Version })
+			}
+		}
+		m.Seen = next
 	})
 }
 
-// Accept makes this machine forget the snapshots that are missing. If they reappear, they
-// count again.
-func (r *Repo) Accept() { r.memory.with(func(m *machineState) { m.Seen = nil }) }
+// Deleted returns the IDs of this machine's backups that another machine has removed from a repository, and when this
+// machine last noticed that. It makes no request. dir is [Config.StateDir]. [Repo.Unforget] and [Repo.Accept] end this.
+func Deleted(dir string, id seal.StoreID) (ids []string, noticed time.Time) {
+	return (&Repo{memory: &stateFile{dir: dir, store: id}}).Deleted()
+}
+
+// Deleted is like the function [Deleted].
+func (r *Repo) Deleted() (ids []string, noticed time.Time) {
+	var last int64
+	r.memory.view(func(m *machineState) {
+		for _, o := range m.Seen {
+			if o.Deleted != 0 {
+				ids, last = append(ids, o.Name.String()), max(last, o.Deleted)
+			}
+		}
+	})
+	return ids, time.Unix(last, 0)
+}
+
+// Accept makes this machine forget the snapshots that are missing or deleted. If they reappear, they count again.
+func (r *Repo) Accept() { _ = r.memory.with(func(m *machineState) { m.Seen = nil }) }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -55,13 +56,10 @@ func (f *fixture) stored() (bytes int64) {
 // TestForgetRules checks which snapshots each retention rule keeps.
 func TestForgetRules(t *testing.T) {
 	var group []*Snapshot
-	day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	day := time.Date(2020, 1, 1, 0, 0, 0, 0, time.FixedZone("", 11*3600))
 	for i := range 24 * 400 { // one an hour
 		group = append(group, &Snapshot{ID: fmt.Sprintf("%032x", i), Time: day.Add(time.Duration(i) * time.Hour)})
 	}
-	zone := time.Local
-	time.Local = time.UTC
-	defer func() { time.Local = zone }()
 	for _, tt := range []struct {
 		keep  Keep
 		count int
@@ -74,61 +72,10 @@ func TestForgetRules(t *testing.T) {
 		{Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
 		{Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
 	} {
-		reasons := make(map[string][]string)
-		tt.keep.reasons(group, group[len(group)-1].Time, reasons)
-		if len(reasons) != tt.count || len(reasons[group[tt.has].ID]) == 0 {
-			t.Errorf("%+v keeps %d snapshots, want %d including %v", tt.keep, len(reasons), tt.count, group[tt.has].Time)
+		expired := tt.keep.expired(group)
+		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
+			t.Errorf("%+v keeps %d snapshots, want %d including %v", tt.keep, kept, tt.count, group[tt.has].Time)
 		}
-	}
-}
-
-// TestClockWasAhead: if the clock was years ahead for a while, the snapshots from that time do not count as the newest
-// ones. Retention rules still keep later snapshots.
-func TestClockWasAhead(t *testing.T) {
-	f := newFixture(t)
-	at := func(content string, when time.Time) string {
-		if content != "" {
-			f.write("edit", []byte(content))
-			f.settle()
-		}
-		s, _ := f.backup(func(o *BackupOptions) { o.Time, o.SkipUnchanged = when, true })
-		return s.ID
-	}
-	at("old", time.Now().AddDate(0, 0, -9))
-	ahead := at("ahead", time.Now().AddDate(10, 0, 0))
-	first := at("true", time.Now().AddDate(0, 0, -1))
-	last := at("newest", time.Now())
-	if again := at("", time.Now()); again != last {
-		t.Error("an unchanged source was saved again: it was compared with the snapshot from the future")
-	}
-	if s, err := f.repo.Find(t.Context(), "latest", ""); err != nil || s.ID != last {
-		t.Errorf("latest is %v, %v", s, err)
-	}
-	for _, keep := range []Keep{{Last: 2}, {Daily: 2}, {Within: 48 * time.Hour}} {
-		rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: keep, DryRun: true})
-		if err != nil || len(rep.Removed) != 1 || len(rep.Kept) != 3 || rep.Kept[0].ID != ahead || rep.Kept[1].ID != first || rep.Kept[2].ID != last {
-			t.Errorf("%+v keeps %v, removes %v, %v", keep, rep.Kept, rep.Removed, err)
-		}
-	}
-}
-
-// A clock that was set back must not make the last backup look like an old one, on any machine.
-func TestClockWasSetBack(t *testing.T) {
-	f := newFixture(t)
-	f.write("letter", []byte("old"))
-	f.backup()
-	f.write("letter", []byte("new"))
-	last, _ := f.backup(func(o *BackupOptions) { o.Time = time.Now().AddDate(-6, 0, 0) })
-	f.conf.StateDir = t.TempDir()
-	for _, r := range []*Repo{f.repo, f.reopen()} {
-		if s, err := r.Find(t.Context(), "latest", ""); err != nil || s.ID != last.ID {
-			t.Errorf("latest is %v, %v", s, err)
-		}
-	}
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{Host: "host", Keep: Keep{Last: 1}})
-	must(t, err)
-	if all, err := f.repo.Snapshots(t.Context()); err != nil || len(all) != 1 || all[0].ID != last.ID {
-		t.Errorf("kept: %v, %v", all, err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -28,12 +29,13 @@ const publications = 10
 
 // publishing publishes the snapshots of one run.
 type publishing struct {
-	r       *Repo
-	losses  int // [store.Store.Losses] when all chunks were last known to be stored; -1: unknown
-	all     []*Snapshot
-	history pack.Name
-	earlier []pastline
-	lasts   bool
+	r          *Repo
+	losses     int // [store.Store.Losses] when all chunks were last known to be stored; -1: unknown
+	all        []*Snapshot
+	history    pack.Name
+	earlier    []pastline
+	unrecorded bool          // see [Snapshot]
+	later      time.Duration // for the next snapshot; see [Snapshot.order]
 }
 
 // begin reads the removals, the snapshots and the index.
@@ -50,17 +52,8 @@ func (r *Repo) begin(ctx context.Context) (*publishing, error) {
 		return nil, err
 	}
 	p.losses, p.all = r.st.Losses(), l.counted
-	p.history, p.earlier, p.lasts = r.beginRun(l.counted)
+	p.join()
 	return p, nil
-}
-
-// follow makes s the newest snapshot of its source on this machine, even if the clock was set back.
-func (p *publishing) follow(s *Snapshot) {
-	for _, old := range p.r.Own(p.all) {
-		if old.Source == s.Source && !old.order().Before(s.order()) {
-			s.later = old.order().Sub(s.Time) + 1
-		}
-	}
 }
 
 // publish writes s, and then checks that valid packs contain all its data. Afterwards, the data is safe: a prune first
@@ -68,7 +61,7 @@ func (p *publishing) follow(s *Snapshot) {
 // contains the proof.
 func (p *publishing) publish(ctx context.Context, s *Snapshot) error {
 	if s.history == (pack.Name{}) {
-		s.history, s.earlier, s.unrecorded = p.history, p.earlier, !p.lasts
+		s.history, s.earlier, s.unrecorded = p.history, p.earlier, p.unrecorded
 		s.History = s.history.String()
 	}
 	for range publications {
@@ -112,9 +105,9 @@ func (p *publishing) write(ctx context.Context, s *Snapshot) error {
 	if s.generation == 0 {
 		s.first = n
 	}
-	r.memory.with(func(m *machineState) { // first, because even a failed request may store the snapshot
-		if !slices.Contains(m.Own, [16]byte(s.first)) {
-			m.Own = append(m.Own, s.first)
+	_ = r.memory.with(func(m *machineState) { // first, because even a failed request may store the snapshot
+		if v := s.version(); !slices.Contains(m.Wrote, v) {
+			m.Wrote = append(m.Wrote, v)
 		}
 	})
 	if err := r.st.PutSealed(ctx, store.SnapshotDir+s.ID, sealed); err != nil {

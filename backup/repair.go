@@ -75,7 +75,7 @@ func (r *Repo) repairDocuments(ctx context.Context, o *RepairOptions, rep *Repai
 				if dir == store.RemovalDir {
 					err = r.dropRemoval(ctx, n)
 				} else { // a prune stops at an unreadable snapshot
-					err = r.remove(ctx, []pack.Name{n}, nil)
+					err = r.forget(ctx, &Snapshot{name: n})
 				}
 				if err != nil {
 					return err

@@ -43,7 +43,7 @@ func Open(c Config) (*Repo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Repo{st: st, bucket: c.Bucket, log: c.Log, metrics: newMetrics(c.Metrics), memory: newStateFile(&c), spill: c.spill}, nil
+	return &Repo{st: st, bucket: c.Bucket, log: c.Log, metrics: newMetrics(c.Metrics), memory: &stateFile{dir: c.StateDir, store: c.Keys.Store(), log: c.Log}, spill: c.spill}, nil
 }
 
 // Store returns the id of the target, from which the keys are derived.

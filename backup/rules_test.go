@@ -120,7 +120,7 @@ func listIndexAgain(s *scene, rule bool) bool {
 	if rule {
 		return s.intact(w.save(1))
 	}
-	p := &publishing{r: w.Repo, losses: w.st.Losses(), history: w.history()}
+	p := &publishing{r: w.Repo, losses: w.st.Losses(), history: w.memory.last.History}
 	snap := w.store(1)
 	must(s.t, p.write(s.t.Context(), snap))
 	return s.intact(snap)
@@ -440,14 +440,14 @@ func versions(s *scene, rule bool) bool {
 func strangers(s *scene, rule bool) bool {
 	w, clone := s.machine(), s.machine()
 	w.save(1)
-	clone.memory.last = w.memory.last
-	clone.memory.last.Own = slices.Clone(w.memory.last.Own)
-	saved := clone.save(2)
+	saved := clone.store(2)
+	saved.history = w.memory.last.History
+	must(s.t, (&publishing{r: clone.Repo}).publish(s.t.Context(), saved))
 	mine := w.store(3)
-	mine.history, mine.Time = w.history(), time.Now().Add(time.Second)
+	mine.history, mine.Time = w.memory.last.History, time.Now().Add(time.Second)
 	must(s.t, (&publishing{r: w.Repo}).publish(s.t.Context(), mine)) // w looked for clones before the clone had saved a snapshot
 	if !rule {
-		w.memory.last.Own = slices.Insert(w.memory.last.Own, 0, [16]byte(saved.first))
+		w.memory.last.Wrote = append(w.memory.last.Wrote, saved.version())
 	}
 	_, err := w.Forget(s.t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
 	must(s.t, err)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +13,8 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/store"
 	"coffer/backup/tree"
+	"coffer/internal/human"
+	"coffer/upstream"
 )
 
 // snapshotDoc is a Snapshot as it is stored. Paths are byte strings, because they need not be UTF-8.
@@ -46,6 +47,7 @@ type snapshotDoc struct {
 	Unrecorded bool       `cbor:"25,keyasint,omitempty"` // see Snapshot
 	Later      int64      `cbor:"26,keyasint,omitempty"` // see Snapshot.order
 	Earlier    []pastline `cbor:"27,keyasint,omitempty"` // see Snapshot
+	Zone       int        `cbor:"28,keyasint,omitempty"` // offset of Time from UTC, in seconds
 }
 
 const snapshotVersion = 1
@@ -62,6 +64,7 @@ func (s *Snapshot) encode() ([]byte, error) {
 		Source: utf8(s.Source), Tags: s.Tags, Root: tree.One(&s.root), Program: s.Program, Partial: s.Partial,
 		Users: s.users, Groups: s.groups, History: s.history, Origin: utf8(s.Origin), Itself: s.itself, Changes: s.generation,
 		Incomplete: s.Incomplete, Replaces: s.replaces, Settings: s.Settings, Unrecorded: s.unrecorded, Later: int64(s.later), Earlier: s.earlier}
+	_, d.Zone = s.Time.Zone()
 	for _, id := range s.beside {
 		d.Beside = append(d.Beside, id)
 	}
@@ -96,7 +99,7 @@ func decodeSnapshot(n pack.Name, b []byte) (*Snapshot, error) {
 	if err != nil || len(top) != 1 || top[0].Type != tree.Dir {
 		return nil, fmt.Errorf("root of snapshot: %w (%v)", ErrCorrupt, err)
 	}
-	s := &Snapshot{ID: n.String(), name: n, Time: d.Time, End: d.End, Host: d.Host, User: d.User, Source: d.Source, Tags: d.Tags,
+	s := &Snapshot{ID: n.String(), name: n, Time: d.Time.In(time.FixedZone("", d.Zone%(24*3600))), End: d.End, Host: d.Host, User: d.User, Source: d.Source, Tags: d.Tags,
 		Program: d.Program, Partial: d.Partial, root: top[0], users: d.Users, groups: d.Groups,
 		History: pack.Name(d.History).String(), history: d.History, first: n, Origin: d.Origin, itself: d.Itself,
 		Incomplete: d.Incomplete, replaces: d.Replaces, Settings: d.Settings, unrecorded: d.Unrecorded, later: time.Duration(d.Later), earlier: d.Earlier}
@@ -120,34 +123,15 @@ func decodeSnapshot(n pack.Name, b []byte) (*Snapshot, error) {
 	return s, nil
 }
 
-// clockSkew is the largest expected difference between the clocks of two machines.
-const clockSkew = time.Hour
-
-// order returns the time by which s is sorted. If the clock was set back, this is just after the
-// previous snapshot.
+// order returns the time by which s is sorted. It increases with each backup of a machine, even if its clock is set back.
 func (s *Snapshot) order() time.Time { return s.Time.Add(s.later) }
 
-// moment returns when s was taken. If this time is in the future, the clock was wrong, and moment returns zero. With
-// its future time, s would count as the newest snapshot for years.
-func (s *Snapshot) moment(now time.Time) time.Time {
-	for _, t := range []time.Time{s.order(), s.Time} {
-		if t.Sub(now) <= clockSkew {
-			return t
-		}
-	}
-	return time.Time{}
+// OldestFirst compares snapshots. Those of one machine are in the order in which it began them, also across targets.
+func OldestFirst(a, b *Snapshot) int {
+	return cmp.Or(a.order().Compare(b.order()), cmp.Compare(a.ID, b.ID))
 }
 
-// OldestFirst compares snapshots by time. Snapshots of one source stay in the order in which they were written, even if
-// the clock was set back.
-func OldestFirst(now time.Time) func(a, b *Snapshot) int {
-	return func(a, b *Snapshot) int {
-		return cmp.Or(a.moment(now).Compare(b.moment(now)), a.order().Compare(b.order()), cmp.Compare(a.ID, b.ID))
-	}
-}
-
-// Snapshots returns all snapshots, oldest first. Snapshots that a wrong clock dated into the
-// future come before all others.
+// Snapshots returns all snapshots, oldest first.
 //
 // If a snapshot cannot be read, the error is ErrBadSnapshot. If one is missing that this machine has seen, the error is
 // ErrRollback. In both cases, the other snapshots are returned, too.
@@ -156,9 +140,21 @@ func (r *Repo) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := hideReplaced(slices.Clone(l.counted))
-	slices.SortFunc(all, OldestFirst(time.Now()))
-	return all, l.problem()
+	return shown(l.counted), l.problem()
+}
+
+// Rewind is like [Repo.Snapshots], but ignores the snapshots that the storage received after t. It includes forgotten
+// backups that still exist, because a thief may have forgotten them. A zero t changes nothing.
+func (r *Repo) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) {
+	if t.IsZero() {
+		return r.Snapshots(ctx)
+	}
+	l, forgotten, err := r.listAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	forgotten = slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return s.Incomplete })
+	return shown(slices.DeleteFunc(append(l.counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.problem()
 }
 
 // Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
@@ -178,9 +174,7 @@ func (r *Repo) Remembered(ctx context.Context) (all []*Snapshot) {
 			all = append(all, s)
 		}
 	}
-	all = hideReplaced(all)
-	slices.SortFunc(all, OldestFirst(time.Now()))
-	return all
+	return shown(all)
 }
 
 // listing contains the snapshots of a target, by their state.
@@ -189,7 +183,8 @@ type listing struct {
 	removed   []pack.Name // still there, but a removal names them
 	damaged   []badObject // snapshots that cannot be decrypted or parsed
 	missing   []seenObject
-	unchecked error // not nil: a removal cannot be read, so it is unknown which snapshots count
+	stored    map[pack.Name]time.Time // when the storage received each listed snapshot
+	unchecked error                   // not nil: a removal cannot be read, so it is unknown which snapshots count
 }
 
 // badObject is an object that does not open, and why.
@@ -202,11 +197,8 @@ type badObject struct {
 func (l *listing) problem() error {
 	err := l.unchecked
 	if len(l.missing) > 0 {
-		gone := &RollbackError{Since: time.Unix(slices.MinFunc(l.missing, func(a, b seenObject) int { return cmp.Compare(a.Time, b.Time) }).Time, 0)}
-		for _, o := range l.missing {
-			gone.Missing = append(gone.Missing, pack.Name(o.Name).String())
-		}
-		err = also(gone, err)
+		oldest := slices.MinFunc(l.missing, func(a, b seenObject) int { return cmp.Compare(a.Time, b.Time) })
+		err = also(fmt.Errorf("%w: it lacks %s, the oldest of %s", ErrRollback, human.Count(len(l.missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
 	}
 	if len(l.damaged) > 0 {
 		err = also(fmt.Errorf("%w: %w", ErrBadSnapshot, l.damaged[0].err), err)
@@ -224,33 +216,39 @@ func also(err, second error) error {
 
 // list reads all snapshots, and finds those that this machine has seen and that are missing now.
 func (r *Repo) list(ctx context.Context) (*listing, error) {
-	l := &listing{}
+	l := &listing{stored: make(map[pack.Name]time.Time)}
 	if _, l.unchecked = r.readRemovals(ctx); l.unchecked != nil && !errors.Is(l.unchecked, errBadRemoval) {
 		return nil, l.unchecked
 	}
-	names, err := r.st.ListNames(ctx, store.SnapshotDir)
-	if err != nil {
-		return nil, err
-	}
-	r.st.KeepOnly("snapshots", names)
-	listed := make(map[pack.Name]bool, len(names))
 	var counting []pack.Name
-	for _, n := range names {
-		listed[n] = true
-		if r.st.Removed(n) {
+	if err := r.st.List(ctx, store.SnapshotDir, func(n pack.Name, i upstream.Info) {
+		if l.stored[n] = i.ModTime; r.st.Removed(n) {
 			l.removed = append(l.removed, n)
 		} else {
 			counting = append(counting, n)
 		}
+	}); err != nil {
+		return nil, err
 	}
+	r.st.KeepOnly("snapshots", slices.Concat(counting, l.removed))
 	if err := r.readSnapshots(ctx, l, counting); err != nil {
 		return nil, err
 	}
-	if err := r.findMissing(ctx, l, listed); err != nil {
+	if err := r.findMissing(ctx, l); err != nil {
 		return nil, err
 	}
 	r.memory.saw(l.counted, r.st.Removed)
 	return l, nil
+}
+
+// listAll is like list, and also reads the forgotten snapshots that still exist.
+func (r *Repo) listAll(ctx context.Context) (l *listing, forgotten []*Snapshot, err error) {
+	if l, err = r.list(ctx); err != nil {
+		return nil, nil, err
+	}
+	gone := &listing{stored: l.stored}
+	err = r.readSnapshots(ctx, gone, l.removed)
+	return l, gone.counted, err
 }
 
 // readSnapshots reads snapshots and adds them to l.counted, or to l.damaged if they do not open.
@@ -270,6 +268,7 @@ func (r *Repo) readSnapshots(ctx context.Context, l *listing, names []pack.Name)
 	for i, err := range errs {
 		switch {
 		case err == nil:
+			found[i].stored = l.stored[names[i]]
 			l.counted = append(l.counted, found[i])
 		case errors.Is(err, ErrNotExist): // deleted since it was listed
 		case errors.Is(err, ErrCorrupt), errors.Is(err, ErrVersion):
@@ -283,29 +282,32 @@ func (r *Repo) readSnapshots(ctx context.Context, l *listing, names []pack.Name)
 
 // findMissing looks for snapshots that this machine has seen, but that the storage did not list. Another machine may
 // have removed them just now. If not, findMissing requests each by its name, because the list may be late.
-func (r *Repo) findMissing(ctx context.Context, l *listing, listed map[pack.Name]bool) error {
-	known := func(n pack.Name) bool { return listed[n] || r.st.Removed(n) }
-	missing := r.memory.unlisted(known)
-	if len(missing) == 0 {
+func (r *Repo) findMissing(ctx context.Context, l *listing) error {
+	r.memory.view(func(m *machineState) {
+		for _, o := range m.Seen {
+			if _, listed := l.stored[o.Name]; !listed && o.Deleted == 0 && !r.st.Removed(o.Name) {
+				l.missing = append(l.missing, o)
+			}
+		}
+	})
+	if len(l.missing) == 0 {
 		return nil
 	}
 	if _, err := r.readRemovals(ctx); err != nil && !errors.Is(err, errBadRemoval) {
 		return err
 	}
 	var names []pack.Name
-	for _, o := range missing {
+	for _, o := range l.missing {
 		if !r.st.Removed(o.Name) {
 			names = append(names, o.Name)
 		}
 	}
-	if err := r.readSnapshots(ctx, l, names); err != nil {
-		return err
-	}
-	for _, s := range l.counted {
-		listed[s.name] = true
-	}
-	l.missing = slices.DeleteFunc(missing, func(o seenObject) bool { return known(o.Name) })
-	return nil
+	listed := len(l.counted)
+	err := r.readSnapshots(ctx, l, names)
+	l.missing = slices.DeleteFunc(l.missing, func(o seenObject) bool {
+		return r.st.Removed(o.Name) || slices.ContainsFunc(l.counted[listed:], func(s *Snapshot) bool { return s.name == o.Name })
+	})
+	return err
 }
 
 // snapshot reads one snapshot, from the cache if possible.
@@ -326,41 +328,21 @@ func (r *Repo) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) {
 // Then Find also returns an ErrRollback.
 func (r *Repo) Find(ctx context.Context, id, source string) (*Snapshot, error) {
 	all, err := r.Snapshots(ctx)
-	if len(all) == 0 && err != nil {
-		return nil, err
-	}
-	if source != "" {
-		all = slices.DeleteFunc(all, func(s *Snapshot) bool { return s.Source != source })
-	}
-	if id == "latest" || id == "" {
-		return latest(all, id, err)
-	}
-	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
-	switch {
-	case len(all) > 1:
-		return nil, fmt.Errorf("%q: %w", id, ErrAmbiguous)
-	case len(all) == 1:
-		return all[0], nil
-	case err != nil:
-		return nil, err
-	}
-	return nil, fmt.Errorf("%q: %w", id, ErrNoSnapshot)
-}
-
-func latest(all []*Snapshot, id string, err error) (*Snapshot, error) {
-	if !errors.Is(err, ErrRollback) && len(all) > 0 {
-		err = nil
-	}
-	for _, s := range slices.Backward(all) {
-		if !s.Incomplete {
-			return s, err
+	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return source != "" && s.Source != source })
+	if (id == "latest" || id == "") && len(all) > 0 {
+		if !errors.Is(err, ErrRollback) {
+			err = nil
 		}
-	}
-	if len(all) > 0 {
+		for _, s := range slices.Backward(all) {
+			if !s.Incomplete {
+				return s, err
+			}
+		}
 		return all[len(all)-1], err
 	}
-	if err == nil {
-		err = fmt.Errorf("%q: %w", id, ErrNoSnapshot)
+	found, none := byID(all, id)
+	if none != nil {
+		return nil, cmp.Or(err, none)
 	}
-	return nil, err
+	return found[0], nil
 }

@@ -52,6 +52,7 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 	if err != nil {
 		return nil, Report{}, err
 	}
+	run.start(o)
 	owner := tree.Entry{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Mtime: tree.Time{Sec: o.Time.Unix(), Nsec: uint32(o.Time.Nanosecond())}}
 	file, top := owner, owner
 	file.Name, file.Type, file.Mode, file.Size = path.Base(o.Source), tree.File, 0o600, -1
@@ -65,10 +66,10 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 		return nil, Report{}, err
 	}
 	rep := Report{Statistics: Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
-	s := &Snapshot{Time: o.Time.UTC(), End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths, Tags: o.Tags,
+	s := &Snapshot{Time: o.Time.Round(0), later: run.later, End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths, Tags: o.Tags,
 		Program: "coffer", Stats: rep.Statistics, Settings: o.Settings, root: top}
 	var last *Snapshot
-	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.all), OldestFirst(time.Now()))) {
+	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.all), OldestFirst)) {
 		if old.Source == s.Source {
 			s.Parent, last = old.ID, old
 		}
@@ -76,7 +77,6 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 	if last != nil && !o.AllowUnmounted && file.Size < last.Stats.Bytes/10 {
 		return nil, rep, &ShrunkError{last, file.Size}
 	}
-	run.follow(s)
 	r.metrics.count(&rep)
 	return s, rep, run.publish(ctx, s)
 }

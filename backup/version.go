@@ -3,42 +3,38 @@ package backup
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"time"
 )
 
-// version contains the fields that all versions of a snapshot share. The field first alone is not enough: an attacker
-// who can add snapshots could hide an old snapshot behind a false newer version.
-type version struct {
-	first pack.Name
-	root  chunk.ID
-	time  int64
+// version is a hash of the fields that all versions of a snapshot share. The field first alone is not enough: an
+// attacker who can add snapshots could hide an old snapshot behind a false version, or pass one off as this machine's.
+type version [16]byte
+
+func (s *Snapshot) version() version {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %s %d %t %q %q %x", s.first[:], s.root.Subtree[:], s.history[:],
+		s.Time.Format(time.RFC3339Nano), s.later, s.Incomplete, utf8(s.Host), utf8(s.Source), sha256.Sum256(s.Settings)))
+	return version(sum[:])
 }
 
-func (s *Snapshot) version() version { return version{s.first, s.root.Subtree, s.Time.UnixNano()} }
-
-// hideReplaced removes each snapshot that has a newer version, and adds its name to the field replaced of the newest
-// version. If two machines write a version at the same time, all machines choose the same one.
-func hideReplaced(all []*Snapshot) []*Snapshot {
+// shown returns the newest version of each snapshot, oldest first. It adds the names of the other versions to its field
+// replaced. If two machines write a version at the same time, all machines choose the same one.
+func shown(all []*Snapshot) []*Snapshot {
 	newest := make(map[version]*Snapshot, len(all))
-	for _, s := range all {
-		s.replaced = nil
-		n := newest[s.version()]
-		if n == nil || cmp.Or(cmp.Compare(s.generation, n.generation), s.name.Compare(n.name)) > 0 {
-			newest[s.version()] = s
+	for _, s := range slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
+		return cmp.Or(cmp.Compare(b.generation, a.generation), b.name.Compare(a.name))
+	}) {
+		if v := s.version(); newest[v] == nil {
+			newest[v], s.replaced = s, nil
+		} else {
+			newest[v].replaced = append(newest[v].replaced, s.name)
 		}
 	}
-	return slices.DeleteFunc(all, func(s *Snapshot) bool {
-		n := newest[s.version()]
-		if n != s {
-			n.replaced = append(n.replaced, s.name)
-		}
-		return n != s
-	})
+	return slices.SortedFunc(maps.Values(newest), OldestFirst)
 }
 
 // rewrite publishes another version of a snapshot. This run has not read the source, so it must check
@@ -58,5 +54,5 @@ func (p *publishing) replace(ctx context.Context, s, next *Snapshot) error {
 	if err := p.rewrite(ctx, next); err != nil {
 		return err
 	}
-	return p.r.remove(ctx, namesOf([]*Snapshot{s}), nil)
+	return p.r.forget(ctx, s)
 }

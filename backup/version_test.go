@@ -17,7 +17,7 @@ func TestReplaceSnapshot(t *testing.T) {
 		d.left.Store(n)
 		p, err := f.repo.begin(t.Context())
 		if err == nil {
-			old := hideReplaced(p.all)[0]
+			old := shown(p.all)[0]
 			next := *old
 			next.Partial = true
 			err = p.replace(t.Context(), old, &next)

@@ -119,7 +119,7 @@ func (t *Target) ownEndpoint(ctx context.Context) (name string, own endpoint, er
 	if err != nil {
 		return "", own, err
 	}
-	return endpoints + p.Store.String(), endpoint{Host: t.m.Settings.Host, Machine: backup.HistoryID(t.stateDir(), p.Store)}, nil
+	return endpoints + p.Store.String(), endpoint{Host: t.m.Settings.Host, Machine: backup.HistoryID(t.m.Settings.StateDir)}, nil
 }
 
 // knownEndpoint returns this machine's copy of an endpoint, or the zero value if there is none.

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup"
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/internal/secret"
@@ -106,6 +107,22 @@ func (m *Machine) Unfinished() []Finding {
 		return nil
 	}
 	return []Finding{f}
+}
+
+// Deleted returns a finding if another machine has deleted backups of this one at the target. It sends no request: each
+// backup looks for this.
+func (t *Target) Deleted() []Finding {
+	p := t.knownProfile()
+	if p == nil {
+		return nil
+	}
+	ids, noticed := backup.Deleted(t.m.Settings.StateDir, p.Store)
+	if len(ids) == 0 {
+		return nil
+	}
+	return []Finding{{Check: "deleted", State: "failed",
+		Text: fmt.Sprintf("another machine has deleted %s of this one from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
+		Fix:  "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
 }
 
 // unplugged reports whether the target is on a disk that is not mounted.

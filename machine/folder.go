@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/ignore"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 )
@@ -52,13 +53,32 @@ func (m *Machine) LeftOut(ctx context.Context, f config.Folder) (backup.LeftOut,
 	return left, err
 }
 
+// BackedUpIn returns the name of a folder whose backups would contain a file at path, or "" if there is none.
+func BackedUpIn(settings *config.User, path string) string {
+	for _, f := range settings.Folders {
+		rel, inside := config.Within(f.Path, path)
+		if !inside || f.Bucket != "" || len(f.Command) > 0 {
+			continue
+		}
+		rules := ignore.New(nil, "", f.Exclude)
+		saved := rel == "." || !rules.Match(rel, false)
+		for i := range len(rel) {
+			saved = saved && (rel[i] != '/' || !rules.Match(rel[:i], true))
+		}
+		if saved {
+			return f.Name
+		}
+	}
+	return ""
+}
+
 // NextRun returns when a folder with a schedule is backed up next. Without a schedule, it returns the zero time.
 func NextRun(f config.Folder, now time.Time) time.Time {
 	at, err := calendar.Parse(f.Schedule)
 	if err != nil || len(at) == 0 {
 		return time.Time{}
 	}
-	return at.Next(now)
+	return at.Next(now.In(calendar.Zone()))
 }
 
 // TryCommand runs the command whose output is backed up as f. It returns the size of the output.

@@ -225,7 +225,7 @@ func newer(a, b *backup.Snapshot) bool {
 	if a.Incomplete != b.Incomplete {
 		return b.Incomplete
 	}
-	return backup.OldestFirst(time.Now())(a, b) > 0
+	return backup.OldestFirst(a, b) > 0
 }
 
 // until removes the backups from h that are newer than the one whose ID begins with id.

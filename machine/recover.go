@@ -1,12 +1,10 @@
 package machine
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,9 +13,10 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/config"
-	"coffer/internal/durable"
+	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/upstream"
 	"coffer/upstream/open"
 )
 
@@ -44,7 +43,9 @@ func FindBackups(ctx context.Context, t config.Target) (keyring.Profile, error) 
 // Recovery sets up a new machine that continues existing backups. It has the key, but no settings yet.
 type Recovery struct {
 	Machines []*History // all machines with backups at the target, the last used first
+	Lost     error      // after Replace: why a backup that a thief has deleted could not be brought back
 
+	stolen   time.Time
 	file     string
 	settings *config.User
 	key      seal.Key
@@ -52,8 +53,9 @@ type Recovery struct {
 	secrets  map[string]bool // names of the secret files that importSettings has written
 }
 
-// OpenRecovery opens the backups at the first target of the settings. It writes nothing to this machine.
-func OpenRecovery(ctx context.Context, file string, settings *config.User, key seal.Key) (*Recovery, error) {
+// OpenRecovery opens the backups at the first target of the settings. It writes nothing to this machine. If
+// stolen is not zero, the recovery ignores all backups that a target has received after this time.
+func OpenRecovery(ctx context.Context, file string, settings *config.User, key seal.Key, stolen time.Time) (*Recovery, error) {
 	whole, err := settings.Completed(filepath.Dir(file))
 	if err != nil {
 		return nil, err
@@ -63,11 +65,15 @@ func OpenRecovery(ctx context.Context, file string, settings *config.User, key s
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	all, err := repo.Snapshots(ctx)
+	all, err := repo.Rewind(ctx, stolen)
+	if len(all) == 0 && err == nil && !stolen.IsZero() {
+		return nil, upstream.WithHint(fmt.Errorf("%s: %w that were stored by %s", t.Name, ErrNoBackups, human.When(stolen, time.Now())),
+			"Check the time. If this is a copy of your backups, use the original: a copy has the time when it was made.")
+	}
 	if len(all) == 0 { // if some backups can be read, ignore the damaged ones
 		return nil, cmp.Or(err, fmt.Errorf("%s: %w", t.Name, ErrNoBackups))
 	}
-	return &Recovery{Machines: t.machines(repo, all), file: file, settings: settings, key: key, profile: p, secrets: make(map[string]bool)}, nil
+	return &Recovery{Machines: t.machines(repo, all), stolen: stolen, file: file, settings: settings, key: key, profile: p, secrets: make(map[string]bool)}, nil
 }
 
 // Replace lets this machine continue the backups of h, which is one of r.Machines. The settings come from the newest
@@ -78,15 +84,43 @@ func (r *Recovery) Replace(ctx context.Context, h *History) (m *Machine, missing
 		if m, missing, err = r.replace(ctx, h); err != nil {
 			return nil, nil, err
 		}
-		newest, err := m.History(ctx, From{})
-		if err != nil || backup.OldestFirst(time.Now())(newest.newest(), h.newest()) <= 0 {
-			return m, missing, ctx.Err() // another error does not matter if no files are restored
+		last := h.newest()
+		found := make(map[*backup.Repo][]*backup.Snapshot)
+		for i, t := range m.targets {
+			repo, err := t.Open(ctx)
+			if err != nil && i == 0 {
+				return nil, nil, err
+			} else if err != nil {
+				continue // the restore names the targets that do not answer
+			}
+			found[repo], _ = repo.Rewind(ctx, r.stolen)
+			for _, s := range found[repo] {
+				if newest := h.newest(); backup.OldestFirst(s, newest) > 0 && s.Continues(newest) {
+					h.Backups = append(h.Backups, s)
+				}
+			}
 		}
-		h = newest // its settings may contain more folders and targets
+		if h.newest() == last { // otherwise, the newer settings may contain more folders and targets
+			return m, missing, errors.Join(r.takeOver(ctx, m, last, found), ctx.Err())
+		}
 	}
 }
 
-// replace is [Recovery.Replace] with the settings from h.
+// takeOver makes m continue the history of last. After a theft, it brings back those of the found backups that were
+// deleted.
+func (r *Recovery) takeOver(ctx context.Context, m *Machine, last *backup.Snapshot, found map[*backup.Repo][]*backup.Snapshot) error {
+	if err := backup.Continue(m.Settings.StateDir, last, r.stolen); err != nil || r.stolen.IsZero() {
+		return err
+	}
+	for repo, all := range found {
+		if _, err := repo.Revive(ctx, repo.Own(all)); err != nil {
+			r.Lost = err
+		}
+	}
+	return nil
+}
+
+// replace opens this machine with the settings of the newest backup of h.
 func (r *Recovery) replace(ctx context.Context, h *History) (m *Machine, missing []config.Target, err error) {
 	settings, missing, err := r.importSettings(h.newest().Settings)
 	if err != nil {
@@ -102,7 +136,7 @@ func (r *Recovery) replace(ctx context.Context, h *History) (m *Machine, missing
 		return nil, nil, fmt.Errorf("setting this machine up: %w", err)
 	}
 	r.settings = settings
-	return m, missing, m.replace(ctx, h)
+	return m, missing, nil
 }
 
 // Finish writes the settings. Then this machine is set up.
@@ -112,7 +146,7 @@ func (r *Recovery) Finish() error { return config.WriteUser(r.file, r.settings) 
 func (r *Recovery) establish(ctx context.Context, settings *config.User) (*Machine, error) {
 	first := settings.Targets[0].Name
 	return establish(r.file, settings, r.key, func(t *Target) (keyring.Profile, error) {
-		if err := os.RemoveAll(t.stateDir()); err != nil { // an earlier, interrupted recovery may have chosen another machine
+		if err := os.RemoveAll(t.stateDir()); err != nil { // an earlier, interrupted recovery may have had another target of this name
 			return keyring.Profile{}, err
 		}
 		p, err := t.Profile(ctx)
@@ -142,59 +176,6 @@ func (h *History) folders() (all []config.Folder) {
 	return all
 }
 
-// hostFile is a file in the state folder of each target. It names the machine that this machine replaces: its host
-// name, a space, and its ID ([backup.Snapshot.History]). This machine continues the backups that the other one made
-// before the modification time of the file. When the target has answered, the file is deleted.
-const hostFile = "replaces"
-
-// replace lets this machine continue the backups of h, at all targets. The first target must answer.
-func (m *Machine) replace(ctx context.Context, h *History) error {
-	until := time.Now()
-	if last := h.newest().Time; last.After(until) { // the clock of a new machine may be slow
-		until = last
-	}
-	for i, t := range m.targets {
-		file := filepath.Join(t.stateDir(), hostFile)
-		err := errors.Join(durable.MkdirAll(t.stateDir(), 0o700), durable.WriteFile(file, []byte(h.Host+" "+h.newest().History), 0o600), os.Chtimes(file, until, until))
-		if err != nil {
-			return err
-		}
-		t.forget() // so that Open reads the file
-		if _, err := t.Open(ctx); err != nil && i == 0 {
-			return err
-		}
-	}
-	return nil
-}
-
-// continueHost lets this machine continue the backups of the machine that hostFile names. It looks for the ID first,
-// and then for the host name. If several machines have this name, it does nothing.
-func (t *Target) continueHost(ctx context.Context, repo *backup.Repo) error {
-	file := filepath.Join(t.stateDir(), hostFile)
-	replaced, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	all, err := repo.Snapshots(ctx)
-	if len(all) == 0 && err != nil {
-		return err
-	}
-	all = slices.DeleteFunc(all, func(s *backup.Snapshot) bool { return s.Time.After(info.ModTime()) })
-	machines := t.machines(repo, all)
-	found := called(machines, string(replaced))
-	if len(found) == 0 {
-		found = called(machines, string(replaced[:bytes.LastIndexByte(replaced, ' ')]))
-	}
-	if len(found) == 1 {
-		repo.Continue(found[0].newest(), info.ModTime())
-	}
-	return durable.Remove(file)
-}
-
 // machines lists the machines that have backups here, the last used first. The backups of a machine include those
 // of the machines that it replaced. A replaced machine is listed only if it has made new backups since.
 func (t *Target) machines(repo *backup.Repo, all []*backup.Snapshot) (found []*History) {
@@ -210,38 +191,24 @@ func (t *Target) machines(repo *backup.Repo, all []*backup.Snapshot) (found []*H
 		}
 		found = append(found, h)
 	}
+	slices.SortStableFunc(found, func(a, b *History) int { return b.newest().Time.Compare(a.newest().Time) })
 	own := repo.Own(all)
 	for _, h := range found {
 		h.Name = h.Host
 		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
-			h.Name += " " + h.newest().History[:8]
+			h.Name = h.longName()
 		}
 	}
 	return found
 }
 
 // called returns the machines with a name. The name is a host name, or [History.Name] from any target.
-func called(machines []*History, name string) (found []*History) {
-	for _, h := range machines {
-		if h.Host == name {
-			found = append(found, h)
-		}
-	}
-	i := strings.LastIndex(name, " ")
-	if len(found) > 0 || i < 0 {
-		return found
-	}
-	for _, h := range machines {
-		is := func(history string) bool { return h.Host == name[:i] && strings.HasPrefix(history, name[i+1:]) }
-		if is(h.newest().History) {
-			return []*History{h}
-		}
-		if slices.ContainsFunc(savedHistories(h.newest()), is) {
-			found = append(found, h)
-		}
-	}
-	return found
+func called(machines []*History, name string) []*History {
+	return slices.DeleteFunc(slices.Clone(machines), func(h *History) bool { return name != h.Host && name != h.longName() })
 }
+
+// longName returns the host name, and the first digits of the machine's history.
+func (h *History) longName() string { return h.Host + " " + h.newest().History[:8] }
 
 func (h *History) newest() *backup.Snapshot { return h.Backups[len(h.Backups)-1] }
 

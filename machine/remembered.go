@@ -74,6 +74,6 @@ func merge(all, others []Version) []Version {
 			all[i] = v
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Version) int { return b.Time.Compare(a.Time) })
+	slices.SortStableFunc(all, func(a, b Version) int { return backup.OldestFirst(b.Backup, a.Backup) })
 	return all
 }

@@ -727,11 +727,6 @@ func (t *Target) follow(p keyring.Profile) error {
 	if err != nil {
 		return err
 	}
-	repo, err := t.openRepository(p)
-	if err != nil {
-		return err
-	}
-	repo.Succeed(known.Store)
 	if err := t.SaveProfile(p); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"coffer/backup"
 	"coffer/internal/config"
 )
 
@@ -19,8 +18,6 @@ type savedSettings struct {
 	Settings string            `json:"settings"` // the text of the file
 	Secrets  map[string]string `json:"secrets"`  // contents of the files in secretsFolder, by file name
 	Stores   map[string]string `json:"stores"`   // IDs of the targets, by name
-
-	Histories []string `json:"histories"` // IDs of this machine, one for each target: [backup.Snapshot.History]
 }
 
 // exportSettings returns the settings for a backup. It returns nil and no error if it cannot read them, because a
@@ -34,7 +31,6 @@ func (m *Machine) exportSettings() []byte {
 	for _, t := range m.targets {
 		if p := t.knownProfile(); p != nil {
 			saved.Stores[t.Name] = p.Store.String()
-			saved.Histories = append(saved.Histories, backup.HistoryID(t.stateDir(), p.Store))
 		}
 	}
 	dir := filepath.Join(filepath.Dir(m.File), secretsFolder)
@@ -49,15 +45,6 @@ func (m *Machine) exportSettings() []byte {
 		return nil
 	}
 	return b
-}
-
-// savedHistories returns the IDs of the machine that wrote s, one for each target.
-func savedHistories(s *backup.Snapshot) []string {
-	var saved savedSettings
-	if json.Unmarshal(s.Settings, &saved) != nil { // a backup may have no settings
-		return nil
-	}
-	return saved.Histories
 }
 
 // importSettings converts the settings in a backup to settings for this machine, and writes the secret files.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/keyring"
@@ -189,7 +190,7 @@ func (m *Machine) Off() (settings string, err error) {
 	if err := keyring.Forget(m.Settings.StateDir); err != nil {
 		return "", err
 	}
-	if err := os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, backup.HistoryFile))); err != nil {
 		return "", err
 	}
 	for _, k := range m.Settings.Gateway.Keys {

@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/zap"
 
 	"coffer/backup"
 	"coffer/internal/config"
@@ -105,14 +104,14 @@ func (t *Target) knownProfile() *keyring.Profile {
 func (t *Target) SaveProfile(p keyring.Profile) error { return keyring.SaveProfile(t.stateDir(), p) }
 
 // findState moves the state folder of the target here if the target had another name in the settings. Otherwise, this
-// machine would not know which backups are its own, and which key the target had. now describes the target.
+// machine would not know which key the target had. now describes the target.
 func (t *Target) findState(now keyring.Profile) {
 	all := filepath.Join(t.m.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
 		p, err := keyring.ReadProfile(filepath.Join(all, d.Name()))
 		if _, unused := t.m.Target(d.Name()); err == nil && unused != nil && p.SameTarget(now) {
-			_ = os.Rename(filepath.Join(all, d.Name()), t.stateDir()) // after an error, the target begins a new history
+			_ = os.Rename(filepath.Join(all, d.Name()), t.stateDir()) // after an error, the profile is read from the target again
 		}
 	}
 }
@@ -175,9 +174,6 @@ func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 		t.metrics.End() // remove the metrics that Open registered before the error
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	if err := t.continueHost(ctx, repo); err != nil {
-		t.m.options.Log.Warn("cannot continue the backups of the replaced machine yet", zap.String("target", t.Name), zap.Error(err))
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.keys != keys { // the key was locked meanwhile
@@ -188,7 +184,7 @@ func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 }
 
 func (t *Target) config(p keyring.Profile, keys *seal.Keys) backup.Config {
-	return backup.Config{Bucket: t.bucket, Folder: p.Folder(), Keys: keys, CacheDir: t.cacheDir(p.Store), StateDir: t.stateDir(),
+	return backup.Config{Bucket: t.bucket, Folder: p.Folder(), Keys: keys, CacheDir: t.cacheDir(p.Store), StateDir: t.m.Settings.StateDir,
 		Log: t.m.options.Log.Named("backup")}
 }
 

@@ -71,8 +71,8 @@ func TestNamesakes(t *testing.T) {
 	}
 	defer b.Close()
 	keys, files := seal.NewKey().Keys(seal.NewStoreID()), t.TempDir()
-	machine := func() *backup.Repo {
-		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys, StateDir: t.TempDir()})
+	machine := func(state string) *backup.Repo {
+		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys, StateDir: state})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,8 +88,11 @@ func TestNamesakes(t *testing.T) {
 		}
 		return s
 	}
-	old, heir := machine(), machine()
-	heir.Continue(save(old, "dear"), time.Now())
+	state := t.TempDir()
+	old, heir := machine(t.TempDir()), machine(state)
+	if err := backup.Continue(state, save(old, "dear"), time.Time{}); err != nil {
+		t.Fatal(err)
+	}
 	save(heir, "dear Anna")
 	save(old, "dea")
 
@@ -101,7 +104,7 @@ func TestNamesakes(t *testing.T) {
 	defer screen.Close()
 	terminal := os.Stdout
 	os.Stdout = screen
-	err = (&restorer{asks: true}).restore(t.Context(), machine(), to)
+	err = (&restorer{asks: true}).restore(t.Context(), machine(t.TempDir()), to)
 	os.Stdout = terminal
 	if err != nil {
 		t.Fatal(err)

@@ -196,6 +196,9 @@ func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []conf
 			}
 			all = append(all, result)
 		}
+		if !a.json {
+			printFindings(a.err, t.Deleted())
+		}
 	}
 	return all, nil
 }

@@ -38,7 +38,7 @@ a part at a time. Exit status 16 means damage.`,
 	fl.BoolVar(&f.quick, "quick", false, "check that everything is there, but do not read the files' content")
 	fl.BoolVar(&f.repair, "repair", false, "repair what is damaged, with the help of your other targets")
 	fl.BoolVar(&f.giveUp, "give-up", false, "with --repair: give up the files and backups that no target has")
-	fl.BoolVar(&f.accept, "accept", false, "accept that a target shows an older state, for example after its disk was replaced")
+	fl.BoolVar(&f.accept, "accept", false, "accept that backups are gone, for example after a disk was replaced or another machine deleted them")
 	return cmd
 }
 

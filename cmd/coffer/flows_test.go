@@ -74,6 +74,8 @@ func TestDiskAndPaperKey(t *testing.T) {
 	s.Types(lines[3])
 	s.Reads(`Line 4: `)
 	s.Types(lines[4])
+	s.Reads(`Was the old machine stolen\?`)
+	s.Types("")
 	s.Reads(`Put \d+ files \(.+\) back, last saved today \d\d:\d\d\? \[Y/n\] `)
 	s.Types("")
 	s.Reads(`✓ Your files are back\.`)
@@ -217,6 +219,8 @@ func TestInterruptRecover(t *testing.T) {
 	p := newPerson(t)
 	args := []string{"recover", "--target", old.path("target"), "--paper-key", old.home + ".key"}
 	x := p.types(args...)
+	x.Reads(`press Enter: `)
+	x.Types("")
 	x.Reads(`\[Y/n\] `)
 	x.Interrupts()
 	x.Reads("To go on: coffer recover")
@@ -463,12 +467,12 @@ func TestRecoverWithoutNewestTarget(t *testing.T) {
 	}
 }
 
-// A machine loses what it knows about its targets. The history mentions the backups from before.
+// A machine loses the id of its history. The history mentions the backups from before.
 func TestLostHistory(t *testing.T) {
 	p := ready(t)
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
-	if err := os.RemoveAll(p.path(".local/state/coffer/targets")); err != nil {
+	if err := os.RemoveAll(p.path(".local/state/coffer/history")); err != nil {
 		t.Fatal(err)
 	}
 	from := regexp.MustCompile(`add --from (.+)\n`).FindStringSubmatch(p.run(exitNoBackups, "history"))
@@ -961,7 +965,7 @@ func TestChooseTarget(t *testing.T) {
 	if err := os.Mkdir(p.path("usb"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := p.types("setup", "--paper-key", p.path("key"))
+	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
 	number := s.Reads(`(\d)  a bucket \(S3\)\r\n  \d  a folder\r\n> `)[1]
 	s.Types("")
 	s.Reads(`✗ Nothing is chosen\.\r\n  Type a number from 1 to \d\.\r\n> `)

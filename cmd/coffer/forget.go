@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +27,10 @@ func (a *app) forgetCommand() *cobra.Command {
 		Short: "Delete backups",
 		Long: `Forget deletes the backups with the given IDs, which "coffer history --json" shows. Without an
 ID, it deletes old backups, as [keep] in the settings says. The service does this every day.
+[keep] applies to the backups that this machine has made. For other machines, also for one
+that this machine has replaced, use --from. The last backup of each folder always stays.
+
+--undo without an ID brings back what another machine has deleted.
 
 The service frees the space within three days. --now frees it at once, except on cloud drives.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
@@ -53,7 +58,9 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		return err
 	}
 	if f.undo && len(ids) == 0 {
-		return hint(usagef("which backups?"), "Name them by the IDs with which you deleted them: coffer forget --undo ID")
+		if targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(t.Deleted()) == 0 }); len(targets) == 0 {
+			return hint(usagef("which backups?"), "Name them by the IDs with which you deleted them: coffer forget --undo ID")
+		}
 	}
 	all := []forgotten{}
 	var unknown, failed error
@@ -92,8 +99,11 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 	}
 	if f.undo {
 		back, err := repo.Unforget(ctx, ids)
-		if err == nil {
+		if len(back) > 0 {
 			a.printText("✓ %s at %q again.", isOrAre(len(back), "backup"), t.Name)
+		}
+		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
+			err = hint(errors.Join(fmt.Errorf("%s: %s cannot be brought back", t.Name, human.Count(len(lost), "backup")), err), "To accept the loss: coffer check --quick --accept")
 		}
 		return r, err
 	}
@@ -107,6 +117,9 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 			return r, fmt.Errorf("%s: %w", t.Name, err)
 		}
 		r.Kept = len(report.Kept)
+		if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.dryRun && f.from.Host != "" {
+			a.note("  %s will report this. To end the report there: coffer check --quick --accept", f.from.Host)
+		}
 		for _, s := range report.Removed {
 			r.Deleted = append(r.Deleted, machine.Describe(s))
 		}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +24,7 @@ func (a *app) keyCommand() *cobra.Command {
 	printCommand := &cobra.Command{
 		Use: "print", Short: "Print the paper key",
 		Long:    "Print opens the paper key for printing. Anyone who has the paper can read all your backups.",
-		Example: "  coffer key print\n  coffer key print --output laptop-key.pdf",
+		Example: "  coffer key print\n  coffer key print --output /media/anna/Stick/key.pdf",
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			return a.keyPrint(ctx, m, output, show)
 		}),
@@ -56,6 +58,11 @@ func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 	}
 	switch {
 	case show:
+		if file, err := os.Readlink("/proc/self/fd/1"); err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") { // as in "> FILE"
+			if _, err := placeForKey(m.Settings, file); errors.As(err, new(usageError)) {
+				return err
+			}
+		}
 		lines := keyring.Paper(key)
 		if a.json {
 			return a.printJSON(keyPrinted{Lines: lines[:]})
@@ -67,10 +74,14 @@ func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 		if err != nil {
 			return err
 		}
-		if _, err := os.Lstat(output); err == nil {
+		file, err := placeForKey(m.Settings, output)
+		if err != nil {
+			return err
+		}
+		if _, err := os.Lstat(file); err == nil {
 			return usagef(`"%s" exists already`, output)
 		}
-		if err := durable.WriteFile(output, pdf, 0o600); err != nil {
+		if err := durable.WriteFile(file, pdf, 0o600); err != nil {
 			return err
 		}
 		a.printText("✓ %s opens everything. Print it, then delete the file.", output)

@@ -39,7 +39,7 @@ of other people needs a new invitation.
 
 As long as no target has the new key, you can keep the old one with --cancel.`,
 		Example: `  coffer key replace
-  coffer key replace --paper-key new.key
+  coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --vault invitation --password-file new.password`,
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if cancel {

@@ -290,9 +290,9 @@ func TestReplaceKeyDuringBackup(t *testing.T) {
 func TestReplaceKeyNotBegun(t *testing.T) {
 	p := ready(t)
 	p.write("taken", "")
-	p.run(exitFailed, "key", "replace", "--paper-key", p.path("taken"))
+	p.run(exitFailed, "key", "replace", "--paper-key", p.path("..", "no", "folder"))
 	p.unfinished("The key is not replaced yet: the old one opens the backups, and the new one opens nothing.")
-	p.run(exitOK, "key", "replace", "--paper-key", p.path("next"))
+	p.run(exitOK, "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "next"))
 	p.unfinished("")
 }
 
@@ -305,7 +305,7 @@ func TestCancelReplaceKey(t *testing.T) {
 	p.run(exitFailed, "key", "replace", "--cancel") // nothing has begun
 
 	p.write("taken", "")
-	p.run(exitFailed, "key", "replace", "--paper-key", p.path("taken")) // makes a key, and does not use it
+	p.run(exitFailed, "key", "replace", "--paper-key", p.path("..", "no", "folder")) // makes a key, and does not use it
 	p.run(exitOK, "key", "replace", "--cancel")
 	p.unfinished("")
 
@@ -515,6 +515,8 @@ func TestRecoverOneOfTwoNamesakes(t *testing.T) {
 
 	third := newPerson(t)
 	x := third.types("recover", "--target", old.path("target"), "--paper-key", next)
+	x.Sees("press Enter:")
+	x.Types("")
 	x.Sees("Which machine does this one replace?\n  1  …, last saved today …: … in ~\n  2  …, last saved today …: … in ~\n>")
 	x.Types("2")
 	x.Sees("[Y/n]")
@@ -526,6 +528,8 @@ func TestRecoverOneOfTwoNamesakes(t *testing.T) {
 	third.run(exitOK, "backup")
 	fourth := newPerson(t) // the second machine is not listed any more, because the third one has taken over its backups
 	x = fourth.types("recover", "--no-files", "--target", old.path("target"), "--paper-key", next)
+	x.Sees("press Enter:")
+	x.Types("")
 	x.Sees("Which machine does this one replace?\n  1  …\n  2  …\n>")
 	x.Types("1")
 	x.Ends(exitOK)

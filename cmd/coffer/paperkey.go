@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"time"
 
 	"coffer/internal/config"
@@ -21,6 +23,10 @@ func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 // writePaperKey writes the paper key to a new file. An interrupted run may have written it already. Comments in the
 // file name the targets.
 func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) error {
+	file, err := placeForKey(settings, file)
+	if err != nil {
+		return err
+	}
 	if _, err := os.Lstat(file); err == nil && !a.hasPaperKey(file, key) {
 		return fmt.Errorf("writing the paper key: %s: %w", file, fs.ErrExist)
 	}
@@ -32,6 +38,27 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 		return fmt.Errorf("writing the paper key: %w", err)
 	}
 	return nil
+}
+
+// placeForKey returns the real path of a file that is to contain a paper key. It refuses a file that would be backed up,
+// because everybody with an older key could read it there.
+func placeForKey(settings *config.User, file string) (string, error) {
+	dir, name := filepath.Split(file)
+	dir, err := filepath.EvalSymlinks(dir + ".")
+	if err == nil && !filepath.IsAbs(dir) { // not filepath.Abs: after a symlink, ".." is not the parent in the path
+		var here string
+		if here, err = filepath.EvalSymlinks(absolute(".")); err == nil {
+			dir = filepath.Join(here, dir)
+		}
+	}
+	if err != nil {
+		return "", fmt.Errorf("writing the paper key: %w", err)
+	}
+	real := filepath.Join(dir, name)
+	if folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file))); folder != "" {
+		return "", hint(usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder), "Choose a file in another place, for example on a USB stick.")
+	}
+	return real, nil
 }
 
 func sheetOf(settings *config.User) keyring.Sheet {
@@ -54,7 +81,10 @@ func (a *app) givePaperKey(ctx context.Context, settings *config.User, key seal.
 		if err != nil {
 			return err
 		}
-		remove, err := openFile(ctx, "paper key.pdf", pdf)
+		remove := func() {}
+		if _, err = placeForKey(settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer")); err == nil {
+			remove, err = openFile(ctx, "paper key.pdf", pdf)
+		}
 		if err != nil {
 			a.note("The page cannot be shown here, so write the key down.")
 			answer = "w"

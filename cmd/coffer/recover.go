@@ -28,6 +28,7 @@ import (
 type recoverFlags struct {
 	target   string
 	from     string
+	rewind   string
 	paperKey string
 	password passwordFlags
 	yes      bool
@@ -42,15 +43,20 @@ func (a *app) recoverCommand() *cobra.Command {
 		Long: `Recover asks for the key and puts back your settings and files. Files that are here
 already and differ move to the folder "Replaced". Then it backs this machine up, as before.
 
+If the old machine was stolen, say when you last had it. Recover then ignores all backups
+that were stored later, because the thief may have changed their files and settings.
+
 On a machine that has lost only its key, recover gets the key back.`,
 		Example: `  coffer recover
   coffer recover --card card --password-file password
-  coffer recover --target /media/anna/Backup --paper-key laptop.key --yes`,
+  coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
+  coffer recover --rewind "3 December 18:00"`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.recover(cmd.Context(), &f) },
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.target, "target", "", "the backups are at this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringVar(&f.from, "from", "", "replace this `MACHINE`, if there are several")
+	fl.StringVar(&f.rewind, "rewind", "", "after a theft: ignore the backups that were stored after this `TIME`")
 	fl.StringVar(&f.paperKey, "paper-key", "", "read the paper key from this `FILE`; - is standard input")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing; put all files back")
 	fl.BoolVar(&f.noFiles, "no-files", false, "get the settings back, but no files")
@@ -62,13 +68,25 @@ On a machine that has lost only its key, recover gets the key back.`,
 func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 	settings := new(config.User)
 	if _, err := os.Lstat(a.configFile); err == nil {
+		if f.rewind != "" {
+			return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
+		}
 		return a.recoverKey(ctx, f)
+	}
+	stolen, err := parseTheft(f.rewind)
+	if err != nil {
+		return err
 	}
 	key, err := a.findBackups(ctx, f, settings)
 	if err != nil {
 		return err
 	}
-	r, err := machine.OpenRecovery(ctx, a.configFile, settings, key)
+	if stolen.IsZero() && !f.yes && a.interactive() {
+		if stolen, err = a.askTheft(ctx); err != nil {
+			return err
+		}
+	}
+	r, err := machine.OpenRecovery(ctx, a.configFile, settings, key, stolen)
 	if err != nil {
 		return err
 	}
@@ -85,6 +103,12 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 	if err != nil {
 		return err
 	}
+	if !stolen.IsZero() {
+		a.printText("✓ Backups that were stored after %s are ignored.", shownTime(stolen))
+	}
+	if r.Lost != nil {
+		a.note("! Some backups were deleted, and are not back: %v", r.Lost)
+	}
 	incomplete := a.putBack(ctx, m, f)
 	if incomplete != nil && !errors.Is(incomplete, errIncomplete) {
 		a.note("\n! Not all files are back. To go on: coffer recover\n  To get them later: coffer recover --no-files")
@@ -100,8 +124,44 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 	if m.Settings.Gateway.Listen != "" {
 		a.printText("  To continue with the objects of its S3 endpoint: coffer s3 on")
 	}
-	a.printText("  Was the old machine stolen? Shut it out: coffer key replace")
+	switch {
+	case !stolen.IsZero():
+		a.printText("! The thief has your key. Shut him out now: coffer key replace")
+	case f.yes || !a.interactive():
+		a.printText("  Was the old machine stolen? Then these settings may be the thief's: coffer off; coffer recover --rewind TIME")
+	}
 	return err
+}
+
+// parseTheft parses the time when the user last had the old machine. "" means that it was not stolen.
+func parseTheft(text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	at, err := human.ParseUntil(text, time.Now())
+	if err != nil {
+		return at, usageError{err}
+	}
+	if now := time.Now(); at.After(now) { // the thief may still make backups
+		at = now
+	}
+	return at, nil
+}
+
+// askTheft asks when the user last had the old machine. It returns the zero time if the machine was not stolen.
+func (a *app) askTheft(ctx context.Context) (at time.Time, err error) {
+	err = a.askUntil(ctx, "Was the old machine stolen? Then type the day when you last had it. Otherwise, press Enter: ", func(day string) error {
+		if _, notDay := parseTheft(day + " 12:00"); day != "" && notDay == nil { // the thief may have used it on the same day
+			clock, err := a.ask(ctx, "Until what time? For example 18:00, or Enter for the whole day: ")
+			if err != nil {
+				return err
+			}
+			day += " " + clock
+		}
+		at, err = parseTheft(day)
+		return err
+	})
+	return at, err
 }
 
 // findBackups finds a target with backups, and asks for its key. If no disk with backups is plugged in, the user enters

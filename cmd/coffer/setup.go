@@ -41,8 +41,8 @@ It backs up your home folder. As root, it backs up the whole machine.
 Each question has a flag. A bucket's access key comes from AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY.`,
 		Example: `  coffer setup
-  coffer setup --target /media/anna/Backup --paper-key laptop.key
-  sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key web1.key`,
+  coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
+  sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.setup(cmd.Context(), &f) },
 	}
 	fl := cmd.Flags()
@@ -50,7 +50,7 @@ AWS_SECRET_ACCESS_KEY.`,
 	fl.StringArrayVar(&f.folders, "folder", nil, "back up this `PATH`, not the home folder; repeat for several")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing")
 	addPrograms(cmd, &f.programs)
-	fl.StringVar(&f.paperKey, "paper-key", "", "write the paper key to this new `FILE`")
+	fl.StringVar(&f.paperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
 	f.password.addFile(cmd)
 	f.password.addVault(cmd)
 	return cmd

@@ -66,6 +66,11 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 	} else if err := s.lastBackup(ctx, m); err != nil {
 		return err
 	}
+	for _, t := range m.Targets() {
+		if deleted := t.Deleted(); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems
+			s.OK, s.Findings = false, append(s.Findings, deleted...)
+		}
+	}
 	if a.json {
 		err = a.printJSON(s)
 	} else {

@@ -162,6 +162,8 @@ func TestRecoverWithMistakes(t *testing.T) {
 		s.Types(folder)
 	}
 	s.Reads("✓ Found backups")
+	s.Reads("press Enter: ")
+	s.Types("")
 	s.Reads(`\[Y/n\] `)
 	s.Types("")
 	s.Reads("you have a new card")

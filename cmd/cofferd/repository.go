@@ -128,6 +128,11 @@ func (r *repository) replaceKey(ctx context.Context, target string, _ int) (stri
 
 // problems implements [daemon.Config.Problems].
 func (r *repository) problems() (all []daemon.Problem) {
+	for _, t := range r.machine().Targets() {
+		for _, f := range t.Deleted() {
+			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "another machine has deleted backups", Hint: f.Fix})
+		}
+	}
 	for _, f := range r.machine().Unfinished() {
 		all = append(all, daemon.Problem{Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
 			Hint: f.Fix, Cause: "key", After: keyTold})

@@ -68,6 +68,11 @@ func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, e
 		}
 		forgotten += len(r.Removed)
 	}
+	if _, err := repo.Snapshots(ctx); err == nil {
+		if deleted, _ := repo.Deleted(); len(deleted) > 0 { // a prune would end the chance to bring them back
+			return "no space was freed, because another machine has deleted backups", nil
+		}
+	}
 	r, err := repo.Prune(ctx, backup.PruneOptions{})
 	if errors.Is(err, backup.ErrRollback) || errors.Is(err, backup.ErrBadSnapshot) {
 		err = damage(err, "See what is missing: coffer check")

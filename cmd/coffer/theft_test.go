@@ -1,0 +1,116 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/machine"
+)
+
+// backupIDs returns the IDs of all backups of p at a target.
+func (p *person) backupIDs(target string) (ids []string) {
+	p.t.Helper()
+	var all []machine.Changed
+	if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--json", "--target", target)), &all); err != nil {
+		p.t.Fatal(err)
+	}
+	for _, b := range all {
+		ids = append(ids, b.ID)
+	}
+	return ids
+}
+
+// A thief deletes the backups, and backs up his own files and commands. The recovery uses none of this, from any target.
+func TestStolenLaptop(t *testing.T) {
+	old := ready(t)
+	old.addSecond()
+	old.write("letter", "dear")
+	old.run(exitOK, "backup")
+	stored := time.Now().AddDate(0, 0, -3)
+	for _, target := range []string{"target", "second"} {
+		if err := filepath.WalkDir(old.path(target), func(path string, _ os.DirEntry, _ error) error { return os.Chtimes(path, stored, stored) }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	old.run(exitOK, append([]string{"forget", "--target", "target"}, old.backupIDs("target")...)...)
+	ran := filepath.Join(t.TempDir(), "ran")
+	settings, err := os.ReadFile(old.path(".config/coffer/coffer.toml"))
+	old.write(".config/coffer/coffer.toml", strings.Replace(string(settings), "[[folder]]", "[[folder]]\nbefore = 'touch "+ran+"'", 1))
+	old.write("letter", "forged")
+	old.run(exitOK, "backup")
+	if err := errors.Join(err, os.Remove(ran)); err != nil {
+		t.Fatal(err)
+	}
+
+	p, args := newPerson(t), []string{"recover", "--target", old.path("target"), "--paper-key", old.home + ".key"}
+	p.run(exitNoBackups, append(args, "--rewind", "last week")...)
+	x := p.types(args...)
+	x.Reads("Was the old machine stolen")
+	x.Types("yesterday")
+	x.Reads("Until what time")
+	x.Types("18:00")
+	x.Reads(`stored after yesterday 18:00 are ignored(?s:.*)\[Y/n\] `)
+	x.Types("")
+	x.Reads("coffer key replace")
+	x.Ends(exitOK)
+	p.sees("today … 4 B", "find", p.path("letter"), "--target", "target")
+	p.run(exitOK, "backup")
+	if _, err := os.Stat(ran); err == nil {
+		t.Error("the thief's command ran")
+	}
+	if got, err := os.ReadFile(p.path("letter")); err != nil || string(got) != "dear" {
+		t.Errorf("the letter is %q, %v", got, err)
+	}
+}
+
+func TestPaperKeyIsNotBackedUp(t *testing.T) {
+	p, link := ready(t), filepath.Join(t.TempDir(), "link")
+	p.write("folder/file", "")
+	p.write(".cache/file", "")
+	if err := os.Symlink(p.path("folder"), link); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{"key", p.path("folder/key"), link + "/key", link + "/../key"} {
+		p.run(exitUsage, "key", "replace", "--paper-key", file)
+		p.run(exitUsage, "key", "print", "--output", file)
+	}
+	newPerson(t).run(exitUsage, "setup", "--yes", "--target", t.TempDir(), "--paper-key", "key")
+	p.run(exitOK, "key", "print", "--output", ".cache/key") // it is excluded
+
+	show := p.command("key", "print", "--show")
+	out, err := os.Create(link + "/key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	if show.Stdout = out; show.Run() == nil {
+		t.Error("the key was printed into a file that is backed up")
+	}
+}
+
+func TestDeletedBackupsAreReported(t *testing.T) {
+	p, other := ready(t), newPerson(t)
+	p.write("letter", "dear")
+	p.run(exitOK, "backup")
+	other.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.home+".key")
+	for _, end := range []string{"forget --undo", "check --quick --accept"} {
+		other.run(exitOK, append([]string{"forget"}, p.backupIDs("target")...)...)
+		const report = `Another machine has deleted 1 backup of this one from "target"`
+		if got := p.run(exitOK, "backup") + p.run(exitFailed, "status"); strings.Count(got, report) != 2 || !strings.Contains(got, end) {
+			t.Fatalf("got %s", got)
+		}
+		p.run(exitOK, strings.Fields(end)...)
+		p.run(exitOK, "forget", p.backupIDs("target")[0])
+		if got := p.run(exitFailed, "status"); strings.Contains(got, "deleted") {
+			t.Fatalf("after coffer %s: %s", end, got)
+		}
+		if end == "forget --undo" && len(p.backupIDs("target")) != 1 {
+			t.Fatal("the backup is not back")
+		}
+	}
+}
