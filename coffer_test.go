@@ -63,7 +63,7 @@ var mayImport = map[string][]string{
 	"proxy/s3":            {},
 	"proxy/sign":          {"proxy/s3"},
 	"proxy/source":        {"backup", "backup/scan", "backup/tree", "proxy", "proxy/index", "proxy/objects"},
-	"daemon":              {"backup", "backup/ignore", "upstream", "upstream/retry"},
+	"daemon":              {"backup", "backup/ignore", "backup/osfs", "upstream", "upstream/retry"},
 	"daemon/notify":       {"daemon"},
 	"daemon/power":        {},
 	"daemon/upkeep":       {"backup", "daemon", "upstream"},

@@ -42,6 +42,7 @@ type (
 	FileError  = report.FileError
 	Report     = report.Report
 	Rename     = report.Rename
+	Move       = report.Move
 )
 
 // Config describes a repository. Bucket and Keys are required.
@@ -145,8 +146,7 @@ type BackupOptions struct {
 	Targets  []string // ids of all targets of this machine; a backup leaves out the files of a target
 
 	Exclude        []string // gitignore patterns, relative to each of Paths
-	Private        []string // like Exclude, for coffer's own folders; pattern files cannot include these files again
-	ExcludeFiles   []string // names of pattern files in directories; nil: .cofferignore
+	Private        []string // like Exclude, for coffer's own folders; Exclude cannot include these files again
 	ExcludeCaches  bool     // leave out the content of directories with a CACHEDIR.TAG, except this file
 	ExcludeLarger  int64    // leave out files with more bytes; 0: none
 	OneFileSystem  bool     // leave out other file systems

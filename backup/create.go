@@ -64,9 +64,6 @@ func (o *BackupOptions) fill(ctx context.Context) (err error) {
 			o.User = u.Username
 		}
 	}
-	if o.ExcludeFiles == nil {
-		o.ExcludeFiles = []string{".cofferignore"}
-	}
 	o.Tags = slices.Clone(o.Tags)
 	for i := range o.Tags {
 		o.Tags[i] = utf8(o.Tags[i])

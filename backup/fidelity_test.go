@@ -40,15 +40,14 @@ func TestExcludes(t *testing.T) {
 		f.write(name, []byte(name))
 	}
 	f.write("big", make([]byte, 5000))
-	f.write("sub/.cofferignore", []byte("*.tmp\n!keep.o\n"))
 	f.write("cache/CACHEDIR.TAG", []byte("Signature: 8a477f597d28d172789f06886806bc55\nmade by a test"))
 	f.write("false/CACHEDIR.TAG", []byte("not a tag"))
 	f.backup(func(o *BackupOptions) {
-		o.Exclude = []string{"*.o", "/build/"}
+		o.Exclude = []string{"*.o", "/build/", "*.tmp", "!keep.o"}
 		o.ExcludeCaches = true
 		o.ExcludeLarger = 4999
 	})
-	want := []string{"/a.c", "/cache", "/cache/CACHEDIR.TAG", "/false", "/false/CACHEDIR.TAG", "/sub", "/sub/.cofferignore",
+	want := []string{"/a.c", "/cache", "/cache/CACHEDIR.TAG", "/false", "/false/CACHEDIR.TAG", "/sub",
 		"/sub/build", "/sub/build/y", "/sub/keep.o"}
 	if got := f.list(); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
@@ -59,10 +58,9 @@ func TestExcludes(t *testing.T) {
 // backup would contain the earlier ones.
 func TestPrivate(t *testing.T) {
 	f := newFixture(t)
-	f.write(".cofferignore", []byte("*\n!*/\n!*.txt\n"))
 	f.write("docs/a.txt", nil)
 	f.write("docs/store/b.txt", nil)
-	private := func(o *BackupOptions) { o.Private = []string{"/docs/store"} }
+	private := func(o *BackupOptions) { o.Exclude, o.Private = []string{"*", "!*/", "!*.txt"}, []string{"/docs/store"} }
 	f.backup(private)
 	if got, want := f.list(), []string{"/docs", "/docs/a.txt"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -22,7 +22,7 @@ func CheckPatterns(folder string, patterns []string) []PatternProblem {
 
 // chooses returns the options that decide which files are backed up.
 func (o *BackupOptions) chooses() scan.Options {
-	return scan.Options{Paths: o.Paths, Files: o.Files, Targets: o.Targets, Exclude: o.Exclude, Private: o.Private, ExcludeFiles: o.ExcludeFiles, ExcludeCaches: o.ExcludeCaches,
+	return scan.Options{Paths: o.Paths, Files: o.Files, Targets: o.Targets, Exclude: o.Exclude, Private: o.Private, ExcludeCaches: o.ExcludeCaches,
 		ExcludeLarger: o.ExcludeLarger, OneFileSystem: o.OneFileSystem, AllowUnmounted: o.AllowUnmounted}
 }
 

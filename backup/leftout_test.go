@@ -14,15 +14,12 @@ func TestLook(t *testing.T) {
 	f := newFixture(t)
 	src := filepath.Join(t.TempDir(), "src")
 	for name, size := range map[string]int{
-		"a.txt": 10, "b.tmp": 20, "keep/c.tmp": 30, "keep/.cofferignore": 6, "keep/d.log": 40, "node_modules/x/y.js": 1000, "node_modules/z.js": 500,
+		"a.txt": 10, "b.tmp": 20, "keep/c.tmp": 30, "keep/d.log": 40, "node_modules/x/y.js": 1000, "node_modules/z.js": 500,
 		"cache/CACHEDIR.TAG": 0, "cache/big": 70000, "large": 5000, "sub/node_modules/q": 1,
 	} {
 		file := filepath.Join(src, name)
 		text := strings.Repeat("x", size)
-		switch filepath.Base(name) {
-		case ".cofferignore":
-			text = "*.log\n"
-		case "CACHEDIR.TAG":
+		if filepath.Base(name) == "CACHEDIR.TAG" {
 			text = "Signature: 8a477f597d28d172789f06886806bc55\n"
 		}
 		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
@@ -32,7 +29,7 @@ func TestLook(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := BackupOptions{Source: "s", Paths: []string{src}, Exclude: []string{"*.tmp", "!/keep/c.tmp", "node_modules/"}, ExcludeCaches: true, ExcludeLarger: 4000}
+	o := BackupOptions{Source: "s", Paths: []string{src}, Exclude: []string{"*.tmp", "!/keep/c.tmp", "node_modules/", "*.log"}, ExcludeCaches: true, ExcludeLarger: 4000}
 	got, err := Look(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

@@ -81,5 +81,8 @@ func UndoRestore(record string) (Report, error) { return restore.Undo(record) }
 // ErrNoUndo means that there is no restore to undo.
 var ErrNoUndo = restore.ErrNoUndo
 
+// ErrNeverSaved means that a snapshot contains only the name of a file or directory. See [Entry.Missing].
+var ErrNeverSaved = restore.ErrNeverSaved
+
 // utf8 replaces invalid bytes, because a CBOR text cannot contain them.
 func utf8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

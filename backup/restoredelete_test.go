@@ -30,27 +30,26 @@ func TestRestoreDeleteSpares(t *testing.T) {
 	}
 	f.write("kept", nil)
 	f.write("dir/deep/file", nil)
-	f.write("dir/.cofferignore", []byte("/machines\n*.iso\n!own"))
 	mount("tmpfs", "disk", "tmpfs", 0)
 	f.settle()
 	s, _ := f.backup(func(o *BackupOptions) { o.OneFileSystem = true })
 	mount("tmpfs", "new/stick", "tmpfs", 0)
 	mount(t.TempDir(), "bound", "", unix.MS_BIND)
-	for _, name := range []string{"state/own/key", "state/other", "new/file", "gone/below", "Videos/one", "dir/machines/one", "dir/deep/some.iso"} {
+	for _, name := range []string{"state/own/key", "state/other", "new/file", "gone/below", "Videos/one"} {
 		f.write(name, []byte("x"))
 	}
 	f.write("large", make([]byte, 5000))
 	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true,
-		Spare: []string{"own"}, Exclude: []string{"/Videos"}, SpareFile: ".cofferignore", SpareLarger: 4999})
+		Exclude: []string{"/Videos"}, Spare: func(path string, _ bool, size int64) bool { return path == "state/own" || size > 4999 }})
 	must(t, err)
 	want := []string{"gone", "new/file", "state/other"}
 	for i := range want {
 		want[i] = filepath.Join(f.src, want[i])
 	}
-	if !slices.Equal(rep.Cleared, want) || len(rep.Warnings) > 0 {
-		t.Errorf("deleted %q, want %q; warnings %v", rep.Cleared, want, rep.Warnings)
+	if !slices.Equal(moved(rep), want) || len(rep.Warnings) > 0 {
+		t.Errorf("deleted %q, want %q; warnings %v", moved(rep), want, rep.Warnings)
 	}
-	for _, name := range []string{"disk/photo", "new/stick/photo", "bound/photo", "state/own/key", "Videos/one", "kept", "dir/machines/one", "dir/deep/some.iso", "large"} {
+	for _, name := range []string{"disk/photo", "new/stick/photo", "bound/photo", "state/own/key", "Videos/one", "kept", "large"} {
 		if _, err := os.Stat(filepath.Join(f.src, name)); err != nil {
 			t.Error(err)
 		}
@@ -77,52 +76,9 @@ func TestRestoreDeleteLeads(t *testing.T) {
 			}
 			rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Paths: paths, Exact: true})
 			must(t, err)
-			if got := strings.TrimPrefix(strings.Join(rep.Cleared, " "), out); got != tt.deleted {
-				t.Errorf("%q, restoring %q: deleted %q, want %q", tt.paths, paths, rep.Cleared, tt.deleted)
+			if got := strings.TrimPrefix(strings.Join(moved(rep), " "), out); got != tt.deleted {
+				t.Errorf("%q, restoring %q: deleted %q, want %q", tt.paths, paths, moved(rep), tt.deleted)
 			}
-		}
-	}
-}
-
-// A restore does not delete files that a pattern file excluded from the backup. The pattern file may be above the
-// restored folder, or in a folder that the restore deletes. A second restore does not delete the files either.
-func TestRestoreDeleteSparesByFiles(t *testing.T) {
-	f := newFixture(t)
-	f.write(".cofferignore", []byte("*.iso"))
-	f.write("a/.cofferignore", []byte("/b/build"))
-	f.write("a/b/file", nil)
-	s, _ := f.backup()
-	for _, name := range []string{"a/b/some.iso", "a/b/build/one", "a/b/new/.cofferignore", "a/b/new/films/one", "a/b/new/other"} {
-		f.write(name, []byte("/films"))
-	}
-	for _, want := range []string{"/a/b/new/other", ""} {
-		rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Paths: []string{"/a/b"}, Exact: true, SpareFile: ".cofferignore"})
-		must(t, err)
-		if got := strings.ReplaceAll(strings.Join(rep.Cleared, " "), f.src, ""); got != want || len(rep.Warnings) > 0 {
-			t.Errorf("deleted %q, want %q; warnings %v", got, want, rep.Warnings)
-		}
-	}
-}
-
-// The pattern file itself may be lost. The snapshot still has it, so the files that it excluded are
-// not deleted.
-func TestRestoreDeleteSparesByLostFile(t *testing.T) {
-	f := newFixture(t)
-	f.write("a/.cofferignore", []byte("build"))
-	f.write("a/b/file", nil)
-	s, _ := f.backup()
-	for _, o := range []RestoreOptions{{Paths: []string{"/a/b"}}, {}, {Paths: []string{"/a"}, Strip: true, To: filepath.Join(f.src, "a")}} {
-		must(t, os.RemoveAll(filepath.Join(f.src, "a/.cofferignore")))
-		f.write("a/b/build", []byte("only here"))
-		f.write("a/b/other", nil)
-		o.Exact, o.SpareFile = true, ".cofferignore"
-		if o.To == "" {
-			o.To = f.src
-		}
-		rep, err := f.repo.Restore(t.Context(), s, o)
-		must(t, err)
-		if want := []string{filepath.Join(f.src, "a/b/other")}; !slices.Equal(rep.Cleared, want) || len(rep.Warnings) > 0 {
-			t.Errorf("%q: deleted %q, want %q; warnings %v", o.Paths, rep.Cleared, want, rep.Warnings)
 		}
 	}
 }
@@ -144,7 +100,7 @@ func TestRestoreDeleteSparesCaches(t *testing.T) {
 		if spare {
 			want = "/new/file"
 		}
-		if got := strings.ReplaceAll(strings.Join(rep.Cleared, " "), f.src, ""); got != want || len(rep.Warnings) > 0 {
+		if got := strings.ReplaceAll(strings.Join(moved(rep), " "), f.src, ""); got != want || len(rep.Warnings) > 0 {
 			t.Errorf("spare %t: deleted %q, want %q; warnings %v", spare, got, want, rep.Warnings)
 		}
 	}
@@ -164,7 +120,15 @@ func TestRestoreDeleteSparesSockets(t *testing.T) {
 	}
 	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true})
 	must(t, err)
-	if want := []string{filepath.Join(f.src, "new/file")}; !slices.Equal(rep.Cleared, want) || len(rep.Warnings) > 0 {
-		t.Errorf("deleted %q, want %q; warnings %v", rep.Cleared, want, rep.Warnings)
+	if want := []string{filepath.Join(f.src, "new/file")}; !slices.Equal(moved(rep), want) || len(rep.Warnings) > 0 {
+		t.Errorf("deleted %q, want %q; warnings %v", moved(rep), want, rep.Warnings)
 	}
+}
+
+// moved returns the paths that a restore has moved to Replaced.
+func moved(rep Report) (paths []string) {
+	for _, m := range rep.Replaced {
+		paths = append(paths, m.From)
+	}
+	return paths
 }

@@ -17,7 +17,7 @@ type folder struct {
 	c        Folder
 	schedule calendar.Schedule // nil: back up after changes
 	offset   time.Duration     // delay after the scheduled time, see scheduleJitter; equal for all targets, so that the commands run only once
-	ignore   *ignore.Rules     // excluded files, which are not watched
+	ignore   ignore.Rules      // excluded files, which are not watched
 	watcher  *watcher
 	commands commands
 	watched  chan struct{} // closed once the watcher sees all changes

@@ -16,6 +16,7 @@ import (
 	"github.com/fsnotify/fsnotify"
 	"go.uber.org/zap"
 
+	"coffer/backup/osfs"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 )
@@ -354,6 +355,10 @@ func (w *watcher) list(dir string, queue []string) []string {
 		return queue
 	}
 	defer f.Close()
+	self, err := f.Stat()
+	if err != nil {
+		return queue
+	}
 	for {
 		entries, err := f.ReadDir(1024)
 		for _, e := range entries {
@@ -362,10 +367,9 @@ func (w *watcher) list(dir string, queue []string) []string {
 			if !e.IsDir() || !ok || w.shares[full] || w.f.ignore.Match(rel, true) {
 				continue
 			}
-			if w.f.c.Options.OneFileSystem {
-				if info, err := e.Info(); err != nil || device(info) != w.device {
-					continue
-				}
+			info, err := e.Info()
+			if err != nil || w.f.c.Options.OneFileSystem && device(info) != w.device || device(info) != device(self) && osfs.Snapshots(full, device(info)) {
+				continue
 			}
 			queue = append(queue, full)
 		}

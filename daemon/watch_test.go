@@ -447,7 +447,7 @@ func TestWatchLeavesShares(t *testing.T) {
 // TestPrivatePattern: the pattern for a folder of the service matches no other folder.
 func TestPrivatePattern(t *testing.T) {
 	for _, rel := range []string{"a", "a b ", "[x]", "a*", `a\b`, "?", "#a", "!a", "a/b c"} {
-		g := ignore.New(nil, "", (&config.User{StateDir: "/home/" + rel}).Private("/home"))
+		g := ignore.New((&config.User{StateDir: "/home/" + rel}).Private("/home"))
 		if !g.Match(rel, true) {
 			t.Errorf("%q: not matched by %+v", rel, g)
 		}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/ignore"
 	"coffer/backup/osfs"
 	"coffer/internal/config"
 	"coffer/upstream"
@@ -39,7 +41,7 @@ type Restored struct {
 	Files    int64              `json:"files"` // in the backup, also those that were on this machine already
 	Bytes    int64              `json:"bytes"`
 	Same     int64              `json:"unchanged"` // files that were on this machine already, as in the backup
-	Replaced []Move             `json:"replaced"`  // files that the restore has moved away
+	Replaced []backup.Move      `json:"replaced"`  // files that the restore has moved away
 	KeptIn   string             `json:"-"`         // the folder that contains them now
 	Renamed  []backup.Rename    `json:"renamed"`   // files whose names this system cannot store
 	Unowned  bool               `json:"unowned"`   // this system cannot store the owners and modes that the files had
@@ -50,12 +52,6 @@ type Restored struct {
 // Unchanged reports whether this machine had the same files already.
 func (r *Restored) Unchanged() bool {
 	return r.Files > 0 && r.Same == r.Files && len(r.Replaced) == 0
-}
-
-// Move says where a replaced file is now.
-type Move struct {
-	From string `json:"from"`
-	To   string `json:"to"`
 }
 
 func (m *Machine) undoFile() string { return filepath.Join(m.Settings.StateDir, "last-restore") }
@@ -98,15 +94,7 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 	}
 	report, err := h.Repo.Restore(ctx, v.Backup, r)
 	done.Files, done.Bytes, done.Same, done.Failed = report.Files, report.Bytes, report.Unchanged, report.Failed
-	done.Renamed, done.Unowned = report.Renamed, report.Unowned
-	if done.KeptIn = report.KeptIn; done.KeptIn == "" {
-		return done, err
-	}
-	for _, path := range append(report.Replaced, report.Cleared...) {
-		if rel, err := filepath.Rel(r.To, path); err == nil {
-			done.Replaced = append(done.Replaced, Move{path, filepath.Join(report.KeptIn, rel)})
-		}
-	}
+	done.Replaced, done.KeptIn, done.Renamed, done.Unowned = report.Replaced, report.KeptIn, report.Renamed, report.Unowned
 	return done, err
 }
 
@@ -125,13 +113,13 @@ func (h *History) restoreBucket(ctx context.Context, f config.Folder, v Version,
 
 // spare makes [RestoreOptions.Exact] keep the files that backups leave out.
 func (m *Machine) spare(r *backup.RestoreOptions, top string) {
-	r.SpareFile = ".cofferignore"
 	for _, f := range m.Settings.Folders {
 		if at, ok := config.Within(f.Path, top); ok {
-			if r.SpareAt = at; at == "." {
-				r.SpareAt = ""
+			rules := ignore.Folder(f.Path, f.Exclude)
+			r.SpareCaches = f.ExcludeCaches
+			r.Spare = func(name string, dir bool, size int64) bool {
+				return rules.Match(path.Join(at, name), dir) || f.ExcludeLarger > 0 && size > int64(f.ExcludeLarger)
 			}
-			r.Spare, r.SpareLarger, r.SpareCaches = f.Exclude, int64(f.ExcludeLarger), f.ExcludeCaches
 		}
 	}
 }
@@ -140,5 +128,8 @@ func (m *Machine) spare(r *backup.RestoreOptions, top string) {
 // touch, for example because they have changed since the restore.
 func (m *Machine) Undo() (back []string, stay []backup.FileError, err error) {
 	r, err := backup.UndoRestore(m.undoFile())
-	return r.Replaced, r.Failed, err
+	for _, moved := range r.Replaced {
+		back = append(back, moved.To)
+	}
+	return back, r.Failed, err
 }

@@ -8,9 +8,7 @@ import (
 
 // Folder returns the rules of a folder. lines are the patterns in its settings, which may begin with the absolute path
 // of the folder.
-func Folder(folder string, lines []string) *Rules {
-	return New(nil, "", below(folder, lines))
-}
+func Folder(folder string, lines []string) Rules { return New(below(folder, lines)) }
 
 // below removes the path of the folder from the patterns that begin with it.
 func below(folder string, lines []string) []string {
@@ -51,7 +49,7 @@ func Check(folder string, lines []string) []Problem {
 	return found
 }
 
-func (p *pattern) useless(folder, line string, rules *Rules) (why, instead string) {
+func (p *pattern) useless(folder, line string, rules Rules) (why, instead string) {
 	body := strings.TrimPrefix(line, "!")
 	if rest, ok := strings.CutPrefix(body, "~/"); ok {
 		return `"~" does not stand for the home folder in a pattern`, "/" + rest

@@ -1,22 +1,17 @@
 // Package ignore decides which files are left out, by patterns in the syntax of gitignore.
 //
 // "#" begins a comment. "!" includes a file again. A pattern that ends in "/" matches only directories. A pattern with
-// any other "/" is a path below the directory of the pattern. Other patterns match names at any depth. "*" and "?" do
+// any other "/" is a path below the folder. Other patterns match names at any depth. "*" and "?" do
 // not match "/", but "**" does. The last matching pattern decides.
 package ignore
 
 import (
-	"bytes"
+	"slices"
 	"strings"
 )
 
-// Rules are the patterns of a directory. If none of them matches, the rules of the directory above
-// decide.
-type Rules struct {
-	outer    *Rules
-	base     string // path of the directory, without "/" at the beginning and end
-	patterns []pattern
-}
+// Rules are the patterns of a folder. The zero value leaves out nothing.
+type Rules []pattern
 
 type pattern struct {
 	segments []string // of the path; "**" stands for any number of segments
@@ -24,30 +19,14 @@ type pattern struct {
 	dirOnly  bool
 }
 
-// MaxFile limits the size of a file with patterns, in bytes.
-const MaxFile = 1 << 20
-
-// New returns the rules of the directory base. outer are the rules of a directory above, or nil.
-func New(outer *Rules, base string, lines []string) *Rules {
-	r := &Rules{outer: outer, base: strings.Trim(base, "/")}
+// New parses patterns.
+func New(lines []string) (r Rules) {
 	for _, l := range lines {
 		if p, ok := parse(l); ok {
-			r.patterns = append(r.patterns, p)
+			r = append(r, p)
 		}
 	}
-	if len(r.patterns) == 0 {
-		return outer
-	}
 	return r
-}
-
-// Parse is New for the content of a file.
-func Parse(outer *Rules, base string, content []byte) *Rules {
-	var lines []string
-	for l := range bytes.SplitSeq(content, []byte("\n")) {
-		lines = append(lines, string(l))
-	}
-	return New(outer, base, lines)
 }
 
 func parse(line string) (p pattern, ok bool) {
@@ -76,23 +55,16 @@ func parse(line string) (p pattern, ok bool) {
 	return p, line != ""
 }
 
-// Match reports whether the file at path is left out. path is relative to the outermost base. Match does not check
-// whether a directory above the file is left out.
-func (r *Rules) Match(path string, dir bool) bool {
-	for ; r != nil; r = r.outer {
-		rel := path
-		if r.base != "" {
-			var below bool
-			if rel, below = strings.CutPrefix(path, r.base+"/"); !below {
-				continue
-			}
-		}
-		names := strings.Split(rel, "/")
-		for i := len(r.patterns) - 1; i >= 0; i-- {
-			p := &r.patterns[i]
-			if (dir || !p.dirOnly) && matchPath(p.segments, names) {
-				return !p.negate
-			}
+// Match reports whether the file at path is left out. path is relative to the folder. Match does not check whether a
+// directory above the file is left out.
+func (r Rules) Match(path string, dir bool) bool {
+	if len(r) == 0 {
+		return false
+	}
+	names := strings.Split(path, "/")
+	for _, p := range slices.Backward(r) {
+		if (dir || !p.dirOnly) && matchPath(p.segments, names) {
+			return !p.negate
 		}
 	}
 	return false

@@ -55,28 +55,11 @@ func TestMatch(t *testing.T) {
 		{"x\r", "x", true},
 		{"\xff*", "\xff\xfe", true},
 	} {
-		r := New(nil, "", strings.Split(tt.patterns, "|"))
+		r := New(strings.Split(tt.patterns, "|"))
 		path, dir := strings.CutSuffix(tt.path, "/")
 		if got := r.Match(path, dir); got != tt.want {
 			t.Errorf("%q against %q: %v, want %v", tt.patterns, tt.path, got, tt.want)
 		}
-	}
-}
-
-// The rules of a directory override the rules of its parents. They apply only to files below the directory.
-func TestNested(t *testing.T) {
-	outer := New(nil, "", []string{"*.log", "/sub/x"})
-	inner := Parse(outer, "sub", []byte("!keep.log\n/y\n"))
-	for path, want := range map[string]bool{
-		"a.log": true, "sub/a.log": true, "sub/keep.log": false, "sub/deep/keep.log": false, "keep.log": true,
-		"sub/x": true, "sub/y": true, "sub/deep/y": false, "y": false, "subother/y": false,
-	} {
-		if got := inner.Match(path, false); got != want {
-			t.Errorf("%s: %v, want %v", path, got, want)
-		}
-	}
-	if New(outer, "x", nil) != outer || (*Rules)(nil).Match("x", false) {
-		t.Error("empty rules")
 	}
 }
 
@@ -87,12 +70,12 @@ func FuzzMatch(f *testing.F) {
 	f.Add("[a-", "[a-")
 	f.Add(`\`, `\`)
 	f.Fuzz(func(t *testing.T, pattern, path string) {
-		r := New(nil, "", []string{pattern})
+		r := New([]string{pattern})
 		first, again := r.Match(path, true), r.Match(path, true)
 		if first != again {
 			t.Error("not deterministic")
 		}
-		if r.Match(path, false) && !strings.HasPrefix(pattern, "!") && New(nil, "", []string{pattern, "!" + pattern}).Match(path, false) {
+		if r.Match(path, false) && !strings.HasPrefix(pattern, "!") && New([]string{pattern, "!" + pattern}).Match(path, false) {
 			t.Error("\"!pattern\" does not include a file that the pattern left out")
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"coffer/backup/chunk"
@@ -55,7 +54,7 @@ func (k *Kept) Add(id chunk.ID, node []byte) {
 	}
 	rec := make([]byte, treeRecord, treeRecord+len(node))
 	copy(rec, id[:])
-	binary.LittleEndian.PutUint32(rec[40:], uint32(len(node)))
+	binary.LittleEndian.PutUint32(rec[32:], uint32(len(node)))
 	if _, err := k.f.Write(append(rec, node...)); err != nil { // stop, because readers find nothing after an incomplete record
 		k.f.Close()
 		k.f, k.path = nil, ""
@@ -70,7 +69,7 @@ func openKept(path string) *os.File {
 	defer unlock()
 	info, err := os.Stat(path)
 	if err == nil && (info.Size() < int64(treeHead) || info.Size() > mostKept) {
-		err = os.WriteFile(path, []byte(treeMagic+strings.Repeat("-", treeHead-len(treeMagic))), 0o600)
+		err = os.WriteFile(path, []byte(treeMagic), 0o600)
 	}
 	if err != nil {
 		return nil

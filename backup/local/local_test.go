@@ -14,11 +14,11 @@ func sum(b []byte) chunk.ID { return chunk.NewHasher([32]byte{}).Sum(b) }
 
 func TestTrees(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "trees")
-	nodes := [][]byte{[]byte("one"), []byte("two"), {}}
+	nodes := [][]byte{[]byte("one"), []byte("two"), {3}}
 	w := NewTreeWriter(path)
-	for i, n := range nodes {
-		w.Add(sum(n), uint64(i+5), n)
-		w.Add(sum(n), 99, n)
+	for _, n := range nodes {
+		w.Add(sum(n), n)
+		w.Add(sum(n), n)
 	}
 	if err := w.Commit(); err != nil {
 		t.Fatal(err)
@@ -26,11 +26,8 @@ func TestTrees(t *testing.T) {
 	read := func() (found int) {
 		trees := OpenTrees(path, sum)
 		defer trees.Close()
-		for i, n := range nodes {
-			if got, dev := trees.Node(sum(n), nil); got != nil && bytes.Equal(got, n) {
-				if dev != uint64(i+5) {
-					t.Errorf("device %d, want %d", dev, i+5)
-				}
+		for _, n := range nodes {
+			if got := trees.Node(sum(n), nil); got != nil && bytes.Equal(got, n) {
 				found++
 			}
 		}
@@ -47,7 +44,7 @@ func TestTrees(t *testing.T) {
 		os.WriteFile(path, bad, 0o600)
 		trees := OpenTrees(path, sum)
 		for _, n := range nodes {
-			if got, _ := trees.Node(sum(n), nil); got != nil && !bytes.Equal(got, n) {
+			if got := trees.Node(sum(n), nil); got != nil && !bytes.Equal(got, n) {
 				t.Errorf("byte %d flipped: %q, want %q", at, got, n)
 			}
 		}
@@ -77,8 +74,8 @@ func TestTreesChange(t *testing.T) {
 	node, big := []byte("node"), bytes.Repeat([]byte("big "), 5000)
 	write := func() {
 		w := NewTreeWriter(path)
-		w.Add(sum(node), 5, node)
-		w.Add(sum(big), 5, big)
+		w.Add(sum(node), node)
+		w.Add(sum(big), big)
 		if err := w.Commit(); err != nil {
 			t.Fatal(err)
 		}
@@ -86,17 +83,17 @@ func TestTreesChange(t *testing.T) {
 	write()
 	trees := OpenTrees(path, sum)
 	defer trees.Close()
-	NewTreeWriter(path).Add(sum(node), 5, node) // of a run that was killed
+	NewTreeWriter(path).Add(sum(node), node) // of a run that was killed
 	if files, err := Finished(dir); err != nil || !slices.Equal(files, []string{path}) {
 		t.Errorf("finished: %q, %v", files, err)
 	}
 	write()
-	if got, _ := trees.Node(sum(big), nil); !bytes.Equal(got, big) {
+	if got := trees.Node(sum(big), nil); !bytes.Equal(got, big) {
 		t.Error("replacing the cache lost a node of the open one")
 	}
 	trees = OpenTrees(path, sum)
 	defer trees.Close()
-	got, _ := trees.Node(sum(node), nil)
+	got := trees.Node(sum(node), nil)
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -105,13 +102,13 @@ func TestTreesChange(t *testing.T) {
 	if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, 1000), int64(treeHead)); err != nil {
 		t.Fatal(err)
 	}
-	if bad, _ := trees.Node(sum(node), nil); bad != nil || !bytes.Equal(got, node) {
+	if bad := trees.Node(sum(node), nil); bad != nil || !bytes.Equal(got, node) {
 		t.Errorf("after an overwrite, the cache returns %q; before, it returned %q", bad, got)
 	}
 	if err := f.Truncate(0); err != nil {
 		t.Fatal(err)
 	}
-	if bad, _ := trees.Node(sum(big), nil); bad != nil {
+	if bad := trees.Node(sum(big), nil); bad != nil {
 		t.Errorf("an emptied cache still returns %q", bad)
 	}
 }
@@ -121,7 +118,7 @@ func FuzzTrees(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "seed")
 	node := []byte("node")
 	w := NewTreeWriter(path)
-	w.Add(sum(node), 5, node)
+	w.Add(sum(node), node)
 	if err := w.Commit(); err != nil {
 		f.Fatal(err)
 	}
@@ -138,7 +135,7 @@ func FuzzTrees(f *testing.F) {
 		trees := OpenTrees(path, sum)
 		defer trees.Close()
 		for id := range trees.at {
-			if got, _ := trees.Node(id, nil); got != nil && sum(got) != id {
+			if got := trees.Node(id, nil); got != nil && sum(got) != id {
 				t.Errorf("node %s is %q", id, got)
 			}
 		}

@@ -16,15 +16,12 @@ import (
 	"coffer/backup/chunk"
 )
 
-// The cache contains the directories of the last snapshot:
-//
-//	0   8    magic "cofftr1\n"
-//	8   36   boot id, because device numbers change when the machine restarts
-//	44       records: id 32, device 8, length 4 (little-endian), node
+// The cache contains the directories of the last snapshot. After the magic follow records: id 32, length 4
+// (little-endian), node.
 const (
 	treeMagic  = "cofftr1\n"
-	treeHead   = len(treeMagic) + 36
-	treeRecord = 32 + 8 + 4
+	treeHead   = len(treeMagic)
+	treeRecord = 32 + 4
 
 	unfinished = ".new" // suffix of a cache that is being written
 )
@@ -32,25 +29,16 @@ const (
 // Trees are the directories of the last snapshot, by the ids of their nodes. The file is not mapped
 // into memory, because a damaged disk would then crash the process.
 type Trees struct {
-	f        *os.File // nil if there is no cache
-	size     int64
-	at       map[chunk.ID]place
-	sameBoot bool
-	sum      func([]byte) chunk.ID
+	f    *os.File // nil if there is no cache
+	size int64
+	at   map[chunk.ID]place
+	sum  func([]byte) chunk.ID
 }
 
 // place is where a record is in the file.
 type place struct {
 	off int64
 	n   uint32 // bytes of the node
-}
-
-func bootID() string {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if id := strings.TrimSpace(string(b)); err == nil && len(id) == 36 {
-		return id
-	}
-	return strings.Repeat("-", 36)
 }
 
 // Finished lists the complete caches in a folder.
@@ -76,17 +64,15 @@ func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 	in := io.NewSectionReader(f, 0, p.size)
 	r := bufio.NewReaderSize(in, 4<<10) // a small buffer, because most of the file is skipped
 	var head [treeHead]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil || string(head[:len(treeMagic)]) != treeMagic {
+	if _, err := io.ReadFull(r, head[:]); err != nil || string(head[:]) != treeMagic {
 		return p
 	}
-	boot := string(head[len(treeMagic):])
-	p.sameBoot = boot == bootID() && boot[0] != '-'
 	for at := int64(treeHead); ; {
 		var rec [treeRecord]byte
 		if _, err := io.ReadFull(r, rec[:]); err != nil {
 			return p
 		}
-		n := int64(binary.LittleEndian.Uint32(rec[40:]))
+		n := int64(binary.LittleEndian.Uint32(rec[32:]))
 		if n > p.size-at-treeRecord {
 			return p
 		}
@@ -104,25 +90,17 @@ func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 	}
 }
 
-// Node returns a node and its device number. The node is nil if the cache does not contain it. The
-// device is 0 after a restart of the machine. Node uses the memory of buf if there is enough.
-func (p *Trees) Node(id chunk.ID, buf []byte) (data []byte, dev uint64) {
+// Node returns a node, or nil if the cache does not contain it. It uses the memory of buf if there is enough.
+func (p *Trees) Node(id chunk.ID, buf []byte) []byte {
 	at, ok := p.at[id]
 	if !ok {
-		return nil, 0
+		return nil
 	}
-	rec := slices.Grow(buf[:0], treeRecord+int(at.n))[:treeRecord+int(at.n)]
-	if _, err := p.f.ReadAt(rec, at.off); err != nil {
-		return nil, 0
+	data := slices.Grow(buf[:0], int(at.n))[:at.n]
+	if _, err := p.f.ReadAt(data, at.off+treeRecord); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
+		return nil
 	}
-	data = rec[treeRecord:]
-	if p.sum(data) != id { // a damaged node must not get into a snapshot
-		return nil, 0
-	}
-	if p.sameBoot {
-		dev = binary.LittleEndian.Uint64(rec[32:])
-	}
-	return data, dev
+	return data
 }
 
 // Close closes the cache. Then it is empty.
@@ -154,12 +132,11 @@ func NewTreeWriter(path string) *TreeWriter {
 	}
 	t.w = bufio.NewWriterSize(t.f, 64<<10)
 	t.w.WriteString(treeMagic)
-	t.w.WriteString(bootID())
 	return t
 }
 
-// Add adds a node, and the device of its directory.
-func (t *TreeWriter) Add(id chunk.ID, dev uint64, node []byte) {
+// Add adds a node.
+func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.w == nil {
@@ -171,8 +148,7 @@ func (t *TreeWriter) Add(id chunk.ID, dev uint64, node []byte) {
 	t.seen[id] = struct{}{}
 	var head [treeRecord]byte
 	copy(head[:], id[:])
-	binary.LittleEndian.PutUint64(head[32:], dev)
-	binary.LittleEndian.PutUint32(head[40:], uint32(len(node)))
+	binary.LittleEndian.PutUint32(head[32:], uint32(len(node)))
 	t.w.Write(head[:])
 	t.w.Write(node)
 }
@@ -189,7 +165,7 @@ func (t *TreeWriter) KeepOld(last *Trees) {
 		if _, current := t.seen[id]; current {
 			continue
 		}
-		if node, _ := last.Node(id, nil); node != nil {
+		if node := last.Node(id, nil); node != nil {
 			old.Add(id, node)
 		}
 	}

@@ -288,5 +288,5 @@ func appendNames(names []string, b []byte) []string {
 	}
 }
 
-// Snapshots reports whether a device is a file system of "coffer mount", which Windows does not have.
-func Snapshots(uint64) bool { return false }
+// Snapshots reports whether a directory contains only older copies of files. Only Linux knows such directories.
+func Snapshots(string, uint64) bool { return false }

@@ -23,8 +23,8 @@ func noticeMapped(int, int) {}
 
 func mountRoot(int, string) bool { return false } // mountPoint compares device numbers, which is enough here
 
-// Snapshots reports whether a device is a file system of "coffer mount".
-func Snapshots(uint64) bool { return false }
+// Snapshots reports whether a directory contains only older copies of files. Only Linux knows such directories.
+func Snapshots(string, uint64) bool { return false }
 
 func visibleUser(id uint32) uint32  { return id }
 func visibleGroup(id uint32) uint32 { return id }

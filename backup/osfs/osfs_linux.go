@@ -31,8 +31,9 @@ func mountRoot(fd int, name string) bool {
 	return unix.Statx(fd, name, flags, 0, &st) == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 }
 
-// Snapshots reports whether a device is a file system of "coffer mount".
-func Snapshots(dev uint64) bool {
+// Snapshots reports whether a directory contains only older copies of files: it is a mount point of "coffer mount", the
+// btrfs subvolume of Snapper, or a read-only btrfs snapshot. dev is its device.
+func Snapshots(path string, dev uint64) bool {
 	text, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return false
@@ -40,11 +41,33 @@ func Snapshots(dev uint64) bool {
 	number := fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev))
 	for line := range strings.Lines(string(text)) {
 		mount, kind, _ := strings.Cut(line, " - ")
-		if f := strings.Fields(mount); len(f) > 2 && f[2] == number {
+		if f := strings.Fields(mount); len(f) > 2 && f[2] == number && !strings.HasPrefix(kind, "btrfs ") {
 			return strings.HasPrefix(kind, "fuse.coffer ")
 		}
 	}
-	return false
+	return btrfsSnapshots(path) // mountinfo does not list the devices of subvolumes
+}
+
+func btrfsSnapshots(path string) bool {
+	const getSubvolInfo, subvolumeInode, readOnly = 0x81f8943c, 256, 1
+	var info struct { // btrfs_ioctl_get_subvol_info_args
+		_            [288]byte
+		flags        uint64
+		uuid, parent [16]byte
+		_            [176]byte
+	}
+	var fs unix.Statfs_t
+	var st unix.Stat_t
+	fd, err := openTop(path)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	if unix.Fstatfs(fd, &fs) != nil || uint32(fs.Type) != unix.BTRFS_SUPER_MAGIC || unix.Fstat(fd, &st) != nil || st.Ino != subvolumeInode {
+		return false
+	}
+	_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getSubvolInfo, uintptr(unsafe.Pointer(&info)))
+	return strings.HasSuffix(path, "/.snapshots") || e == 0 && info.flags&readOnly != 0 && info.parent != [16]byte{}
 }
 
 // knowsHoles reports whether holes are really empty. Some versions of ZFS may also report a hole where

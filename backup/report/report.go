@@ -49,15 +49,20 @@ type Rename struct {
 	Name string `json:"name"` // new name, in the same folder
 }
 
+// Move is a file that a restore has moved.
+type Move struct {
+	From string `json:"from"`
+	To   string `json:"to"`
+}
+
 // Report is the result of a run that reached its end. If Failed is not empty, the run is incomplete,
 // and the command ends with status 3.
 type Report struct {
 	Statistics
 	Failed   []FileError   `json:"failed"`             // not saved or not restored
 	Warnings []FileError   `json:"warnings"`           // saved or restored incompletely, for example without the owner, or changed while they were read
-	Replaced []string      `json:"replaced,omitempty"` // by a restore: paths whose old content was moved away
-	Cleared  []string      `json:"cleared,omitempty"`  // by a restore: paths that were moved away, because the snapshot does not contain them
-	KeptIn   string        `json:"keptIn,omitempty"`   // where a restore has moved replaced and cleared files
+	Replaced []Move        `json:"replaced,omitempty"` // by a restore: files that moved to the folder Replaced; by its undo: files that moved back
+	KeptIn   string        `json:"keptIn,omitempty"`   // where a restore has moved the first of these files
 	Renamed  []Rename      `json:"renamed,omitempty"`  // by a restore: files whose names this system cannot store
 	Unowned  bool          `json:"unowned,omitempty"`  // by a restore: the files had owners and modes, which this system cannot store
 	LeftOut  []string      `json:"leftOut,omitempty"`  // by a backup: paths of the last backup that a rule leaves out now
@@ -109,11 +114,8 @@ func (l *Log) Failed(path string, err error) {
 // Warn records a file that is incomplete.
 func (l *Log) Warn(path string, err error) { add(l, &l.report.Warnings, FileError{path, err.Error()}) }
 
-// Replaced records a path whose old content the restore moved away.
-func (l *Log) Replaced(path string) { add(l, &l.report.Replaced, path) }
-
-// Cleared records a path that the restore moved away, because the snapshot does not contain it.
-func (l *Log) Cleared(path string) { add(l, &l.report.Cleared, path) }
+// Replaced records a file that a restore has moved.
+func (l *Log) Replaced(from, to string) { add(l, &l.report.Replaced, Move{from, to}) }
 
 // LeftOut records a path of the last backup that a rule leaves out now.
 func (l *Log) LeftOut(path string) { add(l, &l.report.LeftOut, path) }

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coffer/backup/ignore"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )
@@ -26,10 +25,8 @@ type outDir struct {
 	fresh    bool                       // made by this restore
 	before   atomic.Pointer[tree.Entry] // attributes of an existing directory; nil after they are in the record for Undo
 	touched  sync.Once
-	was      uint32        // original mode, while the owner temporarily has more rights; otherwise 0
-	spare    *ignore.Rules // from files with patterns, for Exact
-	ours     bool          // new files get the owner and group of this process
-	device   uint64
+	was      uint32       // original mode, while the owner temporarily has more rights; otherwise 0
+	ours     bool         // new files get the owner and group of this process
 	mounted  bool         // something is mounted here
 	leads    bool         // see restorer.leads
 	replaced *replacedDir // receives the files that are replaced in this directory
@@ -54,7 +51,7 @@ func (d *outDir) itself() string {
 // makeDir creates a directory, or opens the existing one. If this fails, it reports the error and returns nil.
 func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *outDir {
 	only := *e // do not keep the whole list of entries in memory
-	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, e: &only, device: up.device}
+	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, e: &only}
 	d.leads = x.leads(d.rel)
 	x.nDirs.Add(1)
 	err := x.openDir(up, d)
@@ -92,7 +89,6 @@ func (x *restorer) openDir(up, d *outDir) (err error) {
 		if err := x.putAside(up, &old); err != nil {
 			return err
 		}
-		x.log.Replaced(d.path)
 	}
 	if d.fresh {
 		x.touch(up)
@@ -101,7 +97,7 @@ func (x *restorer) openDir(up, d *outDir) (err error) {
 			return err
 		}
 	} else {
-		d.device, d.mounted = old.Device, old.Flags&tree.Mounted != 0
+		d.mounted = old.Flags&tree.Mounted != 0
 	}
 	if d.Dir, err = up.Dir.Dir(d.name); err != nil {
 		return err
@@ -213,9 +209,7 @@ func (x *restorer) decide(d *outDir, e *tree.Entry) (c decision, err error) {
 	case x.isOwn(&old):
 		return c, nil
 	}
-	if c.same, err = x.same(d, e, &old); err != nil {
-		return c, err
-	}
+	c.same = x.same(d, e, &old)
 	equal := c.same && d.Details(e.Name, &old) == nil && alike(e, &old)
 	c.same = c.same && x.mayStay(&old, equal)
 	switch {
@@ -229,17 +223,16 @@ func (x *restorer) decide(d *outDir, e *tree.Entry) (c decision, err error) {
 
 // same reports whether an existing file has the type and content of e. Its attributes may differ, because describeFile
 // sets them. It reads the file although size and time are equal: after a power cut, such a file may contain zeros.
-func (x *restorer) same(d *outDir, e, old *tree.Entry) (bool, error) {
+func (x *restorer) same(d *outDir, e, old *tree.Entry) bool {
 	switch {
 	case e.Type != old.Type || e.Size != old.Size:
-		return false, nil
+		return false
 	case e.Type == tree.File:
-		return x.sameContent(d, e)
+		return x.verify(d, e) == nil
 	case e.Type == tree.Symlink:
-		err := d.Details(e.Name, old)
-		return err == nil && old.Target == e.Target, nil
+		return d.Details(e.Name, old) == nil && old.Target == e.Target
 	}
-	return e.Major == old.Major && e.Minor == old.Minor, nil
+	return e.Major == old.Major && e.Minor == old.Minor
 }
 
 // mayStay reports whether an existing file with the right content may stay. If the file has several names, a change of
@@ -283,10 +276,6 @@ func sameTime(set, now tree.Time) bool {
 // special makes a symlink, device or FIFO.
 func (x *restorer) special(d *outDir, e *tree.Entry) {
 	path := tree.Join(d.path, e.Name)
-	if e.Flags&tree.Missing != 0 {
-		x.log.Warn(path, errMissing)
-		return
-	}
 	x.others.Add(1)
 	if first := x.linkOf(e); first != nil {
 		x.further(first, d, e)
@@ -314,5 +303,3 @@ func (x *restorer) special(d *outDir, e *tree.Entry) {
 		x.noteFirst(f)
 	}
 }
-
-var errMissing = errors.New("could not be read when it was backed up: left out")

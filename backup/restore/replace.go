@@ -118,18 +118,18 @@ func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.D
 }
 
 // prepare returns the folder that receives the existing file old, and records the step s.
-func (x *restorer) prepare(d *outDir, old *tree.Entry, s step) (*osfs.Dir, error) {
+func (x *restorer) prepare(d *outDir, old *tree.Entry, s step) (keptDir, error) {
 	if x.holdsOwn(old) {
-		return nil, errHoldsOwn
+		return keptDir{}, errHoldsOwn
 	}
 	kept, err := d.replaced.open(x, d)
 	if err != nil {
-		return nil, err
+		return kept, err
 	}
 	x.touch(d)
 	s.Kept, s.Old = []byte(kept.path+"/"+old.Name), old.Inode
 	x.record.add(d.below(old.Name), s)
-	return kept.Dir, nil
+	return kept, nil
 }
 
 // putAside moves an existing file to Replaced. old is the result of Stat.
@@ -138,14 +138,19 @@ func (x *restorer) putAside(d *outDir, old *tree.Entry) error {
 	if err != nil {
 		return err
 	}
-	return moveToReplaced(d.Dir, old.Name, kept)
+	return x.moveAway(d, old.Name, kept)
 }
 
-func moveToReplaced(d *osfs.Dir, name string, kept *osfs.Dir) error {
-	if err := move((*osfs.Dir).MoveAway, d, name, kept, name); err != nil {
+func (x *restorer) moveAway(d *outDir, name string, kept keptDir) error {
+	if err := move((*osfs.Dir).MoveAway, d.Dir, name, kept.Dir, name); err != nil {
 		return fmt.Errorf("moving the existing file to %s: %w", Replaced, err)
 	}
+	x.moved(d, name, kept)
 	return nil
+}
+
+func (x *restorer) moved(d *outDir, name string, kept keptDir) {
+	x.log.Replaced(tree.Join(d.path, name), tree.Join(x.o.To, kept.path+"/"+name))
 }
 
 // replace gives the name of old to the complete file with its tempName, and moves old to Replaced.
@@ -159,16 +164,20 @@ func (x *restorer) replace(d *outDir, old *tree.Entry) error {
 	s.New = e.Inode
 	kept, err := x.prepare(d, old, s)
 	if err == nil {
-		err = move((*osfs.Dir).MoveAway, d.Dir, temp, kept, name)
+		err = move((*osfs.Dir).MoveAway, d.Dir, temp, kept.Dir, name)
 	}
-	if err != nil || move((*osfs.Dir).Exchange, d.Dir, name, kept, name) == nil {
+	if err != nil {
 		return err
+	}
+	if move((*osfs.Dir).Exchange, d.Dir, name, kept.Dir, name) == nil {
+		x.moved(d, name, kept)
+		return nil
 	}
 	// The file system cannot exchange, or the existing file has vanished.
-	if err := move((*osfs.Dir).MoveAway, kept, name, d.Dir, temp); err != nil {
+	if err := move((*osfs.Dir).MoveAway, kept.Dir, name, d.Dir, temp); err != nil {
 		return err
 	}
-	if err := unlessGone(moveToReplaced(d.Dir, name, kept)); err != nil {
+	if err := unlessGone(x.moveAway(d, name, kept)); err != nil {
 		return err
 	}
 	err = move((*osfs.Dir).Move, d.Dir, temp, d.Dir, name)
@@ -260,11 +269,7 @@ func (x *restorer) place(d *outDir, e *tree.Entry, recorded bool) error {
 		x.record.add(d.below(e.Name), made)
 		return d.Rename(temp, d.Dir, e.Name)
 	}
-	err := x.replace(d, &old)
-	if err == nil {
-		x.log.Replaced(tree.Join(d.path, e.Name))
-	}
-	return err
+	return x.replace(d, &old)
 }
 
 // isOwn reports whether this is one of coffer's own files or folders.

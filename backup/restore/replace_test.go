@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,18 +21,9 @@ func disks(t *testing.T) []string {
 	}
 	testuser.LockDisks(t)
 	dir := t.TempDir()
-	shell(t, dir, `mkdir disk; truncate -s 16M image; mkfs.exfat image; mount -o loop -t exfat-fuse image disk >/dev/null 2>&1`)
-	t.Cleanup(func() { shell(t, dir, "umount --lazy disk") })
+	testuser.Shell(t, dir, `mkdir disk; truncate -s 16M image; mkfs.exfat image; mount -o loop -t exfat-fuse image disk >/dev/null 2>&1`)
+	t.Cleanup(func() { testuser.Shell(t, dir, "umount --lazy disk") })
 	return []string{t.TempDir(), filepath.Join(dir, "disk")}
-}
-
-func shell(t *testing.T, dir, script string) {
-	t.Helper()
-	cmd := exec.Command("bash", "-euc", script)
-	cmd.Dir = dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
 }
 
 // TestSaveAndKill saves a file as editors do, and kills the process, before each step of a restore and its Undo. The

@@ -49,14 +49,13 @@ type Options struct {
 	Command     string   // Undo undoes all restores of the same command together; "": only this restore
 	More        bool     // other restores of the command follow
 	Exact       bool     // also move away files that the snapshot does not contain, except those that are mounted or excluded from backups
-	Spare       []string // gitignore patterns of files that Exact does not touch
-	SpareAt     string   // path of To, relative to the folder of the patterns in Spare
-	SpareFile   string   // name of files with patterns that Exact does not touch; "": none
-	SpareLarger int64    // Exact does not touch larger files, in bytes; 0: no limit
 	SpareCaches bool     // Exact does not touch directories with a CACHEDIR.TAG
 	Verify      bool     // read all restored files again, and compare them
 	Batch       int      // number of chunks that are planned together; 0: 65,536
 	Progress    func(report.Progress)
+
+	// Spare reports whether backups leave out a path of the snapshot, so that Exact must not touch it. It may be nil.
+	Spare func(path string, dir bool, size int64) bool
 }
 
 // restorer is the state of one restore.
@@ -64,8 +63,7 @@ type restorer struct {
 	st     *store.Store
 	saved  *Snapshot
 	o      *Options
-	rules  *ignore.Rules
-	spare  *ignore.Rules
+	rules  ignore.Rules
 	owners owners
 	own    map[linkKey]int // by inode: ownItself or ownInside
 	record *record
@@ -117,8 +115,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	if o.Batch == 0 {
 		o.Batch = defaultBatch
 	}
-	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(nil, "", o.Exclude), spare: ignore.Folder(strings.TrimSuffix(o.To, "/"+o.SpareAt), o.Spare),
-		owners: newOwners(s.Users, s.Groups), hash: st.Hasher(),
+	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups), hash: st.Hasher(),
 		first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
 	x.findOwn()
@@ -180,13 +177,17 @@ func (x *restorer) finishBatch(ctx context.Context) error {
 	if n := len(x.batch); n > 0 && x.batch[n-1].left.Load() > 0 && !x.batch[n-1].failed.Load() { // this file continues in the next batch
 		x.batch, rest = x.batch[:n-1], x.batch[n-1:]
 	}
-	if x.o.Verify {
-		if err := x.verify(ctx); err != nil {
-			return err
+	for _, f := range x.batch {
+		if !x.o.Verify || f.failed.Load() {
+			continue
+		}
+		if err := x.verify(f.dir, f.e); err != nil {
+			f.failed.Store(true)
+			x.log.Failed(tree.Join(f.dir.path, f.e.Name), fmt.Errorf("verifying: %w", err))
 		}
 	}
 	x.batch = slices.Clone(rest)
-	return nil
+	return ctx.Err()
 }
 
 // open creates or opens the target. The path to it may contain symlinks.
@@ -206,7 +207,6 @@ func (x *restorer) open() (err error) {
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", x.o.To, err)
 	}
-	x.top.device = e.Device
 	if x.made {
 		_ = x.top.Chmod(unfinishedTarget) // some file systems have no modes
 		return nil
@@ -220,6 +220,9 @@ func (x *restorer) open() (err error) {
 const unfinishedTarget = 0o1700
 
 func (x *restorer) plan(ctx context.Context) error {
+	if x.saved.Root.Flags&tree.Missing != 0 {
+		return ErrNeverSaved
+	}
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
 		if x.saved.Itself && (x.made || x.o.To == x.saved.Place) {
@@ -242,13 +245,6 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 	if len(names) == 0 {
 		return x.children(ctx, at, &e, "")
 	}
-	if x.o.Exact { // files with patterns may also be above the path
-		top := &e
-		if x.o.Strip { // the contents go directly into To
-			top = nil
-		}
-		x.readSpare(ctx, at, top)
-	}
 	for i, name := range names {
 		child, err := x.st.Child(ctx, e.Subtree, name)
 		if err != nil {
@@ -265,7 +261,7 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 			return fmt.Errorf("%q: %w", p, store.ErrNotExist)
 		}
 		switch {
-		case last && x.o.Strip && e.Type == tree.Dir:
+		case last && x.o.Strip && e.Type == tree.Dir && e.Flags&tree.Missing == 0:
 			if x.made && len(x.o.Paths) == 1 { // To is a copy of this directory
 				x.top.e = &e
 			}
@@ -276,9 +272,6 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 			if at = x.makeDir(at, &e, rel, true); at == nil {
 				return nil // reported
 			}
-			if x.o.Exact {
-				x.readSpare(ctx, at, &e)
-			}
 		}
 	}
 	return nil
@@ -286,10 +279,6 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 
 // children plans the entries of a directory.
 func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
-	if e.Flags&tree.Missing != 0 {
-		x.log.Warn(d.path, errors.New("could not be read when it was backed up"))
-		return nil
-	}
 	entries, err := x.st.Dir(ctx, e.Subtree)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -297,9 +286,6 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		}
 		x.log.Failed(d.path, err)
 		return nil
-	}
-	if x.o.Exact {
-		x.readSpare(ctx, d, e)
 	}
 	if x.o.Exact && !x.leads(rel) {
 		x.clearOthers(d, entries)
@@ -356,7 +342,14 @@ func (x *restorer) leads(rel string) bool {
 	})
 }
 
+// ErrNeverSaved means that a snapshot contains only the name of a file or directory.
+var ErrNeverSaved = errors.New("it was never saved, because no backup could read it")
+
 func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
+	if e.Flags&tree.Missing != 0 {
+		x.log.Failed(tree.Join(d.path, e.Name), ErrNeverSaved)
+		return nil
+	}
 	switch e.Type {
 	case tree.Dir:
 		sub := x.makeDir(d, e, rel, false)
@@ -375,10 +368,6 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 // file plans a file. If it is empty, file creates it at once.
 func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 	path := tree.Join(d.path, e.Name)
-	if e.Flags&tree.Missing != 0 {
-		x.log.Warn(path, errMissing)
-		return nil
-	}
 	x.allFiles.Add(1)
 	if e.Flags&tree.Linked != 0 {
 		if first := x.linkOf(e); first != nil {

@@ -255,9 +255,9 @@ func TestMountedDiskLosesData(t *testing.T) {
 	f.write(map[string]string{"disk/large": string(large)})
 	f.backup()
 	f.dir = t.TempDir()
-	shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
+	testuser.Shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
 		mkfs.ext4 -q -O ^has_journal thin/image; mount -o loop thin/image disk`)
-	defer shell(t, f.dir, "umount disk thin")
+	defer testuser.Shell(t, f.dir, "umount disk thin")
 	s := Snapshot{Root: &f.saved.Root, Place: f.dir, Itself: true}
 	if rep, err := Run(t.Context(), f.st, s, Options{To: f.dir}); err == nil {
 		t.Errorf("the restore reported success: %+v", rep)
@@ -310,11 +310,8 @@ func TestExactAndDiscard(t *testing.T) {
 	want := map[string]string{"kept": "saved", "dir/kept": "saved", "config": "newer", "state/key": "secret",
 		"backups/coffer.json": before["backups/coffer.json"], "backups/repo/pack": "x", "Replaced/TIME/dir/new": "mine", "Replaced/TIME/dir2/new": "mine"}
 	f.want(want)
-	if got := []string{f.dir + "/dir/new", f.dir + "/dir2"}; !slices.Equal(slices.Sorted(slices.Values(rep.Cleared)), got) {
-		t.Errorf("cleared %q", rep.Cleared)
-	}
-	if len(rep.Replaced) > 0 {
-		t.Errorf("%q was deleted, not moved", rep.Replaced)
+	if want := []report.Move{{From: f.dir + "/dir2", To: rep.KeptIn + "/dir2"}, {From: f.dir + "/dir/new", To: rep.KeptIn + "/dir/new"}}; !slices.Equal(rep.Replaced, want) {
+		t.Errorf("moved %q", rep.Replaced)
 	}
 	f.restore(own, func(o *Options) { o.Exact = true })
 	f.want(want)

@@ -375,7 +375,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err er
 		return fmt.Errorf("%w; the file from before the restore is %s", err, tree.Join(u.to, kept))
 	}
 	u.back[p] = true
-	u.log.Replaced(tree.Join(u.to, p))
+	u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
 	return nil
 }
 

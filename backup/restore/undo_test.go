@@ -360,8 +360,8 @@ func TestReplacedCannotBeMade(t *testing.T) {
 	f.write(map[string]string{"a": "mine", "dir": "a file", "new": "mine", Replaced: "a file"})
 	before := state(t, f.dir)
 	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record, Exact: true})
-	if err != nil || len(rep.Failed) != 3 || len(rep.Replaced)+len(rep.Cleared) > 0 {
-		t.Errorf("failed %v, replaced %v, cleared %v, %v", rep.Failed, rep.Replaced, rep.Cleared, err)
+	if err != nil || len(rep.Failed) != 3 || len(rep.Replaced) > 0 {
+		t.Errorf("failed %v, replaced %v, %v", rep.Failed, rep.Replaced, err)
 	}
 	f.undo(0)
 	sameState(t, f.dir, before)
@@ -379,7 +379,9 @@ func TestUndoPartlyCleared(t *testing.T) {
 	t.Cleanup(func() { os.Chmod(dir, 0o700) })
 	past(t, dir)
 	before := state(t, f.dir)
-	f.restore(func(o *Options) { o.Exact, o.Spare = true, []string{"film"} })
+	f.restore(func(o *Options) {
+		o.Exact, o.Spare = true, func(path string, _ bool, _ int64) bool { return path == "new/film" }
+	})
 	f.want(map[string]string{"a": "saved", "new/film": "left out of backups", "Replaced/TIME/new/text": "mine"})
 	f.undo(0)
 	sameState(t, f.dir, before)

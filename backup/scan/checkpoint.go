@@ -294,11 +294,11 @@ func (n *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Ent
 }
 
 // storeNode stores a node of a directory, and caches it for the next run.
-func (n *run) storeNode(node []byte, dev uint64) (chunk.ID, error) {
+func (n *run) storeNode(node []byte) (chunk.ID, error) {
 	id := n.st.Sum(node)
 	if err := n.w.Tree(id, node); err != nil {
 		return id, err
 	}
-	n.next.Add(id, dev, node)
+	n.next.Add(id, node)
 	return id, nil
 }

@@ -33,11 +33,7 @@ func (n *run) complete(d *dirNode) error {
 func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	n.aclOwners(entries)
 	self.Size, self.Count = Totals(entries)
-	dev := d.dev
-	if d.lost {
-		dev = d.prevDev // otherwise, all files would be read again when the disk is back
-	}
-	self.Subtree, err = tree.Encode(entries, func(b []byte) (chunk.ID, error) { return n.storeNode(b, dev) })
+	self.Subtree, err = tree.Encode(entries, n.storeNode)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", d.path, err)
 	}
@@ -118,7 +114,7 @@ func (c *content) ChunkDone() error {
 func (n *run) fileDone(c *content) error {
 	e := &c.n.entries[c.slot]
 	e.Holes = c.holes
-	if err := e.SetContent(c.ids(), func(b []byte) (chunk.ID, error) { return n.storeNode(b, 0) }); err != nil {
+	if err := e.SetContent(c.ids(), n.storeNode); err != nil {
 		return fmt.Errorf("file %q: %w", tree.Join(c.n.path, e.Name), err)
 	}
 	n.doneFiles.Add(1)

@@ -6,7 +6,6 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"coffer/backup/chunk"
 	"coffer/backup/tree"
 )
 
@@ -48,10 +47,7 @@ func (n *run) stored(old *tree.Entry) bool {
 	if all := n.st.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
 		return all
 	}
-	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) {
-		data, _, err := n.prevChunk(id)
-		return data, err
-	})
+	ids, err := old.ChunkIDs(n.prevChunk)
 	return err == nil && n.st.HasAll(ids)
 }
 

@@ -32,7 +32,7 @@ type Place struct {
 // maxPlaces limits LeftOut.Biggest.
 const maxPlaces = 20
 
-// looker walks like a scanner, but reads only directories and patterns.
+// looker walks like a scanner, but reads only directories.
 type looker struct {
 	*scanner
 	all LeftOut
@@ -98,7 +98,7 @@ func (l *looker) look(n *dirNode) {
 		case n.only != nil && !isKept: // not in Options.Paths
 		case !isKept || l.excluded(n, &e):
 			l.leave(n, child, &e)
-		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(e.Device): // a mounted backup
+		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device): // copies of other files
 		case e.Type == tree.Dir && l.o.OneFileSystem && e.Device != l.rootFS:
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir:

@@ -18,7 +18,6 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
-	"coffer/backup/ignore"
 	"coffer/backup/local"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
@@ -31,8 +30,7 @@ type Options struct {
 	Paths          []string // absolute, at least one
 	Files          Dir      // read this source instead of the file system; the caller closes it. Paths contains its name
 	Exclude        []string // gitignore patterns, relative to each path
-	Private        []string // more patterns, which ExcludeFiles cannot overrule
-	ExcludeFiles   []string // names of files that contain patterns
+	Private        []string // more patterns, which Exclude cannot overrule
 	ExcludeCaches  bool     // leave out directories with a valid CACHEDIR.TAG, except the tag
 	ExcludeLarger  int64    // bytes; 0: none
 	ExcludeDir     string   // a folder that is never scanned, because it contains the cache
@@ -81,7 +79,6 @@ type run struct {
 	w       *store.Writer
 	prev    *local.Trees
 	next    *local.TreeWriter
-	private *ignore.Rules // from Options.Private
 	log     report.Log
 	own     tree.Entry // describes Options.ExcludeDir
 	started time.Time
@@ -168,7 +165,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 }
 
 func newRun(o *Options) *run {
-	n := &run{o: o, private: ignore.New(nil, "", o.Private), started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
+	n := &run{o: o, started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
 		unfinished: make(map[*dirNode]struct{}), changes: changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})}}
 	if o.ExcludeDir != "" {
 		if d, err := osfs.Open(o.ExcludeDir); err == nil {
@@ -261,31 +258,27 @@ func (n *run) progress() report.Progress {
 	return p
 }
 
-// prevDir returns the entries of a directory in the previous snapshot, and the device of the directory. It uses the
-// cache if possible. After an error it returns nothing, so the files are read again.
-func (n *run) prevDir(id chunk.ID) (entries []tree.Entry, dev uint64) {
+// prevDir returns the entries of a directory in the previous snapshot. After an error it returns nothing, so the files
+// are read again.
+func (n *run) prevDir(id chunk.ID) []tree.Entry {
 	entries, err := store.ReadDir(id, func(node chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-		data, on, err := n.prevChunk(node)
+		data, err := n.prevChunk(node)
 		if err != nil {
 			return nil, nil, err
-		}
-		if node == id {
-			dev = on
 		}
 		return tree.Decode(data)
 	})
 	if err != nil {
 		n.o.Log.Warn("a directory of the parent snapshot cannot be read", zap.Error(err))
-		return nil, 0
+		return nil
 	}
-	return entries, dev
+	return entries
 }
 
-// prevChunk returns a node of a directory or a list of ids, and the device of the directory.
-func (n *run) prevChunk(id chunk.ID) ([]byte, uint64, error) {
-	if data, dev := n.prev.Node(id, nil); data != nil {
-		return data, dev, nil
+// prevChunk returns a node of a directory or a list of ids. It uses the cache if possible.
+func (n *run) prevChunk(id chunk.ID) ([]byte, error) {
+	if data := n.prev.Node(id, nil); data != nil {
+		return data, nil
 	}
-	data, err := n.st.Chunk(n.ctx, id, true)
-	return data, 0, err
+	return n.st.Chunk(n.ctx, id, true)
 }

@@ -71,7 +71,7 @@ func (f *fixture) scan(with ...func(*Options)) *Result {
 }
 
 func (f *fixture) try(with ...func(*Options)) (*Result, error) {
-	o := Options{Paths: []string{f.src}, Log: zap.NewNop(), ExcludeFiles: []string{".cofferignore"}}
+	o := Options{Paths: []string{f.src}, Log: zap.NewNop()}
 	if f.last != nil {
 		o.Parent = &f.last.Root
 	}
@@ -333,8 +333,7 @@ func TestNewlyLeftOut(t *testing.T) {
 	}
 	f.write("grows", "more than ten bytes")
 	f.write("cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55")
-	f.write("dir/.cofferignore", "film")
-	more := func(o *Options) { o.Exclude = append(o.Exclude, "*.iso") }
+	more := func(o *Options) { o.Exclude = append(o.Exclude, "*.iso", "film") }
 	r := f.scan(rules, more)
 	want := []string{"a.iso", "cache", "dir/film", "grows"}
 	for i := range want {
@@ -578,4 +577,41 @@ func TestIntakeOfHugeFiles(t *testing.T) {
 		t.Errorf("size %d", dir.Size)
 	}
 	must(t, in.Finish())
+}
+
+// Files on overlayfs have other device numbers than their directories. They are not read again.
+func TestOverlayIsNotReadAgain(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+	f := newFixture(t)
+	f.write("low/file", "old")
+	testuser.Shell(t, f.src, `mkdir up both; mount -t tmpfs none up; mkdir up/u up/w; mount -t overlay none -o xino=off,lowerdir=low,upperdir=up/u,workdir=up/w both`)
+	defer testuser.Shell(t, f.src, "umount --lazy both up")
+	time.Sleep(2 * racy)
+	o := func(o *Options) { o.Paths, o.Trees = []string{f.src + "/both"}, f.src+"/cache" }
+	must(t, f.scan(o).Commit())
+	if r := f.scan(o); r.Report.Unchanged != 1 || r.Report.Read != 0 {
+		t.Errorf("%+v", r.Report)
+	}
+}
+
+// Snapper's subvolume and read-only snapshots are left out, unless they are the source. Other subvolumes, and ordinary
+// folders called .snapshots, are saved.
+func TestBtrfsSnapshots(t *testing.T) {
+	if os.Geteuid() != 0 {
+		return // only root can mount a disk
+	}
+	testuser.LockDisks(t)
+	f := newFixture(t)
+	testuser.Shell(t, f.src, `mkdir disk; truncate -s 128M image; mkfs.btrfs -q image; mount -o loop image disk`)
+	defer testuser.Shell(t, f.src, "umount --lazy disk")
+	f.src += "/disk"
+	testuser.Shell(t, f.src, `btrfs subvolume create home; btrfs subvolume create .snapshots; btrfs subvolume create archive
+		touch home/a .snapshots/b archive/c; btrfs property set archive ro true
+		btrfs subvolume snapshot -r home frozen; btrfs subvolume snapshot home clone; mkdir home/.snapshots; touch home/.snapshots/d`)
+	f.want(f.scan(), map[string]string{".snapshots": "/", "frozen": "/", "archive": "/", "archive/c": "", "clone": "/", "clone/a": "",
+		"home": "/", "home/a": "", "home/.snapshots": "/", "home/.snapshots/d": ""})
+	f.src, f.last = f.src+"/frozen", nil
+	f.want(f.scan(), map[string]string{"a": ""})
 }

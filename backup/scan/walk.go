@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"coffer/backup/chunk"
 	"coffer/backup/ignore"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
@@ -54,8 +54,7 @@ type dirNode struct {
 	reached  int        // number of entries that were seen
 	top      tree.Entry // entry of the root, which has no parent
 	previous []tree.Entry
-	prevDev  uint64
-	rules    *ignore.Rules
+	rules    ignore.Rules
 	only     *branch // if not nil, this directory is above the paths in Options
 	touched  *branch // if not nil, scan only these entries and keep the others
 	lost     bool    // the directory cannot be read or is not mounted; missing entries stay as they were
@@ -159,7 +158,9 @@ func (n *run) open(top *dirNode) error {
 }
 
 // rules returns the patterns for one of the paths in Options.
-func (n *run) rules(path string) *ignore.Rules { return ignore.Folder(path, n.o.Exclude) }
+func (n *run) rules(path string) ignore.Rules {
+	return append(ignore.Folder(path, n.o.Exclude), ignore.New(n.o.Private)...)
+}
 
 // touched returns a branch with those paths that are below top, or nil if top is one of the paths.
 func touched(top string, paths []string) *branch {
@@ -223,7 +224,7 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 		self.Mtime, self.Ctime = prev.Mtime, prev.Ctime
 	}
 	if prev != nil {
-		n.previous, n.prevDev = s.prevDir(prev.Subtree)
+		n.previous = s.prevDir(prev.Subtree)
 	}
 	names, err := s.names(n)
 	if errors.Is(err, errTarget) && n.parent == nil {
@@ -260,26 +261,14 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	return true, nil
 }
 
-// names returns the names to visit. It also reads the files with patterns in the directory.
+// names returns the names to visit.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
 	if err != nil {
 		return nil, err
 	}
-	if n.only != nil {
-		kept := names[:0]
-		for _, name := range names {
-			if _, ok := n.only.children[name]; ok {
-				kept = append(kept, name)
-			}
-		}
-		for name := range n.only.children {
-			if !contains(kept, name) { // the user asked for this path, so entry keeps it as in the last backup
-				kept = append(kept, name)
-			}
-		}
-		slices.Sort(kept)
-		return kept, nil
+	if n.only != nil { // if such a path is missing, entry keeps it as in the last backup
+		return slices.Sorted(maps.Keys(n.only.children)), nil
 	}
 	for _, name := range names {
 		switch {
@@ -289,12 +278,6 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		case s.o.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
 			s.newlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), func(e tree.Entry) bool { return e.Name == name }))
 			return []string{name}, nil
-		case contains(s.o.ExcludeFiles, name):
-			if b, err := readSmall(n.dir, name, ignore.MaxFile); err == nil {
-				n.rules = ignore.Parse(n.rules, n.rel, b)
-			} else {
-				s.log.Warn(tree.Join(n.path, name), err)
-			}
 		}
 	}
 	return names, nil
@@ -305,15 +288,6 @@ func (n *run) newlyLeftOut(path string, previous []tree.Entry) {
 	if len(previous) > 0 {
 		n.log.LeftOut(path)
 	}
-}
-
-func contains(list []string, s string) bool {
-	for _, x := range list {
-		if x == s {
-			return true
-		}
-	}
-	return false
 }
 
 // statAhead describes the entries of a directory ahead of the scanner, several at a time, because a network disk takes
@@ -423,7 +397,7 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 	case tree.Dir:
 		return s.subdir(n, n.child(slot, name), e, dev, old)
 	case tree.File:
-		return s.file(n, slot, e, dev, old)
+		return s.file(n, slot, e, old)
 	default:
 		s.others.Add(1)
 		s.special(n, e, old)
@@ -457,7 +431,7 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 	if s.o.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.o.ExcludeLarger {
 		return true
 	}
-	return n.rules.Match(tree.Join(n.rel, e.Name), dir) || s.private.Match(tree.Join(n.rel, e.Name), dir)
+	return n.rules.Match(tree.Join(n.rel, e.Name), dir)
 }
 
 func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
@@ -465,7 +439,10 @@ func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree
 		s.rootFS = dev
 	}
 	other := child.only == nil && s.o.OneFileSystem && dev != s.rootFS
-	if other || dev != n.dev && osfs.Snapshots(dev) { // otherwise, each backup would contain all older file system snapshots
+	if other || dev != n.dev && n.only == nil && osfs.Snapshots(child.path, dev) { // otherwise, each backup would contain all older snapshots
+		if old != nil && old.Count > 0 {
+			s.log.LeftOut(child.path)
+		}
 		e.Flags, e.Device = e.Flags&^tree.Mounted, 0 // for the backup, it is an ordinary empty directory
 		return s.empty(n, e)
 	}
@@ -496,19 +473,20 @@ func (s *scanner) enter(n, child *dirNode, dir Dir, old *tree.Entry) error {
 
 // empty stores a directory without its content.
 func (s *scanner) empty(n *dirNode, e *tree.Entry) (err error) {
-	e.Subtree, err = tree.Encode(nil, func(b []byte) (chunk.ID, error) { return s.storeNode(b, n.dev) })
+	e.Subtree, err = tree.Encode(nil, s.storeNode)
 	return err
 }
 
 // file decides whether a file must be read.
-func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, dev uint64, old *tree.Entry) error {
+func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) error {
 	s.files.Add(1)
 	s.allFiles.Add(1)
 	s.allBytes.Add(e.Size)
 	if old == nil {
 		s.fresh.Add(1)
 	}
-	if s.known(n, e, old, dev) {
+	if old != nil && s.unchanged(e, old) {
+		s.unchangedFiles.Add(1)
 		e.Content, e.Holes, e.Xattrs = old.Content, old.Holes, old.Xattrs
 		e.Flags |= old.Flags & tree.Indirect
 		s.doneFiles.Add(1)
@@ -537,22 +515,14 @@ func (s *scanner) give(t task) error {
 	}
 }
 
-// known reports whether the last backup has the present content of a file.
-func (s *scanner) known(n *dirNode, e, old *tree.Entry, dev uint64) bool {
-	if old != nil && (n.prevDev == 0 || n.prevDev == dev) && s.unchanged(e, old) {
-		s.unchangedFiles.Add(1)
-		return true
-	}
-	return false
-}
-
 // sameMeta reports whether the metadata of an inode is the same as in old.
 func sameMeta(e, old *tree.Entry) bool {
 	return old.Ctime != tree.Time{} && e.Ctime == old.Ctime && e.Mtime == old.Mtime && e.Inode == old.Inode &&
 		e.Type == old.Type && old.Flags&(tree.Missing|tree.Changed) == 0
 }
 
-// unchanged reports whether a file looks the same as in old, and the repository still has its content.
+// unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers do
+// not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
 func (s *scanner) unchanged(e, old *tree.Entry) bool {
 	return e.Size == old.Size && sameMeta(e, old) && s.stored(old)
 }

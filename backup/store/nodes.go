@@ -33,7 +33,7 @@ func (c *nodeCache) open(s *Store) {
 func (c *nodeCache) find(s *Store, id chunk.ID, buf []byte) []byte {
 	c.once.Do(func() { c.open(s) })
 	for _, t := range c.trees {
-		if node, _ := t.Node(id, buf); node != nil {
+		if node := t.Node(id, buf); node != nil {
 			return node
 		}
 	}

@@ -89,7 +89,7 @@ func (c *Config) rehearseFolder(ctx context.Context, repo *backup.Repo, s *backu
 			c.Log.Error("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		}
 	}
-	return len(samples), bad, os.RemoveAll(o.To)
+	return len(samples), max(bad, len(r.Failed)), os.RemoveAll(o.To)
 }
 
 // pick returns random files of a snapshot.

@@ -82,3 +82,13 @@ var artefacts = regexp.MustCompile(`(?m)^(  Changed ~/(\.config/coffer/)?coffer\
 // Ordinary removes the lines that coffer prints only because a test keeps its targets next to its files, and its
 // settings in an unusual file.
 func Ordinary(output string) string { return artefacts.ReplaceAllString(output, "") }
+
+// Shell runs a script in dir. If a command fails, the test ends.
+func Shell(t testing.TB, dir, script string) {
+	t.Helper()
+	cmd := exec.Command("bash", "-euc", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
