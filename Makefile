@@ -11,7 +11,7 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
-TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli btrfs-progs busybox-static chromium dbus-daemon exfat-fuse exfatprogs fish fuse3 iproute2 mandoc openssh-server polkitd poppler-utils prometheus python3-boto3 rclone rpm s3cmd s3fs udisks2 wine wine64 zbar-tools zsh
+TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli btrfs-progs busybox-static chromium dbus-daemon exfat-fuse exfatprogs fish fuse3 iproute2 mandoc openssh-server polkitd poppler-utils prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 udisks2 wine wine64 zbar-tools zsh
 
 unexport AWS_CA_BUNDLE
 
@@ -40,7 +40,7 @@ test-all: need-test tools .cache/debian.tar ## the race detector, the long searc
 	go vet -tags exhaustive ./...
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 20m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 	go test -tags exhaustive -count=1 -timeout 20m ./backup ./proxy ./vault/ledger
-	go test -tags exhaustive -count=1 -timeout 20m -run TestRelease ./internal/e2e
+	go test -tags exhaustive -count=1 -timeout 20m -run 'TestRelease|TestSQLite' ./internal/e2e
 
 # the files of a newly installed Debian, in which a test installs coffer's packages
 .cache/debian.tar:

@@ -43,6 +43,7 @@ type (
 	Report     = report.Report
 	Rename     = report.Rename
 	Move       = report.Move
+	Busy       = report.Busy
 )
 
 // Config describes a repository. Bucket and Keys are required.

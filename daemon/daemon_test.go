@@ -962,3 +962,14 @@ func TestNoFolders(t *testing.T) {
 		t.Errorf("got %+v", h)
 	}
 }
+
+// A busy database is a problem only if its last sound backup is older than a day.
+func TestBusyProblem(t *testing.T) {
+	now := time.Now()
+	for version, want := range map[time.Time]string{now.Add(-time.Hour): "", now.Add(-25 * time.Hour): "Its last sound backup is of", {}: "may be damaged"} {
+		got := folderProblems(new(Status), &FolderStatus{Path: "/srv", busy: backup.Busy{Path: "/srv/app/db", Version: version}}, now)
+		if (len(got) == 0) != (want == "") || want != "" && !(strings.Contains(got[0].Text, want) && strings.HasSuffix(got[0].Hint, "coffer skip --folder /srv /app")) {
+			t.Errorf("%v: %+v", version, got)
+		}
+	}
+}

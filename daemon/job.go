@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -384,6 +385,9 @@ func (j *job) end(t *turn, snapshot *backup.Snapshot, report backup.Report, err 
 		j.retryAt = time.Time{}
 		// Round removes the monotonic time, so that j.due notices when a wall clock that was ahead is corrected.
 		j.record = record{Saved: t.began.Round(0), Snapshot: snapshot.ID, Files: snapshot.Stats.Files, Bytes: snapshot.Stats.Bytes, Unreadable: len(report.Failed), Used: report.Used}
+		if len(report.Busy) > 0 {
+			j.record.Busy = slices.MinFunc(report.Busy, func(a, b backup.Busy) int { return a.Version.Compare(b.Version) })
+		}
 		if at := now.Add(jitter(time.Duration(j.f.c.Scan), 10)); at.Before(j.scanAt) {
 			j.scanAt = at
 		}

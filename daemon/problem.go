@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 // Problem is something that needs the user's attention.
 type Problem struct {
 	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
-	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "command", "damage", "deleted", "watch", "state", "settings", "listen", "vault" or "key"
+	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "vault" or "key"
 	Folder  string    `json:"folder,omitempty"`
 	Target  string    `json:"target,omitempty"`
 	Since   time.Time `json:"since"`
@@ -56,6 +57,7 @@ const (
 	awayCalm    = 30 * 24 * time.Hour // or for this time, if another target is up to date
 	quietTold   = 3 * 24 * time.Hour  // a target may get no backups for this time
 	stuckTold   = 24 * time.Hour      // a backup may make no progress for this time, because it may read a huge file
+	busyTold    = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
 // known is the part of the state file about one problem.
@@ -215,7 +217,25 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, Minor: true, General: "files cannot be read",
 			Text: fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), f.Name), Hint: "List them: coffer backup " + human.ShellWord(f.Name)})
 	}
+	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyTold {
+		all = append(all, busyProblem(f, now))
+	}
 	return all
+}
+
+// busyProblem reports a database that has had no sound backup for a long time.
+func busyProblem(f *FolderStatus, now time.Time) Problem {
+	p := Problem{Kind: "busy", Folder: f.Name, General: "a database is written to all the time", After: failingTold,
+		Text: config.FolderName(f.busy.Path) + " is written to all the time. Its copy in the backup may be damaged.",
+		Hint: `Stop its app for a moment each night. Set "before" and "after" for this folder: coffer config edit`}
+	if !f.busy.Version.IsZero() {
+		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.", config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
+	}
+	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) {
+		p.Hint = fmt.Sprintf("Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' --after 'systemctl start APP' && coffer skip --folder %s %s",
+			human.ShellWord(dir), human.ShellWord(f.Path), human.ShellWord(path.Join("/", dir[len(f.Path):])))
+	}
+	return p
 }
 
 // unwatched reports the folders that are not watched completely. They usually have the same cause.

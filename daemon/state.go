@@ -14,18 +14,20 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
 )
 
 // record is the part of the state file about one folder at one target.
 type record struct {
-	Saved      time.Time `json:"saved,omitzero"` // when the last successful backup began
-	Snapshot   string    `json:"snapshot,omitempty"`
-	Files      int64     `json:"files,omitempty"`
-	Bytes      int64     `json:"bytes,omitempty"`
-	Unreadable int       `json:"unreadable,omitempty"` // files
-	Used       int64     `json:"used,omitempty"`       // bytes that all backups took up at the target
+	Saved      time.Time   `json:"saved,omitzero"` // when the last successful backup began
+	Snapshot   string      `json:"snapshot,omitempty"`
+	Files      int64       `json:"files,omitempty"`
+	Bytes      int64       `json:"bytes,omitempty"`
+	Unreadable int         `json:"unreadable,omitempty"` // files
+	Used       int64       `json:"used,omitempty"`       // bytes that all backups took up at the target
+	Busy       backup.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
 
 	failed
 }

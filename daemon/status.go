@@ -40,6 +40,8 @@ type FolderStatus struct {
 	Bytes      int64       `json:"bytes"`
 	Unreadable int         `json:"unreadable"` // files that could not be read
 	Watch      WatchStatus `json:"watch"`
+
+	busy backup.Busy
 }
 
 // WatchStatus says how well a folder is watched. All folders are also scanned regularly.
@@ -146,7 +148,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 	for _, j := range jobs {
 		j.mu.Lock()
 		if r := j.record; j.f == f && r.Saved.After(s.Saved) {
-			s.Saved, s.Files, s.Bytes, s.Unreadable = r.Saved, r.Files, r.Bytes, r.Unreadable
+			s.Saved, s.Files, s.Bytes, s.Unreadable, s.busy = r.Saved, r.Files, r.Bytes, r.Unreadable, r.Busy
 		}
 		j.mu.Unlock()
 	}

@@ -55,6 +55,12 @@ type Move struct {
 	To   string `json:"to"`
 }
 
+// Busy is an SQLite database of which a backup could make no sound copy, because programs wrote to it all the time.
+type Busy struct {
+	Path    string    `json:"path"`
+	Version time.Time `json:"version,omitzero"` // of the last sound copy, which stays; absent: the backup has a copy that may be damaged
+}
+
 // Report is the result of a run that reached its end. If Failed is not empty, the run is incomplete,
 // and the command ends with status 3.
 type Report struct {
@@ -66,6 +72,7 @@ type Report struct {
 	Renamed  []Rename      `json:"renamed,omitempty"`  // by a restore: files whose names this system cannot store
 	Unowned  bool          `json:"unowned,omitempty"`  // by a restore: the files had owners and modes, which this system cannot store
 	LeftOut  []string      `json:"leftOut,omitempty"`  // by a backup: paths of the last backup that a rule leaves out now
+	Busy     []Busy        `json:"busy,omitempty"`     // by a backup
 	Used     int64         `json:"used,omitempty"`     // by a backup: bytes that all backups take up at the target
 	Took     time.Duration `json:"took"`               // in nanoseconds
 }
@@ -82,6 +89,9 @@ func (r *Report) AddErrors(other *Report) {
 		return list
 	}
 	r.Failed, r.Warnings = add(r.Failed, other.Failed), add(r.Warnings, other.Warnings)
+	r.Busy = append(slices.DeleteFunc(slices.Clone(r.Busy), func(b Busy) bool {
+		return slices.ContainsFunc(other.Busy, func(o Busy) bool { return o.Path == b.Path })
+	}), other.Busy...)
 }
 
 // maxListed limits the length of each list in a Report.
@@ -119,6 +129,9 @@ func (l *Log) Replaced(from, to string) { add(l, &l.report.Replaced, Move{from, 
 
 // LeftOut records a path of the last backup that a rule leaves out now.
 func (l *Log) LeftOut(path string) { add(l, &l.report.LeftOut, path) }
+
+// Busy records a database that programs wrote to all the time.
+func (l *Log) Busy(b Busy) { add(l, &l.report.Busy, b) }
 
 // Renamed records a file that the restore wrote under another name.
 func (l *Log) Renamed(path, name string) { add(l, &l.report.Renamed, Rename{path, name}) }

@@ -285,12 +285,20 @@ func (n *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Ent
 			}
 			continue
 		}
-		if i, ok := slices.BinarySearchFunc(d.previous, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }); ok {
-			entries = append(entries, d.previous[i])
+		if old := find(d.previous, name); old != nil {
+			entries = append(entries, *old)
 		}
 	}
 	err := n.encode(d, &self, entries)
 	return self, err
+}
+
+// find returns the entry with a name, or nil. entries are in the order of their names.
+func find(entries []tree.Entry, name string) *tree.Entry {
+	if i, ok := slices.BinarySearchFunc(entries, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }); ok {
+		return &entries[i]
+	}
+	return nil
 }
 
 // storeNode stores a node of a directory, and caches it for the next run.

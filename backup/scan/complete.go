@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -31,6 +32,7 @@ func (n *run) complete(d *dirNode) error {
 
 // encode stores the entries of a directory and sets the fields of self that depend on them.
 func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
+	entries = d.withLogs(entries)
 	n.aclOwners(entries)
 	self.Size, self.Count = Totals(entries)
 	self.Subtree, err = tree.Encode(entries, n.storeNode)
@@ -63,6 +65,7 @@ func Totals(entries []tree.Entry) (size int64, count uint64) {
 type content struct {
 	n      *dirNode
 	slot   int
+	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks [][]chunk.ID
 	holes  []tree.Hole
 	left   atomic.Int32 // chunks without id, plus one until the reader is done
@@ -112,12 +115,20 @@ func (c *content) ChunkDone() error {
 
 // fileDone completes a file whose ids are all known.
 func (n *run) fileDone(c *content) error {
-	e := &c.n.entries[c.slot]
+	e := cmp.Or(c.log, &c.n.entries[c.slot])
 	e.Holes = c.holes
 	if err := e.SetContent(c.ids(), n.storeNode); err != nil {
 		return fmt.Errorf("file %q: %w", tree.Join(c.n.path, e.Name), err)
 	}
+	if c.log != nil {
+		return c.n.childDone()
+	}
+	return n.finish(c.n, c.slot)
+}
+
+// finish counts a complete file, and informs its directory.
+func (n *run) finish(d *dirNode, slot int) error {
 	n.doneFiles.Add(1)
-	n.doneBytes.Add(e.Size)
-	return c.n.done(c.slot)
+	n.doneBytes.Add(d.entries[slot].Size)
+	return d.done(slot)
 }

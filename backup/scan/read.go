@@ -48,6 +48,9 @@ func (r *reader) loop(tasks <-chan task) error {
 
 // file reads one file. If the file changes meanwhile, it tries again.
 func (r *reader) file(t task) error {
+	if isDatabase(t) {
+		return r.database(t)
+	}
 	for attempt := 1; ; attempt++ {
 		again, err := r.attempt(t, attempt == readAttempts)
 		if stop := context.Cause(r.ctx); stop != nil {

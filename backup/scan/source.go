@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
+	"strings"
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
@@ -85,8 +86,8 @@ func openFileDir(path string) (Dir, error) {
 }
 
 func (d fileDir) realName(name string) string {
-	if name == d.name {
-		return d.real
+	if suffix, ok := strings.CutPrefix(name, d.name); ok { // the logs of a database are next to the real file
+		return d.real + suffix
 	}
 	return name
 }
@@ -100,6 +101,8 @@ func (d fileDir) Details(name string, e *tree.Entry) error {
 }
 
 func (d fileDir) File(name string) (File, error) { return d.osDir.File(d.realName(name)) }
+
+func (d fileDir) HoldLog(name string) func() { return d.osDir.HoldLog(d.realName(name)) }
 
 // readSmall reads at most limit bytes of a file.
 func readSmall(d Dir, name string, limit int) ([]byte, error) {

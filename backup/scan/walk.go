@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -54,6 +55,7 @@ type dirNode struct {
 	reached  int        // number of entries that were seen
 	top      tree.Entry // entry of the root, which has no parent
 	previous []tree.Entry
+	logs     sync.Map // by the name of each SQLite database: the entries of its logs, a []tree.Entry
 	rules    ignore.Rules
 	only     *branch // if not nil, this directory is above the paths in Options
 	touched  *branch // if not nil, scan only these entries and keep the others
@@ -171,6 +173,9 @@ func touched(top string, paths []string) *branch {
 		}
 		if rest, ok := strings.CutPrefix(p, strings.TrimSuffix(top, "/")+"/"); ok {
 			below = append(below, rest)
+			if database, ok := osfs.DatabaseOf(rest); ok && !strings.HasSuffix(database, "/") {
+				below = append(below, database)
+			}
 		}
 	}
 	return branches(below)
@@ -237,6 +242,9 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	}
 	if err != nil || n.lost {
 		names = s.namesBefore(n, prev, names, err)
+	}
+	if n.onDisk() {
+		s.findDatabases(n, names)
 	}
 	n.names, n.entries, n.busy = names, make([]tree.Entry, len(names)), make([]bool, len(names))
 	s.opened(n)
@@ -377,7 +385,10 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 		}
 		return s.keep(n, slot, name, old, err)
 	}
-	e.Name = name
+	if e.Name = name; n.isLog(e) {
+		*e = tree.Entry{}
+		return nil
+	}
 	if e.Type == 0 || s.excluded(n, e) {
 		if e.Type != 0 && old != nil {
 			s.log.LeftOut(tree.Join(n.path, name))
@@ -485,10 +496,9 @@ func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) err
 	if old == nil {
 		s.fresh.Add(1)
 	}
-	if old != nil && s.unchanged(e, old) {
+	if old != nil && s.unchanged(e, old) && s.sameLogs(n, e.Name) {
 		s.unchangedFiles.Add(1)
-		e.Content, e.Holes, e.Xattrs = old.Content, old.Holes, old.Xattrs
-		e.Flags |= old.Flags & tree.Indirect
+		reuse(e, old)
 		s.doneFiles.Add(1)
 		s.doneBytes.Add(e.Size)
 		return nil
@@ -500,6 +510,12 @@ func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) err
 	n.left.Add(1)
 	n.users.Add(1)
 	return s.give(task{n, slot, old})
+}
+
+// reuse gives an unchanged file the content that it has in the last backup.
+func reuse(e, old *tree.Entry) {
+	e.Content, e.Holes, e.Xattrs = old.Content, old.Holes, old.Xattrs
+	e.Flags |= old.Flags & tree.Indirect
 }
 
 // give gives a task to the readers. They release the directory.
@@ -523,7 +539,7 @@ func sameMeta(e, old *tree.Entry) bool {
 
 // unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers do
 // not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
-func (s *scanner) unchanged(e, old *tree.Entry) bool {
+func (s *run) unchanged(e, old *tree.Entry) bool {
 	return e.Size == old.Size && sameMeta(e, old) && s.stored(old)
 }
 
@@ -553,11 +569,16 @@ const (
 // distrust clears the change time if the file changed just before it was read. Then the next run reads
 // it again.
 func (s *run) distrust(e *tree.Entry, began time.Time) {
+	if unsettled(e, began) > 0 {
+		e.Ctime = tree.Time{}
+	}
+}
+
+// unsettled returns for how long after now a write to a file might not change its times.
+func unsettled(e *tree.Entry, now time.Time) time.Duration {
 	coarse := racy
 	if e.Ctime.Nsec == 0 {
 		coarse = racyCoarse
 	}
-	if began.Sub(time.Unix(e.Ctime.Sec, int64(e.Ctime.Nsec))) < coarse {
-		e.Ctime = tree.Time{}
-	}
+	return coarse - max(now.Sub(time.Unix(e.Ctime.Sec, int64(e.Ctime.Nsec))), 0)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -221,6 +222,7 @@ func (a *app) reportBackups(results []saved) (failed error) {
 		}
 	}
 	a.reportLeftOut(results)
+	a.reportBusy(results)
 	for _, r := range results {
 		if r.Report != nil && failed == nil {
 			failed = a.reportFailed(r.Report.Failed)
@@ -239,4 +241,20 @@ func (a *app) reportLeftOut(results []saved) {
 	}
 	slices.Sort(paths) // each target reports the same paths
 	list(a, slices.Compact(paths), func(p string) { a.note("Newly left out: %s", config.FolderName(p)) })
+}
+
+// reportBusy names the databases of which the backups have no new version.
+func (a *app) reportBusy(results []saved) {
+	var lines []string
+	for _, r := range results {
+		for _, b := range cmp.Or(r.Report, new(backup.Report)).Busy {
+			has := "Its copy in the backup may be damaged."
+			if !b.Version.IsZero() {
+				has = "The backup has its version of " + shownTime(b.Version) + "."
+			}
+			lines = append(lines, config.FolderName(b.Path)+" is written to all the time. "+has)
+		}
+	}
+	slices.Sort(lines)
+	list(a, slices.Compact(lines), func(line string) { a.note("! %s", line) })
 }
