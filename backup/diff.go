@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -18,24 +21,28 @@ type Change struct {
 	New  *Entry `json:"new,omitempty"`
 }
 
-// Diff calls fn for each path below name that differs between two snapshots, in the order of the
-// names. It does not read directories that are equal.
+// Diff calls fn for each path at or below name that differs between two snapshots, in the order of the names. from may
+// be nil, and a snapshot may lack name. Files that were never saved count as absent. Diff does not read directories
+// that are equal.
 func (r *Repo) Diff(ctx context.Context, from, to *Snapshot, name string, fn func(Change) error) error {
-	a, err := r.find(ctx, from, name)
-	if err != nil {
-		return err
+	var both [2]*tree.Entry
+	for i, s := range []*Snapshot{from, to} {
+		if s == nil {
+			continue
+		}
+		if e, err := r.find(ctx, s, name); err == nil {
+			both[i] = &e
+		} else if !errors.Is(err, ErrNoPath) {
+			return err
+		}
 	}
-	b, err := r.find(ctx, to, name)
-	if err != nil {
-		return err
-	}
-	return r.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), &a, &b, fn)
+	return r.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), both[0], both[1], fn)
 }
 
-// diff compares the entries at one path. One of them may be nil.
+// diff compares the entries at one path. They may be nil.
 func (r *Repo) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(Change) error) error {
-	if err := ctx.Err(); err != nil {
-		return err
+	if a, b = saved(a), saved(b); a == nil && b == nil || ctx.Err() != nil {
+		return ctx.Err()
 	}
 	if kind := changed(a, b); kind != "" {
 		if err := fn(changeOf(name, kind, a, b)); err != nil {
@@ -43,33 +50,39 @@ func (r *Repo) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(
 		}
 	}
 	olds, err := r.below(ctx, a, b)
-	if err != nil {
+	news, err2 := r.below(ctx, b, a)
+	if err = cmp.Or(err, err2); err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	news, err := r.below(ctx, b, a)
-	if err != nil {
-		return fmt.Errorf("directory %q: %w", name, err)
-	}
-	for len(olds) > 0 || len(news) > 0 {
-		var x, y *tree.Entry
-		if len(news) == 0 || len(olds) > 0 && olds[0].Name <= news[0].Name {
-			x = &olds[0]
-		}
-		if len(olds) == 0 || len(news) > 0 && news[0].Name <= olds[0].Name {
-			y = &news[0]
-		}
-		at := y
-		if x != nil {
-			at, olds = x, olds[1:]
-		}
-		if y != nil {
-			news = news[1:]
-		}
-		if err := r.diff(ctx, tree.Join(name, at.Name), x, y, fn); err != nil {
+	for x, y := range pairs(olds, news) {
+		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func saved(e *tree.Entry) *tree.Entry {
+	if e == nil || e.Flags&tree.Missing != 0 {
+		return nil
+	}
+	return e
+}
+
+// pairs merges two lists that are sorted by name. If only one list has a name, the other entry is nil.
+func pairs(olds, news []tree.Entry) iter.Seq2[*tree.Entry, *tree.Entry] {
+	return func(yield func(old, fresh *tree.Entry) bool) {
+		for more := true; more && len(olds)+len(news) > 0; {
+			var a, b *tree.Entry
+			if len(news) == 0 || len(olds) > 0 && olds[0].Name <= news[0].Name {
+				a, olds = &olds[0], olds[1:]
+			}
+			if a == nil || len(news) > 0 && news[0].Name == a.Name {
+				b, news = &news[0], news[1:]
+			}
+			more = yield(a, b)
+		}
+	}
 }
 
 func changeOf(name, kind string, a, b *tree.Entry) Change {
@@ -87,7 +100,7 @@ func changeOf(name, kind string, a, b *tree.Entry) Change {
 
 // below returns the entries of a directory, or nothing if other is the same directory.
 func (r *Repo) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry, error) {
-	if e == nil || e.Type != tree.Dir || e.Flags&tree.Missing != 0 || other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
+	if e == nil || e.Type != tree.Dir || other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
 		return nil, nil
 	}
 	return r.st.Dir(ctx, e.Subtree)
@@ -103,7 +116,7 @@ func changed(a, b *tree.Entry) string {
 	case a.Type != b.Type:
 		return "type"
 	case a.Type == tree.File && (a.Size != b.Size || !slices.Equal(a.Content, b.Content) || !slices.Equal(a.Holes, b.Holes)),
-		a.Target != b.Target:
+		a.Target != b.Target, (a.Flags^b.Flags)&tree.Missing != 0:
 		return "content"
 	case a.Ctime == b.Ctime && a.Inode == b.Inode && a.Ctime != tree.Time{}: // each change of the attributes sets it
 		return ""

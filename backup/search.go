@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func (r *Repo) Search(ctx context.Context, snapshots []*Snapshot, match func(nam
 	}
 	var before *foundDir
 	for i, s := range snapshots {
-		before.compare(found[i], "/", func(c Change) { fn(s, c) })
+		x.compare(before, found[i], "/", func(c Change) { fn(s, c) })
 		before = found[i]
 	}
 	return nil
@@ -59,12 +60,9 @@ type searcher struct {
 
 // foundDir contains the matching entries of a directory, and the subdirectories with such entries. It
 // is nil if there are none.
-type foundDir struct{ entries []foundEntry }
-
-type foundEntry struct {
-	tree.Entry
-	matches bool
-	below   *foundDir
+type foundDir struct {
+	entries []tree.Entry
+	below   map[string]*foundDir
 }
 
 func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
@@ -85,10 +83,16 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	var found []foundEntry
-	for i := range entries {
-		if matches := x.match(entries[i].Name); matches || below[i] != nil {
-			found = append(found, foundEntry{entries[i], matches, below[i]})
+	var found foundDir
+	for i, e := range entries {
+		if below[i] != nil {
+			if found.below == nil {
+				found.below = make(map[string]*foundDir)
+			}
+			found.below[e.Name] = below[i]
+		}
+		if below[i] != nil || x.match(e.Name) {
+			found.entries = append(found.entries, e)
 		}
 	}
 	x.mu.Lock()
@@ -96,8 +100,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	if d, known := x.dirs[id]; known { // equal directories are stored once, so that compare can skip them
 		return d, nil
 	}
-	if found != nil {
-		d = &foundDir{found}
+	if found.entries != nil {
+		d = &found
 	}
 	x.dirs[id] = d
 	return d, nil
@@ -132,38 +136,17 @@ func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundD
 	return found, g.Wait()
 }
 
-// compare calls fn for each matching entry that differs between d and next, the later state of the directory.
-func (d *foundDir) compare(next *foundDir, path string, fn func(Change)) {
-	if d == next {
+// compare calls fn for each matching entry that differs between two states of a directory.
+func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)) {
+	if before == after {
 		return
 	}
-	var olds, news []foundEntry
-	if d != nil {
-		olds = d.entries
-	}
-	if next != nil {
-		news = next.entries
-	}
-	for len(olds) > 0 || len(news) > 0 {
-		var a, b foundEntry
-		var old, fresh *tree.Entry
-		if len(news) == 0 || len(olds) > 0 && olds[0].Name <= news[0].Name {
-			a, olds = olds[0], olds[1:]
-			old = &a.Entry
+	before, after = cmp.Or(before, new(foundDir)), cmp.Or(after, new(foundDir))
+	for a, b := range pairs(before.entries, after.entries) {
+		name := cmp.Or(a, b).Name
+		if kind := changed(a, b); kind != "" && kind != "metadata" && x.match(name) {
+			fn(changeOf(tree.Join(path, name), kind, a, b))
 		}
-		if old == nil || len(news) > 0 && news[0].Name == a.Name {
-			b, news = news[0], news[1:]
-			fresh = &b.Entry
-		}
-		at := a.Name
-		if old == nil {
-			at = b.Name
-		}
-		if a.matches || b.matches {
-			if kind := changed(old, fresh); kind != "" && kind != "metadata" {
-				fn(changeOf(tree.Join(path, at), kind, old, fresh))
-			}
-		}
-		a.below.compare(b.below, tree.Join(path, at), fn)
+		x.compare(before.below[name], after.below[name], tree.Join(path, name), fn)
 	}
 }

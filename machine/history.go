@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/text/unicode/norm"
 
 	"coffer/backup"
 	"coffer/internal/config"
@@ -279,6 +280,7 @@ type Version struct {
 
 // At returns the newest version of a path at any target. It ignores backups after until; a zero until means all
 // backups. [ErrNotBackedUp] means that the path was not backed up, or did not exist at that time.
+// [backup.ErrNeverSaved] means that it existed, but could not be read.
 func (h *History) At(ctx context.Context, path string, until time.Time) (best Version, err error) {
 	for i, in := range h.all {
 		v, e := in.at(ctx, path, until)
@@ -299,6 +301,7 @@ func (v *Version) better(other *Version) bool {
 }
 
 func (h *History) at(ctx context.Context, path string, until time.Time) (Version, error) {
+	why := ErrNotBackedUp
 	for _, s := range slices.Backward(h.Backups) {
 		inside, ok := h.inside(s, path)
 		if !ok || !until.IsZero() && s.Time.After(until) {
@@ -311,9 +314,12 @@ func (h *History) at(ctx context.Context, path string, until time.Time) (Version
 			}
 			break // the path did not exist at that time
 		}
-		return Version{s.Time, e, s, inside, h}, err
+		if err != nil || !e.Missing {
+			return Version{s.Time, e, s, inside, h}, err
+		}
+		why = backup.ErrNeverSaved
 	}
-	return Version{}, fmt.Errorf("%s: %w", config.FolderName(path), ErrNotBackedUp)
+	return Version{}, fmt.Errorf("%s: %w", config.FolderName(path), why)
 }
 
 // Versions lists the states of a path at all targets, newest first.
@@ -329,6 +335,7 @@ func (h *History) Versions(ctx context.Context, path string) (all []Version, err
 
 // versions lists the states of a path at one target.
 func (h *History) versions(ctx context.Context, path string) (all []Version, err error) {
+	why := ErrNotBackedUp
 	for _, s := range slices.Backward(h.Backups) {
 		inside, ok := h.inside(s, path)
 		if !ok {
@@ -341,6 +348,10 @@ func (h *History) versions(ctx context.Context, path string) (all []Version, err
 		if err != nil {
 			return nil, err
 		}
+		if e.Missing {
+			why = backup.ErrNeverSaved
+			continue
+		}
 		v := Version{s.Time, e, s, inside, h}
 		if last := len(all) - 1; last >= 0 && sameVersion(all[last].Entry, e) {
 			all[last] = v // the older backup is the first that contains this state
@@ -349,7 +360,7 @@ func (h *History) versions(ctx context.Context, path string) (all []Version, err
 		all = append(all, v)
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%s: %w", config.FolderName(path), ErrNotBackedUp)
+		return nil, fmt.Errorf("%s: %w", config.FolderName(path), why)
 	}
 	return all, nil
 }
@@ -371,7 +382,7 @@ func sameVersion(a, b backup.Entry) bool {
 type Found struct {
 	Path     string    `json:"path"` // on this machine
 	Dir      bool      `json:"dir,omitempty"`
-	Versions int       `json:"versions"`
+	Versions int       `json:"versions"`         // 0: it was never saved, because no backup could read it
 	Last     time.Time `json:"last"`             // time of the newest version
 	Deleted  time.Time `json:"deleted,omitzero"` // time of the first backup without it
 }
@@ -388,14 +399,17 @@ func (f *Found) add(versions int, last time.Time, dir bool) {
 	}
 }
 
-// Search finds the paths whose name contains word, regardless of case. It also compares the whole name with word, where
-// "*" stands for any text. It ignores backups after until; a zero until means all backups.
+// Search finds the paths whose name contains word, regardless of case and Unicode form. It also compares the whole
+// name with word, where "*" stands for any text. It ignores backups after until; a zero until means all backups.
 func (h *History) Search(ctx context.Context, word string, until time.Time) ([]Found, error) {
-	word = strings.ToLower(word)
+	word = strings.ToLower(norm.NFC.String(word))
 	whole := regexp.MustCompile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(word), `\*`, `.*`) + `$`)
-	match := func(name string) bool {
+	fits := func(name string) bool {
 		name = strings.ToLower(name)
 		return strings.Contains(name, word) || strings.Contains(word, "*") && whole.MatchString(name)
+	}
+	match := func(name string) bool {
+		return fits(name) || !norm.NFC.IsNormalString(name) && fits(norm.NFC.String(name))
 	}
 	found := make(map[string]*Found)
 	at := func(path string) *Found {
@@ -419,9 +433,10 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 		}
 		err = errors.Join(err, h.Repo.Search(ctx, backups, match, func(s *backup.Snapshot, c backup.Change) {
 			f := at(filepath.Join(h.Top(s), c.Path))
-			if c.Kind != "removed" {
+			switch {
+			case c.New != nil && !c.New.Missing:
 				f.add(1, s.Time, c.New.Dir())
-			} else if s.Time.After(f.Last) {
+			case c.New == nil && !c.Old.Missing && s.Time.After(f.Last):
 				f.Deleted = s.Time
 			}
 		}))
@@ -436,35 +451,24 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 	return all, err
 }
 
-// diff compares the files below path in two backups. One of the backups may lack path. before may be nil.
-func (h *History) diff(ctx context.Context, before, s *backup.Snapshot, path string, fn func(backup.Change) error) error {
-	has := func(s *backup.Snapshot) (bool, error) {
-		if s == nil {
-			return false, nil
-		}
-		_, err := h.Repo.Stat(ctx, s, path)
-		if errors.Is(err, backup.ErrNoPath) {
-			return false, nil
-		}
-		return err == nil, err
+// Resolve returns path as the backups spell it. A letter such as "ü" may be stored as one character or as two. If no
+// backup contains exactly path, Resolve looks for a path with the same normal form (NFC). If there is none, it returns
+// path.
+func (h *History) Resolve(ctx context.Context, path string) string {
+	normal := norm.NFC.String(path)
+	if normal == norm.NFD.String(path) { // there is only one form
+		return path
 	}
-	old, err := has(before)
-	now, err2 := has(s)
-	switch {
-	case errors.Join(err, err2) != nil:
-		return errors.Join(err, err2)
-	case old && now:
-		return h.Repo.Diff(ctx, before, s, path, fn)
-	case now:
-		return h.Repo.Walk(ctx, s, path, func(p string, e backup.Entry) error {
-			return fn(backup.Change{Path: p, Kind: "added", New: &e})
-		})
-	case old:
-		return h.Repo.Walk(ctx, before, path, func(p string, e backup.Entry) error {
-			return fn(backup.Change{Path: p, Kind: "removed", Old: &e})
-		})
+	if _, err := h.At(ctx, path, time.Time{}); !errors.Is(err, ErrNotBackedUp) {
+		return path
 	}
-	return nil
+	all, _ := h.Search(ctx, filepath.Base(path), time.Time{}) // the caller's next request reports the error
+	for _, f := range all {
+		if norm.NFC.String(f.Path) == normal {
+			return f.Path
+		}
+	}
+	return path
 }
 
 // Changed describes one backup, and the files that differ from the previous one.
@@ -480,6 +484,10 @@ type Changed struct {
 	Added   []string  `json:"added"`
 	Changed []string  `json:"changed"`
 	Deleted []string  `json:"deleted"`
+
+	// Only [History.Changes] sets these fields.
+	Gone   []string `json:"-"` // deleted paths that no later backup contains; a folder stands for its content
+	Before string   `json:"-"` // ID of the previous backup
 }
 
 // note adds a change to c. name is the path as the user sees it.
@@ -498,22 +506,32 @@ func (c *Changed) note(name string, x backup.Change) {
 }
 
 // Changes lists what changed below a path of this machine, newest first. In the first backup of a folder, all files
-// count as added.
-func (h *History) Changes(ctx context.Context, path string) (all []Changed, err error) {
+// count as added. It ignores backups after until; a zero until means all backups.
+func (h *History) Changes(ctx context.Context, path string, until time.Time) (all []Changed, err error) {
+	back := make(map[string]bool) // paths that a later backup adds
 	for i, s := range slices.Backward(h.Backups) {
 		inside, ok := h.inside(s, path)
-		if !ok {
+		if !ok || !until.IsZero() && s.Time.After(until) {
 			continue
 		}
-		c := Describe(s)
-		err := h.diff(ctx, h.before(i), s, inside, func(x backup.Change) error {
-			name, err := filepath.Rel(path, filepath.Join(h.Top(s), x.Path))
+		c, before, top := Describe(s), h.before(i), h.Top(s)
+		err := h.Repo.Diff(ctx, before, s, inside, func(x backup.Change) error {
+			whole := filepath.Join(top, x.Path)
+			if x.Old == nil {
+				back[whole] = true
+			} else if n := len(c.Gone); x.New == nil && !back[whole] && (n == 0 || !strings.HasPrefix(whole, c.Gone[n-1]+string(filepath.Separator))) {
+				c.Gone, c.Since, c.Before = append(c.Gone, whole), before.Time, before.ID
+			}
+			name, err := filepath.Rel(path, whole)
 			if name == "." {
 				name = filepath.Base(path)
 			}
 			c.note(name, x)
 			return err
 		})
+		if h.forgot(err) {
+			break
+		}
 		if err != nil {
 			return all, err
 		}

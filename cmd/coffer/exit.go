@@ -84,6 +84,7 @@ var statuses = []struct {
 }{
 	{context.Canceled, exitInterrupted, ""},
 	{errIncomplete, exitIncomplete, ""},
+	{backup.ErrNeverSaved, exitIncomplete, "If it still exists, make it readable. Then: coffer backup"},
 	{errDamaged, exitDamaged, "coffer check --repair"},
 	{backup.ErrRollback, exitDamaged, "Is it the right disk? To accept the loss: coffer check --accept"},
 	{client.ErrSpent, exitDestroyed, "The paper key still opens the backups: coffer recover --paper-key FILE"},

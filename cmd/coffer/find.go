@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,8 @@ func (a *app) findCommand() *cobra.Command {
 		Short: "Find a file in all backups, or list its versions",
 		Long: `Find lists all files whose name contains WORD, also deleted files. Case does not matter. A WORD
 with * must match the whole name: '*.md' finds the names that end with .md. For a PATH, find
-lists the versions of the file, or the contents of the folder.
+lists the versions of the file. For a folder, it lists the contents, the last changes, and the
+files that have disappeared. Exit status 3 means that a listed file was never saved.
 
 You can paste a path after "coffer restore", and a time, in quotes, after --at.`,
 		Example: "  coffer find cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n  coffer find ~/Recipes --at yesterday",
@@ -40,6 +42,9 @@ type version struct {
 	Time time.Time `json:"time"` // of the backup
 	Size int64     `json:"size"`
 	Dir  bool      `json:"dir,omitempty"`
+
+	Deleted    bool `json:"deleted,omitempty"`     // the backup is the first one without the file
+	NeverSaved bool `json:"never_saved,omitempty"` // no backup could read the file
 }
 
 // findWait is how long find waits for a target. After that, it uses the names in the cache of this machine.
@@ -65,14 +70,15 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 	if !strings.ContainsRune(what, '/') && what != "~" && what != "." {
 		return a.findWord(ctx, h, what, until)
 	}
-	v, err := h.At(ctx, absolute(what), until)
+	path := h.Resolve(ctx, absolute(what))
+	v, err := h.At(ctx, path, until)
 	if err != nil {
-		return explainNotThen(ctx, h, absolute(what), until, err)
+		return explainNotThen(ctx, h, path, until, err)
 	}
 	if v.Entry.Dir() {
-		return a.listFolder(ctx, h, absolute(what), v)
+		return a.listFolder(ctx, h, path, v, until, f)
 	}
-	versions, err := h.Versions(ctx, absolute(what))
+	versions, err := h.Versions(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -87,7 +93,7 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 	}
 	shown := human.Moments(times, time.Now())
 	for i, v := range versions {
-		answer = append(answer, version{absolute(what), v.Time, v.Entry.Size, false})
+		answer = append(answer, version{Path: path, Time: v.Time, Size: v.Entry.Size})
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Size(v.Entry.Size))
 	}
 	return errors.Join(a.answer(answer), t.Flush())
@@ -98,8 +104,11 @@ func (a *app) findWord(ctx context.Context, h *machine.History, word string, unt
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(all, func(f machine.Found) bool { return f.Versions == 0 }) {
+		err = errIncomplete
+	}
 	if a.json {
-		return a.printJSON(all)
+		return errors.Join(a.printJSON(all), err)
 	}
 	if first := h.Backups[0].Time; len(all) == 0 && !until.IsZero() {
 		return hint(fmt.Errorf("no file is called %q in the backups up to %s", word, shownTime(until)), "The first backup is from "+shownTime(first)+".")
@@ -110,32 +119,96 @@ func (a *app) findWord(ctx context.Context, h *machine.History, word string, unt
 	t := a.table()
 	for _, found := range all {
 		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), shownTime(found.Last))
-		if !found.Deleted.IsZero() {
+		if found.Versions == 0 {
+			state = neverSaved
+		} else if !found.Deleted.IsZero() {
 			state = "deleted " + shownTime(found.Deleted)
 		}
 		fmt.Fprintf(t, "%s\t%s\n", shellPath(found.Path), state)
 	}
-	return t.Flush()
+	return errors.Join(t.Flush(), err)
 }
 
-// listFolder prints what a folder contained.
-func (a *app) listFolder(ctx context.Context, h *machine.History, path string, v machine.Version) error {
+const neverSaved = "never saved: it could not be read"
+
+// listFolder prints what a folder contained, and how it has changed.
+func (a *app) listFolder(ctx context.Context, h *machine.History, path string, v machine.Version, until time.Time, f *fromFlags) error {
 	entries, err := h.List(ctx, v)
 	if err != nil {
 		return err
 	}
 	answer := []version{}
 	t := a.table()
+	var incomplete error
 	for _, e := range entries {
 		at := filepath.Join(path, e.Name)
-		answer = append(answer, version{at, v.Time, e.Size, e.Dir()})
-		if e.Dir() {
+		answer = append(answer, version{Path: at, Time: v.Time, Size: e.Size, Dir: e.Dir(), NeverSaved: e.Missing})
+		switch {
+		case e.Missing:
+			incomplete = errIncomplete
+			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), neverSaved)
+		case e.Dir():
 			fmt.Fprintf(t, "%s/\t\n", shellPath(at))
-		} else {
+		default:
 			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), human.Size(e.Size))
 		}
 	}
-	return errors.Join(a.answer(answer), t.Flush())
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	changes, err := v.In.Changes(ctx, path, until)
+	for _, c := range changes {
+		for _, p := range c.Gone {
+			answer = append(answer, version{Path: p, Time: c.Time, Deleted: true})
+		}
+	}
+	err = errors.Join(err, a.printChanges(path, changes))
+	a.printGone(path, changes, f)
+	return errors.Join(a.answer(answer), cmp.Or(err, incomplete))
+}
+
+// fewLines limits the lists below the contents of a folder.
+const fewLines = 10
+
+// printChanges lists the last changes of a folder.
+func (a *app) printChanges(path string, changes []machine.Changed) error {
+	t := a.table()
+	for i, shown := range moments(changes[:min(len(changes), fewLines)]) {
+		if i == 0 {
+			fmt.Fprint(t, "\nChanges:\n")
+		}
+		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(changeText(changes[i].Added, changes[i].Changed, changes[i].Deleted)))
+	}
+	if len(changes) > fewLines {
+		fmt.Fprintf(t, "  Earlier ones: coffer history %s\n", shellPath(path))
+	}
+	return t.Flush()
+}
+
+// printGone lists the files that have disappeared from a folder, with the commands that restore them.
+func (a *app) printGone(path string, changes []machine.Changed, f *fromFlags) {
+	from := ""
+	if f.Host != "" {
+		from = " --from " + human.ShellWord(f.Host)
+	}
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c machine.Changed) bool { return len(c.Gone) == 0 })
+	for _, c := range changes[:min(len(changes), fewLines)] {
+		var names []string
+		for _, p := range c.Gone[:min(len(c.Gone), fewLines)] {
+			names = append(names, shellPath(p))
+		}
+		a.printText("")
+		a.printText("Disappeared %s:", shownTime(c.Time))
+		for _, name := range names {
+			a.printText("  %s", name)
+		}
+		if more := len(c.Gone) - len(names); more > 0 {
+			a.printText("  ... and %d more", more)
+			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s", shownTime(c.Since), shellPath(path), c.Before, from)
+		} else {
+			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), from)
+		}
+	}
 }
 
 // shellPath quotes a path so that it can be pasted into a shell.

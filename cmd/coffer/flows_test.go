@@ -294,7 +294,7 @@ func TestSingleFileInFolder(t *testing.T) {
 	old.run(exitOK, "backup")
 	old.write("Notes/notes.txt", "more milk")
 	old.run(exitOK, "backup", old.path("Notes/notes.txt"))
-	old.sees("~/Notes/notes.txt 4 B\n~/Notes/other 4 B", "find", old.path("Notes"))
+	old.sees("~/Notes/notes.txt 4 B\n~/Notes/other 4 B\n\nChanges:\n…\n…", "find", old.path("Notes"))
 	p := newPerson(t)
 	p.write("Notes/other", "flour")
 	got := p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")

@@ -36,7 +36,8 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	}
 	list := h.Summary
 	if path != "" {
-		list = func(ctx context.Context) ([]machine.Changed, error) { return h.Changes(ctx, absolute(path)) }
+		path = h.Resolve(ctx, absolute(path))
+		list = func(ctx context.Context) ([]machine.Changed, error) { return h.Changes(ctx, path, time.Time{}) }
 	}
 	all, err := list(ctx)
 	if err == nil && len(all) == 0 { // perhaps there is a typing mistake in the path
@@ -46,11 +47,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		return explainNotThen(ctx, h, absolute(path), time.Time{}, err)
 	}
 	t := a.table()
-	times := make([]time.Time, len(all))
-	for i, b := range all {
-		times[i] = b.Time
-	}
-	shown := human.Moments(times, time.Now())
+	shown := moments(all)
 	for i, b := range all {
 		changes := changeText(b.Added, b.Changed, b.Deleted)
 		if changes == "" { // the first backup, or only times and permissions changed
@@ -68,6 +65,15 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		}
 	}
 	return err
+}
+
+// moments formats the times of backups.
+func moments(all []machine.Changed) []string {
+	times := make([]time.Time, len(all))
+	for i, b := range all {
+		times[i] = b.Time
+	}
+	return human.Moments(times, time.Now())
 }
 
 // changeText lists changed, added and deleted files, at most three of each kind.

@@ -33,7 +33,8 @@ func (a *app) restoreCommand() *cobra.Command {
 for any text.
 
 Nothing is lost: files that are there already and differ move to a folder "Replaced", and
---undo reverses the last restore. Exit status 3 means that some files could not be written.`,
+--undo reverses the last restore. Exit status 3 means that some files were never saved, or
+could not be written.`,
 		Example: `  coffer restore ~/Recipes/cake.md --at yesterday
   coffer restore ~/Photos/2024 --to ~/Desktop
   coffer restore /dumps/shop.sql --to - | psql shop`,
@@ -96,6 +97,10 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 		o.Progress = meter.update
 		r, err := h.Restore(ctx, o)
 		meter.stop()
+		if errors.Is(err, backup.ErrNeverSaved) { // the other paths must come back nevertheless
+			all = append(all, machine.Restored{Path: p, Failed: []backup.FileError{{Path: p, Err: backup.ErrNeverSaved.Error()}}})
+			continue
+		}
 		if err != nil {
 			return explainNotThen(ctx, h, o.Path, o.At, err)
 		}
@@ -111,10 +116,12 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 			return err
 		}
 	}
+	var failed []backup.FileError
 	for _, r := range all {
-		if err := a.reportFailed(r.Failed); err != nil {
-			return err
-		}
+		failed = append(failed, r.Failed...)
+	}
+	if err := a.reportFailed(failed); err != nil {
+		return err
 	}
 	for _, r := range all {
 		if err := f.notNewest(r.Problem); err != nil {
@@ -135,6 +142,7 @@ func (a *app) noteSilent(h *machine.History) {
 // if such files exist, so coffer must find deleted files itself. If a backup contains a file with exactly this name,
 // matching returns only this file.
 func matching(ctx context.Context, h *machine.History, path string, until time.Time) ([]string, error) {
+	path = h.Resolve(ctx, path)
 	dir, name := filepath.Split(path)
 	if !strings.Contains(name, "*") {
 		return []string{path}, nil
@@ -142,10 +150,11 @@ func matching(ctx context.Context, h *machine.History, path string, until time.T
 	if _, err := h.At(ctx, path, until); !errors.Is(err, machine.ErrNotBackedUp) {
 		return []string{path}, err
 	}
+	dir = h.Resolve(ctx, filepath.Clean(dir))
 	found, err := h.Search(ctx, name, until)
 	var all []string
 	for _, f := range found {
-		if filepath.Dir(f.Path) == filepath.Clean(dir) && (until.IsZero() || f.Deleted.IsZero()) {
+		if filepath.Dir(f.Path) == dir && (until.IsZero() || f.Deleted.IsZero()) {
 			all = append(all, f.Path)
 		}
 	}
@@ -170,6 +179,8 @@ func (a *app) printRestored(o machine.RestoreOptions, r machine.Restored) {
 		name = config.FolderName(r.Path)
 	}
 	switch {
+	case len(r.Failed) > 0:
+		a.printText("%s is not completely back, as of %s.", name, shownTime(r.Time))
 	case r.Unchanged():
 		a.printText("✓ %s is already as it was %s.", name, shownTime(r.Time))
 		a.printText("  List older versions: coffer find %s", shellPath(o.Path))

@@ -134,6 +134,8 @@ func (w *Web) explain(err error) *problem {
 		return &problem{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
 	case upstream.Hint(err) != "":
 		return &problem{http.StatusBadGateway, human.Sentence(err.Error()), upstream.Hint(err)}
+	case errors.Is(err, backup.ErrNeverSaved):
+		return &problem{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
 	case errors.Is(err, backup.ErrNotExist), errors.Is(err, machine.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &problem{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, backup.ErrCorrupt):

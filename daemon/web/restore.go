@@ -90,7 +90,7 @@ func (w *Web) awayHint(target string) string {
 
 // open opens the content of a file.
 func (w *Web) open(ctx context.Context, v machine.Version) (*io.SectionReader, error) {
-	if v.Entry.Type != "file" || v.Entry.Missing {
+	if v.Entry.Type != "file" {
 		return nil, backup.ErrNoPath
 	}
 	if err := w.away(v.In); err != nil {

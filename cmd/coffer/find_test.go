@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"coffer/internal/testuser"
+)
+
+// Find names the files that have disappeared from a folder, and the command that it prints brings them back.
+func TestFindFolder(t *testing.T) {
+	p := ready(t)
+	testuser.Shell(t, p.home, "mkdir -p Photos/trip; cd Photos; touch kept again lost trip/a trip/b many{10..21}")
+	for _, script := range []string{"true", "rm many*", "rm -r again lost trip", "touch again"} {
+		testuser.Shell(t, p.path("Photos"), script)
+		p.run(exitOK, "backup")
+	}
+	var many string
+	for i := range fewLines {
+		many += fmt.Sprintf("  ~/Photos/many%d\n", 10+i)
+	}
+	p.sees(`~/Photos/again 0 B
+~/Photos/kept 0 B
+
+Changes:
+  today … added again
+  today … deleted again, lost and 2 more
+  today … deleted many10, many11 and 10 more
+  today … added again, kept and 15 more
+
+Disappeared today …:
+  ~/Photos/lost
+  ~/Photos/trip
+  Get back: coffer restore ~/Photos/lost ~/Photos/trip
+
+Disappeared today …:
+`+many+`  ... and 2 more
+  Put the whole folder back as it was today …: coffer restore ~/Photos --at …`, "find", p.path("Photos"))
+	words := strings.Fields(p.run(exitOK, "find", p.path("Photos")))
+	p.run(exitOK, "restore", "Photos/lost", "Photos/trip")
+	testuser.Shell(t, p.path("Photos"), "ls lost trip/b")
+	p.run(exitOK, "restore", "Photos", "--at", words[len(words)-1])
+	testuser.Shell(t, p.path("Photos"), "ls many21")
+}
+
+// A name is found in each Unicode form, but the exact name wins, even if it was deleted.
+func TestUnicodeForms(t *testing.T) {
+	const one, two = "M\u00fcller", "Mu\u0308ller"
+	p := ready(t)
+	p.write(two+"/"+one, "letter")
+	p.write("both/"+one, "one")
+	p.write("both/"+two, "two")
+	p.run(exitOK, "backup")
+	testuser.Shell(t, p.home, "rm -r both/"+one+" "+two)
+	p.run(exitOK, "backup")
+	if got := p.run(exitOK, "find", one); strings.Count(got, "\n") != 4 {
+		t.Errorf("got %s", got)
+	}
+	p.sees("today … 6 B", "find", one+"/"+two)
+	p.sees("letterletteronetwo", "restore", "--to", "-", one+"/"+two, one+"/M*", "both/"+one, "both/"+two)
+	p.run(exitOK, "restore", one)
+	if _, err := os.Stat(p.path(two, one)); err != nil {
+		t.Error(err)
+	}
+}
+
+// Files and folders that no backup could read are never called saved. An older version counts.
+func TestNeverSaved(t *testing.T) {
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	p := ready(t)
+	p.write("dir/older", "saved")
+	p.run(exitOK, "backup")
+	testuser.Shell(t, p.home, "mv dir/older dir/open")
+	p.run(exitOK, "backup")
+	testuser.Shell(t, p.path("dir"), "mkdir closed; touch locked older; chmod 0 closed locked older")
+	p.run(exitIncomplete, "backup")
+	for _, args := range []string{"find locked", "find closed", "find dir/locked", "find dir/", "restore dir/locked --to -", "restore dir/locked --to out",
+		"restore dir/closed --to out", "restore dir --to out"} {
+		if got := p.run(exitIncomplete, strings.Fields(args)...); !strings.Contains(got, "never saved") || strings.Contains(got, "✓") {
+			t.Errorf("%s prints\n%s", args, got)
+		}
+	}
+	p.run(exitIncomplete, "restore", "dir/locked", "dir/older", "--to", "out")
+	testuser.Shell(t, p.home, "grep saved out/older out/dir/open; chmod 700 dir/*")
+}
