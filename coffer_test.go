@@ -72,7 +72,7 @@ var mayImport = map[string][]string{
 	"machine/database":    {},
 	"configs":             {},
 	"cmd/coffer":          {"machine", ".", "backup", "configs", "daemon", "keyring", "proxy", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
-	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream/folder", "vault/client"},
+	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "vault/client"},
 	"cmd/cofferd":         {"machine", ".", "backup", "backup/scan", "daemon", "daemon/notify", "daemon/power", "daemon/upkeep", "daemon/web", "keyring", "proxy", "proxy/objects", "proxy/sign", "proxy/source", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
 	"cmd/coffer-vault":    {".", "hsm", "vault/client", "vault/node", "vault/protocol"},
 }

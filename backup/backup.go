@@ -5,10 +5,10 @@
 // about 24 MiB. Everything is encrypted before it leaves the machine. Any number of machines may back up and prune at
 // the same time.
 //
-//	repo/packs/xx/NAME   segments of chunks, then a footer that describes them
-//	repo/index/NAME      which chunks are in which packs; can be rebuilt from the packs
-//	repo/snapshots/NAME  one backup: time, machine, source, the id of the root directory
-//	repo/removals/NAME   names of packs and snapshots that count as deleted
+//	packs/xx/NAME   segments of chunks, then a footer that describes them
+//	index/NAME      which chunks are in which packs; can be rebuilt from the packs
+//	snapshots/NAME  one backup: time, machine, source, the id of the root directory
+//	removals/NAME   names of packs and snapshots that count as deleted
 //
 // Objects never change. Only prune.go deletes them. FORMAT.md specifies the bytes and proves that no saved data is
 // lost.
@@ -48,8 +48,7 @@ type (
 
 // Config describes a repository. Bucket and Keys are required.
 type Config struct {
-	Bucket   Bucket                // required
-	Folder   string                // folder of the repository below repo/, if the key of the target was replaced
+	Bucket   Bucket                // required: the folder of the repository
 	Keys     *seal.Keys            // required: the keys of the target
 	CacheDir string                // private folder for the cache; may be lost or full; empty: no cache
 	StateDir string                // private folder with the HistoryFile, the same for all targets; may be lost or full; empty: none
@@ -80,8 +79,6 @@ var (
 	ErrUnmounted = scan.ErrUnmounted
 	// ErrStopped means that [BackupOptions.Stop] ended a backup. The next backup continues where it stopped.
 	ErrStopped = scan.ErrStopped
-	// ErrNotWhole means that a snapshot was not copied because a file in it is unreadable. See Whole in [CopyOptions].
-	ErrNotWhole = errors.New("some files in the backups cannot be read")
 	// ErrAmbiguous means that the IDs of several snapshots begin with the given digits.
 	ErrAmbiguous = errors.New("the ID matches several backups")
 	// ErrVersion means that the repository was written by a newer coffer.
@@ -168,9 +165,8 @@ type RestoreOptions = restore.Options
 // CheckOptions say how thorough a check is. By default, Check opens all snapshots, directories and
 // index objects, and looks for missing packs, but does not read the data of files.
 type CheckOptions struct {
-	ReadData bool        // read and verify every pack
-	Part, Of int         // with ReadData: read only some packs, such as part 2 of 7; 0: read all packs
-	Sound    *SoundPacks // with ReadData: packs that Check skips; it adds the undamaged packs; nil: none
+	ReadData bool // read and verify every pack
+	Part, Of int  // with ReadData: read only some packs, such as part 2 of 7; 0: read all packs
 	Progress func(Progress)
 }
 

@@ -43,8 +43,7 @@ type foreign interface {
 // not in root.
 type foreignSnapshot struct {
 	Snapshot
-	top       foreignEntry
-	forgotten func() bool // reports whether the snapshot was forgotten meanwhile, so that its data may be gone
+	top foreignEntry
 }
 
 // foreignEntry is an entry of another repository. Content and Subtree are empty until it is imported.
@@ -58,7 +57,6 @@ type foreignEntry struct {
 type snapshotImporter struct {
 	r        *Repo
 	from     foreign
-	whole    bool // do not publish a snapshot if one of its files cannot be read
 	run      *publishing
 	in       *scan.Intake
 	log      report.Log
@@ -85,9 +83,9 @@ type content struct {
 }
 
 // bring imports the snapshots that are not here yet. If it is interrupted, finished snapshots stay, and the next run
-// imports the others. If whole is set, a snapshot with an unreadable file is not published.
-func (r *Repo) bring(ctx context.Context, from foreign, whole bool, progress func(Progress)) (BringReport, error) {
-	b := &snapshotImporter{r: r, from: from, whole: whole, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
+// imports the others.
+func (r *Repo) bring(ctx context.Context, from foreign, progress func(Progress)) (BringReport, error) {
+	b := &snapshotImporter{r: r, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
 	err := b.all(retry.Long(ctx))
 	b.rep.Failed = b.log.Report(Statistics{}).Failed
 	return b.rep, err
@@ -117,9 +115,6 @@ func (b *snapshotImporter) all(ctx context.Context) error {
 			continue
 		}
 		s, err := b.snapshot(ctx, f)
-		if errors.Is(err, ErrNotWhole) && f.forgotten() {
-			continue
-		}
 		if err != nil {
 			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
 		}
@@ -203,9 +198,6 @@ func (b *snapshotImporter) snapshot(ctx context.Context, f *foreignSnapshot) (*S
 	b.in.Fail(b.dir(b.in.Context(), "", &f.top, &top))
 	if err := b.in.Finish(); err != nil {
 		return nil, err
-	}
-	if b.whole && b.log.Failures() > failures {
-		return nil, ErrNotWhole
 	}
 	s := f.Snapshot
 	b.stat.Added, b.stat.Uploaded, b.stat.Packs = b.in.Added(), b.in.Uploaded(), b.in.Packs()

@@ -34,6 +34,7 @@ type checker struct {
 	r       *Repo
 	o       *CheckOptions
 	started time.Time
+	sound   sync.Map // undamaged packs, which a second run skips
 
 	mu       sync.Mutex
 	problems map[string]*Problem
@@ -50,9 +51,6 @@ type checker struct {
 func (r *Repo) Check(ctx context.Context, o CheckOptions) (CheckReport, error) {
 	if o.Of > 0 && (o.Part < 1 || o.Part > o.Of) {
 		return CheckReport{}, fmt.Errorf("checking: part %d of %d", o.Part, o.Of)
-	}
-	if o.Sound == nil {
-		o.Sound = &SoundPacks{has: make(map[string]bool)} // a second run skips these packs
 	}
 	c := newChecker(r, &o)
 	defer report.Every(o.Progress, c.progress)()
@@ -287,7 +285,8 @@ func (c *checker) readPacks(ctx context.Context, names []pack.Name) error {
 	g.SetLimit(max(2, c.r.st.Workers()))
 	begun := make(map[pack.Name]bool)
 	err := c.records(gctx, names, func(rec *pack.Record) error {
-		if begun[rec.Name] || c.o.Sound.known(rec.Name.String()) || !c.chosen(rec.Name) || c.r.st.Removed(rec.Name) {
+		_, sound := c.sound.Load(rec.Name)
+		if begun[rec.Name] || sound || !c.chosen(rec.Name) || c.r.st.Removed(rec.Name) {
 			return nil
 		}
 		begun[rec.Name] = true
@@ -299,7 +298,7 @@ func (c *checker) readPacks(ctx context.Context, names []pack.Name) error {
 				return nil
 			}
 			if err == nil {
-				c.o.Sound.add(rec.Name.String())
+				c.sound.Store(rec.Name, true)
 			}
 			return err
 		})

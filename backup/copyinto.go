@@ -18,7 +18,6 @@ import (
 // CopyOptions say what to copy. The zero value works.
 type CopyOptions struct {
 	Forgotten bool // also copy forgotten snapshots whose data is still there, for example after a theft
-	Whole     bool // for an original that will be erased: also copy checkpoints, and stop if a file cannot be read
 	Progress  func(Progress)
 }
 
@@ -29,8 +28,8 @@ func (r *Repo) CopyInto(ctx context.Context, to *Repo, o CopyOptions) (BringRepo
 	if err := r.st.Refresh(ctx); err != nil {
 		return BringReport{}, fmt.Errorf("copying: %w", err)
 	}
-	from := &fromRepo{r: r, forgotten: o.Forgotten, whole: o.Whole}
-	rep, err := to.bring(ctx, from, o.Whole, o.Progress)
+	from := &fromRepo{r: r, forgotten: o.Forgotten}
+	rep, err := to.bring(ctx, from, o.Progress)
 	if err == nil {
 		err = from.problem // all readable snapshots were copied
 	}
@@ -43,7 +42,6 @@ func (r *Repo) CopyInto(ctx context.Context, to *Repo, o CopyOptions) (BringRepo
 type fromRepo struct {
 	r         *Repo
 	forgotten bool
-	whole     bool
 	problem   error // set if some snapshots are missing or damaged
 }
 
@@ -57,7 +55,7 @@ func (f *fromRepo) snapshots(ctx context.Context) ([]*foreignSnapshot, error) {
 			return nil, err
 		}
 	}
-	all := slices.DeleteFunc(shown(l.counted), func(s *Snapshot) bool { return s.Incomplete && !f.whole })
+	all := slices.DeleteFunc(shown(l.counted), func(s *Snapshot) bool { return s.Incomplete })
 	f.r.memory.view(func(m *machineState) { // the copy of a thief's snapshot would count as this machine's
 		all = slices.DeleteFunc(all, func(s *Snapshot) bool { return !m.owns(s) && s.in(m.History, m.Earlier, true) })
 	})
@@ -67,10 +65,7 @@ func (f *fromRepo) snapshots(ctx context.Context) ([]*foreignSnapshot, error) {
 		x.ID, x.Parent, x.generation, x.replaced = "", "", 0, nil
 		x.name, x.first, x.replaces, x.beside = pack.Name{}, pack.Name{}, nil, nil
 		x.Origin = cmp.Or(s.Origin, "coffer:"+s.first.String())
-		out = append(out, &foreignSnapshot{x, f.entry(&s.root), func() bool {
-			_, err := f.r.readRemovals(ctx)
-			return err == nil && f.r.st.Removed(s.name)
-		}})
+		out = append(out, &foreignSnapshot{x, f.entry(&s.root)})
 	}
 	f.problem = l.problem()
 	return out, nil

@@ -170,6 +170,7 @@ func copyTimes(dst, src string) error {
 const (
 	childEnv   = "COFFER_TEST_BACKUP_CHILD"
 	pruneEnv   = "COFFER_TEST_BACKUP_PRUNE"   // the child prunes too
+	folderEnv  = "COFFER_TEST_BACKUP_FOLDER"  // of the repository in the target
 	historyEnv = "COFFER_TEST_BACKUP_HISTORY" // the number of snapshots that the child makes instead of a backup
 )
 
@@ -203,7 +204,7 @@ func child(store, cache, src, key, id string) error {
 		return err
 	}
 	LimitMemory()
-	r, err := Open(Config{Bucket: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state", Workers: 2})
+	r, err := Open(Config{Bucket: upstream.Sub(b, os.Getenv(folderEnv)), Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state", Workers: 2})
 	if err != nil {
 		return err
 	}

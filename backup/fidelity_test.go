@@ -378,7 +378,7 @@ func TestDefaultFormat(t *testing.T) {
 	if rep.Packs != 3 {
 		t.Errorf("%d packs for 60 MiB", rep.Packs)
 	}
-	must(t, f.bucket.List(t.Context(), "repo/packs/", "", func(i upstream.Info) error {
+	must(t, f.bucket.List(t.Context(), "packs/", "", func(i upstream.Info) error {
 		if i.Size > 25<<20 {
 			t.Errorf("a pack of %d bytes", i.Size)
 		}

@@ -70,7 +70,7 @@ func (r *Repo) ImportRestic(ctx context.Context, o ImportOptions) (BringReport, 
 	if o.Source == nil {
 		o.Source = func(paths []string) string { return path.Base(cmp.Or(paths...)) }
 	}
-	rep, err := r.bring(ctx, &fromRestic{from, o.Source}, false, o.Progress)
+	rep, err := r.bring(ctx, &fromRestic{from, o.Source}, o.Progress)
 	if err != nil {
 		return rep, fmt.Errorf("importing from restic: %w", err)
 	}

@@ -27,12 +27,10 @@ func TestCloudDriveWaits(t *testing.T) {
 	must(t, err)
 	defer later.Close()
 	f := newFixture(t)
-	for _, b := range []upstream.Bucket{now, later} {
-		for _, f.conf.Folder = range []string{"", "folder"} {
-			f.conf.Bucket = b
-			if _, err := f.reopen().Prune(t.Context(), PruneOptions{Now: true}); !errors.Is(err, ErrListsLate) {
-				t.Errorf("folder %q: %v", f.conf.Folder, err)
-			}
+	for _, b := range []upstream.Bucket{now, later, upstream.Sub(now, "folder/")} {
+		f.conf.Bucket = b
+		if _, err := f.reopen().Prune(t.Context(), PruneOptions{Now: true}); !errors.Is(err, ErrListsLate) {
+			t.Errorf("%T: %v", b, err)
 		}
 	}
 }

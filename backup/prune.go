@@ -532,22 +532,3 @@ func (r *Repo) dropRemoval(ctx context.Context, n pack.Name) error {
 	}
 	return nil
 }
-
-// Erase deletes a whole repository. folder is the Folder of its [Config].
-func Erase(ctx context.Context, b Bucket, folder string) error {
-	b = inFolder(b, folder)
-	for _, dir := range folders {
-		var names []string
-		err := b.List(ctx, dir, "", func(i upstream.Info) error {
-			names = append(names, i.Name)
-			return nil
-		})
-		if err == nil {
-			err = upstream.DeleteAll(ctx, b, names)
-		}
-		if err != nil {
-			return fmt.Errorf("erasing backups: %w", err)
-		}
-	}
-	return nil
-}

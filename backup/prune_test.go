@@ -581,7 +581,7 @@ func TestRestoreDuringPrunes(t *testing.T) {
 	must(t, m.st.Refresh(t.Context()))
 	_, err := m.st.Dir(t.Context(), saved.root.Subtree) // so that the restore only requests files
 	must(t, err)
-	m.before("get repo/packs/", func() {
+	m.before("get packs/", func() {
 		for i := range 3 * smallMany { // so that prunes merge packs and index objects
 			s.machine().save(100 + i)
 			if (i+1)%smallMany == 0 {

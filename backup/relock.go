@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/pack"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 
@@ -28,7 +27,7 @@ func (r *Repo) relock(ctx context.Context) error {
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(relockers)
-	err := r.bucket.List(ctx, store.Root, "", func(i upstream.Info) error {
+	err := r.bucket.List(ctx, "", "", func(i upstream.Info) error {
 		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && r.st.Removed(n) {
 			return nil
 		}

@@ -39,7 +39,7 @@ func TestRelock(t *testing.T) {
 	f.conf.Bucket = b
 	f.reopen()
 	f.prune()
-	total := f.count(store.Root)
+	total := f.count("")
 	if len(b.extended) != total {
 		t.Errorf("%d of %d objects were locked", len(b.extended), total)
 	}

@@ -12,7 +12,6 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/restore"
 	"coffer/backup/store"
-	"coffer/seal"
 	"coffer/upstream/retry"
 )
 
@@ -37,7 +36,6 @@ func Open(c Config) (*Repo, error) {
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
-	c.Bucket = inFolder(c.Bucket, c.Folder)
 	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Workers: c.Workers, Uploads: c.Uploads,
 		Spill: c.spill, Format: c.format, Log: c.Log})
 	if err != nil {
@@ -45,9 +43,6 @@ func Open(c Config) (*Repo, error) {
 	}
 	return &Repo{st: st, bucket: c.Bucket, log: c.Log, metrics: newMetrics(c.Metrics), memory: &stateFile{dir: c.StateDir, store: c.Keys.Store(), log: c.Log}, spill: c.spill}, nil
 }
-
-// Store returns the id of the target, from which the keys are derived.
-func (r *Repo) Store() seal.StoreID { return r.st.ID() }
 
 // Restore writes files of a snapshot into the directory To. It moves replaced files to the folder Replaced in To. All
 // data is verified before it is written. Damaged files are reported and left out. Restore writes nothing outside To,

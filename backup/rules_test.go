@@ -51,7 +51,7 @@ func lookAfterwards(s *scene, rule bool) bool {
 	w.orphan(1)
 	prune := func() { x.prunes(); x.prunes() }
 	if rule {
-		w.before("put repo/snapshots/", prune)
+		w.before("put snapshots/", prune)
 		return s.intact(w.save(1))
 	}
 	p, err := w.begin(s.t.Context())
@@ -75,7 +75,7 @@ func lookForOwnRemoval(s *scene, rule bool) bool {
 		must(s.t, err)
 	}
 	if rule {
-		w.before("list repo/removals/", func() { w.before("list repo/removals/", remove) }) // the second is from look
+		w.before("list removals/", func() { w.before("list removals/", remove) }) // the second is from look
 		return s.intact(w.save(1))
 	}
 	p, err := w.begin(s.t.Context())
@@ -94,8 +94,8 @@ func readBack(s *scene, rule bool) bool {
 	w.save(1)
 	old := s.bucket.state()
 	if rule {
-		w.before("list repo/index/", func() {
-			w.before("list repo/index/", func() { s.bucket.restore(old) }) // the second is from look
+		w.before("list index/", func() {
+			w.before("list index/", func() { s.bucket.restore(old) }) // the second is from look
 		})
 		return s.intact(w.save(1))
 	}
@@ -132,7 +132,7 @@ func overtaken(s *scene) *Snapshot {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *Snapshot
-	x.before("put repo/removals/", func() { saved = w.save(1) })
+	x.before("put removals/", func() { saved = w.save(1) })
 	x.prunes()
 	return saved
 }
@@ -173,11 +173,11 @@ func removalsFirst(s *scene, rule bool) bool {
 	w.orphan(1)
 	var saved *Snapshot
 	others := func() {
-		x.before("put repo/removals/", func() { saved = w.save(1) })
+		x.before("put removals/", func() { saved = w.save(1) })
 		x.prunes()
 	}
 	if rule {
-		y.before("list repo/index/", others)
+		y.before("list index/", others)
 		y.prunes()
 		return s.intact(saved)
 	}
@@ -192,7 +192,7 @@ func twoPasses(s *scene, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *Snapshot
-	x.before("put repo/removals/", func() { saved = w.save(1) })
+	x.before("put removals/", func() { saved = w.save(1) })
 	p := x.pass()
 	x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).replace)
 	if !rule {
@@ -223,13 +223,13 @@ func readTwice(s *scene, rule bool) bool {
 		s.named(0xff, b)
 	}
 	late := y.pass()
-	y.before("listed repo/removals/", interrupt)
+	y.before("listed removals/", interrupt)
 	if rule {
 		y.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots)
 	} else {
 		y.port.do = nil
 		y.steps(late, (*pruner).readSnapshots)
-		y.before("listed repo/removals/", interrupt)
+		y.before("listed removals/", interrupt)
 		y.steps(late, (*pruner).readRemovals)
 	}
 	y.steps(late, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
@@ -406,7 +406,7 @@ func lateLists(s *scene, rule bool) bool {
 }
 
 func overtakenBy(s *scene, w, x *machine) (saved *Snapshot) {
-	x.before("put repo/removals/", func() { saved = w.save(1) })
+	x.before("put removals/", func() { saved = w.save(1) })
 	x.prunes()
 	return saved
 }
@@ -417,7 +417,7 @@ func versions(s *scene, rule bool) bool {
 	saved := w.save(1)
 	prune := func() { x.prunes(); x.prunes() }
 	if rule {
-		w.before("put repo/snapshots/", prune)
+		w.before("put snapshots/", prune)
 		p, err := w.begin(s.t.Context())
 		must(s.t, err)
 		next := *saved

@@ -56,7 +56,7 @@ type port struct {
 }
 
 // before makes the machine call do once, just before its next request that begins with prefix, for example "list
-// repo/snapshots/".
+// snapshots/".
 func (m *machine) before(prefix string, do func()) { m.port.prefix, m.port.do = prefix, do }
 
 func (p *port) pass(request string) {

@@ -40,7 +40,7 @@ func (f *fixture) put(name string, b []byte) {
 }
 
 // folderOf returns the kind of an object.
-func folderOf(name string) string { return strings.SplitN(name, "/", 3)[1] }
+func folderOf(name string) string { return strings.SplitN(name, "/", 2)[0] }
 
 // harm returns ways to damage an object. nil means that the object is deleted.
 func harm(name string, b []byte, all map[string][]byte) map[string][]byte {
@@ -238,7 +238,7 @@ func TestForgetDamaged(t *testing.T) {
 
 // If a prune moves data during a check, the check reports no damage.
 func TestCheckDuringPrune(t *testing.T) {
-	for _, request := range []string{"list repo/index/", "get repo/packs/"} {
+	for _, request := range []string{"list index/", "get packs/"} {
 		s := newScene(t)
 		old := s.machine().save(1, 2, 3, 4, 5)
 		s.machine().save(1)

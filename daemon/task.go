@@ -23,9 +23,6 @@ type Task struct {
 	// reported until a later check of the same part finds none.
 	Parts int
 
-	// Due reports whether there is something to do at a target. nil: always.
-	Due func(target string) bool
-
 	// Run does one round and describes the result in a line. round counts the completed
 	// rounds. A round that was interrupted runs again.
 	Run func(ctx context.Context, target string, round int) (result string, err error)
@@ -170,7 +167,7 @@ func (u *taskScheduler) next() (next Task, due bool) {
 		return next, false
 	}
 	for _, t := range u.tasks {
-		if u.records[t.Name].at <= now && (t.Due == nil || t.Due(u.t.c.Name)) {
+		if u.records[t.Name].at <= now {
 			return t, true
 		}
 	}
@@ -265,9 +262,6 @@ func (u *taskScheduler) status() []TaskStatus {
 	defer u.mu.Unlock()
 	all := []TaskStatus{}
 	for _, t := range u.tasks {
-		if t.Due != nil && !t.Due(u.t.c.Name) {
-			continue
-		}
 		r := u.records[t.Name]
 		s := TaskStatus{Name: t.Name, Running: u.running == t.Name, LastRun: r.LastRun, LastOK: r.LastOK, Result: r.Result,
 			Error: r.Error, Hint: r.Hint, found: r.Found}

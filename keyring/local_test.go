@@ -26,7 +26,7 @@ func TestSaveAndLoad(t *testing.T) {
 	if err := Save(dir, p, k); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"backup.key", "coffer.json"} {
+	for _, name := range []string{"backup.key", "key.json"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", name, info.Mode(), err)
 		}

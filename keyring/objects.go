@@ -13,7 +13,7 @@ import (
 
 // header begins each public file of this package.
 type header struct {
-	Format  string `json:"format"` // such as "coffer store"
+	Format  string `json:"format"` // such as "coffer target"
 	Version int    `json:"version"`
 }
 
@@ -43,16 +43,23 @@ func decode(b []byte, want header, v any, bad error) error {
 }
 
 // load reads an object of a target. It returns at most limit+1 bytes, so the caller notices an object that is too long.
-func load(ctx context.Context, b upstream.Bucket, name string, limit int64) ([]byte, upstream.Info, error) {
-	r, info, err := b.Get(ctx, name, 0, limit+1)
+func load(ctx context.Context, b upstream.Bucket, name string, limit int64) ([]byte, error) {
+	r, _, err := b.Get(ctx, name, 0, limit+1)
 	if err != nil {
-		return nil, info, err
+		return nil, fmt.Errorf("reading %s: %w", name, err)
 	}
 	content, err := io.ReadAll(io.LimitReader(r, limit+1))
-	return content, info, errors.Join(err, r.Close())
+	return content, errors.Join(err, r.Close())
+}
+
+// lost reports whether err means that an object was deleted or damaged.
+func lost(err error) bool {
+	return errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
 }
 
 func put(ctx context.Context, b upstream.Bucket, name string, data []byte, o upstream.PutOptions) error {
-	_, err := b.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
-	return err
+	if _, err := b.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o); err != nil {
+		return fmt.Errorf("writing %s: %w", name, err)
+	}
+	return nil
 }

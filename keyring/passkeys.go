@@ -23,9 +23,9 @@ const maxPasskeys = 64
 // Passkeys are the passkeys of a target. They are stored at the target for other machines, and in the
 // state folder, so that they work while the target is offline.
 type Passkeys struct {
-	Dir     string  // the state folder
-	Profile Profile // passkeys of another target or another key are ignored
-	In      upstream.Bucket
+	Dir     string          // the state folder
+	Profile Profile         // passkeys of another target or another key are ignored
+	In      upstream.Bucket // the repository that Profile describes
 }
 
 // List returns the passkeys of this machine, the oldest first. If this machine has none, List copies
@@ -74,22 +74,14 @@ func (k Passkeys) add(all []Passkey, name string, raw []byte) []Passkey {
 // fetch copies the passkeys of the target to this machine.
 func (k Passkeys) fetch(ctx context.Context) error {
 	var all []Passkey
-	var names []string
-	errEnough := errors.New("enough names")
-	err := k.In.List(ctx, passkeyPrefix, "", func(i upstream.Info) error {
-		if len(names) == maxPasskeys {
-			return errEnough
-		}
-		names = append(names, i.Name)
-		return nil
-	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return fmt.Errorf("listing passkeys: %w", err)
+	found, err := names(ctx, k.In, passkeyPrefix, "", maxPasskeys)
+	if err != nil {
+		return err
 	}
-	for _, name := range names {
-		raw, _, err := load(ctx, k.In, name, maxPasskey)
+	for _, name := range found {
+		raw, err := load(ctx, k.In, name, maxPasskey)
 		if err != nil {
-			return fmt.Errorf("reading %s: %w", name, err)
+			return err
 		}
 		all = k.add(all, name, raw)
 	}

@@ -2,6 +2,7 @@ package keyring
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -17,26 +18,24 @@ import (
 	"coffer/upstream"
 )
 
-// ProfileName is the name of the profile at a target.
-const ProfileName = "coffer.json"
+// profileNames are the objects of a repository that contain its profile. Both have the same content.
+var profileNames = []string{"key.json", "key-2.json"}
 
 // maxProfile limits the size of a profile, in bytes.
 const maxProfile = 64 << 10
 
-var profileHeader = header{"coffer store", 1}
+var profileHeader = header{"coffer key", 1}
 
 var (
-	// ErrNoStore means that there is no profile. The target or this machine is not set up.
+	// ErrNoStore means that the target or this machine is not set up.
 	ErrNoStore = errors.New("there are no coffer backups")
-	// ErrStoreExists means that the target has a profile already.
-	ErrStoreExists = errors.New("the target has backups already")
 	// ErrProfile means that the profile is malformed, or was changed without the backup key.
-	ErrProfile = errors.New("coffer.json at the target was changed")
+	ErrProfile = errors.New("key.json was changed")
 	// ErrVersion means that a newer coffer wrote the profile.
 	ErrVersion = errors.New("the target belongs to a newer version of coffer")
 )
 
-// Profile is the public description of a target: which key opens it, and how its owner keeps the key. [Profile.Verify]
+// Profile is the public description of a repository: which key opens it, and how its owner keeps the key. [Profile.Verify]
 // detects a change that was made without the backup key.
 type Profile struct {
 	header
@@ -44,10 +43,8 @@ type Profile struct {
 	KeyID   string       `json:"key_id"` // 16 hex digits
 	Created time.Time    `json:"created"`
 	Host    string       `json:"host"`    // name of the machine that created it
-	Methods []Method     `json:"methods"` // how the owner keeps the key, oldest first
-	// Earlier contains the store ids that the target had before its backup key was replaced, oldest first.
-	Earlier []seal.StoreID `json:"earlier,omitempty"`
-	MAC     string         `json:"mac"` // of all other fields, with a key derived from the backup key; 64 hex digits
+	Methods []Method     `json:"methods"` // how the owner keeps the key: one of each kind, oldest first
+	MAC     string       `json:"mac"`     // of all other fields, with a key derived from the backup key; 64 hex digits
 }
 
 // Method is one way to keep the backup key.
@@ -63,64 +60,64 @@ const (
 	MethodPassword = "password"
 )
 
-// NewProfile describes a new target for key.
-func NewProfile(key seal.Key, host string, now time.Time, methods ...Method) Profile {
-	p := Profile{
-		header: profileHeader, Store: seal.NewStoreID(), Created: now.UTC().Truncate(time.Second),
-		Host: strings.ToValidUTF8(host, "?"), Methods: methods,
-	}
-	keys := key.Keys(p.Store)
+// NewProfile describes the repository of keys.
+func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) Profile {
+	return Profile{Created: now.UTC().Truncate(time.Second), Host: strings.ToValidUTF8(host, "?"), Methods: methods}.signed(keys)
+}
+
+// signed returns p as the profile of the repository of keys.
+func (p Profile) signed(keys *seal.Keys) Profile {
 	id := keys.ID()
-	p.KeyID = hex.EncodeToString(id[:])
+	p.header, p.Store, p.KeyID = profileHeader, keys.Store(), hex.EncodeToString(id[:])
+	p.Methods = slices.SortedFunc(slices.Values(p.Methods), Method.compare)
 	p.MAC = hex.EncodeToString(p.mac(keys))
 	return p
 }
 
-// WithMethod returns a copy of p with the method m. A method of the same kind is replaced. keys must be the keys of the
-// target.
-func (p Profile) WithMethod(keys *seal.Keys, m Method) (Profile, error) {
-	if err := p.Verify(keys); err != nil {
-		return Profile{}, err
+// compare orders methods by age. All machines get the same order, even for equal times.
+func (m Method) compare(o Method) int {
+	return cmp.Or(m.Since.Compare(o.Since), bytes.Compare(encode(m), encode(o)))
+}
+
+// With returns p with the method m, which replaces a method of the same kind, even if the clock is wrong. The MAC of
+// the result is not valid.
+func (p Profile) With(m Method) Profile {
+	for _, old := range p.Methods {
+		if old.Kind == m.Kind && !m.Since.After(old.Since) {
+			m.Since = old.Since.Add(time.Second)
+		}
 	}
-	p.Methods = slices.DeleteFunc(slices.Clone(p.Methods), func(o Method) bool { return o.Kind == m.Kind })
-	p.Methods = append(p.Methods, m)
-	p.MAC = hex.EncodeToString(p.mac(keys))
-	return p, nil
+	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
+}
+
+// Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
+// old copy brings nothing back. The MAC of the result is not valid.
+func (p Profile) Merge(o Profile) Profile {
+	if cmp.Or(o.Created.Compare(p.Created), cmp.Compare(o.Host, p.Host)) < 0 {
+		p.Created, p.Host = o.Created, o.Host
+	}
+	all := slices.Concat(p.Methods, o.Methods)
+	slices.SortFunc(all, Method.compare)
+	p.Methods = nil
+	for _, m := range slices.Backward(all) {
+		if !p.Has(m.Kind) {
+			p.Methods = append(p.Methods, m)
+		}
+	}
+	return p
+}
+
+// Of returns ` of "HOST"` for a message about backups. It is empty if the profile was lost.
+func (p Profile) Of() string {
+	if p.Host == "" {
+		return ""
+	}
+	return fmt.Sprintf(" of %q", p.Host)
 }
 
 // Has reports whether the profile has a Method of this kind.
 func (p Profile) Has(kind string) bool {
 	return slices.ContainsFunc(p.Methods, func(m Method) bool { return m.Kind == kind })
-}
-
-// Successor returns the profile that replaces p when the target gets a new backup key.
-func (p Profile) Successor(key seal.Key, now time.Time, methods ...Method) Profile {
-	next := NewProfile(key, p.Host, now, methods...)
-	next.Earlier = append(slices.Clone(p.Earlier), p.Store)
-	next.MAC = hex.EncodeToString(next.mac(key.Keys(next.Store)))
-	return next
-}
-
-// target returns the id of the target. It stays the same when the key is replaced.
-func (p Profile) target() seal.StoreID {
-	if len(p.Earlier) > 0 {
-		return p.Earlier[0]
-	}
-	return p.Store
-}
-
-// Replaces reports whether o is a profile that the same target had under an earlier key.
-func (p Profile) Replaces(o Profile) bool { return slices.Contains(p.Earlier, o.Store) }
-
-// SameTarget reports whether p and o describe the same target, perhaps with different keys.
-func (p Profile) SameTarget(o Profile) bool { return p.target() == o.target() }
-
-// Folder returns the folder within repo/ that contains the backups. It is "" if the key was never replaced.
-func (p Profile) Folder() string {
-	if len(p.Earlier) == 0 {
-		return ""
-	}
-	return p.Store.String()
 }
 
 // mac returns the MAC of the JSON of p without its MAC.
@@ -136,7 +133,7 @@ func (p Profile) mac(keys *seal.Keys) []byte {
 	return m.Sum(nil)
 }
 
-// Verify returns [seal.ErrKey] if keys belong to another target, and [ErrProfile] if the profile was
+// Verify returns [seal.ErrKey] if keys belong to another repository, and [ErrProfile] if the profile was
 // changed.
 func (p Profile) Verify(keys *seal.Keys) error {
 	if id := keys.ID(); keys.Store() != p.Store || p.KeyID != hex.EncodeToString(id[:]) {
@@ -148,87 +145,58 @@ func (p Profile) Verify(keys *seal.Keys) error {
 	return nil
 }
 
-// Encode returns the profile as it is stored at the target.
-func (p Profile) Encode() []byte { return encode(p) }
+// Describes reports whether p is an unchanged profile of key.
+func (p Profile) Describes(key seal.Key) bool { return p.Verify(key.Keys(p.Store)) == nil }
 
-// parseProfile reads the result of Encode. For anything else, it returns [ErrProfile] or [ErrVersion].
+// parseProfile reads an encoded profile. For anything else, it returns [ErrProfile] or [ErrVersion].
 // Call [Profile.Verify] to find out whether the profile was changed.
 func parseProfile(b []byte) (p Profile, err error) {
 	if len(b) > maxProfile {
 		return p, ErrProfile
 	}
-	return p, decode(b, profileHeader, &p, ErrProfile)
+	err = decode(b, profileHeader, &p, ErrProfile)
+	return p, err
 }
 
-// LoadProfile reads the profile of a target. The error is [ErrNoStore] if there is none.
-func LoadProfile(ctx context.Context, b upstream.Bucket) (Profile, error) {
-	raw, _, err := load(ctx, b, ProfileName, maxProfile)
-	if errors.Is(err, upstream.ErrNotExist) {
-		return Profile{}, ErrNoStore
+// SyncProfile merges p with the profile in the repository of keys, and returns the result. It writes the result
+// where a copy at the target b differs.
+func SyncProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, p Profile) (Profile, error) {
+	repo, there := Repository(b, keys.Store()), make(map[string][]byte)
+	for _, name := range profileNames {
+		raw, err := load(ctx, repo, name, maxProfile)
+		if err != nil && !lost(err) {
+			return p, err
+		}
+		found, err := parseProfile(raw)
+		if errors.Is(err, ErrVersion) {
+			return p, err
+		}
+		if there[name] = raw; err == nil && found.Verify(keys) == nil {
+			p = p.Merge(found)
+		}
 	}
-	if err != nil {
-		return Profile{}, fmt.Errorf("reading %s: %w", ProfileName, err)
+	p = p.signed(keys)
+	for _, name := range profileNames {
+		if !bytes.Equal(there[name], encode(p)) {
+			if err := put(ctx, repo, name, encode(p), upstream.PutOptions{Reserve: true}); err != nil {
+				return p, err
+			}
+		}
 	}
-	return parseProfile(raw)
+	return p, nil
 }
 
-// CreateProfile stores p at a new target. It returns [ErrStoreExists] if there is a profile already.
-// If two machines try concurrently, one succeeds.
-func CreateProfile(ctx context.Context, b upstream.Bucket, p Profile) error {
-	err := put(ctx, b, ProfileName, p.Encode(), upstream.PutOptions{IfAbsent: true})
-	if errors.Is(err, upstream.ErrExists) {
-		return ErrStoreExists
+// LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one
+// for the machine host, without methods.
+func LoadProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, host string) (Profile, error) {
+	for _, name := range profileNames {
+		raw, err := load(ctx, Repository(b, keys.Store()), name, maxProfile)
+		if err != nil && !lost(err) {
+			return Profile{}, err
+		}
+		if p, err := parseProfile(raw); err == nil && p.Verify(keys) == nil {
+			return p, nil
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("writing %s: %w", ProfileName, err)
-	}
-	return nil
-}
-
-// ReplaceProfile replaces old, the profile of a target. If there is another profile, the error is [upstream.ErrExists].
-func ReplaceProfile(ctx context.Context, b upstream.Bucket, old, next Profile) error {
-	there, info, err := load(ctx, b, ProfileName, maxProfile)
-	if err != nil {
-		return err
-	}
-	err = upstream.ErrExists
-	if bytes.Equal(there, old.Encode()) {
-		err = put(ctx, b, ProfileName, next.Encode(), upstream.PutOptions{IfMatch: info.ETag})
-	}
-	if errors.Is(err, upstream.ErrExists) {
-		err = fmt.Errorf("another machine has just changed it: %w", err)
-	}
-	return err
-}
-
-// UpdateProfile adds a method to the profile of a target and returns the new profile. Other machines
-// may do the same concurrently. It fails if the profile was changed, or belongs to another target.
-func UpdateProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, m Method) (Profile, error) {
-	old, err := LoadProfile(ctx, b)
-	if err != nil {
-		return Profile{}, err
-	}
-	next, err := old.WithMethod(keys, m)
-	if err != nil {
-		return Profile{}, err
-	}
-	if err := ReplaceProfile(ctx, b, old, next); err != nil {
-		return Profile{}, fmt.Errorf("writing %s: %w", ProfileName, err)
-	}
-	return next, nil
-}
-
-// RestoreProfile makes p the profile of a target again, after the profile there was lost or changed.
-func RestoreProfile(ctx context.Context, b upstream.Bucket, p Profile) error {
-	there, err := b.Head(ctx, ProfileName)
-	if errors.Is(err, upstream.ErrNotExist) {
-		return CreateProfile(ctx, b, p)
-	}
-	if err == nil || errors.Is(err, upstream.ErrDamaged) {
-		err = put(ctx, b, ProfileName, p.Encode(), upstream.PutOptions{IfMatch: there.ETag})
-	}
-	if err != nil {
-		return fmt.Errorf("restoring %s: %w", ProfileName, err)
-	}
-	return nil
+	return NewProfile(keys, host, time.Now()), nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,50 +32,79 @@ func newTarget(t *testing.T) *faulty.Bucket {
 func testProfile(t testing.TB, k seal.Key) Profile {
 	t.Helper()
 	now := time.Date(2026, 11, 25, 3, 0, 0, 0, time.UTC)
-	return NewProfile(k, "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now, Fleet: "home"}, Method{Kind: MethodPaper, Since: now})
+	return NewProfile(k.Repository(seal.NewStoreID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now, Fleet: "home"}, Method{Kind: MethodPaper, Since: now})
 }
 
-// A profile can be stored and read. A second one never replaces it.
-func TestProfile(t *testing.T) {
-	k := testKey(t)
-	p := testProfile(t, k)
-	m := newTarget(t)
-	if _, err := LoadProfile(t.Context(), m); !errors.Is(err, ErrNoStore) {
-		t.Errorf("an empty store: got %v", err)
+// A key finds its target among other repositories, also without any public file.
+func TestFind(t *testing.T) {
+	ctx, b, target, k := t.Context(), newTarget(t), seal.NewStoreID(), testKey(t)
+	if _, err := Find(ctx, b, k); !errors.Is(err, ErrNoStore) {
+		t.Errorf("an empty target: got %v", err)
 	}
-	if err := CreateProfile(t.Context(), m, p); err != nil {
-		t.Fatal(err)
+	keys := k.Repository(target)
+	for _, key := range []seal.Key{seal.NewKey(), k, seal.NewKey()} {
+		_, err := SyncProfile(ctx, b, key.Repository(target), testProfile(t, key))
+		must(t, err)
 	}
-	if err := CreateProfile(t.Context(), m, testProfile(t, seal.NewKey())); !errors.Is(err, ErrStoreExists) {
-		t.Errorf("a store with backups: got %v", err)
+	repo := Repository(b, keys.Store())
+	must(t, put(ctx, repo, "snapshots/0", []byte("damaged"), upstream.PutOptions{}))
+	must(t, put(ctx, repo, "snapshots/1", keys.Seal("snapshots/1", nil), upstream.PutOptions{}))
+	must(t, put(ctx, b, "repo/0", nil, upstream.PutOptions{}))
+	for _, lose := range append([]string{"nothing"}, profileNames...) {
+		must(t, repo.Delete(ctx, lose))
+		if got, err := Find(ctx, b, seal.NewKey(), k); err != nil || got != target {
+			t.Errorf("without %s: got %v, %v", lose, got, err)
+		}
 	}
-	got, err := LoadProfile(t.Context(), m)
-	if err != nil || got.Store != p.Store || len(got.Methods) != 2 {
-		t.Fatalf("got %+v, %v", got, err)
+	if _, err := Find(ctx, b, seal.NewKey()); !errors.Is(err, seal.ErrKey) {
+		t.Errorf("another key: got %v", err)
 	}
-	if err := got.Verify(k.Keys(got.Store)); err != nil {
-		t.Errorf("the right key: %v", err)
+	b.Add(faulty.Fault{Op: faulty.Get, Err: upstream.ErrUnavailable})
+	if _, err := Find(ctx, b, k); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Errorf("a target that does not answer: got %v", err)
 	}
-	if err := got.Verify(seal.NewKey().Keys(got.Store)); !errors.Is(err, seal.ErrKey) {
-		t.Errorf("another key: %v", err)
+}
+
+// Two machines change their methods and merge them, in all orders. One clock is ahead, and the storage may show an
+// older file. A method that was replaced never comes back.
+func TestMerge(t *testing.T) {
+	type world struct {
+		copies   [2]Profile
+		now, old Profile
+		replaced []Method
 	}
-	if err := got.Verify(k.Keys(seal.NewStoreID())); !errors.Is(err, seal.ErrKey) {
-		t.Errorf("keys of another store: %v", err)
+	sync := func(w world, m int, shown Profile) world {
+		w.copies[m] = w.copies[m].Merge(shown)
+		w.now, w.old = w.copies[m], w.now
+		return w
 	}
-	m.Add(faulty.Fault{Op: faulty.Get, Err: upstream.ErrUnavailable})
-	m.Add(faulty.Fault{Op: faulty.Put, Err: upstream.ErrUnavailable})
-	if _, err := LoadProfile(t.Context(), m); !errors.Is(err, upstream.ErrUnavailable) {
-		t.Errorf("got %v", err)
+	var search func(w world, steps int)
+	search = func(w world, steps int) {
+		end := w
+		for i := range 3 {
+			end = sync(end, i%2, end.now)
+		}
+		if got := end.copies[0].Methods; !slices.Equal(got, end.copies[1].Methods) || slices.ContainsFunc(got, func(m Method) bool { return slices.Contains(w.replaced, m) }) {
+			t.Fatalf("%+v ends with %+v", w, end)
+		}
+		for m := 0; m < 2 && steps > 0; m++ {
+			search(sync(w, m, w.now), steps-1)
+			search(sync(w, m, w.old), steps-1)
+			for _, kind := range []string{MethodPaper, MethodPassword} {
+				next := w
+				next.copies[m] = w.copies[m].With(Method{Kind: kind, Since: time.Unix(int64(100-steps+3*m), 0), Fleet: fmt.Sprint(steps)})
+				next.replaced = slices.Concat(w.replaced, slices.DeleteFunc(slices.Clone(w.copies[m].Methods), func(o Method) bool { return o.Kind != kind }))
+				search(next, steps-1)
+			}
+		}
 	}
-	if err := CreateProfile(t.Context(), m, p); !errors.Is(err, upstream.ErrUnavailable) {
-		t.Errorf("got %v", err)
-	}
+	search(world{}, 5)
 }
 
 // The profile is public, so it must not help to guess the key.
 func TestProfileHoldsNoSecret(t *testing.T) {
 	k := testKey(t)
-	text := string(testProfile(t, k).Encode())
+	text := string(encode(testProfile(t, k)))
 	raw := k.Bytes()
 	for i := range len(raw) - 3 {
 		if strings.Contains(text, hex.EncodeToString(raw[i:i+4])) {
@@ -90,7 +121,7 @@ func TestProfileHoldsNoSecret(t *testing.T) {
 // With the key, every change of the profile is detected.
 func TestProfileTampered(t *testing.T) {
 	k := testKey(t)
-	good := testProfile(t, k).Encode()
+	good := encode(testProfile(t, k))
 	for i := range good {
 		b := bytes.Clone(good)
 		b[i] ^= 1
@@ -105,7 +136,7 @@ func TestProfileTampered(t *testing.T) {
 }
 
 func TestParseProfileRefuses(t *testing.T) {
-	good := testProfile(t, testKey(t)).Encode()
+	good := encode(testProfile(t, testKey(t)))
 	for _, tt := range []struct {
 		name string
 		b    []byte
@@ -128,8 +159,8 @@ func TestParseProfileRefuses(t *testing.T) {
 }
 
 func FuzzParseProfile(f *testing.F) {
-	f.Add(testProfile(f, testKey(f)).Encode())
-	f.Add([]byte(`{"format":"coffer store","version":1}`))
+	f.Add(encode(testProfile(f, testKey(f))))
+	f.Add([]byte(`{"format":"coffer key","version":1}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parseProfile(b)
 		if err != nil {
@@ -138,7 +169,7 @@ func FuzzParseProfile(f *testing.F) {
 			}
 			return
 		}
-		if !bytes.Equal(p.Encode(), b) {
+		if !bytes.Equal(encode(p), b) {
 			t.Error("parsed profile encodes to other bytes")
 		}
 	})

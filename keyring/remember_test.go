@@ -56,7 +56,7 @@ func TestRememberPassword(t *testing.T) {
 // If the owner has tried one paper key, a new key does not count as tried.
 func TestRememberPaper(t *testing.T) {
 	dir := t.TempDir()
-	p, next := NewProfile(seal.NewKey(), "h", time.Now()), NewProfile(seal.NewKey(), "h", time.Now())
+	p, next := NewProfile(seal.NewKey().Keys(seal.NewStoreID()), "h", time.Now()), NewProfile(seal.NewKey().Keys(seal.NewStoreID()), "h", time.Now())
 	if at := PaperTried(dir, p); !at.IsZero() {
 		t.Errorf("a new paper key counts as tried on %v", at)
 	}

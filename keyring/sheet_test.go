@@ -53,46 +53,16 @@ func output(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// A new password changes the profile. Someone without the key still cannot change it.
-func TestUpdateProfile(t *testing.T) {
-	key := seal.NewKey()
-	p := testProfile(t, key)
-	keys := key.Keys(p.Store)
-	b := newTarget(t)
-	if err := CreateProfile(t.Context(), b, p); err != nil {
-		t.Fatal(err)
-	}
-	later := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	got, err := UpdateProfile(t.Context(), b, keys, Method{Kind: MethodPassword, Since: later, Fleet: "club"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	there, err := LoadProfile(t.Context(), b)
-	if err != nil || there.Verify(keys) != nil || !bytes.Equal(there.Encode(), got.Encode()) {
-		t.Fatalf("got %+v, %v", there, err)
-	}
-	if len(there.Methods) != 2 || there.Methods[0].Kind != MethodPaper || there.Methods[1].Fleet != "club" || !there.Methods[1].Since.Equal(later) {
-		t.Errorf("got %+v", there.Methods)
-	}
-	if _, err := UpdateProfile(t.Context(), b, seal.NewKey().Keys(p.Store), Method{}); !errors.Is(err, seal.ErrKey) {
-		t.Errorf("with another key: %v", err)
-	}
-	forged := there
-	forged.Host = "mallory"
-	long := append(forged.Encode(), bytes.Repeat([]byte(" "), maxProfile)...)
-	for _, changed := range [][]byte{forged.Encode(), long} {
-		if err := put(t.Context(), b, ProfileName, changed, upstream.PutOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := UpdateProfile(t.Context(), b, keys, Method{Kind: MethodPaper}); !errors.Is(err, ErrProfile) {
-			t.Errorf("updating a forged profile: got %v, want ErrProfile", err)
-		}
-		if err := RestoreProfile(t.Context(), b, there); err != nil {
-			t.Error(err)
-		}
-		if got, err := LoadProfile(t.Context(), b); err != nil || got.Host != there.Host {
-			t.Errorf("restored: %+v, %v", got, err)
-		}
+// A profile that was changed without the key is replaced, and none of its methods counts.
+func TestSyncProfile(t *testing.T) {
+	ctx, b, p := t.Context(), newTarget(t), testProfile(t, testKey(t))
+	keys := testKey(t).Keys(p.Store)
+	forged := p.With(Method{Kind: MethodPassword, Fleet: "mallory"})
+	must(t, put(ctx, Repository(b, p.Store), profileNames[0], encode(forged), upstream.PutOptions{}))
+	got, err := SyncProfile(ctx, b, keys, p)
+	there, e := List(ctx, b)
+	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {
+		t.Errorf("got %+v, %v; there is %+v, %v", got, err, there, e)
 	}
 }
 

@@ -76,7 +76,7 @@ func SaveCard(ctx context.Context, b upstream.Bucket, card client.Card) error {
 
 // LoadCard returns the card next to the backups. The error is [upstream.ErrNotExist] if there is none.
 func LoadCard(ctx context.Context, b upstream.Bucket) (client.Card, error) {
-	text, _, err := load(ctx, b, cardName, maxCard)
+	text, err := load(ctx, b, cardName, maxCard)
 	if err != nil {
 		return client.Card{}, err
 	}

@@ -1,16 +1,18 @@
 package machine
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"time"
 
+	"go.uber.org/zap"
+
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -31,8 +33,8 @@ func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 // mounted.
 func (m *Machine) targetIDs() (ids []string) {
 	for _, t := range m.targets {
-		if p := t.knownProfile(); p != nil {
-			ids = append(ids, p.KeyID)
+		if id := t.state().ID; id != (seal.StoreID{}) {
+			ids = append(ids, id.String())
 		}
 	}
 	return ids
@@ -48,24 +50,19 @@ func Keep(k config.Keep) backup.Keep {
 
 // Backup saves a folder to the target. o comes from [Machine.BackupOptions]. The settings may name a command to run
 // before the backup, and one to run after it. If the first one fails, there is no backup. The second one always runs.
-// If the key of the target is replaced meanwhile, the backup starts again.
 func (t *Target) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
-	for {
-		repo, err := t.Open(ctx)
-		if err != nil {
-			return nil, backup.Report{}, err
-		}
-		s, r, err := t.backup(ctx, repo, f, o)
-		if ctx.Err() != nil {
-			return s, r, err
-		}
-		if err == nil { // after an error, do not write there: the folder may be the mount point of an unplugged disk
-			t.explain()
-		}
-		if again, e := t.moved(ctx, repo.Store()); !again {
-			return s, r, cmp.Or(err, e)
-		}
+	repo, err := t.Open(ctx)
+	if err != nil {
+		return nil, backup.Report{}, err
 	}
+	if err := t.SyncKey(ctx); err != nil { // the paper key opens the backup without these files
+		t.m.options.Log.Warn("the files that describe the key are not up to date", zap.String("target", t.Name), zap.Error(err))
+	}
+	s, r, err := t.backup(ctx, repo, f, o)
+	if err == nil { // after an error, do not write there: the folder may be the mount point of an unplugged disk
+		t.explain()
+	}
+	return s, r, err
 }
 
 func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions) (s *backup.Snapshot, r backup.Report, err error) {

@@ -29,8 +29,7 @@ var ErrEndpointMoves = errors.New("this machine is taking over the objects of an
 const endpointPause = 20 * time.Second
 
 // endpoint names the only machine whose S3 endpoint may store objects at a target. The target stores it as endpoint/ID,
-// where ID is the ID of the repository. Replacing the key changes this ID. Afterwards, the first machine that uses its
-// endpoint gets the target.
+// where ID is the ID of the repository whose key the endpoint uses.
 type endpoint struct {
 	Host    string    `json:"host"`
 	Machine string    `json:"machine"`         // [backup.Snapshot.History], which a clone of the machine does not share for long
@@ -115,11 +114,11 @@ func (t *Target) MoveEndpoint(ctx context.Context) error {
 }
 
 func (t *Target) ownEndpoint(ctx context.Context) (name string, own endpoint, err error) {
-	p, err := t.Profile(ctx)
+	keys, err := t.MeetEndpoint(ctx)
 	if err != nil {
 		return "", own, err
 	}
-	return endpoints + p.Store.String(), endpoint{Host: t.m.Settings.Host, Machine: backup.HistoryID(t.m.Settings.StateDir)}, nil
+	return endpoints + keys.Store().String(), endpoint{Host: t.m.Settings.Host, Machine: backup.HistoryID(t.m.Settings.StateDir)}, nil
 }
 
 // knownEndpoint returns this machine's copy of an endpoint, or the zero value if there is none.

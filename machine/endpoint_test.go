@@ -22,16 +22,20 @@ func TestEndpointTerm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	profile := keyring.NewProfile(seal.NewKey(), "anna", time.Now())
+	key := seal.NewKey()
+	id := seal.NewStoreID()
 	newTarget := func(host string) *Target {
-		x := &Target{Target: config.Target{Name: "target"}, m: &Machine{Settings: &config.User{Host: host, StateDir: t.TempDir()}}, bucket: bucket}
-		if err := x.SaveProfile(profile); err != nil {
+		dir := t.TempDir()
+		err := keyring.Save(dir, keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
+		ring, e := keyring.Load(dir)
+		x := &Target{Target: config.Target{Name: "target"}, m: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, bucket: bucket}
+		if err := errors.Join(err, e, x.remember(id)); err != nil {
 			t.Fatal(err)
 		}
 		return x
 	}
 	anna, ben := newTarget("anna"), newTarget("ben")
-	name := endpoints + profile.Store.String()
+	name := endpoints + key.Repository(id).Store().String()
 	first, err := anna.EndpointTerm(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"coffer/backup"
@@ -80,55 +78,24 @@ func (f *findings) key() {
 		return
 	}
 	f.ok("key", "the key is on this machine")
-	f.all = append(f.all, f.Unfinished()...)
-}
-
-// Unfinished returns a warning if a replacement of the key has begun and not ended. It sends no request to a target.
-func (m *Machine) Unfinished() []Finding {
-	if m.Locked() {
-		return nil
-	}
-	f := Finding{Check: "key", State: "warning", Fix: "To finish: coffer key replace"}
-	old, err := keyring.OldKeys(m.Settings.StateDir)
-	_, notBegun := keyring.PendingKey(m.Settings.StateDir)
-	switch names := m.Replacing(); {
-	case err != nil:
-		f.Text, f.Fix = err.Error(), ""
-	case len(names) > 0:
-		f.Text = fmt.Sprintf(`the key is not replaced everywhere: the old one still opens the backups at "%s"`, strings.Join(names, `" and "`))
-		if i := slices.IndexFunc(m.targets, func(t *Target) bool { return slices.Contains(names, t.Name) && t.unplugged() }); i >= 0 {
-			f.Fix = fmt.Sprintf("Plug in %q, and type: coffer key replace", m.targets[i].Name)
-		}
-	case len(old) > 0:
-		f.Text = "the key is replaced, but the old one is not deleted yet"
-	case notBegun == nil:
-		f.Text = "the key is not replaced yet: the old one opens the backups, and the new one opens nothing"
-	default:
-		return nil
-	}
-	return []Finding{f}
+	f.all = append(f.all, f.KeyFindings()...)
 }
 
 // Deleted returns a finding if another machine has deleted backups of this one at the target. It sends no request: each
 // backup looks for this.
 func (t *Target) Deleted() []Finding {
-	p := t.knownProfile()
-	if p == nil {
+	s := t.state()
+	keys, err := t.keyOf(s.ID, s.Using)
+	if err != nil {
 		return nil
 	}
-	ids, noticed := backup.Deleted(t.m.Settings.StateDir, p.Store)
+	ids, noticed := backup.Deleted(t.m.Settings.StateDir, keys.Store())
 	if len(ids) == 0 {
 		return nil
 	}
 	return []Finding{{Check: "deleted", State: "failed",
 		Text: fmt.Sprintf("another machine has deleted %s of this one from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
 		Fix:  "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
-}
-
-// unplugged reports whether the target is on a disk that is not mounted.
-func (t *Target) unplugged() bool {
-	_, err := disk.Find(t.Disk)
-	return t.Disk != "" && err != nil
 }
 
 func (f *findings) target(ctx context.Context, t *Target) {

@@ -23,6 +23,9 @@ func TestFindingsShare(t *testing.T) {
 	dir := t.TempDir()
 	m, err := Create(t.Context(), filepath.Join(dir, "coffer.toml"), &config.User{StateDir: filepath.Join(dir, "state"), CacheDir: filepath.Join(dir, "cache"),
 		Targets: []config.Target{{Name: "nas", Path: filepath.Join(dir, "nas")}}}, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()})
+	if err == nil {
+		m, err = Open(m.File, Options{}) // Create has opened the folder below the share
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

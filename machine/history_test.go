@@ -31,7 +31,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 		_, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "s", Paths: []string{source}})
 		must(err)
 	}
-	must(os.RemoveAll(filepath.Join(target, "repo/packs")))
+	must(os.RemoveAll(filepath.Join(target, "packs")))
 	r, err = backup.Open(conf)
 	must(err)
 	h := History{Repo: r}

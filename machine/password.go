@@ -55,7 +55,7 @@ func (m *Machine) cardOnDisk(ctx context.Context) (client.Card, error) {
 		if t.URL != "" {
 			continue
 		}
-		if card, err := keyring.LoadCard(ctx, t.bucket); err == nil {
+		if card, err := keyring.FindCard(ctx, t.bucket); err == nil {
 			return card, nil
 		}
 	}

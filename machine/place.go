@@ -118,8 +118,9 @@ func drives(path string) []string {
 
 // hasBackups reports whether a folder is a target. Names in a target may end with "=".
 func hasBackups(path string) bool {
-	file := filepath.Join(path, keyring.ProfileName)
-	return exists(file) || exists(file+"=")
+	file := filepath.Join(path, keyring.TargetName)
+	repositories, _ := fs.Glob(os.DirFS(path), "repo/"+strings.Repeat("[0-9a-f]", 32))
+	return exists(file) || exists(file+"=") || len(repositories) > 0
 }
 
 // targetName keeps the characters that a name may have.

@@ -29,15 +29,22 @@ func OpenStorage(ctx context.Context, t config.Target) (open.Storage, error) {
 	return open.Bucket(ctx, c)
 }
 
-// FindBackups returns the public description of the backups at a target that is not set up on
-// this machine. [keyring.ErrNoStore] means that there are none.
-func FindBackups(ctx context.Context, t config.Target) (keyring.Profile, error) {
+// FindBackups describes the newest repository at a target that is not set up on this machine. If there are keys, one
+// of them must open a repository. The errors are those of [keyring.Find].
+func FindBackups(ctx context.Context, t config.Target, keys ...seal.Key) (keyring.Profile, error) {
 	b, err := OpenStorage(ctx, t)
 	if err != nil {
 		return keyring.Profile{}, err
 	}
 	defer b.Close()
-	return keyring.LoadProfile(ctx, b)
+	all, err := keyring.List(ctx, b)
+	if err == nil && len(keys) > 0 {
+		_, err = keyring.Find(ctx, b, keys...)
+	}
+	if err != nil {
+		return keyring.Profile{}, err
+	}
+	return all[0], nil
 }
 
 // Recovery sets up a new machine that continues existing backups. It has the key, but no settings yet.
@@ -49,7 +56,7 @@ type Recovery struct {
 	file     string
 	settings *config.User
 	key      seal.Key
-	profile  keyring.Profile // of the target
+	target   seal.StoreID
 	secrets  map[string]bool // names of the secret files that importSettings has written
 }
 
@@ -61,7 +68,7 @@ func OpenRecovery(ctx context.Context, file string, settings *config.User, key s
 		return nil, err
 	}
 	t := &Target{Target: whole.Targets[0]}
-	repo, p, err := OpenBackups(ctx, t.Target, key)
+	repo, id, err := OpenBackups(ctx, t.Target, key)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
@@ -73,7 +80,7 @@ func OpenRecovery(ctx context.Context, file string, settings *config.User, key s
 	if len(all) == 0 { // if some backups can be read, ignore the damaged ones
 		return nil, cmp.Or(err, fmt.Errorf("%s: %w", t.Name, ErrNoBackups))
 	}
-	return &Recovery{Machines: t.machines(repo, all), stolen: stolen, file: file, settings: settings, key: key, profile: p, secrets: make(map[string]bool)}, nil
+	return &Recovery{Machines: t.machines(repo, all), stolen: stolen, file: file, settings: settings, key: key, target: id, secrets: make(map[string]bool)}, nil
 }
 
 // Replace lets this machine continue the backups of h, which is one of r.Machines. The settings come from the newest
@@ -145,18 +152,14 @@ func (r *Recovery) Finish() error { return config.WriteUser(r.file, r.settings) 
 // establish prepares this machine for backups that exist. The first target must answer.
 func (r *Recovery) establish(ctx context.Context, settings *config.User) (*Machine, error) {
 	first := settings.Targets[0].Name
-	return establish(r.file, settings, r.key, func(t *Target) (keyring.Profile, error) {
-		if err := os.RemoveAll(t.stateDir()); err != nil { // an earlier, interrupted recovery may have had another target of this name
-			return keyring.Profile{}, err
+	return establish(r.file, settings, []seal.Key{r.key}, func(t *Target) (p keyring.Profile, err error) {
+		if err := os.RemoveAll(t.stateDir()); err != nil || t.Name != first { // an earlier, interrupted recovery may have had another target of this name
+			return p, err
 		}
-		p, err := t.Profile(ctx)
-		if err == nil {
-			err = p.Verify(r.key.Keys(p.Store))
+		if p, err = keyring.LoadProfile(ctx, t.bucket, r.key.Repository(r.target), t.m.Settings.Host); err != nil {
+			return p, err
 		}
-		if t.Name != first {
-			return p, nil // perhaps the disk is unplugged, or still has an older key; the setup can go on without it
-		}
-		return p, err
+		return p, t.remember(r.target)
 	})
 }
 
@@ -238,20 +241,17 @@ func (h *History) Sources() (all []string) {
 	return all
 }
 
-// OpenBackups opens the backups at a target that is not set up on this machine. key must be their key.
-func OpenBackups(ctx context.Context, t config.Target, key seal.Key) (*backup.Repo, keyring.Profile, error) {
+// OpenBackups opens the backups of a key at a target that is not set up on this machine. It also returns the id of the
+// target.
+func OpenBackups(ctx context.Context, t config.Target, key seal.Key) (_ *backup.Repo, id seal.StoreID, err error) {
 	b, err := OpenStorage(ctx, t)
 	if err != nil {
-		return nil, keyring.Profile{}, err
+		return nil, id, err
 	}
-	p, err := keyring.LoadProfile(ctx, b)
-	keys := key.Keys(p.Store)
-	if err == nil {
-		err = p.Verify(keys)
+	if id, err = keyring.Find(ctx, b, key); err != nil {
+		return nil, id, errors.Join(err, b.Close())
 	}
-	if err != nil {
-		return nil, p, errors.Join(err, b.Close())
-	}
-	repo, err := backup.Open(backup.Config{Bucket: b, Folder: p.Folder(), Keys: keys})
-	return repo, p, err
+	keys := key.Repository(id)
+	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys})
+	return repo, id, err
 }

@@ -25,15 +25,12 @@ func remember(ctx context.Context, targets []*Target, host string, found []*Hist
 
 // remembered returns the backups of a target from the cache of this machine, without a request.
 func (t *Target) remembered(ctx context.Context, host string) (*History, error) {
-	p := t.knownProfile()
-	if p == nil {
-		return nil, upstream.ErrUnavailable
-	}
-	keys, err := t.Keys()
+	s := t.state()
+	keys, err := t.keyOf(s.ID, s.Using)
 	if err != nil {
 		return nil, err
 	}
-	c := t.config(*p, keys)
+	c := t.config(keys)
 	c.Bucket = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
 	repo, err := backup.Open(c)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"coffer/internal/config"
+	"coffer/seal"
 )
 
 // secretsFolder is next to the settings file. It contains a file for each secret that the settings need.
@@ -29,8 +30,8 @@ func (m *Machine) exportSettings() []byte {
 	}
 	saved := savedSettings{Settings: string(text), Secrets: make(map[string]string), Stores: make(map[string]string)}
 	for _, t := range m.targets {
-		if p := t.knownProfile(); p != nil {
-			saved.Stores[t.Name] = p.Store.String()
+		if id := t.state().ID; id != (seal.StoreID{}) {
+			saved.Stores[t.Name] = id.String()
 		}
 	}
 	dir := filepath.Join(filepath.Dir(m.File), secretsFolder)
@@ -70,11 +71,7 @@ func (r *Recovery) importSettings(raw []byte) (u *config.User, missing []config.
 			err = errors.Join(err, SaveSecret(file, path, secret))
 		}
 	}
-	ids := []string{r.profile.Store.String()}
-	for _, id := range r.profile.Earlier {
-		ids = append(ids, id.String())
-	}
-	same := slices.IndexFunc(u.Targets, func(t config.Target) bool { return slices.Contains(ids, saved.Stores[t.Name]) })
+	same := slices.IndexFunc(u.Targets, func(t config.Target) bool { return saved.Stores[t.Name] == r.target.String() })
 	if same < 0 { // the target was added after the backup
 		same = slices.IndexFunc(u.Targets, func(t config.Target) bool {
 			return t.URL == found.URL && t.Disk == found.Disk && t.Path == found.Path

@@ -33,18 +33,24 @@ var (
 // Create sets this computer up with a new key. It creates the targets of the settings. It writes the settings file
 // last, so a computer with this file is set up completely.
 func Create(ctx context.Context, file string, settings *config.User, key seal.Key, ways ...keyring.Method) (*Machine, error) {
-	m, err := establish(file, settings, key, func(t *Target) (keyring.Profile, error) {
-		return t.create(ctx, key, ways)
+	m, err := establish(file, settings, []seal.Key{key}, func(t *Target) (keyring.Profile, error) {
+		id, err := t.create(ctx, key)
+		return keyring.NewProfile(key.Repository(id), t.m.Settings.Host, time.Now(), ways...), err
 	})
 	if err != nil {
 		return nil, err
 	}
+	for _, t := range m.targets {
+		if err := t.SyncKey(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return m, config.WriteUser(file, settings)
 }
 
-// establish prepares everything except the settings file. It calls open for each target. open prepares the target, and
-// returns its profile. The machine keeps the profile of the first target.
-func establish(file string, settings *config.User, key seal.Key, open func(*Target) (keyring.Profile, error)) (*Machine, error) {
+// establish prepares everything except the settings file. keys begins with the newest key. establish calls open for
+// each target. open prepares the target, and returns its profile. The machine keeps the profile of the first target.
+func establish(file string, settings *config.User, keys []seal.Key, open func(*Target) (keyring.Profile, error)) (*Machine, error) {
 	if _, err := os.Lstat(file); err == nil {
 		return nil, fmt.Errorf("%w: %s", ErrSetUp, file)
 	}
@@ -56,10 +62,10 @@ func establish(file string, settings *config.User, key seal.Key, open func(*Targ
 	case errors.Is(err, keyring.ErrNoStore):
 	case err != nil: // for example, the folder belongs to root, who has interrupted a recovery
 		return nil, err
-	case p.Verify(key.Keys(p.Store)) != nil: // an interrupted setup would have left the same key
+	case !slices.ContainsFunc(keys, p.Describes): // an interrupted setup would have left the same key
 		return nil, upstream.WithHint(fmt.Errorf("%s contains another key", whole.StateDir), "If you do not need that key, rename the folder.")
 	}
-	m, err := New(file, whole, keyring.NewRing(keyring.Profile{}), Options{})
+	m, err := New(file, whole, new(keyring.Ring), Options{})
 	if err != nil {
 		return nil, err
 	}
@@ -71,60 +77,60 @@ func establish(file string, settings *config.User, key seal.Key, open func(*Targ
 		if i > 0 {
 			continue
 		}
-		m.Ring = keyring.NewRing(p)
-		if err := m.Ring.Unlock(key); err != nil {
+		if err := keyring.Save(whole.StateDir, p, keys...); err != nil {
 			return nil, err
 		}
-		if err := keyring.Save(whole.StateDir, p, key); err != nil {
+		if m.Ring, err = keyring.Load(whole.StateDir); err != nil {
 			return nil, err
 		}
 	}
 	return m, nil
 }
 
-// create creates the folder or bucket, and an empty repository in it. If there are backups that key opens, it keeps
-// them.
-func (t *Target) create(ctx context.Context, key seal.Key, ways []keyring.Method) (keyring.Profile, error) {
+// create creates the folder or bucket, and returns the id of the target. If there are backups that one of the keys
+// opens, it keeps them.
+func (t *Target) create(ctx context.Context, keys ...seal.Key) (id seal.StoreID, err error) {
 	c, err := open.FromConfig(t.Target, t.m.limits)
 	if err != nil {
-		return keyring.Profile{}, err
+		return id, err
 	}
 	c.Create = true
 	b, err := open.Bucket(ctx, c)
 	if err != nil {
-		return keyring.Profile{}, err
+		return id, err
 	}
 	defer b.Close()
-	p := keyring.NewProfile(key, t.m.Settings.Host, time.Now(), ways...)
-	err = keyring.CreateProfile(ctx, b, p)
-	if errors.Is(err, keyring.ErrStoreExists) {
-		if p, err = keyring.LoadProfile(ctx, b); err == nil && p.Verify(key.Keys(p.Store)) != nil {
-			return p, ErrOthersBackups
+	if id, err = findTarget(ctx, b, keys); errors.Is(err, keyring.ErrNoStore) {
+		id = seal.NewStoreID()
+		if err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true}); errors.Is(err, upstream.ErrExists) {
+			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil { // another machine was faster
+				id = there
+			}
+			err = nil
 		}
 	}
 	if err != nil {
-		return p, err
+		return id, err
 	}
 	for _, other := range t.m.targets {
-		if known := other.knownProfile(); other.Name != t.Name && known != nil && known.Store == p.Store {
-			return p, fmt.Errorf("%w %q", ErrCopy, other.Name)
+		if other.Name != t.Name && other.state().ID == id {
+			return id, fmt.Errorf("%w %q", ErrCopy, other.Name)
 		}
 	}
-	if known := t.knownProfile(); known != nil && !known.SameTarget(p) { // a removed target had the same name
+	if t.state().ID != id { // a removed target may have had the same name
 		if err := os.RemoveAll(t.stateDir()); err != nil {
-			return p, err
+			return id, err
 		}
 	}
-	t.findState(p)
 	t.explain()
-	return p, t.follow(p)
+	return id, t.remember(id)
 }
 
 // AddTarget creates a target with the key of this machine, and adds it to the settings.
 func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
+	own, read := m.Ring.All()
+	if len(own) == 0 {
+		return keyring.ErrLocked
 	}
 	next := *m.Settings
 	next.Targets = append(slices.Clone(m.Settings.Targets), c)
@@ -139,8 +145,11 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	if err := m.apart(&t.Target); err != nil {
 		return err
 	}
-	if _, err := t.create(ctx, key, m.Ring.Profile().Methods); err != nil {
+	if _, err := t.create(ctx, slices.Concat(own, read)...); err != nil {
 		return fmt.Errorf("%s: %w", c.Name, err)
+	}
+	if err := t.SyncKey(ctx); err != nil {
+		return err
 	}
 	return config.Add(m.File, &config.User{Targets: []config.Target{c}})
 }

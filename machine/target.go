@@ -2,17 +2,21 @@ package machine
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/backup"
 	"coffer/internal/config"
+	"coffer/internal/durable"
+	"coffer/internal/flock"
 	"coffer/internal/human"
 	"coffer/internal/telemetry"
 	"coffer/keyring"
@@ -32,11 +36,10 @@ type Target struct {
 
 	opening sync.Mutex // held by Open, also during requests; lock it before mu
 
-	mu      sync.Mutex       // never held during a request; protects the fields below
-	profile *keyring.Profile // cached by knownProfile
-	read    fs.FileInfo      // the file of profile
-	keys    *seal.Keys       // cached by Keys
-	repo    *backup.Repo
+	mu           sync.Mutex // never held during a request; protects the fields below
+	repo         *backup.Repo
+	repoID       seal.StoreID
+	endpointKeys *seal.Keys // cached by EndpointKeys
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
@@ -64,110 +67,112 @@ func (t *Target) stateDir() string {
 	return filepath.Join(t.m.Settings.StateDir, targetsFolder, t.Name)
 }
 
-// Profile returns the public description of the target. If this machine has a copy of it, Profile sends no request.
-// [keyring.ErrNoStore] means that the target was never set up.
-func (t *Target) Profile(ctx context.Context) (keyring.Profile, error) {
-	if p := t.knownProfile(); p != nil {
-		return *p, nil
-	}
-	p, err := keyring.LoadProfile(ctx, t.bucket)
-	if err != nil {
-		return p, fmt.Errorf("%s: %w", t.Name, err)
-	}
-	t.findState(p)
-	if known := t.knownProfile(); known != nil { // another machine may have replaced the key since
-		return *known, nil
-	}
-	return p, t.SaveProfile(p)
+// targetState is what this machine knows about a target. IDs are zero while they are unknown.
+type targetState struct {
+	ID       seal.StoreID `json:"id"`
+	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
+	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 }
 
-// knownProfile returns this machine's copy of the profile; nil if there is none. It reads the file again if it has
-// changed, because another process may have replaced the key.
-func (t *Target) knownProfile() *keyring.Profile {
-	file, err := os.Stat(filepath.Join(t.stateDir(), keyring.ProfileName))
+// stateFile is in the state folder of a target, and contains its targetState.
+const stateFile = "target.json"
+
+// readState returns the state in the folder dir. A damaged file counts as lost.
+func readState(dir string) (s targetState) {
+	raw, _ := os.ReadFile(filepath.Join(dir, stateFile))
+	if json.Unmarshal(raw, &s) != nil {
+		return targetState{}
+	}
+	return s
+}
+
+func (t *Target) state() targetState { return readState(t.stateDir()) }
+
+// update changes the state of the target. Other processes may do the same.
+func (t *Target) update(change func(*targetState)) error {
+	file := filepath.Join(t.stateDir(), stateFile)
+	if err := durable.MkdirAll(t.stateDir(), 0o700); err != nil {
+		return err
+	}
+	unlock, err := flock.Lock(file + ".lock")
 	if err != nil {
+		return err
+	}
+	defer unlock()
+	before := t.state()
+	s := before
+	if change(&s); s == before {
 		return nil
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.profile == nil || !os.SameFile(file, t.read) || !file.ModTime().Equal(t.read.ModTime()) {
-		p, err := keyring.ReadProfile(t.stateDir())
-		if err != nil {
-			return nil
-		}
-		t.profile, t.read = &p, file
+	raw, err := json.Marshal(s)
+	if err != nil {
+		return err
 	}
-	return t.profile
+	return durable.WriteFile(file, raw, 0o600)
 }
 
-// SaveProfile keeps a copy of the target's profile on this machine.
-func (t *Target) SaveProfile(p keyring.Profile) error { return keyring.SaveProfile(t.stateDir(), p) }
+// id returns the id of the target. It sends requests only the first time. [keyring.ErrNoStore] means that the target
+// was never set up.
+func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
+	if id := t.state().ID; id != (seal.StoreID{}) {
+		return id, nil
+	}
+	own, read := t.m.Ring.All()
+	if len(own) == 0 {
+		return seal.StoreID{}, keyring.ErrLocked
+	}
+	id, err := findTarget(ctx, t.bucket, slices.Concat(own, read))
+	if err != nil {
+		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(err))
+	}
+	return id, t.remember(id)
+}
 
-// findState moves the state folder of the target here if the target had another name in the settings. Otherwise, this
-// machine would not know which key the target had. now describes the target.
-func (t *Target) findState(now keyring.Profile) {
+// findTarget returns the id of the target b. If it has repositories, one of the keys must open one.
+func findTarget(ctx context.Context, b upstream.Bucket, keys []seal.Key) (seal.StoreID, error) {
+	id, err := keyring.Find(ctx, b, keys...)
+	switch {
+	case errors.Is(err, keyring.ErrNoStore):
+		return keyring.LoadTarget(ctx, b)
+	case errors.Is(err, seal.ErrKey):
+		return id, ErrOthersBackups
+	}
+	return id, err
+}
+
+// remember saves the id of the target. If the target had another name in the settings, remember moves its state folder
+// here. Otherwise, this machine would not know which key the target has.
+func (t *Target) remember(id seal.StoreID) error {
 	all := filepath.Join(t.m.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
-		p, err := keyring.ReadProfile(filepath.Join(all, d.Name()))
-		if _, unused := t.m.Target(d.Name()); err == nil && unused != nil && p.SameTarget(now) {
-			_ = os.Rename(filepath.Join(all, d.Name()), t.stateDir()) // after an error, the profile is read from the target again
+		if _, unused := t.m.Target(d.Name()); unused != nil && readState(filepath.Join(all, d.Name())).ID == id {
+			_ = os.Rename(filepath.Join(all, d.Name()), t.stateDir()) // after an error, the target is asked again
 		}
 	}
+	return t.update(func(s *targetState) { s.ID = id })
 }
 
-// Keys returns the keys of the target, which depend on its id. The error is [keyring.ErrLocked]
-// while the key is locked.
-func (t *Target) Keys() (*seal.Keys, error) {
-	p := t.knownProfile()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.keys != nil && (p == nil || t.keys.Store() == p.Store) {
-		return t.keys, nil
-	}
-	if t.m.Locked() {
-		return nil, keyring.ErrLocked
-	}
-	if p == nil {
-		return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
-	}
-	keys, err := t.m.keysOf(*p)
-	if errors.Is(err, seal.ErrKey) { // perhaps the target still has an old key, and the machine that replaced this key was lost
-		err = upstream.WithHint(err, fmt.Sprintf("Stop using it: coffer target remove %s\nThen copy its backups with their paper key: coffer import PLACE --paper-key FILE", human.ShellWord(t.Name)))
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", t.Name, err)
-	}
-	t.keys = keys
-	return keys, nil
-}
-
-// Open returns the repository of the target. It stays open until [Machine.Lock].
+// Open returns the repository that backups go to. It stays open until [Machine.Lock].
 func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 	if t.m.Locked() {
 		return nil, keyring.ErrLocked
 	}
 	t.opening.Lock()
 	defer t.opening.Unlock()
-	if err := t.identify(ctx); err != nil {
-		return nil, err
-	}
-	p, err := t.Profile(ctx)
+	id, err := t.identify(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := t.Keys()
+	keys, err := t.reach(ctx, id, t.state().Using)
 	if err != nil {
 		return nil, err
 	}
-	if keys.Store() != p.Store {
-		return nil, fmt.Errorf("%s has just got a new key: %w", t.Name, upstream.ErrUnavailable)
-	}
-	if repo := t.opened(); repo != nil && repo.Store() == p.Store {
+	if repo := t.opened(keys.Store()); repo != nil {
 		return repo, nil
 	}
 	t.metrics.End()
-	c := t.config(p, keys)
+	c := t.config(keys)
 	c.Metrics = &t.metrics
 	repo, err := backup.Open(c)
 	if err != nil {
@@ -176,48 +181,47 @@ func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.keys != keys { // the key was locked meanwhile
+	if t.m.Locked() {
 		return nil, keyring.ErrLocked
 	}
-	t.repo = repo
+	t.repo, t.repoID = repo, keys.Store()
 	return repo, nil
 }
 
-func (t *Target) config(p keyring.Profile, keys *seal.Keys) backup.Config {
-	return backup.Config{Bucket: t.bucket, Folder: p.Folder(), Keys: keys, CacheDir: t.cacheDir(p.Store), StateDir: t.m.Settings.StateDir,
+func (t *Target) config(keys *seal.Keys) backup.Config {
+	return backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, CacheDir: t.cacheDir(keys.Store()), StateDir: t.m.Settings.StateDir,
 		Log: t.m.options.Log.Named("backup")}
-}
-
-// openRepository opens the repository that p describes. While the key is being replaced, a target has two repositories.
-func (t *Target) openRepository(p keyring.Profile) (*backup.Repo, error) {
-	keys, err := t.m.keysOf(p)
-	if err != nil {
-		return nil, err
-	}
-	return backup.Open(t.config(p, keys))
 }
 
 // ErrOtherTarget means that a different target is now at the address of a target.
 var ErrOtherTarget = errors.New("this folder or bucket contains another target")
 
-// identify returns an error if a different target is now at the address. Backups there would be encrypted for the old
-// target, and a new machine could not open them.
-func (t *Target) identify(ctx context.Context) error {
-	p, err := t.Profile(ctx)
+// identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
+// lost or changed, and repair is set, identify restores it.
+func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error) {
+	id, err := t.id(ctx)
 	if err != nil {
-		return err
+		return id, err
 	}
-	now, err := t.currentProfile(ctx)
-	switch {
-	case errors.Is(err, upstream.ErrUnavailable):
-		return fmt.Errorf("%s: %w", t.Name, err)
-	case err == nil && now.Store != p.Store:
-		err = t.follow(now)
-		if err != nil {
-			return fmt.Errorf("%s: %w", t.Name, err)
+	there, err := keyring.LoadTarget(ctx, t.bucket)
+	if err == nil && there == id {
+		return id, nil
+	}
+	if err = t.explainMissing(err); err == nil { // the backups prove more than this public file
+		own, _ := t.m.Ring.All()
+		if found, _ := keyring.Find(ctx, t.bucket, own...); found != id {
+			err = ErrOtherTarget
 		}
+	} else if !errors.Is(err, upstream.ErrUnavailable) && (!repair || errors.Is(err, keyring.ErrNoStore)) {
+		err = nil // a damaged file must not stop backups
 	}
-	return nil // a damaged profile must not stop backups
+	if err == nil && repair {
+		err = keyring.SaveTarget(ctx, t.bucket, id, upstream.PutOptions{Reserve: true})
+	}
+	if err != nil {
+		err = fmt.Errorf("%s: %w", t.Name, err)
+	}
+	return id, err
 }
 
 // explainMissing returns a clearer error than err if the folder of the target does not exist. err is the result of a
@@ -241,9 +245,13 @@ func (t *Target) cacheDir(id seal.StoreID) string {
 	return filepath.Join(t.m.Settings.CacheDir, id.String())
 }
 
-func (t *Target) opened() *backup.Repo {
+// opened returns the repository with this id if it is open, or nil.
+func (t *Target) opened(id seal.StoreID) *backup.Repo {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.repoID != id {
+		return nil
+	}
 	return t.repo
 }
 
@@ -251,7 +259,7 @@ func (t *Target) opened() *backup.Repo {
 func (t *Target) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.repo, t.keys = nil, nil
+	t.repo, t.endpointKeys = nil, nil
 }
 
 // Kind returns "disk", "folder", "bucket" or "server".

@@ -67,39 +67,27 @@ func (m *Machine) KeepCard(ctx context.Context, v *client.Client, card client.Ca
 	}))
 }
 
-// saveCard stores the card on a disk, unless the settings forbid it or the disk still has an older key.
+// saveCard stores the card on a disk, unless the settings forbid it.
 func (t *Target) saveCard(ctx context.Context, card client.Card) error {
-	if t.URL != "" || t.m.Settings.Vault.CardApart || !t.hasKey() {
+	if t.URL != "" || t.m.Settings.Vault.CardApart {
 		return nil
 	}
-	return keyring.SaveCard(ctx, t.bucket, card)
+	repo, err := t.newestFolder(ctx)
+	if err != nil {
+		return err
+	}
+	return keyring.SaveCard(ctx, repo, card)
 }
 
 // AddWay adds a way to open the backups, such as a password, to the public description of each connected target.
 func (m *Machine) AddWay(ctx context.Context, way keyring.Method) error {
-	keys, err := m.Ring.Keys()
+	key, err := m.Ring.Key()
 	if err != nil {
 		return err
 	}
-	p, err := m.Ring.Profile().WithMethod(keys, way)
-	if err == nil {
-		err = keyring.SaveProfile(m.Settings.StateDir, p)
-	}
-	if err == nil {
-		err = m.Ring.Reload(m.Settings.StateDir)
-	}
+	err = m.Ring.Merge(key, m.Ring.Profile().With(way))
 	for _, t := range m.targets {
-		if _, e := t.Profile(ctx); e != nil || !t.hasKey() { // ReplaceKey will add the way
-			continue
-		}
-		keys, e := t.Keys()
-		if e == nil {
-			p, e = keyring.UpdateProfile(ctx, t.bucket, keys, way)
-		}
-		if e == nil {
-			e = t.SaveProfile(p)
-		}
-		if !errors.Is(e, upstream.ErrUnavailable) {
+		if e := t.SyncKey(ctx); !errors.Is(e, upstream.ErrUnavailable) {
 			err = errors.Join(err, e)
 		}
 	}
@@ -140,7 +128,7 @@ func FindCard(ctx context.Context, t config.Target) (client.Card, error) {
 		return client.Card{}, err
 	}
 	defer b.Close()
-	return keyring.LoadCard(ctx, b)
+	return keyring.FindCard(ctx, b)
 }
 
 // Card returns the card, and stores it on connected disks. The daily check stores it on the others. If renew is set,

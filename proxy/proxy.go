@@ -36,7 +36,6 @@ type Keys interface {
 type Config struct {
 	Bucket   upstream.ObjectStore // required: where the encrypted objects are stored
 	Keys     Keys                 // required
-	HoldKey  objects.HoldKey      // nil: nobody replaces the key
 	Term     objects.Term         // nil: nobody else writes to Bucket
 	StateDir string               // required: folder for the index and the spool
 	Access   []AccessKey          // keys of programs; see SetAccess
@@ -171,26 +170,12 @@ func (p *Proxy) openStore(keys *seal.Keys) error {
 	}
 	s, err := objects.Open(p.ending, objects.Config{
 		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir,
-		Log: p.log, Now: func() time.Time { return p.now() }, HoldKey: p.holdKey(), Term: p.config.Term,
+		Log: p.log, Now: func() time.Time { return p.now() }, Term: p.config.Term,
 	})
 	if err == nil {
 		p.open.Store(s)
 	}
 	return err
-}
-
-// holdKey returns [Config.HoldKey] with an error that tells clients to try again later.
-func (p *Proxy) holdKey() objects.HoldKey {
-	hold := p.config.HoldKey
-	if hold == nil {
-		return nil
-	}
-	return func(keys *seal.Keys) (release func(), err error) {
-		if release, err = hold(keys); err != nil {
-			err = s3.ErrServiceUnavailable.WithMessage("The backup key is being replaced. Try again in a few minutes.").WithCause(err)
-		}
-		return release, err
-	}
 }
 
 // close closes the store. It cannot be opened again.

@@ -62,8 +62,8 @@ func (Key) Format(f fmt.State, _ rune) { io.WriteString(f, "seal.Key(hidden)") }
 // MarshalJSON hides the secret.
 func (Key) MarshalJSON() ([]byte, error) { return []byte(`"seal.Key(hidden)"`), nil }
 
-// StoreID is the random, public id of a target. Each target has its own keys, which are derived from the backup key and
-// this id.
+// StoreID is the public id of a target, or of a repository there. Each repository has its own keys, which are derived
+// from the backup key and its id.
 type StoreID [16]byte
 
 // NewStoreID returns a random id.
@@ -132,6 +132,27 @@ func (k Key) Keys(store StoreID) *Keys {
 	return &Keys{func() *secrets { return s }}
 }
 
+// Repository derives the keys of this key's repository at a target. Its id is the encrypted id of the target. So
+// machines with the same key agree on it without a request, and [Keys.Target] needs no file.
+func (k Key) Repository(target StoreID) *Keys {
+	var id StoreID
+	k.Keys(id).idCipher().Encrypt(id[:], target[:])
+	return k.Keys(id)
+}
+
+// Target is the inverse of [Key.Repository].
+func (k *Keys) Target() StoreID {
+	id := k.Store()
+	k.idCipher().Decrypt(id[:], id[:])
+	return id
+}
+
+func (k *Keys) idCipher() cipher.Block {
+	key := k.DeriveShared("repository v1")
+	c, _ := aes.NewCipher(key[:]) // fails only for a key of another size
+	return c
+}
+
 // expand derives one key. Use each info for only one purpose.
 func (s *secrets) expand(info string) [32]byte { return expand(s.prk, info) }
 
@@ -167,7 +188,7 @@ func (fresh) Read(b []byte) (int, error) {
 // ID returns the public id of the backup key at this target. It reveals nothing about the key.
 func (k *Keys) ID() [8]byte { return k.secrets().id }
 
-// Store returns the id of the target.
+// Store returns the id of the repository.
 func (k *Keys) Store() StoreID { return k.secrets().store }
 
 // Derive returns a key for another package. Use each label for only one purpose, and add it to the list in FORMAT.md.

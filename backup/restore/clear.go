@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"encoding/hex"
 	"errors"
 
 	"coffer/backup/osfs"
@@ -110,7 +109,6 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 // isTarget reports whether a directory contains backups. file is the name of the file that identifies
 // a target.
 func (x *restorer) isTarget(d *osfs.Dir, file string) bool {
-	id := x.st.KeyID()
 	b, err := d.ReadSmall(file, 1<<20)
-	return err == nil && osfs.IsTarget(b, []string{hex.EncodeToString(id[:])})
+	return err == nil && osfs.IsTarget(b, []string{x.st.Target()})
 }

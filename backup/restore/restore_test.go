@@ -301,9 +301,9 @@ func TestExactAndDiscard(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"kept": "saved", "dir/kept": "saved", "config": "saved"})
 	f.backup()
-	id := f.st.KeyID()
+	id := f.st.Target()
 	before := map[string]string{"kept": "mine", "dir/kept": "saved", "dir/new": "mine", "dir2/new": "mine", "config": "newer", "state/key": "secret",
-		"backups/coffer.json": fmt.Sprintf(`{"id":"%x"}`, id), "backups/repo/pack": "x"}
+		"backups/coffer.json": fmt.Sprintf(`{"id":"%s"}`, id), "backups/repo/pack": "x"}
 	f.write(before)
 	own := func(o *Options) { o.Own = []string{f.dir + "/config", f.dir + "/state", f.dir + "/absent"} }
 	rep := f.restore(own, func(o *Options) { o.Exact, o.Discard = true, true })

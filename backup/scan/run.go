@@ -6,7 +6,6 @@ package scan
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"maps"
 	"slices"
@@ -129,8 +128,7 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	n := newRun(&o)
 	n.st = st
-	id := st.KeyID()
-	o.Targets = append(slices.Clone(o.Targets), hex.EncodeToString(id[:]))
+	o.Targets = append(slices.Clone(o.Targets), st.Target())
 	n.prev = local.OpenTrees(o.Trees, st.Sum)
 	n.next = local.NewTreeWriter(o.Trees)
 	n.w = st.NewWriter(ctx)

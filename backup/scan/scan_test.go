@@ -300,13 +300,13 @@ func TestDiskIsUnpluggedMeanwhile(t *testing.T) {
 // device.
 func TestTargetInside(t *testing.T) {
 	f := newFixture(t)
-	id := f.st.KeyID()
+	id := f.st.Target()
 	f.write("photo", "smile")
-	f.write("media/disk/coffer.json", fmt.Sprintf(`{"key_id":"%x"}`, id))
+	f.write("media/disk/coffer.json", fmt.Sprintf(`{"key_id":"%s"}`, id))
 	f.write("media/disk/repo/pack", "sealed")
 	store, err := folder.Create(filepath.Join(f.src, "third")) // as it is on a disk
 	must(t, err)
-	profile := fmt.Sprintf(`{"key_id":"%x"}`, id)
+	profile := fmt.Sprintf(`{"key_id":"%s"}`, id)
 	_, err = store.Put(t.Context(), "coffer.json", strings.NewReader(profile), int64(len(profile)), upstream.PutOptions{})
 	must(t, err)
 	f.write("second/coffer.json", `{"key_id": "0123456789abcdef"}`)

@@ -29,11 +29,10 @@ import (
 
 // The folders of a repository.
 const (
-	Root        = "repo/"
-	PackDir     = Root + "packs/"
-	IndexDir    = Root + "index/"
-	SnapshotDir = Root + "snapshots/"
-	RemovalDir  = Root + "removals/"
+	PackDir     = "packs/"
+	IndexDir    = "index/"
+	SnapshotDir = "snapshots/"
+	RemovalDir  = "removals/"
 )
 
 // The errors that callers branch on.
@@ -288,9 +287,6 @@ func (s *Store) KeepOnly(kind string, names []pack.Name) {
 	}
 }
 
-// ID returns the id of the target.
-func (s *Store) ID() seal.StoreID { return s.keys.Store() }
-
-// KeyID returns the public id of the keys. coffer.json contains it, so that coffer recognises a target
-// wherever it is mounted.
-func (s *Store) KeyID() [8]byte { return s.keys.ID() }
+// Target returns the id of the target. coffer.json contains it, so that coffer recognises a target wherever it is
+// mounted.
+func (s *Store) Target() string { return s.keys.Target().String() }

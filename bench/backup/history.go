@@ -90,7 +90,8 @@ func (h *history) coffer(ctx context.Context) error {
 	}
 	raw := key.Bytes()
 	child := strings.Join([]string{target, filepath.Join(h.r.dir, "history-cache"), h.source, hex.EncodeToString(raw[:]), ring.Profile().Store.String()}, "\n")
-	env := append(os.Environ(), "COFFER_TEST_BACKUP_CHILD="+child, fmt.Sprint("COFFER_TEST_BACKUP_HISTORY=", historySnapshots-1))
+	env := append(os.Environ(), "COFFER_TEST_BACKUP_CHILD="+child, "COFFER_TEST_BACKUP_FOLDER="+keyring.Folder(ring.Profile().Store),
+		fmt.Sprint("COFFER_TEST_BACKUP_HISTORY=", historySnapshots-1))
 	if _, _, err = bench.Run(ctx, env, program); err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/upstream"
 	"coffer/upstream/folder"
 	"coffer/vault/client"
 )
@@ -72,22 +73,24 @@ func (r *restorer) run(ctx context.Context) error {
 		return fmt.Errorf("there are no backups in %s. Name their folder with -from FOLDER: %w", *from, err)
 	}
 	defer bucket.Close()
-	profile, err := keyring.LoadProfile(ctx, bucket)
+	profiles, err := keyring.List(ctx, bucket)
 	if err != nil {
 		return err
 	}
-	say("This disk has backups of %q.", profile.Host)
+	say("This disk has backups%s.", profiles[0].Of())
 	key, err := r.key(ctx, bucket, *paper)
 	if err != nil {
 		return err
 	}
-	keys := key.Keys(profile.Store)
-	if err := profile.Verify(keys); errors.Is(err, seal.ErrKey) {
-		return fmt.Errorf("this key does not open these backups: look for a paper from %s or later", profile.Created.Local().Format("2 January 2006"))
-	} else if err != nil {
+	target, err := keyring.Find(ctx, bucket, key)
+	if errors.Is(err, seal.ErrKey) {
+		return errors.New(strings.TrimSuffix(strings.ReplaceAll(upstream.Hint(err), "\n", " "), "."))
+	}
+	if err != nil {
 		return err
 	}
-	repo, err := backup.Open(backup.Config{Bucket: bucket, Folder: profile.Folder(), Keys: keys})
+	keys := key.Repository(target)
+	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys})
 	if err != nil {
 		return err
 	}
@@ -103,7 +106,7 @@ func (r *restorer) key(ctx context.Context, bucket *folder.Bucket, file string) 
 		}
 		return keyring.ParsePaper(string(text))
 	}
-	card, err := keyring.LoadCard(ctx, bucket)
+	card, err := keyring.FindCard(ctx, bucket)
 	if err != nil { // the paper key works without a card
 		return keyring.AskPaper("", r.ask)
 	}

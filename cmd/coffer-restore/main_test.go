@@ -36,7 +36,9 @@ func TestTyping(t *testing.T) {
 	}
 	defer b.Close()
 	card, err := client.ParseCard("127.0.0.1:1 7521-CE1D-1GXJ-3HNY")
-	err = errors.Join(err, keyring.CreateProfile(t.Context(), b, keyring.NewProfile(seal.NewKey(), "vm", time.Now())), keyring.SaveCard(t.Context(), b, card))
+	keys := seal.NewKey().Repository(seal.NewStoreID())
+	_, e := keyring.SyncProfile(t.Context(), b, keys, keyring.NewProfile(keys, "vm", time.Now()))
+	err = errors.Join(err, e, keyring.SaveCard(t.Context(), keyring.Repository(b, keys.Store()), card))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +131,7 @@ func TestDamagedCard(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if _, err := b.Put(t.Context(), "card.txt", strings.NewReader("?"), 1, upstream.PutOptions{}); err != nil {
+	if _, err := b.Put(t.Context(), keyring.Folder(seal.NewStoreID())+"card.txt", strings.NewReader("?"), 1, upstream.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	key := seal.NewKey()

@@ -57,8 +57,7 @@ func (a *app) backup(ctx context.Context, m *machine.Machine, paths []string, ke
 	}
 	q := daemon.BackupRequest{Keep: keep, Shrunk: len(paths) > 0}
 	results, err := a.backupByService(ctx, m.Settings, folders, q)
-	alone := errors.Is(err, daemon.ErrNotRunning)
-	if alone {
+	if errors.Is(err, daemon.ErrNotRunning) {
 		results, err = a.backupHere(ctx, m, folders, q)
 	}
 	if err != nil {
@@ -68,11 +67,6 @@ func (a *app) backup(ctx context.Context, m *machine.Machine, paths []string, ke
 	for _, t := range m.Targets() { // without the service, nothing else notices that a disk was plugged in
 		if text := t.CheckPrograms(); text != "" {
 			a.note("! %s", text)
-		}
-	}
-	if alone && slices.ContainsFunc(m.Targets(), (*machine.Target).NeedsKey) { // "coffer key replace" was not finished
-		if _, failed := a.replaceKeys(ctx, m); failed != nil {
-			a.printError(failed) // the exit status is that of the backup
 		}
 	}
 	return err

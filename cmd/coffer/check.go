@@ -10,6 +10,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/upstream"
 )
 
 // errDamaged means that a check has found damage. The check has already listed it.
@@ -82,8 +83,8 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 
 func (a *app) checkTarget(ctx context.Context, m *machine.Machine, t *machine.Target, f *checkFlags) (c checked, err error) {
 	c.Target = t.Name
-	if err := t.CheckProfile(ctx, f.repair); err != nil {
-		return c, fmt.Errorf("%s: %w", t.Name, err)
+	if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) { // a disk may be read-only
+		a.note("! %s", human.Sentence(err.Error()))
 	}
 	repo, err := t.Open(ctx)
 	if err != nil {

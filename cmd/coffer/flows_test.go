@@ -509,21 +509,27 @@ func TestCopyWithoutHiddenFiles(t *testing.T) {
 	other.sees("~/cake.md 2 versions, last today …", "find", "cake")
 }
 
-// A new machine needs coffer.json at the target. If this file is deleted or damaged, the next backup or check restores
-// it.
+// A paper key needs no public file. If they are deleted or damaged, the next backup or check restores them.
 func TestLostProfile(t *testing.T) {
 	p := ready(t)
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
 	for _, lose := range []func(string) error{os.Remove, func(file string) error { return os.Truncate(file, 0) }} {
 		for _, command := range []string{"backup", "check"} {
-			if err := lose(p.path("target/coffer.json=")); err != nil {
-				t.Fatal(err)
+			public, err := filepath.Glob(p.path("target/repo/*/key*"))
+			if err != nil || len(public) != 2 {
+				t.Fatal(public, err)
 			}
-			p.run(exitOK, command)
+			for _, file := range append(public, p.path("target/coffer.json=")) {
+				if err := lose(file); err != nil {
+					t.Fatal(err)
+				}
+			}
 			other := newPerson(t)
 			other.run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
 			other.sees("~/cake.md 1 version, last today …", "find", "cake")
+			p.run(exitOK, command)
+			other.run(exitOK, "check") // both machines agree on the id of the target
 		}
 	}
 	if err := errors.Join(os.Remove(p.path("target/coffer.json=")), os.RemoveAll(p.path("target/repo"))); err != nil {
@@ -769,7 +775,7 @@ func TestRestoreFromNewestTarget(t *testing.T) {
 	if err := os.Rename(p.path("target"), p.path("unplugged")); err != nil {
 		t.Fatal(err)
 	}
-	first, err := filepath.Glob(p.path("second/repo/snapshots/*"))
+	first, err := filepath.Glob(p.path("second/repo/*/snapshots/*"))
 	if err != nil || len(first) != 1 {
 		t.Fatal(first, err)
 	}
@@ -810,7 +816,7 @@ func TestSwappedDisks(t *testing.T) {
 	if got := p.run(exitFailed, "backup"); !strings.Contains(got, "contains another target") {
 		t.Errorf("got %s", got)
 	}
-	if made, err := filepath.Glob(p.path("target/repo/snapshots/*")); err != nil || len(made) > 0 {
+	if made, err := filepath.Glob(p.path("target/repo/*/snapshots/*")); err != nil || len(made) > 0 {
 		t.Errorf("the backup went to the wrong disk: %q, %v", made, err)
 	}
 }
@@ -935,7 +941,7 @@ func TestCheckOnTerminal(t *testing.T) {
 	p := ready(t)
 	p.write("cake.md", "butter")
 	p.run(exitOK, "backup")
-	snapshots, err := filepath.Glob(p.path("target/repo/snapshots/*"))
+	snapshots, err := filepath.Glob(p.path("target/repo/*/snapshots/*"))
 	if err != nil || len(snapshots) != 1 {
 		t.Fatalf("snapshots %q: %v", snapshots, err)
 	}
@@ -987,7 +993,7 @@ func TestRepairFromFiles(t *testing.T) {
 	p := ready(t)
 	p.write("letter", strings.Repeat("dear ", 10000))
 	p.run(exitOK, "backup")
-	packs, err := filepath.Glob(p.path("target/repo/packs/*/*"))
+	packs, err := filepath.Glob(p.path("target/repo/*/packs/*/*"))
 	if err != nil || len(packs) != 1 {
 		t.Fatalf("%q, %v", packs, err)
 	}
@@ -1066,7 +1072,7 @@ func TestImportIncomplete(t *testing.T) {
 	old, p := ready(t), ready(t)
 	old.write("letter", strings.Repeat("dear ", 10000))
 	old.run(exitOK, "backup")
-	packs, err := filepath.Glob(old.path("target/repo/packs/*/*"))
+	packs, err := filepath.Glob(old.path("target/repo/*/packs/*/*"))
 	if err != nil || len(packs) != 1 {
 		t.Fatalf("%q, %v", packs, err)
 	}
@@ -1119,5 +1125,47 @@ func TestForgetWithoutOneTarget(t *testing.T) {
 	}
 	if got := p.run(exitTemporary, "forget", "--now"); !strings.Contains(got, "second: 0 backups deleted, 1 backup kept") {
 		t.Error(got)
+	}
+}
+
+// Four machines have the same name and the same two targets. At both targets, each machine sees its own history. With
+// --from, it can choose another machine.
+func TestNamesakes(t *testing.T) {
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := ready(t)
+	if err := os.Mkdir(first.path("second"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	first.run(exitOK, "target", "add", first.path("second"))
+	first.write("letter", "1")
+	first.run(exitOK, "backup")
+	recovered := func() *person {
+		p := newPerson(t)
+		p.run(exitOK, "recover", "--yes", "--target", first.path("target"), "--paper-key", first.home+".key")
+		return p
+	}
+	heir, other := recovered(), recovered()
+	heir.write("letter", "22")
+	heir.run(exitOK, "backup")
+	other.write("letter", "333")
+	other.run(exitOK, "backup")
+	first.write("letter", "4444")
+	first.run(exitOK, "backup")
+	last := recovered() // replaces the first
+	if got := last.run(exitNoBackups, "history", "--from", "nobody"); !strings.Contains(got, "There are backups of "+host) {
+		t.Errorf("history of an unknown machine: %s", got)
+	}
+	for _, target := range []string{"target", "second"} {
+		last.sees("today … 4 B\ntoday … 1 B", "find", last.path("letter"), "--target", target)
+		got := last.run(exitUsage, "find", last.path("letter"), "--target", target, "--from", host)
+		names := regexp.MustCompile(`--from '(.+)', last saved today`).FindAllStringSubmatch(got, -1)
+		if len(names) != 2 {
+			t.Fatalf("got %s", got)
+		}
+		last.sees("today … 3 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[0][1])
+		last.sees("today … 2 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[1][1])
 	}
 }

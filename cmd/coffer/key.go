@@ -40,7 +40,7 @@ func (a *app) keyCommand() *cobra.Command {
 		&cobra.Command{
 			Use: "list", Short: "List everything that opens the backups",
 			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) }),
-		}, printCommand, try, a.keyReplaceCommand())
+		}, printCommand, try)
 	cmd.RunE = a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
 	return cmd
 }
@@ -139,7 +139,7 @@ func (a *app) keyList(m *machine.Machine) error {
 		}
 		all = append(all, w)
 	}
-	passkeys, err := keyring.Passkeys{Dir: m.Settings.StateDir, Profile: p}.Here()
+	passkeys, err := m.Passkeys().Here()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -155,6 +155,6 @@ func (a *app) keyList(m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "%s\tsince %s\t%s\t%s\n", name, w.Since.Local().Format("2 January 2006"), human.Printable(w.Name), tried)
 	}
-	printFindings(t, m.Unfinished())
+	printFindings(t, m.KeyFindings())
 	return errors.Join(a.answer(all), t.Flush())
 }

@@ -32,7 +32,7 @@ type switchedOff struct {
 
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if !a.json { // the newest paper key may not open all backups yet
-		printFindings(a.err, m.Unfinished())
+		printFindings(a.err, m.KeyFindings())
 	}
 	if !yes {
 		if !a.interactive() {

@@ -215,56 +215,52 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 	} else if known || len(disks) == 1 {
 		places = append(places, disks...) // also try the connected disks, because their paths may have changed
 	}
-	t, profile, err := a.chooseBackups(ctx, f, settings, places, func(p keyring.Profile) error {
-		if !known {
-			return nil
-		}
-		return p.Verify(key.Keys(p.Store))
-	})
+	var keys []seal.Key
+	if known {
+		keys = append(keys, key)
+	}
+	t, err := a.chooseBackups(ctx, f, settings, places, keys)
 	if err != nil || known {
 		return key, err
 	}
-	return a.getKey(ctx, f, t, profile)
+	return a.getKey(ctx, f, t)
 }
 
-// chooseBackups finds the first place with backups that the function fit accepts, and makes it the target in the
-// settings. If there is none, it asks for another place.
-func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, settings *config.User, places []config.Target, fit func(keyring.Profile) error) (config.Target, keyring.Profile, error) {
+// chooseBackups finds the first place with backups, and makes it the target in the settings. If there are keys, they
+// must open it. If there is no such place, it asks for another place.
+func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, settings *config.User, places []config.Target, keys []seal.Key) (config.Target, error) {
 	for {
 		var failed error
 		for _, t := range places {
-			profile, err := a.lookAt(ctx, settings, t)
+			profile, err := a.lookAt(ctx, settings, t, keys)
 			if err == nil {
-				err = fit(profile)
-			}
-			if err == nil {
-				a.printText("✓ Found backups of %q on %q.", profile.Host, t.Name)
-				return t, profile, nil
+				a.printText("✓ Found backups%s on %q.", profile.Of(), t.Name)
+				return t, nil
 			}
 			failed = cmp.Or(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
 		if f.target != "" || f.yes || !a.interactive() || ctx.Err() != nil {
-			return config.Target{}, keyring.Profile{}, cmp.Or(failed, hint(usagef("where are the backups?"), "coffer recover --target PLACE"))
+			return config.Target{}, cmp.Or(failed, hint(usagef("where are the backups?"), "coffer recover --target PLACE"))
 		}
 		if failed != nil {
 			a.printError(failed)
 		}
 		t, err := a.askTarget(ctx, "Where are your backups?", 0)
 		if err != nil {
-			return t, keyring.Profile{}, err
+			return t, err
 		}
 		places = []config.Target{t}
 	}
 }
 
 // lookAt makes t the target in the settings, and reads the public description of the backups there.
-func (a *app) lookAt(ctx context.Context, settings *config.User, t config.Target) (p keyring.Profile, err error) {
+func (a *app) lookAt(ctx context.Context, settings *config.User, t config.Target, keys []seal.Key) (p keyring.Profile, err error) {
 	settings.Targets = []config.Target{t}
 	whole, err := settings.Completed(filepath.Dir(a.configFile)) // the files of the access key have relative paths
 	if err != nil {
 		return p, err
 	}
-	p, err = machine.FindBackups(ctx, whole.Targets[0])
+	p, err = machine.FindBackups(ctx, whole.Targets[0], keys...)
 	folder := whole.Targets[0].Dir()
 	switch {
 	case errors.Is(err, fs.ErrPermission) && folder != "":
@@ -422,20 +418,17 @@ func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 	if err != nil {
 		return err
 	}
-	if t, p := m.FindNewKey(ctx); t != nil {
-		return a.takeNewKey(ctx, f, m, t, p)
-	}
 	if key, err := m.Ring.Key(); err == nil {
 		if st, err := daemon.NewClient(m.Settings.Control).Status(ctx); err == nil && st.Locked { // an earlier run was interrupted
 			return a.continueBackups(ctx, m, key)
 		}
 		do := "To get files back: coffer restore PATH"
-		for _, f := range m.Unfinished() { // for example, an earlier run took the new key, and was interrupted
+		for _, f := range m.KeyFindings() { // for example, an earlier run took the new key, and was interrupted
 			do = human.Sentence(f.Text) + "\n" + f.Fix
 		}
 		return hint(errors.New("this machine is set up, and has its key"), do)
 	}
-	key, err := a.getKey(ctx, f, m.Settings.Targets[0], m.Ring.Profile())
+	key, err := a.getKey(ctx, f, m.Settings.Targets[0])
 	if err != nil {
 		return err
 	}
@@ -460,28 +453,8 @@ func unlockService(ctx context.Context, m *machine.Machine, key seal.Key) error 
 	return nil
 }
 
-// takeNewKey asks for the new key of t, and makes this machine use it. Another machine has replaced the old key.
-func (a *app) takeNewKey(ctx context.Context, f *recoverFlags, m *machine.Machine, t *machine.Target, p keyring.Profile) error {
-	a.printText("%q has a new key, since %s.", t.Name, shownTime(p.Created))
-	key, err := a.getKey(ctx, f, t.Target, p)
-	if err != nil {
-		return err
-	}
-	if err := m.TakeKey(ctx, key, p); err != nil {
-		return err
-	}
-	if err := errors.Join(a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings), unlockService(ctx, m, key)); err != nil {
-		return err
-	}
-	if _, err := a.replaceKeys(ctx, m); err != nil {
-		return err
-	}
-	a.printText("✓ Backups continue with the new key.")
-	return nil
-}
-
-// getKey asks for the key that opens the backups at t. profile describes them.
-func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target, profile keyring.Profile) (key seal.Key, err error) {
+// getKey asks for the key that opens the backups at t.
+func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key seal.Key, err error) {
 	card, noCard := machine.FindCard(ctx, t)
 	switch {
 	case f.paperKey != "":
@@ -494,12 +467,6 @@ func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target, prof
 		return key, hint(usagef("what opens the backups?"), "coffer recover --paper-key FILE, or --card FILE --password-file FILE")
 	default:
 		key, err = a.askKey(ctx, f)
-	}
-	if err == nil {
-		err = profile.Verify(key.Keys(profile.Store))
-	}
-	if errors.Is(err, seal.ErrKey) {
-		err = hint(err, fmt.Sprintf("This key does not open these backups. They got their key %s: look for a paper from that time.", shownTime(profile.Created)))
 	}
 	return key, err
 }

@@ -55,7 +55,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 	if full || forBug {
 		s.Findings = m.Findings(ctx)
 	} else {
-		s.Findings = append(m.Unfinished(), m.SameDisk()...)
+		s.Findings = append(m.KeyFindings(), m.SameDisk()...)
 	}
 	if forBug {
 		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))

@@ -145,7 +145,7 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 		return errors.New("the S3 gateway needs a folder or an S3 bucket as its target")
 	}
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: bucket, Keys: g.repo, HoldKey: target.HoldKey, Term: g.term(target), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
+		Bucket: bucket, Keys: g.repo, Term: g.term(target), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
 		Region: e.settings.Region, Log: g.log, Metrics: &g.metrics,
 	})
 	return err

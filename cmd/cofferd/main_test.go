@@ -66,7 +66,7 @@ func newMachine(t *testing.T) *computer {
 		Metrics: config.Metrics{Listen: "127.0.0.1:0"},
 	}
 	m.writeConfig()
-	profile := keyring.NewProfile(m.key, "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
+	profile := keyring.NewProfile(m.key.Repository(seal.NewStoreID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now(), Fleet: "friends"})
 	if err := keyring.Save(m.config.StateDir, profile, m.key); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func newMachine(t *testing.T) *computer {
 	return m
 }
 
-// putProfile stores the profile at the target, like "coffer setup".
+// putProfile stores the public files at the target, like "coffer setup".
 func (m *computer) putProfile() {
 	m.t.Helper()
 	ring, err := keyring.Load(m.config.StateDir)
@@ -87,8 +87,11 @@ func (m *computer) putProfile() {
 		m.t.Fatal(err)
 	}
 	defer b.Close()
-	profile := ring.Profile().Encode()
-	if _, err := b.Put(m.t.Context(), keyring.ProfileName, bytes.NewReader(profile), int64(len(profile)), upstream.PutOptions{}); err != nil {
+	keys := m.key.Keys(ring.Profile().Store)
+	if _, err := keyring.SyncProfile(m.t.Context(), b, keys, ring.Profile()); err != nil {
+		m.t.Fatal(err)
+	}
+	if err := keyring.SaveTarget(m.t.Context(), b, keys.Target(), upstream.PutOptions{}); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -130,7 +133,7 @@ func (m *computer) repoConfig(p keyring.Profile) backup.Config {
 		m.t.Fatal(err)
 	}
 	m.t.Cleanup(func() { b.Close() })
-	return backup.Config{Bucket: b, Folder: p.Folder(), Keys: m.key.Keys(p.Store)}
+	return backup.Config{Bucket: keyring.Repository(b, p.Store), Keys: m.key.Keys(p.Store)}
 }
 
 // repo opens the repository like another machine with the key.

@@ -62,11 +62,10 @@ func (r *repository) Keys() (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.Keys()
+	return t.EndpointKeys()
 }
 
-// meetGateway reads the public description of the target that the S3 endpoint uses. The keys of the target depend on
-// it. A backup also reads it, but a machine may have no folders to back up.
+// meetGateway asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
 func (r *repository) meetGateway(ctx context.Context) {
 	t, err := r.machine().Gateway()
 	if err != nil {
@@ -74,7 +73,7 @@ func (r *repository) meetGateway(ctx context.Context) {
 	}
 	first, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if _, err := t.Profile(first); err == nil {
+	if _, err := t.MeetEndpoint(first); err == nil {
 		return
 	}
 	go func() {
@@ -84,7 +83,7 @@ func (r *repository) meetGateway(ctx context.Context) {
 				return
 			case <-time.After(time.Minute):
 			}
-			if _, err := t.Profile(ctx); err == nil {
+			if _, err := t.MeetEndpoint(ctx); err == nil {
 				return
 			}
 		}
@@ -110,22 +109,6 @@ func (r *repository) openToBackUp(ctx context.Context, target string) (daemon.Re
 	return targetRepo{t}, err
 }
 
-// replaceKey replaces the key of a target if "coffer key replace" could not, for example because a disk was unplugged.
-func (r *repository) replaceKey(ctx context.Context, target string, _ int) (string, error) {
-	m := r.machine()
-	t, err := m.Target(target)
-	if err != nil {
-		return "", err
-	}
-	if err := t.ReplaceKey(ctx, nil); errors.Is(err, machine.ErrLateLists) {
-		return "the backups have the new key; their old copies are erased tomorrow", nil
-	} else if err != nil {
-		return "", explain(err, t)
-	}
-	_, _, err = m.ForgetOldKeys(ctx)
-	return "the backups have the new key", err
-}
-
 // problems implements [daemon.Config.Problems].
 func (r *repository) problems() (all []daemon.Problem) {
 	for _, t := range r.machine().Targets() {
@@ -133,7 +116,7 @@ func (r *repository) problems() (all []daemon.Problem) {
 			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "another machine has deleted backups", Hint: f.Fix})
 		}
 	}
-	for _, f := range r.machine().Unfinished() {
+	for _, f := range r.machine().KeyFindings() {
 		all = append(all, daemon.Problem{Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
 			Hint: f.Fix, Cause: "key", After: keyTold})
 	}

@@ -36,13 +36,7 @@ func settings(c, running *config.User, repo *repository, log *zap.Logger) daemon
 		s.Folders = append(s.Folders, daemon.Folder{Folder: f, Options: o})
 		u.Folders = append(u.Folders, f.Name)
 	}
-	s.Tasks = append(upkeep.Tasks(u), daemon.Task{
-		Name: "key", Every: time.Hour, Run: repo.replaceKey,
-		Due: func(target string) bool {
-			t, err := repo.machine().Target(target)
-			return err == nil && t.NeedsKey()
-		},
-	})
+	s.Tasks = upkeep.Tasks(u)
 	return s
 }
 

@@ -44,11 +44,7 @@ func Tasks(c Config) []daemon.Task {
 			if err != nil {
 				return "", err
 			}
-			result, err := fn(ctx, repo, round)
-			if now, e := c.Open(ctx, target); err != nil && e == nil && now != repo { // the key was replaced meanwhile
-				return fn(ctx, now, round)
-			}
-			return result, err
+			return fn(ctx, repo, round)
 		}}
 	}
 	all := []daemon.Task{task("clean", c.Clean, 0, c.clean), task("check", c.Check, readParts, c.check), task("rehearse", c.Rehearse, 0, c.rehearse)}

@@ -111,7 +111,7 @@ func TestClean(t *testing.T) {
 	if len(all) != 2 {
 		t.Errorf("%d backups left", len(all))
 	}
-	if err := h.bucket.Delete(t.Context(), "repo/snapshots/"+all[0].ID); err != nil {
+	if err := h.bucket.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
 		t.Fatal(err)
 	}
 	_, err = h.run("clean", 0)
@@ -156,7 +156,7 @@ func TestRead(t *testing.T) {
 func (h *home) packs() map[string]bool {
 	h.t.Helper()
 	all := make(map[string]bool)
-	err := filepath.WalkDir(filepath.Join(h.store, "repo", "packs"), func(p string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(h.store, "packs"), func(p string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			all[p] = true
 		}

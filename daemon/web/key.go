@@ -33,15 +33,9 @@ func passkeysWork(r *http.Request) bool {
 	return err == nil && strings.EqualFold(host, hostNames[0])
 }
 
-// passkeys returns the passkeys that open the backups of this machine.
-func (w *Web) passkeys() keyring.Passkeys {
-	m := w.c.Machine()
-	return keyring.Passkeys{Dir: m.Settings.StateDir, Profile: m.Ring.Profile(), In: m.Targets()[0].Bucket()}
-}
-
 // passkey finds the passkey that a form names.
 func (w *Web) passkey(ctx context.Context, r *http.Request) (keyring.Passkey, error) {
-	all, err := w.passkeys().List(ctx)
+	all, err := w.c.Machine().Passkeys().List(ctx)
 	i := slices.IndexFunc(all, func(p keyring.Passkey) bool { return p.ID() == r.PostFormValue("id") })
 	if err == nil && i < 0 {
 		err = errors.New("there is no such passkey")
@@ -62,7 +56,7 @@ func (w *Web) listPasskeys(ctx context.Context) []keyring.Passkey {
 	defer cancel()
 	list := make(chan []keyring.Passkey, 1)
 	go func() {
-		all, err := w.passkeys().List(ctx)
+		all, err := w.c.Machine().Passkeys().List(ctx)
 		if err != nil {
 			w.log.Info("web: the passkeys are not known", zap.Error(err))
 		}
@@ -184,7 +178,7 @@ func (w *Web) addPasskey(rw http.ResponseWriter, r *http.Request) error {
 	if err == nil {
 		var p keyring.Passkey
 		if p, err = keyring.WrapPasskey(key, ring.Profile().Store, credential, name, salt, secret, time.Now()); err == nil {
-			err = w.passkeys().Add(ctx, p)
+			err = w.c.Machine().Passkeys().Add(ctx, p)
 		}
 	}
 	if err != nil {
@@ -203,7 +197,7 @@ func (w *Web) removePasskey(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := w.passkeys().Remove(ctx, p); err != nil {
+	if err := w.c.Machine().Passkeys().Remove(ctx, p); err != nil {
 		return err
 	}
 	return w.done(rw, r, "/settings", "forgotten")

@@ -233,7 +233,7 @@ func TestDownload(t *testing.T) {
 		t.Fatal(resp, err)
 	}
 	defer resp.Body.Close()
-	if err := os.RemoveAll(filepath.Join(s.disk(), "repo", "packs")); err != nil {
+	if err := os.RemoveAll(filepath.Join(s.disk(), "repo")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err = io.ReadAll(resp.Body); err == nil {

@@ -83,7 +83,7 @@ func TestShortOutage(t *testing.T) {
 			return len(found) > 0
 		}
 	}
-	during(any(dir, "repo", "packs", "*", "*"), "backup")
+	during(any(dir, "repo", "*", "packs", "*", "*"), "backup")
 	during(any(m.path("back"), "*", "*"), "restore", m.path("files"), "--to", m.path("back"))
 	if back, err := os.ReadFile(m.path("back", "files", "big")); err != nil || string(back) != string(data) {
 		t.Errorf("%d bytes came back, %v", len(back), err)

@@ -29,7 +29,7 @@ func TestFlippedBitUpstream(t *testing.T) {
 
 	var objects []string
 	err := filepath.WalkDir(filepath.Join(up, "repo"), func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
+		if err == nil && d.Type().IsRegular() && !strings.HasPrefix(d.Name(), "key") { // a restore needs no key.json
 			objects = append(objects, path)
 		}
 		return err
@@ -75,7 +75,7 @@ func TestFlippedBitUpstream(t *testing.T) {
 
 // indexOnly reports whether a restore does not need an object.
 func indexOnly(object string) bool {
-	return strings.HasPrefix(object, "repo/index/") || strings.HasPrefix(object, "repo/heads/")
+	return strings.Contains(object, "/index/")
 }
 
 // checkRestored fails if a restored file differs from the original. Files may be missing.

@@ -42,13 +42,6 @@ func (s *Store) CreateBucket(ctx context.Context, name string, b *index.Bucket) 
 	if err := s.checkLock(ctx, b); err != nil {
 		return err
 	}
-	if s.hold != nil { // nobody may replace the key while the bucket is created
-		release, err := s.hold(s.keys)
-		if err != nil {
-			return err
-		}
-		defer release()
-	}
 	b.Created = s.now().UnixNano()
 	return s.putBucket(ctx, name, b)
 }

@@ -71,7 +71,6 @@ type Config struct {
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
 	Now     func() time.Time // nil: time.Now
-	HoldKey HoldKey          // nil: nobody replaces the key
 	Term    Term             // nil: nobody else writes to the storage
 }
 
@@ -79,10 +78,6 @@ type Config struct {
 // writes to it, Term returns an error. Two gateways would replace each other's objects, because neither index has those
 // of the other.
 type Term func(ctx context.Context) (id [32]byte, err error)
-
-// HoldKey prevents other processes from replacing the key of the storage until release is called. It returns an error
-// if another process has replaced the key or is replacing it, because a new bucket under the old key would be lost.
-type HoldKey func(keys *seal.Keys) (release func(), err error)
 
 // Store is the encrypted object store.
 type Store struct {
@@ -93,7 +88,6 @@ type Store struct {
 	log     *zap.Logger
 	now     func() time.Time
 	locks   keyLocks
-	hold    HoldKey
 	term    term
 
 	// buckets has a *sync.RWMutex for each bucket by name. Writers of objects hold it for reading, the removal
@@ -122,7 +116,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	}
 	s := &Store{
 		storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir,
-		hold: c.HoldKey, log: c.Log, now: c.Now,
+		log: c.Log, now: c.Now,
 	}
 	s.term.ask, s.term.id, s.term.fresh = c.Term, term, termTime
 	if s.log == nil {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path"
 	"path/filepath"
 	"strings"
 
@@ -38,7 +37,7 @@ type Storage interface {
 	Open(ctx context.Context) error   // verifies that the bucket exists and can be read
 	Create(ctx context.Context) error // creates what is missing, and opens the bucket
 
-	// CreateFolders creates the folders of another repository, which [Folders] lists. Call it before the first write
+	// CreateFolders creates the folders of a repository, which [Folders] lists. Call it before the first write
 	// there. If two machines created the same folder at the same time, a cloud drive could have two folders of this
 	// name, and show the files of only one.
 	CreateFolders(ctx context.Context, names []string) error
@@ -55,7 +54,7 @@ func Later(c Config) (Storage, error) {
 	case config.KindSFTP:
 		return c.sftp(), nil
 	case config.KindRclone:
-		return rclone.New(c.At.Path, sftp.Config{Folders: append(Folders(""), "coffer-test"), Retry: c.policy()}), nil
+		return rclone.New(c.At.Path, sftp.Config{Folders: []string{"coffer-test"}, Retry: c.policy()}), nil
 	}
 	return nil, fmt.Errorf("unknown kind of storage %q", c.At.Kind)
 }
@@ -105,12 +104,11 @@ func (c Config) sftp() *sftp.Bucket {
 	return sftp.New(sftp.Config{Connect: connect, Address: "sftp://" + c.At.Endpoint + c.At.Path, Path: dir, Retry: c.policy()})
 }
 
-// Folders lists the folders of a repository. folder is the Folder of its [backup.Config].
-func Folders(folder string) []string {
-	root := path.Join(repository, folder)
-	all := []string{root + "/index", root + "/snapshots", root + "/removals"}
+// Folders lists the folders of the repository in root, which ends with a slash.
+func Folders(root string) []string {
+	all := []string{root + "index", root + "snapshots", root + "removals", root + "older", root + "newer"}
 	for i := range 256 {
-		all = append(all, fmt.Sprintf("%s/packs/%02x", root, i))
+		all = append(all, fmt.Sprintf("%spacks/%02x", root, i))
 	}
 	return all
 }

@@ -1,0 +1,64 @@
+package upstream
+
+import (
+	"context"
+	"io"
+	"strings"
+	"time"
+)
+
+// Sub returns the folder dir of b as a bucket. dir ends with a slash. Closing the result closes b.
+func Sub(b Bucket, dir string) Bucket { return sub{b, dir} }
+
+type sub struct {
+	Bucket
+	dir string
+}
+
+func (s sub) info(i Info) Info {
+	i.Name = strings.TrimPrefix(i.Name, s.dir)
+	return i
+}
+
+func (s sub) Put(ctx context.Context, name string, body io.Reader, size int64, o PutOptions) (Info, error) {
+	i, err := s.Bucket.Put(ctx, s.dir+name, body, size, o)
+	return s.info(i), err
+}
+
+func (s sub) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, Info, error) {
+	r, i, err := s.Bucket.Get(ctx, s.dir+name, off, n)
+	return r, s.info(i), err
+}
+
+func (s sub) Head(ctx context.Context, name string) (Info, error) {
+	i, err := s.Bucket.Head(ctx, s.dir+name)
+	return s.info(i), err
+}
+
+func (s sub) List(ctx context.Context, prefix, after string, fn func(Info) error) error {
+	if after != "" {
+		after = s.dir + after
+	}
+	return s.Bucket.List(ctx, s.dir+prefix, after, func(i Info) error { return fn(s.info(i)) })
+}
+
+func (s sub) Delete(ctx context.Context, name string) error { return s.Bucket.Delete(ctx, s.dir+name) }
+
+func (s sub) DeleteEach(ctx context.Context, names []string) []error {
+	all := make([]string, len(names))
+	for i, name := range names {
+		all[i] = s.dir + name
+	}
+	return DeleteEach(ctx, s.Bucket, all)
+}
+
+func (s sub) Locker() Locker {
+	if s.Bucket.Locker() == nil {
+		return nil
+	}
+	return s
+}
+
+func (s sub) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
+	return s.Bucket.Locker().Extend(ctx, s.dir+name, written)
+}
