@@ -195,6 +195,9 @@ func (b *snapshotImporter) snapshot(ctx context.Context, f *foreignSnapshot) (*S
 	failures := b.log.Failures()
 	b.in = scan.NewIntake(ctx, b.r.st)
 	top := f.top.Entry
+	if err := top.FitXattrs(); err != nil {
+		b.log.Failed("/", err)
+	}
 	b.in.Fail(b.dir(b.in.Context(), "", &f.top, &top))
 	if err := b.in.Finish(); err != nil {
 		return nil, err
@@ -245,6 +248,9 @@ func (b *snapshotImporter) dir(ctx context.Context, path string, there *foreignE
 	out := make([]tree.Entry, len(entries))
 	for i := range entries {
 		out[i] = entries[i].Entry
+		if err := out[i].FitXattrs(); err != nil {
+			b.log.Failed(path+"/"+out[i].Name, err)
+		}
 		if err := b.entry(ctx, path+"/"+out[i].Name, &entries[i], &out[i]); err != nil {
 			return err
 		}

@@ -170,8 +170,6 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 	for _, x := range n.Xattrs {
 		e.Xattrs = append(e.Xattrs, tree.Xattr{Name: x.Name, Value: x.Value})
 	}
-	slices.SortFunc(e.Xattrs, func(a, b tree.Xattr) int { return strings.Compare(a.Name, b.Name) })
-	e.Xattrs = slices.CompactFunc(e.Xattrs, func(a, b tree.Xattr) bool { return a.Name == b.Name })
 	switch kind {
 	case tree.File:
 		h := sha256.New()

@@ -20,10 +20,6 @@ func xattrs(fd int) ([]tree.Xattr, error) {
 		func(name string, b []byte) (int, error) { return unix.Fgetxattr(fd, name, b) })
 }
 
-// maxXattr limits the length of an extended attribute, because an entry must fit into a node of package tree. Only
-// macOS has larger ones, such as the resource forks of old fonts.
-const maxXattr = 4 << 20
-
 func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, error)) ([]tree.Xattr, error) {
 	names, err := grow(list)
 	if absent(err) || err == nil && len(names) == 0 {
@@ -33,7 +29,6 @@ func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, e
 		return nil, fmt.Errorf("listing extended attributes: %w", err)
 	}
 	var out []tree.Xattr
-	var long error
 	for _, name := range xattrNames(names) {
 		value, err := grow(func(b []byte) (int, error) { return get(name, b) })
 		if absent(err) { // removed since, or hidden from this user
@@ -42,14 +37,10 @@ func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, e
 		if err != nil {
 			return nil, fmt.Errorf("reading extended attribute %s: %w", name, err)
 		}
-		if len(value) > maxXattr {
-			long = fmt.Errorf("extended attribute %s is too long to be saved: %d bytes", name, len(value))
-			continue
-		}
 		out = append(out, tree.Xattr{Name: name, Value: bytes.Clone(value)})
 	}
 	slices.SortFunc(out, func(a, b tree.Xattr) int { return strings.Compare(a.Name, b.Name) })
-	return out, long
+	return out, nil
 }
 
 // grow asks call for the size of the result, then for the result. If the result has grown meanwhile, it asks again.

@@ -3,6 +3,7 @@ package scan
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -34,8 +35,18 @@ func (n *run) complete(d *dirNode) error {
 func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	entries = d.withLogs(entries)
 	n.aclOwners(entries)
-	self.Size, self.Count = Totals(entries)
 	self.Subtree, err = tree.Encode(entries, n.storeNode)
+	if errors.Is(err, tree.ErrFormat) { // a file system has reported something impossible
+		entries = slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
+			err := e.Check()
+			if err != nil {
+				n.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
+			}
+			return err != nil
+		})
+		self.Subtree, err = tree.Encode(entries, n.storeNode)
+	}
+	self.Size, self.Count = Totals(entries)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", d.path, err)
 	}

@@ -1,6 +1,10 @@
 package scan
 
-import "coffer/backup/tree"
+import (
+	"cmp"
+
+	"coffer/backup/tree"
+)
 
 // gatedDir is a directory of the source. Its callers hold a read lock on run.gate. gatedDir releases this lock while it
 // waits for the source. So a checkpoint can begin although a network disk does not answer.
@@ -34,7 +38,7 @@ func (d gatedDir) Stat(name string, e *tree.Entry) (err error) {
 
 func (d gatedDir) Details(name string, e *tree.Entry) (err error) {
 	d.ask(name, func() { err = d.source.Details(name, e) })
-	return err
+	return cmp.Or(err, e.FitXattrs())
 }
 
 func (d gatedDir) Dir(name string) (sub Dir, err error) {
@@ -67,7 +71,7 @@ func (f gatedFile) Stat(e *tree.Entry) (err error) {
 
 func (f gatedFile) Details(e *tree.Entry) (err error) {
 	f.dir.ask(f.name, func() { err = f.File.Details(e) })
-	return err
+	return cmp.Or(err, e.FitXattrs())
 }
 
 func (f gatedFile) Close() (err error) {

@@ -15,7 +15,7 @@ const directIDs = 8192
 func (e *Entry) SetContent(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) (err error) {
 	if e.Content = ids; len(ids) > directIDs {
 		e.Flags |= Indirect
-		e.Content, err = lists(ids, store)
+		e.Content, err = Lists(ids, store)
 	}
 	return err
 }
@@ -40,9 +40,9 @@ func (e *Entry) ChunkIDs(fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, erro
 	return ids, nil
 }
 
-// lists cuts the ids of a large file into lists. The borders depend on the ids, so a change affects
+// Lists cuts the ids of a large file into lists. The borders depend on the ids, so a change affects
 // one list. It calls store for each list and returns the results.
-func lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
+func Lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
 	var out []chunk.ID
 	var b []byte
 	for i := range ids {
@@ -59,7 +59,7 @@ func lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.I
 	return out, nil
 }
 
-// parseList returns the ids in a list that [lists] made.
+// parseList returns the ids in a list that [Lists] made.
 func parseList(list []byte) ([]chunk.ID, error) {
 	if len(list) == 0 || len(list)%len(chunk.ID{}) != 0 || len(list) > MaxNode {
 		return nil, fmt.Errorf("%d bytes: %w", len(list), ErrFormat)

@@ -12,6 +12,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
+	"strings"
 
 	"coffer/backup/chunk"
 	"coffer/backup/field"
@@ -97,11 +99,12 @@ type Branch struct {
 
 // Limits for writers and readers.
 const (
-	MaxNode  = 8 << 20 // size of an encoded node, in bytes
-	MaxName  = 4096    // length of a name, in bytes; file systems allow 255
-	minLeaf  = 512 << 10
-	maxLeaf  = 2 << 20
-	leafMask = 1<<10 - 1
+	MaxNode   = 8 << 20 // size of an encoded node, in bytes
+	MaxName   = 4096    // length of a name, in bytes; file systems allow 255
+	MaxXattrs = 4 << 20 // size of the extended attributes of an entry, in bytes; only for writers
+	minLeaf   = 512 << 10
+	maxLeaf   = 2 << 20
+	leafMask  = 1<<10 - 1
 )
 
 const (
@@ -112,12 +115,20 @@ const (
 
 // Encode encodes a directory. entries must be in the order of their names. Encode calls store for each
 // chunk, and returns the result for the last one, which is the root. store must not keep the bytes.
+//
+// Encode stores only what [Decode] accepts. Otherwise, the error is ErrFormat; see [Entry.Check].
 func Encode(entries []Entry, store func(node []byte) (chunk.ID, error)) (id chunk.ID, err error) {
+	checked := func(node []byte) (chunk.ID, error) {
+		if err := check(node); err != nil {
+			return chunk.ID{}, err
+		}
+		return store(node)
+	}
 	var leaves []Branch
 	var body []byte
 	count, first := 0, 0
 	flush := func(end int) error {
-		id, err = store(appendNode(make([]byte, 0, len(body)+8), kindLeaf, count, body))
+		id, err = checked(appendNode(make([]byte, 0, len(body)+8), kindLeaf, count, body))
 		if err == nil && end > first {
 			leaves = append(leaves, Branch{id, entries[first].Name})
 		}
@@ -140,7 +151,43 @@ func Encode(entries []Entry, store func(node []byte) (chunk.ID, error)) (id chun
 	for _, l := range leaves {
 		body = appendString(append(body, l.ID[:]...), l.First)
 	}
-	return store(appendNode(nil, kindBranch, len(leaves), body))
+	return checked(appendNode(nil, kindBranch, len(leaves), body))
+}
+
+func check(node []byte) error {
+	_, _, err := Select(node, func(*Entry) bool { return false })
+	return err
+}
+
+// Check returns an error if a directory cannot contain the entry.
+func (e *Entry) Check() error {
+	node := One(e)
+	if len(node) > MaxNode-maxLeaf {
+		return fmt.Errorf("entry of %d bytes: %w", len(node), ErrFormat)
+	}
+	return check(node)
+}
+
+// FitXattrs sorts the attributes, and drops repeated names. If they exceed [MaxXattrs], it leaves out the largest ones
+// and returns an error that says so.
+func (e *Entry) FitXattrs() error {
+	size := func(x Xattr) int { return len(x.Name) + len(x.Value) + 8 } // with both lengths
+	byName := func(a, b Xattr) int { return strings.Compare(a.Name, b.Name) }
+	slices.SortStableFunc(e.Xattrs, byName)
+	all := slices.CompactFunc(e.Xattrs, func(a, b Xattr) bool { return a.Name == b.Name })
+	slices.SortStableFunc(all, func(a, b Xattr) int { return size(a) - size(b) })
+	room, out := MaxXattrs, []string(nil)
+	e.Xattrs = slices.DeleteFunc(all, func(x Xattr) bool {
+		if room -= size(x); room < 0 {
+			out = append(out, x.Name)
+		}
+		return room < 0 || x.Name == ""
+	})
+	slices.SortFunc(e.Xattrs, byName)
+	if out != nil {
+		return fmt.Errorf("its extended attributes exceed %d MiB, so %d of them are not saved, such as %q", MaxXattrs>>20, len(out), out[0])
+	}
+	return nil
 }
 
 // One encodes a single entry as a leaf.

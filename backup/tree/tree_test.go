@@ -132,7 +132,7 @@ func TestLists(t *testing.T) {
 	}
 	var got []chunk.ID
 	count := 0
-	_, err := lists(ids, func(b []byte) (chunk.ID, error) {
+	_, err := Lists(ids, func(b []byte) (chunk.ID, error) {
 		part, err := parseList(b)
 		got = append(got, part...)
 		count++

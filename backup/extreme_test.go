@@ -1,0 +1,139 @@
+package backup
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/backup/scan"
+	"coffer/backup/tree"
+	"coffer/internal/exhaustive"
+)
+
+// madeUp is a file or directory of a source that reports values which few real file systems allow.
+type madeUp struct {
+	tree.Entry
+	data     string // the end of a file, behind a hole
+	children map[string]*madeUp
+}
+
+func (d *madeUp) child(name string) *madeUp {
+	if name == "" {
+		return d
+	}
+	return d.children[name]
+}
+
+func (d *madeUp) Names() ([]string, error)          { return slices.Sorted(maps.Keys(d.children)), nil }
+func (d *madeUp) Dir(name string) (scan.Dir, error) { return d.children[name], nil }
+func (d *madeUp) Close() error                      { return nil }
+
+func (d *madeUp) Stat(name string, e *tree.Entry) error {
+	*e = d.child(name).Entry
+	e.Xattrs = nil
+	return nil
+}
+
+func (d *madeUp) Details(name string, e *tree.Entry) error {
+	e.Xattrs = slices.Clone(d.child(name).Xattrs)
+	return nil
+}
+
+func (d *madeUp) File(name string) (scan.File, error) {
+	return madeUpFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
+}
+
+type madeUpFile struct {
+	*madeUp
+	io.Reader
+}
+
+func (f madeUpFile) Stat(e *tree.Entry) error       { return f.madeUp.Stat("", e) }
+func (f madeUpFile) Details(e *tree.Entry) error    { return f.madeUp.Details("", e) }
+func (f madeUpFile) Seek(int64, int) (int64, error) { return 0, nil }
+func (f madeUpFile) Holes(int64) ([]tree.Hole, error) {
+	return []tree.Hole{{Len: f.Size - int64(len(f.data))}}, nil
+}
+
+func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
+
+// makeUp returns a random directory. If depth is 0, it returns a file.
+func makeUp(r *rand.Rand, depth int) *madeUp {
+	e := &madeUp{Entry: tree.Entry{Type: tree.File, Mode: oneOf[uint32](r, 0o700, 0o7777), UID: oneOf[uint32](r, 0, math.MaxUint32-1),
+		Inode: r.Uint64(), Mtime: tree.Time{Sec: oneOf[int64](r, math.MinInt64, -1<<31, -1, 0, 1<<31, 1<<40, math.MaxInt64), Nsec: oneOf[uint32](r, 0, 999_999_999)}}}
+	attributes := oneOf(r, [2]int{}, [2]int{}, [2]int{3, 0}, [2]int{3, 100}, [2]int{5000, 1}, [2]int{50, 64 << 10}, [2]int{140, 64 << 10}, [2]int{2, 9 << 20})
+	value := make([]byte, attributes[1])
+	for i := range attributes[0] {
+		e.Xattrs = append(e.Xattrs, tree.Xattr{Name: fmt.Sprint("user.", oneOf(r, i, i, i, i, 0)), Value: value}) // unsorted and repeated
+	}
+	if depth == 0 {
+		e.data = string(random(r.Uint64(), oneOf(r, 0, 1, 1000)))
+		e.Size = int64(len(e.data)) + oneOf[int64](r, 0, 1<<32, 1<<40)
+		return e
+	}
+	e.Type, e.children = tree.Dir, make(map[string]*madeUp)
+	for i := range oneOf(r, 1, 2, 4) {
+		name := oneOf(r, " ", "...", "\n", "\xff\xfe", "-", strings.Repeat("é", 127), `\*?`) + fmt.Sprint(i)
+		e.children[name] = makeUp(r, r.IntN(depth))
+	}
+	for i := range oneOf(r, 0, 0, 0, 0, 0, 2500) { // several leaves
+		e.children[fmt.Sprintf("%0255d", i)] = &madeUp{Entry: tree.Entry{Type: tree.File, Mode: 0o600}}
+	}
+	return e
+}
+
+// Whatever a source reports, a backup stores only what a new machine can restore, and names what it has left out.
+func TestExtremeDirectories(t *testing.T) {
+	for seed := range uint64(exhaustive.Rounds(6, 60)) {
+		f, top := newFixture(t), makeUp(rand.New(rand.NewPCG(seed, 1)), 3)
+		top.children["impossible"] = &madeUp{Entry: tree.Entry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}}
+		s, rep := f.backup(func(o *BackupOptions) { o.Files, o.Paths = top, []string{"/made-up"} })
+		if len(rep.Failed) != 1 || rep.Failed[0].Path != "/made-up/impossible" || !s.Partial {
+			t.Errorf("seed %d: not saved: %v", seed, rep.Failed)
+		}
+		delete(top.children, "impossible")
+		f.loseCache()
+		out := filepath.Join(t.TempDir(), "out")
+		if got, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out}); err != nil || len(got.Failed) > 0 {
+			t.Fatalf("seed %d: not restored: %.300v, %v", seed, got.Failed, err)
+		}
+		var compare func(path string, want *madeUp, got *tree.Entry)
+		compare = func(path string, want *madeUp, got *tree.Entry) {
+			all := make(map[string][]byte)
+			for _, x := range want.Xattrs {
+				all[x.Name] = x.Value
+			}
+			warned := slices.ContainsFunc(rep.Warnings, func(e FileError) bool { return e.Path == "/made-up"+path })
+			wrong := slices.ContainsFunc(got.Xattrs, func(x tree.Xattr) bool { return !bytes.Equal(x.Value, all[x.Name]) })
+			if wrong || warned != (len(got.Xattrs) < len(all)) || got.Mtime != want.Mtime || got.Mode != want.Mode || got.UID != want.UID {
+				t.Errorf("seed %d: %q has %d of %d attributes, time %v, warning: %v", seed, path, len(got.Xattrs), len(all), got.Mtime, warned)
+			}
+			file, err := os.Open(out + path)
+			must(t, err)
+			defer file.Close()
+			if want.Type == tree.File {
+				end, err := io.ReadAll(io.NewSectionReader(file, want.Size-int64(len(want.data)), 2000))
+				if info, _ := file.Stat(); err != nil || string(end) != want.data || info.Size() != want.Size {
+					t.Errorf("seed %d: %q has a wrong content: %v", seed, path, err)
+				}
+				return
+			}
+			entries, err := f.repo.st.Dir(t.Context(), got.Subtree)
+			if err != nil || len(entries) != len(want.children) {
+				t.Fatalf("seed %d: %q has %d of %d entries: %v", seed, path, len(entries), len(want.children), err)
+			}
+			for _, e := range entries {
+				compare(path+"/"+e.Name, want.children[e.Name], &e)
+			}
+		}
+		compare("", top, &s.root)
+	}
+}
