@@ -123,7 +123,7 @@ type Snapshot struct {
 	later      time.Duration // see the method order
 	stored     time.Time     // when the storage received it, by the clock of the storage; zero: unknown
 	unrecorded bool          // the state folder could not record that this machine wrote the snapshot
-	beside     []chunk.ID    // chunks of half-read files, which the tree does not contain
+	beside     []chunk.ID    // lists of the chunks of half-read files, which the tree does not contain
 	replaces   [][16]byte    // checkpoints that are not needed any more
 	first      pack.Name     // name of the first version
 	generation uint64        // number of earlier versions
@@ -185,7 +185,7 @@ type CheckReport struct {
 type Problem struct {
 	Object  string   `json:"object"`  // name at the target
 	Err     string   `json:"error"`   //
-	Touches []string `json:"touches"` // "SNAPSHOT:/path" of each file and directory that needs the object
+	Touches []string `json:"touches"` // "SNAPSHOT:/path" of each path that cannot be restored without the object, with its newest such snapshot
 }
 
 // Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.

@@ -2,12 +2,12 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"coffer/backup/chunk"
 	"coffer/backup/scan"
+	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -21,12 +21,12 @@ type healer struct {
 // at every target of a backup key.
 func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
 	data, err := h.r.st.Chunk(ctx, id, ahead)
-	if !isLost(err) {
+	if !store.IsLost(err) {
 		return data, err
 	}
 	for _, o := range h.others {
 		if _, known := o.st.Lookup(id); known {
-			if data, oerr := o.st.Chunk(ctx, id, ahead); !isLost(oerr) {
+			if data, oerr := o.st.Chunk(ctx, id, ahead); !store.IsLost(oerr) {
 				return data, oerr // if the target does not answer, the chunk may still be there
 			}
 		}
@@ -37,9 +37,6 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 	return nil, err
 }
 
-// isLost reports whether an object is missing or damaged. After any other error, it may still be there.
-func isLost(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) }
-
 // heal finds chunks that snapshots need and that no valid pack contains, and stores them again.
 // lost are the chunks that no target has.
 func (h *healer) heal(ctx context.Context, all []*Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
@@ -49,19 +46,19 @@ func (h *healer) heal(ctx context.Context, all []*Snapshot) (healed int, lost ma
 		}
 	}
 	lost = make(map[chunk.ID]bool)
-	missing, err := h.r.lacking(ctx, all, func(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
-		data, err := h.chunk(ctx, id, ahead)
-		if isLost(err) { // the chunks below this directory, or in this list, cannot be found
+	missing, undecodable, err := h.r.lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
+		data, err := h.chunk(ctx, id, true)
+		if store.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
 			lost[id] = true
 			return nil, errSkip
 		}
 		return data, err
-	})
+	}, all...)
 	if err != nil {
 		return 0, nil, err
 	}
 	nowhere, err := h.r.recover(ctx, missing, h.chunk)
-	for _, id := range nowhere {
+	for _, id := range slices.Concat(nowhere, undecodable) {
 		lost[id] = true
 	}
 	return len(missing) - len(nowhere), lost, err
@@ -82,7 +79,9 @@ func (r *Repo) giveUp(ctx context.Context, all []*Snapshot, lost map[chunk.ID]bo
 		if err := g.in.Finish(); err != nil {
 			return done, err
 		}
-		next.beside = slices.DeleteFunc(slices.Clone(s.beside), func(id chunk.ID) bool { return lost[id] })
+		if ids, err := r.st.FileIDs(ctx, s.halfRead()); err != nil || g.anyLost(ids) {
+			next.beside = nil
+		}
 		if !changed && len(next.beside) == len(s.beside) {
 			continue
 		}
@@ -102,12 +101,16 @@ type giver struct {
 	lost map[chunk.ID]bool
 }
 
+func (g *giver) anyLost(ids []chunk.ID) bool {
+	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] })
+}
+
 func (g *giver) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}
 	entries, err := g.r.st.Dir(ctx, e.Subtree)
-	if isLost(err) {
+	if store.IsLost(err) {
 		e.Flags |= tree.Missing
 		return true, g.in.Dir(e, nil)
 	}
@@ -125,10 +128,10 @@ func (g *giver) dir(ctx context.Context, e *tree.Entry) (changed bool, err error
 			changed = changed || below
 		case tree.File:
 			ids, err := g.r.st.FileIDs(ctx, c)
-			if err != nil && !isLost(err) {
+			if err != nil && !store.IsLost(err) {
 				return false, err
 			}
-			if err != nil || slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] }) {
+			if err != nil || g.anyLost(ids) {
 				c.Flags = c.Flags&^(tree.Indirect|tree.Changed) | tree.Missing
 				c.Content, c.Holes, c.Size = nil, nil, 0
 				changed = true

@@ -40,8 +40,8 @@ type lateBucket struct{ Bucket }
 
 func (lateBucket) ListsLate() bool { return true }
 
-// TestWaitForOwnClock: on a cloud drive, times come from the clock of the writer. A removal that seems to be old
-// must still wait for a day after this machine has first read it.
+// On a cloud drive, no clock that is wrong or jumps lets a prune delete at once: neither the clock of the machine that
+// wrote the removal, nor the clock of the machine that prunes.
 func TestWaitForOwnClock(t *testing.T) {
 	f := newFixture(t)
 	f.conf.Bucket = lateBucket{f.bucket}
@@ -51,19 +51,22 @@ func TestWaitForOwnClock(t *testing.T) {
 	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	f.age(72 * time.Hour) // the clock of the writer was wrong
-	f.prune()
-	if f.count(store.SnapshotDir) != 1 {
-		t.Fatal("the snapshot was deleted at once")
+	const week = 7 * 24 * time.Hour
+	for i, passes := range []time.Duration{0, week, -2 * week, 2*week + time.Hour, 12 * time.Hour} {
+		if f.count(store.SnapshotDir) != 1 {
+			t.Fatalf("the snapshot was deleted in step %d", i-1)
+		}
+		cached, err := filepath.Glob(filepath.Join(f.conf.CacheDir, "*", "*"))
+		must(t, err)
+		for _, path := range cached {
+			info, err := os.Stat(path)
+			must(t, err)
+			must(t, os.Chtimes(path, time.Time{}, info.ModTime().Add(-passes)))
+		}
+		f.reopen()
+		f.prune()
 	}
-	seen, err := filepath.Glob(filepath.Join(f.conf.CacheDir, "removals", "*"))
-	must(t, err)
-	yesterday := time.Now().Add(-25 * time.Hour)
-	for _, path := range seen {
-		must(t, os.Chtimes(path, yesterday, yesterday))
-	}
-	f.reopen()
-	f.prune()
 	if f.count(store.SnapshotDir) != 0 {
-		t.Error("the snapshot was not deleted a day later")
+		t.Error("the snapshot was never deleted")
 	}
 }

@@ -170,7 +170,7 @@ func TestRepairHeals(t *testing.T) {
 			t.Errorf("check blames %s", p.Object)
 		}
 		for _, name := range p.Touches {
-			touched[strings.TrimPrefix(name, first.ID[:8]+":")] = true
+			touched[strings.TrimPrefix(name, first.ID[:8]+":"+f.src)] = true
 		}
 	}
 	out := filepath.Join(t.TempDir(), "out")
@@ -178,7 +178,7 @@ func TestRepairHeals(t *testing.T) {
 	must(t, err)
 	for _, e := range got.Failed {
 		rel := filepath.Clean("/" + strings.TrimPrefix(e.Path, out))
-		if !touched[rel] && !touched[filepath.Dir(rel)] {
+		if !touched[rel] && !touched[strings.TrimSuffix(filepath.Dir(rel), "/")] {
 			t.Errorf("%s cannot be restored, but check did not report it: %s", rel, e.Err)
 		}
 	}

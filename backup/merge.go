@@ -2,8 +2,10 @@ package backup
 
 import (
 	"context"
+	"slices"
 
 	"coffer/backup/pack"
+	"coffer/backup/store"
 )
 
 // merge replaces many small removals by one, and many small index objects by few. A later pass
@@ -38,101 +40,65 @@ func (p *pruner) mergeRemovals(ctx context.Context) error {
 	return p.r.remove(ctx, names, merged)
 }
 
-// mergeIndexes replaces small and damaged index objects by new ones. Deleted packs are left out.
-// Needed packs that no index object describes are added.
+// mergeIndexes describes the needed packs that no index object describes, and replaces damaged index objects. Then it
+// replaces small index objects by larger ones, without the deleted packs.
 func (p *pruner) mergeIndexes(ctx context.Context) error {
-	replaced := make(map[pack.Name]bool)
-	for _, x := range p.indexes {
-		for _, n := range x.replaces {
-			replaced[n] = true
-		}
-	}
-	old := make(map[pack.Name]bool)
-	damaged := false
-	for n, x := range p.indexes {
-		if !replaced[n] && (x.broken || x.Size < indexTarget/2) {
-			old[n] = true
-			damaged = damaged || x.broken
-		}
-	}
-	var next pack.Index
-	for _, rec := range p.records {
-		if n, ok := p.table.Number(rec.Name); ok && p.needed[n] > 0 {
-			next.Records = append(next.Records, rec)
-		}
-	}
-	if len(old) < p.many && !damaged && len(next.Records) == 0 {
-		return nil
-	}
-	put := func() error {
-		_, _, err := p.r.st.PutIndex(ctx, &next)
-		next = pack.Index{}
+	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
+		n, _ := p.table.Number(rec.Name)
+		return p.needed[n].chunks == 0
+	})
+	if _, err := p.describe(ctx, needed); err != nil {
 		return err
 	}
-	size := 0
-	seen := make(map[pack.Name]bool)
-	var names []pack.Name
-	for n := range old {
-		names = append(names, n)
+	var small []pack.Name
+	for n, x := range p.indexes {
+		if !x.replaced && x.err == nil && x.Size < store.IndexSize/2 {
+			small = append(small, n)
+		}
 	}
-	skip := func(pack.Name, error) error { return nil }
-	err := p.r.st.EachIndex(ctx, names, p.r.st.ReadIndex, skip, func(_ pack.Name, x *pack.Index) error {
-		for _, rec := range x.Records {
-			if _, exists := p.packs[rec.Name]; !exists && p.r.st.Removed(rec.Name) || seen[rec.Name] {
-				continue
+	if len(small) < p.many {
+		return nil
+	}
+	seen := make(map[pack.Name]bool)
+	for len(small) > 0 { // a part at a time, to limit the memory
+		var next pack.Index
+		for size := int64(0); len(small) > 0 && size < store.IndexSize*3/4; small = small[1:] {
+			next.Replaces = append(next.Replaces, small[0])
+			size += p.indexes[small[0]].Size
+		}
+		err := p.r.st.EachIndex(ctx, next.Replaces, p.r.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+			if err != nil {
+				return err
 			}
-			seen[rec.Name] = true
-			next.Records = append(next.Records, rec)
-			if size += 36 * rec.Len(); size > indexTarget {
-				size = 0
-				if err := put(); err != nil {
-					return err
+			for _, rec := range x.Records {
+				if _, exists := p.packs[rec.Name]; !seen[rec.Name] && (exists || !p.r.st.Removed(rec.Name)) {
+					seen[rec.Name] = true
+					next.Records = append(next.Records, rec)
 				}
 			}
+			return nil
+		})
+		if err == nil {
+			_, _, err = p.r.st.PutIndex(ctx, &next)
 		}
-		return nil
-	})
-	if err != nil {
-		return err
+		if err != nil {
+			return err
+		}
+		p.rep.Indexes += len(next.Replaces)
 	}
-	// Only the last new object names the objects that it replaces. So all new objects are durable before the old ones
-	// count as replaced.
-	next.Replaces = names
-	if err := put(); err != nil {
-		return err
-	}
-	p.rep.Indexes += len(names)
 	return nil
 }
 
-// eachRecord calls fn once with the record and the number of each pack in the table.
-func (p *pruner) eachRecord(ctx context.Context, fn func(number int, rec *pack.Record) error) error {
-	seen := make([]bool, p.table.Packs())
-	once := func(rec *pack.Record) error {
-		n, ok := p.table.Number(rec.Name)
-		if !ok || seen[n] {
-			return nil
-		}
-		seen[n] = true
-		return fn(n, rec)
-	}
-	for _, rec := range p.records {
-		if err := once(rec); err != nil {
-			return err
+// describe writes index objects with these records, which replace all damaged index objects. It returns their names.
+func (v *survey) describe(ctx context.Context, records []*pack.Record) (replaced []string, err error) {
+	x := pack.Index{Records: records}
+	for n, i := range v.indexes {
+		if i.err != nil && !i.replaced {
+			x.Replaces, replaced = append(x.Replaces, n), append(replaced, i.Name)
 		}
 	}
-	var names []pack.Name
-	for n, x := range p.indexes {
-		if !x.broken {
-			names = append(names, n)
-		}
+	if len(x.Records)+len(x.Replaces) > 0 {
+		_, _, err = v.r.st.PutIndex(ctx, &x)
 	}
-	return p.r.st.EachIndex(ctx, names, p.r.st.ReadIndex, func(_ pack.Name, err error) error { return err }, func(_ pack.Name, x *pack.Index) error {
-		for _, rec := range x.Records {
-			if err := once(rec); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	return replaced, err
 }

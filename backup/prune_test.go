@@ -221,6 +221,38 @@ func (b *quota) Put(ctx context.Context, name string, body io.Reader, size int64
 	return b.Bucket.Put(ctx, name, body, size, o)
 }
 
+func (b *quota) Free(context.Context) (int64, error) { return b.most - b.f.stored(), nil }
+
+// The daily prune leaves half of the free space to backups, and still frees the disk in some days.
+func TestPruneLeavesRoom(t *testing.T) {
+	f := newFixture(t)
+	const files, size, free = 150, 6000, 250_000
+	for i := range files {
+		f.write(fmt.Sprint(1000+i), random(uint64(i), size))
+	}
+	old, _ := f.backup()
+	for i := 0; i < files; i += 3 {
+		f.write(fmt.Sprint(1000+i), nil)
+	}
+	f.backup()
+	disk := &quota{f.bucket, f, f.stored() + free}
+	f.conf.Bucket = disk
+	_, err := f.reopen().Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+	must(t, err)
+	f.age(25 * time.Hour)
+	if rep := f.prune(); rep.Rewritten == 0 || disk.most-f.stored() < free*4/10 { // packs are padded
+		t.Errorf("%d of %d bytes are still free: %+v", disk.most-f.stored(), free, rep)
+	}
+	for range 6 {
+		f.age(25 * time.Hour)
+		f.prune()
+	}
+	if f.stored() > files*size*85/100 {
+		t.Errorf("%d bytes are left after a week", f.stored())
+	}
+	f.sound(f.src)
+}
+
 // If each pack contains some needed chunks, and there is space only for a few copies, a prune still frees the disk.
 func TestPruneFullOfNeeded(t *testing.T) {
 	f := newFixture(t)

@@ -100,6 +100,9 @@ func (p *publishing) write(ctx context.Context, s *Snapshot) error {
 	if err != nil {
 		return err
 	}
+	if _, err := decodeSnapshot(s.name, payload); err != nil {
+		return fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
+	}
 	n, sealed := r.st.SealDoc(store.SnapshotDir, payload)
 	s.name, s.ID = n, n.String()
 	if s.generation == 0 {
@@ -147,19 +150,13 @@ func (p *publishing) look(ctx context.Context, s *Snapshot) (whole bool, missing
 }
 
 // missing returns the chunks that s needs and that no valid pack contains.
-func (r *Repo) missing(ctx context.Context, s *Snapshot) (missing chunkSet, err error) {
-	for range 2 {
-		missing, err = r.lacking(ctx, []*Snapshot{s}, nil)
-		if isLost(err) {
-			return nil, fmt.Errorf("%w: %w", errOvertaken, err)
-		}
-		if err != nil || len(missing) == 0 {
-			return nil, err
-		}
-		// The table knows only one pack for each chunk. Another pack may contain the chunk as well.
-		if err := r.st.Reindex(ctx); err != nil {
-			return nil, err
-		}
+func (r *Repo) missing(ctx context.Context, s *Snapshot) (chunkSet, error) {
+	missing, _, err := r.lacking(ctx, r.st.NodeData, s)
+	if store.IsLost(err) {
+		return nil, fmt.Errorf("%w: %w", errOvertaken, err)
+	}
+	if err != nil || len(missing) == 0 {
+		return nil, err
 	}
 	return missing, nil
 }
@@ -183,7 +180,7 @@ func (r *Repo) recover(ctx context.Context, missing chunkSet, fetch func(context
 	for id, node := range missing {
 		data, err := fetch(ctx, id, false)
 		switch {
-		case isLost(err):
+		case store.IsLost(err):
 			lost = append(lost, id)
 			continue
 		case err != nil:

@@ -20,7 +20,6 @@ import (
 type removal struct {
 	name     pack.Name
 	written  time.Time   // see [Repo.writeTime]
-	seen     time.Time   // when this machine first read it
 	replaces []pack.Name // removals that this one contains and replaces
 	names    []pack.Name // sorted
 }
@@ -83,26 +82,32 @@ func (r *Repo) readRemovals(ctx context.Context) (all []*removal, err error) {
 				err = fmt.Errorf("%w: %w", errBadRemoval, rerr)
 				continue
 			}
-			x.seen = r.st.KeptSince("removals", n)
 			r.st.Remove(x.names)
 		}
-		x.written = r.writeTime(x, i)
+		x.written = r.writeTime(n, i)
 		known[n] = x
 		all = append(all, x)
 	}
 	r.removals.read = known
-	r.st.KeepOnly("removals", slices.Collect(maps.Keys(listed)))
+	for _, kind := range []string{"removals", "waited"} {
+		r.st.KeepOnly(kind, slices.Collect(maps.Keys(listed)))
+	}
 	return all, err
 }
 
-// writeTime returns when the waiting period of a removal begins. Usually, this is when the storage received it. If the
-// storage lists late, ModTime comes from the clock of another machine, which may be wrong, and a waiting period that is
-// too short could lose data. So the period then begins when this machine first reads the removal.
-func (r *Repo) writeTime(x *removal, i upstream.Info) time.Time {
-	if r.bucket.ListsLate() {
-		return x.seen
+// writeTime returns when the waiting period of a removal begins. Usually, this is when the storage received it.
+//
+// If the storage lists late, data is lost unless at least an hour passes, and ModTime comes from the clock of another
+// machine. So this machine waits twice for half the period, beginning when it first reads the removal. A clock that
+// jumps can shorten only one half.
+func (r *Repo) writeTime(n pack.Name, i upstream.Info) time.Time {
+	if !r.bucket.ListsLate() {
+		return i.ModTime
 	}
-	return i.ModTime
+	if _, waited := r.st.Kept("waited", n); !waited && r.st.KeptFor("removals", n) >= waiting/2 {
+		r.st.Keep("waited", n, nil)
+	}
+	return time.Now().Add(-waiting/2 - r.st.KeptFor("waited", n))
 }
 
 // errBadRemoval means that a removal cannot be read, so it is unknown which packs are valid.

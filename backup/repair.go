@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
+	"time"
 
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/store"
+	"coffer/upstream/retry"
 )
 
 // RepairOptions say how thorough a repair is.
@@ -36,9 +39,9 @@ type RepairReport struct {
 // targets or in the cache of this machine.
 func (r *Repo) Repair(ctx context.Context, o RepairOptions) (rep RepairReport, err error) {
 	for _, step := range []func(context.Context, *RepairOptions, *RepairReport) error{
-		r.repairDocuments, r.repairIndex, r.repairPacks, r.repairChunks,
+		r.repairDocuments, r.repairPacks, r.repairChunks,
 	} {
-		if err := step(ctx, &o, &rep); err != nil {
+		if err := step(retry.Long(ctx), &o, &rep); err != nil {
 			return rep, fmt.Errorf("repairing: %w", err)
 		}
 	}
@@ -50,118 +53,57 @@ func (r *Repo) repairDocuments(ctx context.Context, o *RepairOptions, rep *Repai
 	if _, err := r.readRemovals(ctx); err != nil && !errors.Is(err, errBadRemoval) {
 		return err
 	}
-	for _, dir := range []string{store.RemovalDir, store.SnapshotDir} {
-		names, err := r.st.ListNames(ctx, dir)
-		if err != nil {
+	return r.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
+		if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) { // damage can change the version
 			return err
 		}
-		names = slices.DeleteFunc(names, r.st.Removed)
-		for _, n := range names {
-			name := dir + n.String()
-			_, _, err := r.st.GetDoc(ctx, name)
-			if err == nil || errors.Is(err, ErrNotExist) {
-				continue
-			}
-			if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrVersion) { // damage can change the version
-				return err
-			}
-			sealed, kept := r.st.Kept(path.Base(dir), n)
-			if _, oerr := r.st.OpenDoc(name, sealed); kept && oerr == nil {
-				if err := r.st.PutSealed(ctx, name, sealed); err != nil {
-					return err
-				}
-				rep.Cached = append(rep.Cached, name)
-			} else if o.GiveUp && errors.Is(err, ErrCorrupt) {
-				if dir == store.RemovalDir {
-					err = r.dropRemoval(ctx, n)
-				} else { // a prune stops at an unreadable snapshot
-					err = r.forget(ctx, &Snapshot{name: n})
-				}
-				if err != nil {
-					return err
-				}
-			} else {
-				rep.Lost = append(rep.Lost, Problem{Object: name, Err: err.Error()})
-			}
+		name := dir + n.String()
+		sealed, _ := r.st.Kept(path.Base(dir), n)
+		switch _, cached := r.st.OpenDoc(name, sealed); {
+		case cached == nil:
+			rep.Cached = append(rep.Cached, name)
+			return r.st.PutSealed(ctx, name, sealed)
+		case !o.GiveUp || !errors.Is(err, ErrCorrupt):
+			rep.Lost = append(rep.Lost, Problem{Object: name, Err: err.Error()})
+			return nil
+		case dir == store.RemovalDir:
+			return r.dropRemoval(ctx, n)
 		}
-	}
-	return nil
+		return r.forget(ctx, &Snapshot{name: n}) // a prune stops at an unreadable snapshot
+	})
 }
 
-// repairIndex writes an index object for the packs that no readable index object describes.
-func (r *Repo) repairIndex(ctx context.Context, _ *RepairOptions, rep *RepairReport) error {
-	p := &pruner{r: r, rep: &PruneReport{}}
+// repairPacks describes the packs that no readable index object describes. It removes packs that are damaged or
+// missing, so that every machine stores their chunks again.
+func (r *Repo) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
+	c := r.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData}, started: time.Now()})
+	defer func() { c.table.Close() }()
+	defer report.Every(o.Progress, c.progress)()
 	if _, err := r.readRemovals(ctx); err != nil && !errors.Is(err, errBadRemoval) {
 		return err
 	}
-	if err := p.readIndexWith(ctx, r.st.FetchIndex); err != nil { // not from the cache, which would hide damage
+	for _, step := range []func(context.Context) error{c.take, c.readFooters, c.readPacks} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	rep.Packs = len(c.unindexed)
+	if rep.Indexes, err = c.describe(ctx, c.unindexed); err != nil || len(c.damaged) == 0 {
 		return err
 	}
-	defer p.close()
-	replaced := make(map[pack.Name]bool)
-	for _, x := range p.indexes {
-		for _, n := range x.replaces {
-			replaced[n] = true
+	damaged := slices.SortedFunc(maps.Keys(c.damaged), pack.Name.Compare)
+	for _, n := range damaged {
+		rep.Again = append(rep.Again, store.PackName(n))
+		if _, known := c.table.Number(n); !known {
+			rep.Lost = append(rep.Lost, *c.problems[store.PackName(n)])
 		}
 	}
-	x := pack.Index{Records: p.records}
-	for n, i := range p.indexes {
-		if i.broken && !replaced[n] {
-			x.Replaces = append(x.Replaces, n)
-			rep.Indexes = append(rep.Indexes, i.Name)
-		}
-	}
-	for n, i := range p.packs {
-		if _, known := p.table.Number(n); !known && !r.st.Removed(n) {
-			j := slices.IndexFunc(p.rep.Problems, func(x Problem) bool { return x.Object == i.Name })
-			if j >= 0 {
-				rep.Lost = append(rep.Lost, p.rep.Problems[j])
-			}
-		}
-	}
-	rep.Packs = len(x.Records)
-	if len(x.Records)+len(x.Replaces) == 0 {
-		return nil
-	}
-	_, _, err := r.st.PutIndex(ctx, &x)
-	return err
-}
-
-// repairPacks removes packs that are damaged or missing, so that every machine stores their chunks again.
-func (r *Repo) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	c := newChecker(r, &CheckOptions{ReadData: o.ReadData})
-	defer report.Every(o.Progress, c.progress)()
-	var counted CheckReport
-	names, err := c.index(ctx, &counted)
-	if err == nil && o.ReadData {
-		err = c.readPacks(ctx, names)
-	}
-	if err != nil {
-		return err
-	}
-	for _, p := range rep.Lost {
-		c.lost[p.Object] = true
-	}
-	var lost []pack.Name
-	for object := range c.lost {
-		n, err := pack.ParseName(path.Base(object))
-		if err == nil && store.PackName(n) == object && !r.st.Removed(n) {
-			lost, rep.Again = append(lost, n), append(rep.Again, object)
-		}
-	}
-	slices.Sort(rep.Again)
-	if len(lost) == 0 {
-		return nil
-	}
-	return r.remove(ctx, lost, nil)
+	return r.remove(ctx, damaged, nil)
 }
 
 // repairChunks finds the chunks that snapshots need and that no valid pack contains, and stores them again.
 func (r *Repo) repairChunks(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
 	l, err := r.list(ctx)
-	if err == nil {
-		err = r.st.Reindex(ctx)
-	}
 	if err != nil {
 		return err
 	}

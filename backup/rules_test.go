@@ -22,6 +22,7 @@ func TestRules(t *testing.T) {
 		"a prune does not delete what it names":                        twoPasses,
 		"a prune copies what removed packs have":                       copyBeforeDelete,
 		"a prune keeps packs that it could not copy":                   keepStuck,
+		"a prune keeps removals while a chunk is lost":                 keepRemovals,
 		"a prune reads removals again after those that it carries out": readTwice,
 		"a prune ends if a snapshot is damaged":                        damagedSnapshot,
 		"a prune ends if a snapshot is missing":                        missingSnapshot,
@@ -156,14 +157,35 @@ func keepStuck(s *scene, rule bool) bool {
 		y.port.broken[store.PackName(n)] = true
 	}
 	y.steps(p, (*pruner).rescue)
-	if len(p.stuck) == 0 {
+	if !p.stuck {
 		s.t.Fatal("unreadable packs were copied")
 	}
 	if !rule {
-		clear(p.stuck)
+		clear(p.held)
 	}
 	y.steps(p, (*pruner).delete)
 	return s.intact(saved)
+}
+
+// A prune deletes a pack just before a backup reads the removal that names it. Another prune finds the chunk nowhere. If
+// it deleted the removal, the backup would never learn of the loss.
+func keepRemovals(s *scene, rule bool) bool {
+	w, x, y, z := s.machine(), s.machine(), s.machine(), s.machine()
+	s.machine().orphan(1)
+	b, err := w.begin(s.t.Context())
+	must(s.t, err)
+	x.prunes() // names the pack
+	snap := w.store(1, 2)
+	early, late := y.pass(), z.pass()
+	y.steps(early, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	w.before("get "+store.RemovalDir, func() {
+		early.many = 1
+		y.steps(early, (*pruner).delete, (*pruner).mergeRemovals)
+		z.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		late.stuck = late.stuck && rule
+		z.steps(late, (*pruner).delete)
+	})
+	return errors.Is(b.publish(s.t.Context(), snap), errOvertaken) || s.intact(snap)
 }
 
 // A backup relies on an old pack. Two prunes have listed the snapshots before the backup writes its own snapshot. One
@@ -314,7 +336,7 @@ func otherTarget(s *scene, rule bool) bool {
 		must(s.t, err)
 		rec, err := m.st.Footer(s.t.Context(), n, i)
 		must(s.t, err)
-		p.table.Add(rec, false)
+		p.add(rec)
 	}
 	y.steps(p, (*pruner).use, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)

@@ -9,29 +9,35 @@ import (
 	"coffer/backup/tree"
 )
 
-// errSkip is the error of needs.chunk for a chunk that is lost. needs then continues with the next directory or file.
+// errSkip means that a chunk is lost, and that the loss is recorded. A walk continues with the next directory or file.
 var errSkip = errors.New("the chunk is lost")
 
 // needs finds the chunks that snapshots need. It walks each directory once, and stops if it cannot read one.
 type needs struct {
-	r     *Repo
-	chunk func(context.Context, chunk.ID, bool) ([]byte, error) // reads a chunk; nil: use the repository and the cache
+	r    *Repo
+	read func(context.Context, chunk.ID) ([]byte, error) // reads a node of a directory, or a list of ids
 	// dir is called with the id of each node of a directory. It returns false if the node was walked before.
 	dir func(chunk.ID) (bool, error)
 	// data is called with the id of each chunk that is not such a node, perhaps several times.
-	data func(chunk.ID) error
+	data func(chunk.ID)
+
+	// undecodable lists the nodes that are authentic, but have a wrong format. No reader can reach anything below them,
+	// so the walk continues.
+	undecodable []chunk.ID
 }
 
-func (u *needs) snapshot(ctx context.Context, s *Snapshot) error {
-	for _, id := range s.beside {
-		if err := u.data(id); err != nil {
+func (u *needs) walk(ctx context.Context, all ...*Snapshot) error {
+	for _, s := range all {
+		if err := errors.Join(u.file(ctx, s.halfRead()), u.node(ctx, s.root.Subtree)); err != nil {
 			return fmt.Errorf("snapshot %s: %w", s.ID, err)
 		}
 	}
-	if err := u.node(ctx, s.root.Subtree); err != nil {
-		return fmt.Errorf("snapshot %s: %w", s.ID, err)
-	}
 	return nil
+}
+
+// halfRead returns the chunks of a checkpoint's half-read files, as one file.
+func (s *Snapshot) halfRead() *tree.Entry {
+	return &tree.Entry{Flags: tree.Indirect, Content: s.beside}
 }
 
 func (u *needs) node(ctx context.Context, id chunk.ID) error {
@@ -41,11 +47,17 @@ func (u *needs) node(ctx context.Context, id chunk.ID) error {
 	if fresh, err := u.dir(id); !fresh || err != nil {
 		return err
 	}
-	entries, leaves, err := u.read(ctx, id)
+	node, err := u.read(ctx, id)
 	if errors.Is(err, errSkip) {
 		return nil
 	}
 	if err != nil {
+		return err
+	}
+	entries, leaves, err := u.r.st.Decode(id, node, nil)
+	if errors.Is(err, tree.ErrFormat) {
+		u.undecodable = append(u.undecodable, id)
+	} else if err != nil {
 		return err
 	}
 	for _, l := range leaves {
@@ -58,11 +70,6 @@ func (u *needs) node(ctx context.Context, id chunk.ID) error {
 		switch {
 		case e.Type == tree.Dir && e.Flags&tree.Missing == 0:
 			err = u.node(ctx, e.Subtree)
-		case e.Type == tree.Dir:
-			// If the backup could not read the directory, its node is empty or missing.
-			if _, ok := u.r.st.Lookup(e.Subtree); ok {
-				err = u.data(e.Subtree)
-			}
 		case e.Type == tree.File:
 			err = u.file(ctx, e)
 		}
@@ -73,39 +80,16 @@ func (u *needs) node(ctx context.Context, id chunk.ID) error {
 	return nil
 }
 
-// read returns a node of a directory.
-func (u *needs) read(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-	if u.chunk == nil {
-		return u.r.st.Node(ctx, id)
-	}
-	node, err := u.chunk(ctx, id, true)
-	if err != nil {
-		return nil, nil, err
-	}
-	entries, leaves, err := tree.Decode(node)
-	if err != nil {
-		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrCorrupt, err)
-	}
-	return entries, leaves, nil
-}
-
 func (u *needs) file(ctx context.Context, e *tree.Entry) error {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) {
-		if err := u.data(id); err != nil {
-			return nil, err
-		}
-		if u.chunk != nil {
-			return u.chunk(ctx, id, true)
-		}
-		return u.r.st.Chunk(ctx, id, true)
+		u.data(id)
+		return u.read(ctx, id)
 	})
 	if errors.Is(err, errSkip) {
 		return nil
 	}
-	for i := range ids {
-		if err == nil {
-			err = u.data(ids[i])
-		}
+	for _, id := range ids {
+		u.data(id)
 	}
 	return err
 }
@@ -113,26 +97,22 @@ func (u *needs) file(ctx context.Context, e *tree.Entry) error {
 // chunkSet is a set of chunks. The value is true for a part of a directory, and false for the content of a file.
 type chunkSet map[chunk.ID]bool
 
-// lacking returns the chunks that snapshots need and that no valid pack contains. read reads directories, and may be
-// nil; see the field chunk of needs.
-func (r *Repo) lacking(ctx context.Context, all []*Snapshot, read func(context.Context, chunk.ID, bool) ([]byte, error)) (chunkSet, error) {
+// lacking returns the chunks that snapshots need and that no valid pack contains. See needs for read and undecodable.
+func (r *Repo) lacking(ctx context.Context, read func(context.Context, chunk.ID) ([]byte, error), all ...*Snapshot) (
+	missing chunkSet, undecodable []chunk.ID, err error) {
 	missing, seen := make(chunkSet), make(map[chunk.ID]bool)
 	note := func(id chunk.ID, node bool) {
-		if !r.st.HasAll([]chunk.ID{id}) {
+		if !r.st.Has(id, nil) {
 			missing[id] = missing[id] || node
 		}
 	}
-	u := &needs{r: r, chunk: read, data: func(id chunk.ID) error { note(id, false); return nil }}
+	u := &needs{r: r, read: read, data: func(id chunk.ID) { note(id, false) }}
 	u.dir = func(id chunk.ID) (bool, error) {
 		fresh := !seen[id]
 		seen[id] = true
 		note(id, true)
 		return fresh, nil
 	}
-	for _, s := range all {
-		if err := u.snapshot(ctx, s); err != nil {
-			return nil, err
-		}
-	}
-	return missing, nil
+	err = u.walk(ctx, all...)
+	return missing, u.undecodable, err
 }

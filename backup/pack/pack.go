@@ -226,6 +226,21 @@ type Index struct {
 	Records  []*Record
 }
 
+// Split returns parts of about size bytes, at least one. The last part has the list Replaces.
+func (x *Index) Split(size int) []*Index {
+	parts, filled := []*Index{{}}, 0
+	for _, r := range x.Records {
+		if filled >= size {
+			parts, filled = append(parts, &Index{}), 0
+		}
+		last := parts[len(parts)-1]
+		last.Records = append(last.Records, r)
+		filled += r.atMost()
+	}
+	parts[len(parts)-1].Replaces = x.Replaces
+	return parts
+}
+
 // Append appends the encoded index: uvarint count, name*; uvarint count, record*.
 func (x *Index) Append(b []byte) []byte {
 	size := 10 + 16*len(x.Replaces)

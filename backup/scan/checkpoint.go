@@ -235,7 +235,11 @@ func (n *run) draft() (*Result, error) {
 	}
 	for _, x := range n.readers {
 		if x.at != nil {
-			r.Beside = append(r.Beside, x.at.ids()...)
+			lists, err := tree.Lists(x.at.ids(), n.storeNode)
+			if err != nil {
+				return nil, err
+			}
+			r.Beside = append(r.Beside, lists...)
 		}
 	}
 	open := make(map[*dirNode]map[int]*dirNode)

@@ -59,7 +59,7 @@ type Result struct {
 	Partial    bool       // some files are missing, or changed while they were read
 	Itself     bool       // Root is the only path in Options, not the directory that contains it
 	Incomplete bool       // a checkpoint: entries that the scan has not reached are as in Parent
-	Beside     []chunk.ID // in a checkpoint: chunks of half-read files
+	Beside     []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.Lists]
 	Report     report.Report
 	run        *run
 }

@@ -425,7 +425,11 @@ func TestCheckpoint(t *testing.T) {
 		t.Fatalf("stopped: %v", err)
 	}
 	left := int64(len(long))
-	for _, id := range r.Beside {
+	beside, err := f.st.FileIDs(t.Context(), &tree.Entry{Flags: tree.Indirect, Content: r.Beside})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range beside {
 		b, err := f.st.Chunk(t.Context(), id, false)
 		if left -= int64(len(b)); err != nil {
 			t.Errorf("a chunk of the half-read file is missing: %v", err)

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/pack"
+	"coffer/backup/table"
 	"coffer/upstream"
 )
 
@@ -21,7 +22,7 @@ func (s nameSet) has(n pack.Name) bool {
 	return ok
 }
 
-// Remove notes the names in a removal. Packs with these names count as gone from now on.
+// Remove notes the names in a removal. Packs with these names are not valid from now on.
 func (s *Store) Remove(names []pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,29 +35,19 @@ func (s *Store) Remove(names []pack.Name) {
 	s.removed = slices.Compact(all)
 	for _, name := range fresh {
 		if n, ok := s.table.Number(name); ok {
-			s.setGone(n, true)
+			s.setState(n, s.table.State(n) != table.Lost)
 		}
 	}
 }
 
-// Retire sets the packs that a prune is about to remove. If a writer needs a chunk of these packs, it stores the chunk
-// again. Each call replaces the previous set.
-func (s *Store) Retire(packs map[pack.Name]bool) {
+// Lose notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it last.
+func (s *Store) Lose(name pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.retiring = packs
-	s.markGone(nil)
-}
-
-// Absent sets the packs that are missing or truncated in the bucket. Each call replaces the previous set.
-func (s *Store) Absent(packs []pack.Name) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.missing = make(map[pack.Name]bool, len(packs))
-	for _, n := range packs {
-		s.missing[n] = true
+	s.lost[name] = true
+	if n, ok := s.table.Number(name); ok {
+		s.setState(n, false)
 	}
-	s.markGone(nil)
 }
 
 // Find adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of these
@@ -64,7 +55,7 @@ func (s *Store) Absent(packs []pack.Name) {
 func (s *Store) Find(rec *pack.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.table.Add(rec, true)
+	s.table.Add(rec, table.Lost)
 }
 
 // Removed reports whether a removal names this pack or snapshot.
@@ -81,14 +72,8 @@ type written struct {
 	name   pack.Name
 }
 
-func (s *Store) justWritten(object string) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.ContainsFunc(s.written, func(w written) bool { return w.object == object })
-}
-
 // Confirm asks the bucket for each pack and index object that was written since the last call. If the bucket has lost
-// an object, the packs that depend on it count as gone afterwards.
+// an object, the packs that depend on it are not valid afterwards.
 func (s *Store) Confirm(ctx context.Context) error {
 	s.confirming.Lock()
 	defer s.confirming.Unlock()
@@ -120,11 +105,11 @@ func (s *Store) Confirm(ctx context.Context) error {
 	for i, w := range todo {
 		switch {
 		case lost[i] && w.object == PackName(w.name):
-			s.missing[w.name] = true
+			s.lost[w.name] = true
 		case lost[i]:
 			s.table.Uncover(w.name)
 		}
 	}
-	s.markGone(nil)
+	s.judge()
 	return nil
 }

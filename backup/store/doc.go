@@ -85,9 +85,12 @@ func (s *Store) PutDoc(ctx context.Context, dir string, payload []byte) (n pack.
 	return n, sealed, s.PutSealed(ctx, dir+n.String(), sealed)
 }
 
-// PutSealed writes a sealed document. On a full disk, only a removal may use the reserved space: a prune must write a
-// removal before it can delete packs.
+// PutSealed writes a sealed document, unless a reader would refuse it. On a full disk, only a removal may use the
+// reserved space: a prune must write a removal before it can delete packs.
 func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error {
+	if _, err := s.OpenDoc(name, sealed); err != nil {
+		return fmt.Errorf("writing %d bytes that a reader would refuse: %v", len(sealed), err)
+	}
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, RemovalDir)}
 	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)

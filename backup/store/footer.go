@@ -17,7 +17,7 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 	if err != nil || size < pack.TailSize {
 		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, ErrCorrupt)
 	}
-	o, err := seal.OpenObject(ctx, s.Source(i.Name, i.Size), i.Size, s.keys, i.Name)
+	o, err := seal.OpenObject(ctx, s.source(i.Name, i.Size), i.Size, s.keys, i.Name)
 	if err != nil {
 		return nil, Damaged(i.Name, err)
 	}

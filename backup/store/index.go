@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/pack"
+	"coffer/backup/table"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -56,35 +58,66 @@ func (s *Store) ListNames(ctx context.Context, dir string) (names []pack.Name, e
 const refreshes = 5
 
 // Refresh updates the table from the index objects in the bucket. A pack that no index object describes any more counts
-// as gone. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the next
+// as lost. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the next
 // backup stores the chunk again.
 func (s *Store) Refresh(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	s.renew()
-	return s.ListIndex(ctx, func(before map[pack.Name]bool, names []pack.Name) error {
-		err := s.refresh(ctx, before, names)
-		if err == nil {
-			s.KeepOnly("index", names)
+	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
+	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
+		names := slices.Collect(maps.Keys(listed))
+		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] })
+		chunks := 0
+		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if err != nil {
+				s.log.Warn("an index object cannot be used", zap.String("object", n.String()), zap.Error(err))
+				s.broken[n] = err
+				return nil
+			}
+			delete(s.broken, n)
+			known[n] = true
+			chunks += s.cover(n, x)
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		return err
+		s.KeepOnly("index", names)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for n := range known {
+			_, ok := listed[n]
+			if !ok && !slices.ContainsFunc(s.written, func(w written) bool { return w.name == n }) { // Confirm looks for these
+				s.table.Uncover(n)
+			}
+		}
+		s.judge()
+		if chunks >= manyRead {
+			s.table.Save()
+		}
+		return nil
 	})
 }
 
-// ListIndex calls fn with the names of the index objects in the bucket. If an index object is deleted before fn could
-// read it, ListIndex lists again and repeats the call. Before each listing, it notes which index objects the table
-// already includes. fn gets this set, too.
-func (s *Store) ListIndex(ctx context.Context, fn func(before map[pack.Name]bool, names []pack.Name) error) error {
+// Refresh saves the table if it has read at least manyRead chunks from index objects. Otherwise, each command would
+// read them again.
+const manyRead = 1 << 15
+
+// ListIndex calls fn with the index objects in the bucket. If fn returns ErrNotExist, because an index object was
+// deleted before fn could read it, ListIndex lists again and repeats the call.
+func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.Info) error) error {
 	for try := 1; ; try++ {
-		before := s.coveredNames()
-		names, err := s.ListNames(ctx, IndexDir)
+		listed := make(map[pack.Name]upstream.Info)
+		err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i })
 		if err == nil && try == refreshes { // the bucket still lists deleted objects
-			names, err = s.existing(ctx, names)
+			err = s.dropDeleted(ctx, listed)
 		}
 		if err != nil {
 			return err
 		}
-		if err = fn(before, names); !errors.Is(err, ErrNotExist) {
+		if err = fn(listed); !errors.Is(err, ErrNotExist) {
 			return err
 		}
 		if try == refreshes {
@@ -93,140 +126,42 @@ func (s *Store) ListIndex(ctx context.Context, fn func(before map[pack.Name]bool
 	}
 }
 
-// existing returns the index objects that still exist. If the table then lacks some chunks, a writer stores these
-// chunks again, which is harmless.
-func (s *Store) existing(ctx context.Context, names []pack.Name) (found []pack.Name, err error) {
-	for _, n := range names {
-		_, err := s.bucket.Head(ctx, IndexDir+n.String())
-		if err == nil {
-			found = append(found, n)
-		} else if !errors.Is(err, upstream.ErrNotExist) {
-			return nil, fmt.Errorf("looking for %s: %w", IndexDir+n.String(), err)
+// dropDeleted removes the objects that do not exist from a list. If the table then lacks some chunks, a writer stores
+// these chunks again, which is harmless.
+func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.Info) error {
+	for n, i := range listed {
+		if _, err := s.bucket.Head(ctx, i.Name); errors.Is(err, upstream.ErrNotExist) {
+			delete(listed, n)
+		} else if err != nil {
+			return fmt.Errorf("looking for %s: %w", i.Name, err)
 		}
 	}
-	return found, nil
+	return nil
 }
 
-// renew empties the table if it is damaged, or if at least half of its packs (and at least 1000) are in no index object
-// any more. It does not count removed packs that are still in an index object, because the next Refresh would add them
-// again.
-func (s *Store) renew() {
+// renew returns the index objects that the table contains. It first empties the table if it is damaged, or if at least
+// half of its packs (and at least 1000) are in no index object any more.
+func (s *Store) renew() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	gone := 0
-	for _, known := range s.described() {
-		if !known {
-			gone++
+	if gone := s.judge(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
+		s.losses++
+		s.table.Reset()
+		for _, rec := range s.pending {
+			s.add(rec)
 		}
 	}
-	if !s.table.Broken() && (gone < 1000 || gone < s.table.Packs()/2) {
-		return
-	}
-	s.table.Reset()
-	for _, rec := range s.pending {
-		s.add(rec)
-	}
-}
-
-func (s *Store) coveredNames() map[pack.Name]bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	out := make(map[pack.Name]bool)
+	known := make(map[pack.Name]bool)
 	for n := range s.table.Objects() {
-		out[n] = true
+		known[n] = true
 	}
-	return out
+	return known
 }
 
-// refresh adds the listed index objects that the table lacks, and forgets those that are not listed any more. If it
-// forgets any, it reads the new index objects twice: first to find out which packs are gone, then to add the chunks.
-// This order is necessary, because the table moves a chunk to another pack only if the old pack is gone.
-func (s *Store) refresh(ctx context.Context, before map[pack.Name]bool, names []pack.Name) error {
-	var fresh, lost []pack.Name
-	for _, n := range names {
-		if !before[n] {
-			fresh = append(fresh, n)
-		}
-		delete(before, n)
-	}
-	fresh = append(fresh, s.takeRecheck(names)...)
-	for n := range before {
-		if !s.justWritten(IndexDir + n.String()) { // the bucket may list new objects late; Confirm looks for them
-			lost = append(lost, n)
-		}
-	}
-	live := make(map[pack.Name]bool)
-	if len(lost) > 0 {
-		err := s.EachIndex(ctx, fresh, s.ReadIndex, s.NoteBroken, func(_ pack.Name, x *pack.Index) error {
-			for _, rec := range x.Records {
-				live[rec.Name] = true
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	s.mu.Lock()
-	for _, n := range lost {
-		s.table.Uncover(n)
-	}
-	s.markGone(live)
-	s.mu.Unlock()
-	chunks := 0
-	err := s.EachIndex(ctx, fresh, s.ReadIndex, s.NoteBroken, func(n pack.Name, x *pack.Index) error {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.broken, n)
-		s.cover(n, x)
-		for _, rec := range x.Records {
-			chunks += rec.Len()
-		}
-		return nil
-	})
-	if chunks >= manyRead {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.table.Save()
-	}
-	return err
-}
-
-// Refresh saves the table if it has read at least manyRead chunks from index objects. Otherwise, each command would
-// read them again.
-const manyRead = 1 << 15
-
-// takeRecheck returns the listed index objects that refresh must read again because a pack was removed. A prune has
-// copied the chunks of this pack to other packs. The table may know the other packs already, but it still finds the
-// chunks in the removed pack.
-func (s *Store) takeRecheck(names []pack.Name) (again []pack.Name) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, n := range names {
-		if s.recheck[n] {
-			again = append(again, n)
-		}
-	}
-	s.recheck = nil
-	return again
-}
-
-// Reindex reads all index objects again. After that, the table finds each chunk in a valid pack, if
-// there is one.
-func (s *Store) Reindex(ctx context.Context) error {
-	s.mu.Lock()
-	s.recheck = make(map[pack.Name]bool)
-	for n := range s.table.Objects() {
-		s.recheck[n] = true
-	}
-	s.mu.Unlock()
-	return s.Refresh(ctx)
-}
-
-// EachIndex reads index objects with read, and calls fn with each. If an object does not open, it calls bad instead.
-// Only a few index objects are in memory at a time.
+// EachIndex reads index objects with read, and calls fn with each, but never concurrently. If an object does not open,
+// fn gets the error instead. Only a few index objects are in memory at a time.
 func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(context.Context, pack.Name) ([]byte, error),
-	bad func(n pack.Name, err error) error, fn func(pack.Name, *pack.Index) error) error {
+	fn func(pack.Name, *pack.Index, error) error) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(Fetchers)
 	var mu sync.Mutex
@@ -241,11 +176,8 @@ func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(cont
 					err = Damaged(IndexDir+n.String(), err)
 				}
 			}
-			if err == nil {
-				return fn(n, x)
-			}
-			if gctx.Err() == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, ErrVersion)) {
-				return bad(n, err)
+			if err == nil || gctx.Err() == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, ErrVersion)) {
+				return fn(n, x, err)
 			}
 			return err
 		})
@@ -253,33 +185,27 @@ func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(cont
 	return g.Wait()
 }
 
-// NoteBroken records that an index object cannot be read. The error of [Store.Missing] then includes err.
-func (s *Store) NoteBroken(n pack.Name, err error) error {
-	s.log.Warn("an index object cannot be used", zap.String("object", n.String()), zap.Error(err))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.broken[n] = err
-	return nil
-}
-
-// cover adds the packs that an index object describes to the table. The caller holds s.mu.
-func (s *Store) cover(object pack.Name, x *pack.Index) {
+// cover adds the packs of an index object to the table, and returns the number of their chunks. The caller holds s.mu.
+func (s *Store) cover(object pack.Name, x *pack.Index) (chunks int) {
 	packs := make([]uint32, len(x.Records))
 	for i, rec := range x.Records {
 		packs[i] = uint32(s.add(rec))
+		chunks += rec.Len()
 	}
 	s.table.Cover(object, packs)
-	s.covered = append(s.covered, object)
+	return chunks
 }
 
-// add adds a pack to the table. The caller holds s.mu.
+// add adds a pack that is described or pending to the table. The caller holds s.mu.
 func (s *Store) add(rec *pack.Record) int {
-	return s.table.Add(rec, s.missing[rec.Name] || s.retiring[rec.Name] || s.removed.has(rec.Name))
+	n := s.table.Add(rec, table.Lost)
+	s.setState(n, true)
+	return n
 }
 
-// described reports, for each pack in the table, whether an index object or s.pending contains it. The caller holds
-// s.mu.
-func (s *Store) described() []bool {
+// judge updates the states of all packs. It returns the number of packs that are neither in an index object nor
+// pending. The caller holds s.mu.
+func (s *Store) judge() (undescribed int) {
 	described := make([]bool, s.table.Packs())
 	for _, packs := range s.table.Objects() {
 		for _, n := range packs {
@@ -291,35 +217,31 @@ func (s *Store) described() []bool {
 			described[n] = true
 		}
 	}
-	return described
-}
-
-// markGone updates which packs count as gone: removed, retiring and missing packs, and packs that are neither in an
-// index object nor in s.pending nor in live. The caller holds s.mu.
-func (s *Store) markGone(live map[pack.Name]bool) {
-	for n, described := range s.described() {
-		name := s.table.Name(n)
-		s.setGone(n, s.missing[name] || s.retiring[name] || s.removed.has(name) || !described && !live[name])
+	for n, ok := range described {
+		if s.setState(n, ok); !ok {
+			undescribed++
+		}
 	}
+	return undescribed
 }
 
-// setGone marks a pack as gone or present. See Losses. The caller holds s.mu.
-func (s *Store) setGone(n int, gone bool) {
-	if gone && !s.table.Gone(n) {
+// setState decides whether the chunks of a pack count as stored. The caller holds s.mu.
+func (s *Store) setState(n int, described bool) {
+	state := table.Valid
+	switch name := s.table.Name(n); {
+	case !described || s.lost[name]:
+		state = table.Lost
+	case s.removed.has(name):
+		state = table.Removed
+	}
+	if state != table.Valid && s.table.State(n) == table.Valid {
 		s.losses++
-		if s.recheck == nil {
-			s.recheck = make(map[pack.Name]bool)
-		}
-		for _, object := range s.covered {
-			s.recheck[object] = true
-		}
-		s.covered = nil
 	}
-	s.table.SetGone(n, gone)
+	s.table.SetState(n, state)
 }
 
-// Losses returns how often a pack was marked as gone. While this number stays the same, no chunk in the table is
-// lost.
+// Losses returns how often a pack has stopped being valid. While this number stays the same, each chunk that was in a
+// valid pack still is.
 func (s *Store) Losses() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -370,16 +292,27 @@ func (s *Store) publish(ctx context.Context, packs, chunks int) (sent int64, err
 	return sent, err
 }
 
-// PutIndex writes an index object that describes durable packs.
-func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (n pack.Name, sent int64, err error) {
-	n, sealed, err := s.PutDoc(ctx, IndexDir, x.Append(nil))
-	if err != nil {
-		return n, 0, fmt.Errorf("publishing an index: %w", err)
+// IndexSize is the size of a full index object, in bytes.
+const IndexSize = 2 << 20
+
+// PutIndex writes index objects that describe durable packs, and returns the name of the last one. Only the last object
+// lists x.Replaces. So all new objects are durable before the old ones count as replaced.
+func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, sent int64, err error) {
+	for _, part := range x.Split(IndexSize) {
+		payload := part.Append(nil)
+		var sealed []byte
+		if _, err = pack.ParseIndex(payload); err == nil {
+			last, sealed, err = s.PutDoc(ctx, IndexDir, payload)
+		}
+		if err != nil {
+			return last, sent, fmt.Errorf("publishing an index: %w", err)
+		}
+		s.mu.Lock()
+		s.cover(last, part)
+		s.written = append(s.written, written{IndexDir + last.String(), int64(len(sealed)), last})
+		s.mu.Unlock()
+		s.Keep("index", last, sealed)
+		sent += int64(len(sealed))
 	}
-	s.mu.Lock()
-	s.cover(n, x)
-	s.written = append(s.written, written{IndexDir + n.String(), int64(len(sealed)), n})
-	s.mu.Unlock()
-	s.Keep("index", n, sealed)
-	return n, int64(len(sealed)), nil
+	return last, sent, nil
 }

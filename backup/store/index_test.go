@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"io"
 	"os"
@@ -60,8 +61,39 @@ func TestReadLargeIndexOnce(t *testing.T) {
 		if err := next.Refresh(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if n := b.n.Load(); n != want || next.Chunks() != packs*chunks {
-			t.Errorf("command %d read %d index objects, want %d, and knows %d chunks", command, n, want, next.Chunks())
+		if n := b.n.Load(); n != want || next.table.Len() != packs*chunks {
+			t.Errorf("command %d read %d index objects, want %d, and knows %d chunks", command, n, want, next.table.Len())
 		}
+	}
+}
+
+// A large index is split, so that a reader accepts each part. A document that cannot be split is refused.
+func TestLargeDocuments(t *testing.T) {
+	s := newStoreIn(t, t.TempDir())
+	x := &pack.Index{Replaces: []pack.Name{{1}}}
+	for range 8 {
+		x.Records = append(x.Records, &pack.Record{Name: pack.NewName(nil), Segments: []pack.Segment{{Chunks: make([]pack.Chunk, packChunks)}}})
+		for i := range packChunks {
+			rand.Read(x.Records[len(x.Records)-1].Segments[0].Chunks[i].ID[:])
+		}
+	}
+	last, _, err := s.PutIndex(t.Context(), x)
+	if err != nil {
+		t.Fatal(err)
+	}
+	names, _ := s.ListNames(t.Context(), IndexDir)
+	records := 0
+	err = s.EachIndex(t.Context(), names, s.FetchIndex, func(n pack.Name, part *pack.Index, err error) error {
+		if err == nil && (len(part.Append(nil)) > 2*IndexSize || (len(part.Replaces) > 0) != (n == last)) {
+			t.Errorf("a part has %d records, and replaces %v", len(part.Records), part.Replaces)
+		}
+		records += len(part.Records)
+		return err
+	})
+	if err != nil || records != len(x.Records) {
+		t.Errorf("%d records: %v", records, err)
+	}
+	if _, _, err := s.PutDoc(t.Context(), RemovalDir, make([]byte, pack.MaxPlain+1)); err == nil {
+		t.Error("a document was stored that no reader accepts")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"coffer/backup/chunk"
@@ -93,19 +94,12 @@ func (s *Store) Pack(n pack.Name) (table.Info, error) {
 	return s.table.Pack(number)
 }
 
-// Chunks returns the number of chunks in the index.
-func (s *Store) Chunks() int {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.table.Len()
-}
-
-// Used returns the sealed size of all packs in the index, except packs that are gone. It makes no request.
+// Used returns the sealed size of all valid packs. It makes no request.
 func (s *Store) Used() (bytes int64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for n := range s.table.Packs() {
-		if !s.table.Gone(n) {
+		if s.table.State(n) == table.Valid {
 			bytes += seal.SealedSize(int64(s.table.Size(n)))
 		}
 	}
@@ -129,9 +123,9 @@ func (s *Store) Lookup(id chunk.ID) (Place, bool) {
 	return Place{l, s.table.Name(l.Pack)}, true
 }
 
-// Source returns a function that reads ranges of a sealed pack. The function returns an error if the pack has
+// source returns a function that reads ranges of a sealed pack. The function returns an error if the pack has
 // another size than sealedSize.
-func (s *Store) Source(name string, sealedSize int64) seal.Source {
+func (s *Store) source(name string, sealedSize int64) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
 		body, info, err := s.bucket.Get(ctx, name, off, n)
 		if err != nil {
@@ -145,21 +139,7 @@ func (s *Store) Source(name string, sealedSize int64) seal.Source {
 	}
 }
 
-// OpenPack opens a pack for reading. size is its length before sealing.
-func (s *Store) OpenPack(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
-	o, err := s.openPack(ctx, n, size)
-	if err != nil {
-		return nil, Damaged(PackName(n), err)
-	}
-	return o, nil
-}
-
-func (s *Store) openPack(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
-	name, sealed := PackName(n), seal.SealedSize(int64(size))
-	return seal.OpenObject(ctx, s.Source(name, sealed), sealed, s.keys, name)
-}
-
-// object is like OpenPack, but keeps recently used packs open.
+// object opens a pack for reading, and keeps it open for a while. size is its length before sealing.
 func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
 	c := s.reads
 	c.mu.Lock()
@@ -168,7 +148,8 @@ func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Obj
 	if o != nil {
 		return o, nil
 	}
-	o, err := s.openPack(ctx, n, size)
+	name, sealed := PackName(n), seal.SealedSize(int64(size))
+	o, err := seal.OpenObject(ctx, s.source(name, sealed), sealed, s.keys, name)
 	if err != nil {
 		return nil, err
 	}
@@ -259,23 +240,83 @@ func plainSegment(s table.Place, stored []byte) ([]byte, error) {
 // pack instead.
 var ErrNoChunk = errors.New("no index knows the chunk")
 
+// Locate is like Lookup, but reads the index again if the chunk is unknown.
+func (s *Store) Locate(ctx context.Context, id chunk.ID) (Place, error) {
+	if at, ok := s.Lookup(id); ok {
+		return at, nil
+	}
+	if err := s.Refresh(ctx); err != nil {
+		return Place{}, err
+	}
+	if at, ok := s.Lookup(id); ok {
+		return at, nil
+	}
+	return Place{}, s.Missing(id)
+}
+
 // Chunk returns a chunk and verifies it. The caller must not change the data. If a pack is damaged or
 // missing, Chunk tries every other pack that contains the chunk.
 func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
-	loc, ok := s.Lookup(id)
-	if !ok {
-		if err := s.Refresh(ctx); err != nil {
-			return nil, err
-		}
-		if loc, ok = s.Lookup(id); !ok {
-			return nil, s.Missing(id)
-		}
+	at, err := s.Locate(ctx, id)
+	if err != nil {
+		return nil, err
 	}
-	data, err := s.chunkAt(ctx, loc, id, ahead)
-	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) {
-		return s.Elsewhere(ctx, id, loc.Name, err)
+	data, err := s.chunkAt(ctx, at, id, ahead)
+	if ahead && errors.Is(err, ErrCorrupt) { // the damage may be in a later segment
+		data, err = s.chunkAt(ctx, at, id, false)
+	}
+	if IsLost(err) {
+		return s.Elsewhere(ctx, id, at.Name, err)
 	}
 	return data, err
+}
+
+// Elsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
+// the chunk. If the chunk is lost there, too, it returns err.
+func (s *Store) Elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
+	for tried := []pack.Name{damaged}; ; {
+		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
+			return nil, rerr
+		}
+		at, ok := s.untried(id, tried)
+		if !ok {
+			return nil, err
+		}
+		if data, err := s.chunkAt(ctx, at, id, false); !IsLost(err) {
+			return data, err
+		}
+		tried = append(tried, at.Name)
+	}
+}
+
+// noteLoss calls Lose. For each pack, it reads the index again once, because a prune may have moved the chunks. Other
+// readers of the pack wait until then.
+func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
+	s.searching.Lock()
+	defer s.searching.Unlock()
+	s.mu.RLock()
+	known := s.lost[n]
+	s.mu.RUnlock()
+	if known {
+		return nil
+	}
+	if err := s.Refresh(ctx); err != nil {
+		return err
+	}
+	s.Lose(n)
+	return nil
+}
+
+// untried returns the best place of a chunk outside some packs.
+func (s *Store) untried(id chunk.ID, tried []pack.Name) (Place, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, l := range s.table.All(id) {
+		if name := s.table.Name(l.Pack); !slices.Contains(tried, name) {
+			return Place{l, name}, true
+		}
+	}
+	return Place{}, false
 }
 
 // chunkAt reads the chunk at loc and verifies it.
@@ -303,16 +344,16 @@ func (s *Store) Missing(id chunk.ID) error {
 	return err
 }
 
-// HasAll reports whether valid packs contain all these chunks.
-func (s *Store) HasAll(ids []chunk.ID) bool {
+// Has reports whether a valid pack contains a chunk. The packs in except do not count.
+func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for i := range ids {
-		if !s.table.Has(ids[i]) {
-			return false
-		}
-	}
-	return true
+	return s.table.Has(id, except)
+}
+
+// HasAll reports whether valid packs contain all these chunks.
+func (s *Store) HasAll(ids []chunk.ID) bool {
+	return !slices.ContainsFunc(ids, func(id chunk.ID) bool { return !s.Has(id, nil) })
 }
 
 // NoEOF replaces io.EOF by io.ErrUnexpectedEOF. Otherwise, a caller could mistake the end of a truncated pack for the

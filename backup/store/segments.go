@@ -23,7 +23,7 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 	if n := seal.SealedSize((end + seal.ChunkSize - 1) / seal.ChunkSize * seal.ChunkSize); n < sealed {
 		length = n + 1 // all sealed chunks up to end, and one byte more, which shows that another chunk follows
 	}
-	raw, err := s.Source(name, sealed)(ctx, 0, length)
+	raw, err := s.source(name, sealed)(ctx, 0, length)
 	if err != nil {
 		return nil, err
 	}

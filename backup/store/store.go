@@ -7,6 +7,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -41,6 +42,9 @@ var (
 	ErrCorrupt  = errors.New("object is corrupt")
 	ErrVersion  = errors.New("repository has an unknown version")
 )
+
+// IsLost reports whether an object is missing or damaged. After any other error, it may still be there.
+func IsLost(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) }
 
 // Format says how a writer cuts chunks and fills packs. Readers do not need it. All writers of a
 // backup key must use the same chunk parameters. Otherwise, equal files share no chunks.
@@ -80,23 +84,20 @@ type Store struct {
 	cutter  *chunk.Cutter
 	hashers sync.Pool
 
-	mu       sync.RWMutex // protects the fields up to the empty line
-	table    *table.Table
-	broken   map[pack.Name]error // index objects that did not open
-	removed  nameSet             // packs and snapshots that removals name
-	missing  map[pack.Name]bool  // packs that the bucket lacks
-	retiring map[pack.Name]bool  // see Retire
-	pending  []*pack.Record      // durable packs that no index object describes yet
-	written  []written           // objects written since the last Confirm
-	losses   int                 // see Losses
-	covered  []pack.Name         // index objects added to the table since losses last grew
-	recheck  map[pack.Name]bool  // index objects that Refresh reads again
+	mu      sync.RWMutex // protects the fields up to the empty line
+	table   *table.Table
+	broken  map[pack.Name]error // index objects that did not open
+	removed nameSet             // packs and snapshots that removals name
+	lost    map[pack.Name]bool  // see Lose
+	pending []*pack.Record      // durable packs that no index object describes yet
+	written []written           // objects written since the last Confirm
+	losses  int                 // see Losses
 
 	refreshing sync.Mutex    // one Refresh at a time
 	publishing sync.Mutex    // one index object at a time
 	confirming sync.Mutex    // one Confirm at a time
+	searching  sync.Mutex    // see noteLoss
 	reads      *segmentCache // recently read segments, with its own lock
-	others     otherPlaces   // with its own lock
 	nodes      nodeCache     // with its own lock
 }
 
@@ -123,36 +124,18 @@ var Decoding = func() cbor.DecMode {
 
 // Open returns the repository of a bucket. It makes no request: an empty bucket is an
 // empty repository. If the cache folder cannot be used, the Store works without it.
-func Open(c Config) (*Store, error) {
-	s, err := newStore(c)
-	if err != nil {
-		return nil, err
-	}
-	s.secret = c.Keys.DeriveShared("backup chunks v1")
-	if s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret); err != nil {
-		return nil, fmt.Errorf("opening a repository: %w", err)
-	}
-	return s, nil
-}
-
-func newStore(c Config) (*Store, error) {
+func Open(c Config) (_ *Store, err error) {
 	if c.Bucket == nil || c.Keys == nil {
 		return nil, errors.New("backup: Config lacks Bucket or Keys")
 	}
-	s := &Store{bucket: c.Bucket, keys: c.Keys, log: c.Log, workers: c.Workers, uploads: c.Uploads, spill: c.Spill, cache: c.CacheDir, format: c.Format}
-	if s.format == (Format{}) {
-		s.format = DefaultFormat
+	s := &Store{bucket: c.Bucket, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), spill: c.Spill,
+		workers: cmp.Or(c.Workers, runtime.GOMAXPROCS(0)), uploads: cmp.Or(c.Uploads, 3), format: cmp.Or(c.Format, DefaultFormat),
+		secret: c.Keys.DeriveShared("backup chunks v1"), reads: newSegmentCache(),
+		broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
+	if s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret); err != nil {
+		return nil, fmt.Errorf("opening a repository: %w", err)
 	}
-	if s.log == nil {
-		s.log = zap.NewNop()
-	}
-	if s.workers <= 0 {
-		s.workers = runtime.GOMAXPROCS(0)
-	}
-	if s.uploads <= 0 {
-		s.uploads = 3
-	}
-	for _, kind := range []string{"index", "snapshots", "removals", "trees"} {
+	for _, kind := range []string{"index", "snapshots", "removals", "waited", "trees"} {
 		if s.cache == "" {
 			break
 		}
@@ -161,9 +144,7 @@ func newStore(c Config) (*Store, error) {
 			s.cache = ""
 		}
 	}
-	s.broken, s.missing = make(map[pack.Name]error), make(map[pack.Name]bool)
 	s.table = s.newTable(false)
-	s.reads = newSegmentCache()
 	return s, nil
 }
 
@@ -178,9 +159,6 @@ func (s *Store) NewTable() *table.Table { return s.newTable(true) }
 
 // Workers returns the number of goroutines that compress and seal.
 func (s *Store) Workers() int { return s.workers }
-
-// Bucket returns the storage of the repository.
-func (s *Store) Bucket() upstream.Bucket { return s.bucket }
 
 // Cutter returns a chunker for the calling goroutine.
 func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
@@ -245,12 +223,14 @@ func (s *Store) Kept(kind string, n pack.Name) ([]byte, bool) {
 	return sealed, err == nil
 }
 
-// KeptSince returns when an object was added to the cache, or the current time if it is not there.
-func (s *Store) KeptSince(kind string, n pack.Name) time.Time {
-	if info, err := os.Stat(s.CacheFile(kind, n.String())); err == nil {
-		return info.ModTime()
+// KeptFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was set
+// back.
+func (s *Store) KeptFor(kind string, n pack.Name) time.Duration {
+	info, err := os.Stat(s.CacheFile(kind, n.String()))
+	if err != nil {
+		return 0
 	}
-	return time.Now()
+	return max(time.Since(info.ModTime()), 0)
 }
 
 // KeptNames lists the cached objects of a kind.

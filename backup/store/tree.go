@@ -15,41 +15,44 @@ func (s *Store) Node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Bra
 	return s.node(ctx, id, nil)
 }
 
-func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) (_ []tree.Entry, _ []tree.Branch, err error) {
 	buf, ok := s.nodes.bufs.Get().(*[]byte)
 	if !ok {
 		buf = new([]byte)
 	}
 	defer s.nodes.bufs.Put(buf)
-	if data := s.nodes.find(s, id, *buf); data != nil {
-		*buf = data
-		return tree.Select(data, keep) // its results do not refer to data, so buf can be reused
-	}
-	data, err := s.Chunk(ctx, id, true)
-	if err != nil {
+	data := s.nodes.find(s, id, *buf)
+	if data != nil {
+		*buf = data // the results of Decode do not refer to data, so buf can be reused
+	} else if data, err = s.NodeData(ctx, id); err != nil {
 		return nil, nil, err
 	}
-	s.nodes.kept.Add(id, data)
-	return s.decodeNode(id, data, keep)
+	return s.Decode(id, data, keep)
+}
+
+// NodeData returns an encoded node, or a list of ids. It uses the cache folder if possible.
+func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
+	if data := s.CachedNode(id); data != nil {
+		return data, nil
+	}
+	data, err := s.Chunk(ctx, id, true)
+	if err == nil {
+		s.nodes.kept.Add(id, data)
+	}
+	return data, err
 }
 
 // CachedNode returns an encoded node from the cache folder; nil if it is not there.
 func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.find(s, id, nil) }
 
-// storedNode is like Node, but never uses the cache folder.
-func (s *Store) storedNode(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-	data, err := s.Chunk(ctx, id, true)
-	if err != nil {
-		return nil, nil, err
+// Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
+func (s *Store) Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+	entries, leaves, err := tree.Select(node, keep)
+	if errors.Is(err, tree.ErrVersion) {
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrVersion, err)
 	}
-	return s.decodeNode(id, data, nil)
-}
-
-func (s *Store) decodeNode(id chunk.ID, data []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
-	entries, leaves, err := tree.Select(data, keep)
 	if err != nil {
-		loc, _ := s.Lookup(id)
-		return nil, nil, fmt.Errorf("reading %s: chunk %s: %w: %w", PackName(loc.Name), id, ErrCorrupt, err)
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrCorrupt, err)
 	}
 	return entries, leaves, nil
 }
@@ -62,11 +65,6 @@ func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
 // Select reads the entries of a directory that keep accepts. This is faster than Dir if they are few.
 func (s *Store) Select(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, error) {
 	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) { return s.node(ctx, id, keep) })
-}
-
-// StoredDir is like Dir, but never uses the cache folder.
-func (s *Store) StoredDir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
-	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) { return s.storedNode(ctx, id) })
 }
 
 // ReadDir reads a whole directory with a function that reads one node.
@@ -137,14 +135,9 @@ func (s *Store) Spans(ctx context.Context, e *tree.Entry) ([]Span, error) {
 			out = append(out, Span{Off: at, Len: holes[0].Len, Hole: true})
 			at, holes = at+holes[0].Len, holes[1:]
 		}
-		loc, ok := s.Lookup(id)
-		if !ok {
-			if err := s.Refresh(ctx); err != nil {
-				return nil, err
-			}
-			if loc, ok = s.Lookup(id); !ok {
-				return nil, s.Missing(id)
-			}
+		loc, err := s.Locate(ctx, id)
+		if err != nil {
+			return nil, err
 		}
 		out = append(out, Span{Off: at, Len: int64(loc.Len), ID: id})
 		at += int64(loc.Len)

@@ -49,7 +49,8 @@ func (j *Job) Len() int { return len(j.chunks) }
 // core. They add segments to the open pack. Senders upload full packs. Submit blocks when too many jobs or packs are
 // in memory.
 type Writer struct {
-	s *Store
+	s      *Store
+	except map[pack.Name]bool // packs whose chunks do not count as stored
 
 	jobs    chan *Job
 	full    chan *openPack
@@ -74,8 +75,11 @@ type Writer struct {
 }
 
 // NewWriter starts the workers and senders. Finish stops them.
-func (s *Store) NewWriter(ctx context.Context) *Writer {
-	w := &Writer{s: s, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
+func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ctx, nil) }
+
+// NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
+func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
+	w := &Writer{s: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
 		jobs: make(chan *Job, s.workers), full: make(chan *openPack), free: make(chan *region, max(2, s.uploads))}
 	for range cap(w.free) {
 		w.free <- nil // newPack allocates the buffer when it is needed
@@ -214,16 +218,11 @@ func (w *Writer) keep(j *Job, z *pack.Compressor) error {
 func (w *Writer) claim(id chunk.ID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, ok := w.claims[id]; ok {
+	if _, claimed := w.claims[id]; claimed || w.s.Has(id, w.except) {
 		return false
 	}
-	w.s.mu.RLock()
-	has := w.s.table.Has(id)
-	w.s.mu.RUnlock()
-	if !has {
-		w.claims[id] = struct{}{}
-	}
-	return !has
+	w.claims[id] = struct{}{}
+	return true
 }
 
 // append adds a segment to the open pack. If the pack is full, append gives it to a sender.

@@ -38,7 +38,8 @@ func newStoreIn(t *testing.T, dir string) *Store {
 
 func onlyPack(t *testing.T, s *Store) (only *pack.Record) {
 	t.Helper()
-	if err := s.eachRecord(t.Context(), func(rec *pack.Record) { only = rec }); err != nil || only == nil {
+	err := s.List(t.Context(), PackDir, func(n pack.Name, i upstream.Info) { only, _ = s.Footer(t.Context(), n, i) })
+	if err != nil || only == nil {
 		t.Fatalf("no pack: %v", err)
 	}
 	return only
@@ -159,8 +160,8 @@ func TestManySmallChunks(t *testing.T) {
 	if err := w.Finish(); err != nil {
 		t.Fatal(err)
 	}
-	if s.Chunks() < chunks {
-		t.Errorf("%d chunks are in the index, want %d", s.Chunks(), chunks)
+	if s.table.Len() < chunks {
+		t.Errorf("%d chunks are in the index, want %d", s.table.Len(), chunks)
 	}
 	if limit := indexChunks + 2*cap(w.free)*packChunks; most > limit || most == 0 {
 		t.Errorf("%d of %d chunks are held, want at most %d", most, chunks, limit)

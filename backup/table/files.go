@@ -2,9 +2,11 @@ package table
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
-	"encoding/hex"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -20,15 +22,14 @@ import (
 	"coffer/internal/flock"
 )
 
-// The list names the runs of a table, oldest first, and the index objects that they cover. Integers
-// are little-endian and have 4 bytes:
-//
-//	magic "coflist1", chunks 8, runs, name 16 each,
-//	objects, each: name 16, packs, number of each; CRC-32C of all that
-const (
-	listName  = "list"
-	listMagic = "coflist1"
-)
+// list names the runs of a table, oldest first, and the index objects that they cover. Its file contains a CRC-32C, and
+// then the list in the encoding of package gob.
+type list struct {
+	Runs    []string
+	Objects map[pack.Name][]uint32
+}
+
+const listName = "list"
 
 // path returns the path of a file of the table.
 func (t *Table) path(name string) string { return filepath.Join(t.conf.Dir, name) }
@@ -49,22 +50,15 @@ func (t *Table) load() {
 }
 
 func (t *Table) parseList(b []byte) error {
-	n := len(b) - 4
-	if n < len(listMagic)+8 || string(b[:len(listMagic)]) != listMagic || crc32.Checksum(b[:n], castagnoli) != binary.LittleEndian.Uint32(b[n:]) {
+	if len(b) < 4 || crc32.Checksum(b[4:], castagnoli) != binary.LittleEndian.Uint32(b) {
 		return fmt.Errorf("the list of runs %w", errRun)
 	}
-	b = b[len(listMagic):n]
-	t.count = int(binary.LittleEndian.Uint64(b))
-	b = b[8:]
-	take := func(n int) []byte { // safe, because the checksum is right
-		x := b[:n]
-		b = b[n:]
-		return x
+	l := list{Objects: t.objects}
+	if err := gob.NewDecoder(bytes.NewReader(b[4:])).Decode(&l); err != nil {
+		return err
 	}
-	number := func() uint32 { return binary.LittleEndian.Uint32(take(4)) }
-	for range number() {
-		name := hex.EncodeToString(take(16))
-		r, err := openRun(t.path(name), name)
+	for _, name := range l.Runs {
+		r, err := openRun(t.path(name))
 		if err != nil {
 			return err
 		}
@@ -72,14 +66,6 @@ func (t *Table) parseList(b []byte) error {
 		if err := t.readPacks(r); err != nil {
 			return err
 		}
-	}
-	for range number() {
-		object := pack.Name(take(16))
-		packs := make([]uint32, number())
-		for i := range packs {
-			packs[i] = number()
-		}
-		t.objects[object] = packs
 	}
 	return nil
 }
@@ -125,18 +111,18 @@ func (t *Table) trySpill() error {
 	defer unlock()
 	t.alone = t.alone || t.overtaken()
 	first := len(t.packs) - len(t.places)
-	w, name, err := t.newRun(t.recent.len(), first)
+	w, err := t.newRun(t.recent.len(), first)
 	if err != nil {
 		return err
 	}
-	for m := newMerge(t.recent.over(0)); m.next(); {
-		w.add(&m.cur)
+	for _, at := range t.recent.sorted() {
+		w.add(t.recent.entry(int(at)))
 	}
 	w.endBlock()
 	for i, places := range t.places {
 		w.pack(t.packs[first+i], places)
 	}
-	r, err := t.endRun(w, name)
+	r, err := w.finish()
 	if err != nil {
 		return err
 	}
@@ -162,7 +148,7 @@ func (t *Table) trySpill() error {
 // overtaken reports whether another process has replaced the runs of this process. Then the two no longer share files.
 func (t *Table) overtaken() bool {
 	for _, r := range t.runs {
-		if _, err := os.Stat(t.path(r.name)); err != nil {
+		if _, err := os.Stat(r.f.Name()); err != nil {
 			return true
 		}
 	}
@@ -170,43 +156,37 @@ func (t *Table) overtaken() bool {
 }
 
 // newRun begins a run with a random name.
-func (t *Table) newRun(most, firstPack int) (*runWriter, string, error) {
-	var random [16]byte
-	rand.Read(random[:])
-	name := hex.EncodeToString(random[:])
-	w, err := newRunWriter(t.path(name), most, firstPack)
+func (t *Table) newRun(most, firstPack int) (*runWriter, error) {
+	path := t.path(rand.Text())
+	w, err := newRunWriter(path, most, firstPack)
 	if err == nil && t.alone {
-		err = os.Remove(t.path(name))
+		err = os.Remove(path)
 	}
-	return w, name, err
-}
-
-func (t *Table) endRun(w *runWriter, name string) (*run, error) {
-	r, err := w.finish()
-	if err == nil {
-		r.name = name
-	}
-	return r, err
+	return w, err
 }
 
 // join merges the two newest runs.
 func (t *Table) join() error {
 	n := len(t.runs)
 	a, b := t.runs[n-2], t.runs[n-1]
-	w, name, err := t.newRun(a.n+b.n, a.firstPack)
+	w, err := t.newRun(a.n+b.n, a.firstPack)
 	if err != nil {
 		return err
 	}
-	m := newMerge(a.over(0), b.over(0))
-	for m.next() {
-		w.add(&m.cur)
+	x, y := &cursor{r: a}, &cursor{r: b}
+	for inX, inY := x.next(), y.next(); inX || inY; {
+		if !inY || inX && compare(&x.id, &y.id) <= 0 {
+			w.add(&x.entry)
+			inX = x.next()
+		} else {
+			w.add(&y.entry)
+			inY = y.next()
+		}
 	}
 	w.endBlock()
 	w.packsOf(a, b)
-	if m.err != nil {
-		w.err = m.err
-	}
-	r, err := t.endRun(w, name)
+	w.err = cmp.Or(x.err, y.err, w.err)
+	r, err := w.finish()
 	if err != nil {
 		return err
 	}
@@ -218,26 +198,15 @@ func (t *Table) join() error {
 
 // writeList publishes the list of runs, and deletes all other files.
 func (t *Table) writeList() error {
-	b := binary.LittleEndian.AppendUint64([]byte(listMagic), uint64(t.count))
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(t.runs)))
-	keep := map[string]bool{listName: true, "lock": true}
+	l := list{Objects: t.objects}
 	for _, r := range t.runs {
-		name, err := hex.DecodeString(r.name)
-		if err != nil {
-			return err
-		}
-		b = append(b, name...)
-		keep[r.name] = true
+		l.Runs = append(l.Runs, filepath.Base(r.f.Name()))
 	}
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(t.objects)))
-	for object, packs := range t.objects {
-		b = append(b, object[:]...)
-		b = binary.LittleEndian.AppendUint32(b, uint32(len(packs)))
-		for _, p := range packs {
-			b = binary.LittleEndian.AppendUint32(b, p)
-		}
+	var body bytes.Buffer
+	if err := gob.NewEncoder(&body).Encode(l); err != nil {
+		return err
 	}
-	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	b := append(binary.LittleEndian.AppendUint32(nil, crc32.Checksum(body.Bytes(), castagnoli)), body.Bytes()...)
 	// There is no need to sync: after a power cut, damaged files are rebuilt.
 	err := os.WriteFile(t.path(listName+".new"), b, 0o600)
 	if err == nil {
@@ -248,8 +217,8 @@ func (t *Table) writeList() error {
 	}
 	files, err := os.ReadDir(t.conf.Dir)
 	for _, f := range files {
-		if !keep[f.Name()] {
-			os.Remove(t.path(f.Name()))
+		if name := f.Name(); name != listName && name != "lock" && !slices.Contains(l.Runs, name) {
+			os.Remove(t.path(name))
 		}
 	}
 	return err

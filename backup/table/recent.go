@@ -25,41 +25,42 @@ func (r *recent) len() int { return r.n }
 
 func (r *recent) entry(i int) *entry { return &r.pages[i/pageEntries][i%pageEntries] }
 
-// slot returns the slot of id, or the empty slot where it belongs. The first bytes of an id are its
-// hash, because ids are uniform.
-func (r *recent) slot(id *chunk.ID) *uint32 {
-	mask := uint64(len(r.slots) - 1)
-	for i := binary.LittleEndian.Uint64(id[:]) & mask; ; i = (i + 1) & mask {
-		if s := &r.slots[i]; *s == 0 || r.entry(int(*s-1)).id == *id {
-			return s
+// home returns the slot where the search for an id begins. The first bytes of an id are its hash, because ids are
+// uniform.
+func (r *recent) home(id *chunk.ID) int { return int(prefix(id) & uint64(len(r.slots)-1)) }
+
+// each calls yield with each entry of an id and its number. It stops and returns false if yield returns false.
+func (r *recent) each(id *chunk.ID, yield func(entry, int) bool) bool {
+	for i := r.home(id); r.slots[i] != 0; i = (i + 1) & (len(r.slots) - 1) {
+		if at := int(r.slots[i] - 1); r.entry(at).id == *id && !yield(*r.entry(at), at) {
+			return false
 		}
 	}
+	return true
 }
 
-// at returns the number of the entry of an id, or -1.
-func (r *recent) at(id *chunk.ID) int { return int(*r.slot(id)) - 1 }
-
-func (r *recent) find(id *chunk.ID) *entry {
-	if at := r.at(id); at >= 0 {
-		return r.entry(at)
-	}
-	return nil
-}
-
-// add adds an entry. Its id must be new.
 func (r *recent) add(e *entry) {
 	if r.n >= len(r.slots)/4*3 {
 		r.slots = make([]uint32, 2*len(r.slots))
-		for i := range r.n {
-			*r.slot(&r.entry(i).id) = uint32(i + 1)
+		for at := range r.n {
+			r.link(at)
 		}
 	}
 	if r.n%pageEntries == 0 {
 		r.pages = append(r.pages, make([]entry, pageEntries))
 	}
 	*r.entry(r.n) = *e
+	r.link(r.n)
 	r.n++
-	*r.slot(&e.id) = uint32(r.n)
+}
+
+// link gives an entry the first free slot.
+func (r *recent) link(at int) {
+	i := r.home(&r.entry(at).id)
+	for r.slots[i] != 0 {
+		i = (i + 1) & (len(r.slots) - 1)
+	}
+	r.slots[i] = uint32(at + 1)
 }
 
 // sorted returns the numbers of the entries in the order of their ids.

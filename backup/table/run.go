@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -43,18 +44,17 @@ var errRun = errors.New("is damaged")
 
 type run struct {
 	f         *os.File
-	name      string // of the file; "" if it was deleted
-	n         int    // entries
+	n         int // entries
 	firstPack int
 	packs     int
 	segs      int
 	first     []uint64
 	filter    filter
-	found     atomic.Int32           // number of entries that find returned
+	found     atomic.Int32           // number of lookups that passed the filter
 	cached    atomic.Pointer[[]byte] // all blocks, verified; nil: read them from the file
 }
 
-// After a run has returned cacheAfter entries, all its blocks stay in memory, if they have at most maxCached bytes. A
+// After cacheAfter lookups in a run, all its blocks stay in memory, if they have at most maxCached bytes. A
 // backup looks up each unchanged file, and a system call for each lookup would take a quarter of its time.
 const (
 	cacheAfter = 1000
@@ -70,12 +70,12 @@ func (r *run) segsAt() int64 { return r.packsAt() + int64(r.packs)*packSize }
 func (r *run) firstAt() int64 { return r.segsAt() + int64(r.segs)*segmentSize }
 
 // openRun opens a file and reads the parts that stay in memory.
-func openRun(path, name string) (*run, error) {
+func openRun(path string) (*run, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	r := &run{f: f, name: name}
+	r := &run{f: f}
 	if err := r.readHead(); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -155,31 +155,56 @@ func readWords(f *os.File, off int64, words []uint64) error {
 
 var blockPool = sync.Pool{New: func() any { return new([blockSize]byte) }}
 
-// find returns the entry of an id, and its number or -1.
-func (r *run) find(id *chunk.ID) (e entry, at int, err error) {
-	p := prefix(id)
+// each calls yield with each entry of an id and its number, until yield returns false.
+func (r *run) each(id *chunk.ID, yield func(entry, int) bool) error {
+	if !r.filter.has(id) {
+		return nil
+	}
+	if r.found.Add(1) == cacheAfter && r.blocks() <= maxCached/blockSize {
+		if err := r.cache(); err != nil {
+			return err
+		}
+	}
 	buffer := blockPool.Get().(*[blockSize]byte)
 	defer blockPool.Put(buffer)
-	after := sort.Search(len(r.first), func(i int) bool { return r.first[i] > p })
-	for i := after - 1; i >= 0; i-- { // rarely more than once, because ids rarely share eight bytes
+	after, _ := slices.BinarySearch(r.first, prefix(id))
+	for i := max(after-1, 0); i < len(r.first) && r.first[i] <= prefix(id); i++ { // rarely more than once
 		b, err := r.block(i, buffer)
 		if err != nil {
-			return e, -1, err
+			return err
 		}
 		n := min(perBlock, r.n-i*perBlock)
 		k := sort.Search(n, func(k int) bool { return compare((*chunk.ID)(b[k*entrySize:]), id) >= 0 })
-		if k < n && chunk.ID(b[k*entrySize:][:32]) == *id {
-			e.decode(b[k*entrySize:])
-			if r.found.Add(1) == cacheAfter && r.blocks() <= maxCached/blockSize {
-				err = r.cache()
+		for ; k < n && chunk.ID(b[k*entrySize:]) == *id; k++ {
+			if !yield(decodeEntry(b[k*entrySize:]), i*perBlock+k) {
+				return nil
 			}
-			return e, i*perBlock + k, err
-		}
-		if r.first[i] < p {
-			break
 		}
 	}
-	return e, -1, nil
+	return nil
+}
+
+// cursor reads the entries of a run in the order of their ids.
+type cursor struct {
+	entry
+	r      *run
+	at     int
+	block  []byte
+	buffer [blockSize]byte
+	err    error
+}
+
+// next moves to the next entry. It returns false at the end, and after an error.
+func (c *cursor) next() bool {
+	if c.at < c.r.n && c.at%perBlock == 0 {
+		c.block, c.err = c.r.block(c.at/perBlock, &c.buffer)
+	}
+	if c.at == c.r.n || c.err != nil {
+		return false
+	}
+	c.entry = decodeEntry(c.block[c.at%perBlock*entrySize:])
+	c.at++
+	return true
 }
 
 // block returns block i. It may use the memory of buffer.
@@ -200,11 +225,9 @@ func (r *run) checkBlock(i int, b []byte) error {
 	return nil
 }
 
-func (e *entry) decode(b []byte) {
-	copy(e.id[:], b)
-	for i, p := range [...]*uint32{&e.pack, &e.seg, &e.off, &e.ln, &e.stored} {
-		*p = binary.LittleEndian.Uint32(b[32+4*i:])
-	}
+func decodeEntry(b []byte) entry {
+	number := func(i int) uint32 { return binary.LittleEndian.Uint32(b[32+4*i:]) }
+	return entry{chunk.ID(b), number(0), number(1), number(2), number(3), number(4)}
 }
 
 func (e *entry) encode(b []byte) {

@@ -1,4 +1,5 @@
-// Package table finds the pack and the segment that contain a chunk.
+// Package table finds the packs and segments that contain a chunk. It knows every place of a chunk, and never moves or
+// forgets one. Only the [State] of a pack changes.
 //
 // A Table keeps the places of the newest chunks in memory, in about sixty bytes for each chunk. It writes the others to
 // sorted files, called runs. Of a run, only a filter and the first id of each block stay in memory: about two bytes for
@@ -7,7 +8,7 @@
 package table
 
 import (
-	"bytes"
+	"cmp"
 	"slices"
 	"sync/atomic"
 
@@ -24,8 +25,17 @@ type Loc struct {
 	Off     uint32 // offset in the decompressed segment
 	Len     uint32
 	Stored  uint32 // its share of the compressed segment, in bytes
-	Slot    int    // number of this entry, less than Slots; valid until something is added
+	Slot    int    // number of this entry, less than Len; valid until something is added
 }
+
+// State says whether the chunks of a pack count as stored. Better states are smaller.
+type State uint8
+
+const (
+	Valid   State = iota
+	Removed       // a removal names the pack, which may still exist
+	Lost          // the pack is missing or damaged, or no index object describes it
+)
 
 // Place describes a segment.
 type Place struct {
@@ -59,7 +69,6 @@ type Table struct {
 	packs   []packEntry
 	byName  map[pack.Name]uint32
 	objects map[pack.Name][]uint32 // index objects that were added completely, with their packs
-	count   int                    // distinct chunks
 
 	runs   []*run // oldest first
 	recent recent
@@ -70,9 +79,9 @@ type Table struct {
 }
 
 type packEntry struct {
-	name pack.Name
-	size uint32
-	gone bool
+	name  pack.Name
+	size  uint32
+	state State
 }
 
 // entry is a chunk and its place.
@@ -99,15 +108,12 @@ func New(c Config) *Table {
 
 func (t *Table) clear() {
 	t.packs, t.byName, t.objects = nil, make(map[pack.Name]uint32), make(map[pack.Name][]uint32)
-	t.runs, t.places, t.count = nil, nil, 0
+	t.runs, t.places = nil, nil
 	t.recent.clear()
 }
 
-// Len returns the number of chunks.
-func (t *Table) Len() int { return t.count }
-
-// Slots returns a number greater than each Slot.
-func (t *Table) Slots() int {
+// Len returns the number of places. It is greater than each Slot.
+func (t *Table) Len() int {
 	n := t.recent.len()
 	for _, r := range t.runs {
 		n += r.n
@@ -129,12 +135,9 @@ func (t *Table) Number(n pack.Name) (int, bool) {
 	return int(i), ok
 }
 
-// SetGone records whether a pack is gone: missing, or named by a removal. The chunks of such a pack must be stored
-// again.
-func (t *Table) SetGone(n int, gone bool) { t.packs[n].gone = gone }
+func (t *Table) State(n int) State { return t.packs[n].state }
 
-// Gone reports whether a pack is marked by SetGone.
-func (t *Table) Gone(n int) bool { return t.packs[n].gone }
+func (t *Table) SetState(n int, s State) { t.packs[n].state = s }
 
 func (t *Table) Pack(n int) (Info, error) {
 	info := Info{Name: t.packs[n].name, Size: t.packs[n].size}
@@ -155,22 +158,19 @@ func (t *Table) Pack(n int) (Info, error) {
 	return info, err
 }
 
-// Add adds the pack that r describes, and returns its number. If several packs contain a chunk, Lookup returns the
-// first of them that is not gone.
-func (t *Table) Add(r *pack.Record, gone bool) int {
-	n, known := t.Number(r.Name)
-	places := Places(r)
-	if !known {
-		n = len(t.packs)
-		t.byName[r.Name] = uint32(n)
-		t.packs = append(t.packs, packEntry{name: r.Name, size: r.Size})
-		t.places = append(t.places, places)
+// Add adds the pack that r describes, and returns its number. A pack that the Table already has keeps its state.
+func (t *Table) Add(r *pack.Record, s State) int {
+	if n, known := t.Number(r.Name); known {
+		return n
 	}
-	t.packs[n].gone = gone
+	n, places := len(t.packs), Places(r)
+	t.byName[r.Name] = uint32(n)
+	t.packs = append(t.packs, packEntry{r.Name, r.Size, s})
+	t.places = append(t.places, places)
 	r.Each(func(i int, off uint32, c pack.Chunk) {
 		plain := uint64(max(places[i].Plain, 1))
 		share := (uint64(c.Len)*uint64(places[i].Stored) + plain - 1) / plain
-		t.put(&entry{c.ID, uint32(n), uint32(i), off, c.Len, uint32(share)})
+		t.recent.add(&entry{c.ID, uint32(n), uint32(i), off, c.Len, uint32(share)})
 	})
 	if t.recent.len() >= t.conf.Spill {
 		t.Save()
@@ -190,82 +190,82 @@ func Places(r *pack.Record) []Place {
 	return places
 }
 
-func (t *Table) put(e *entry) {
-	if old := t.recent.find(&e.id); old != nil {
-		if t.counts(e.pack, old.pack) {
-			*old = *e
-		}
-		return
-	}
-	old, _, ok := t.inRuns(&e.id)
-	if ok && !t.counts(e.pack, old.pack) {
-		return
-	}
-	if !ok {
-		t.count++
-	}
-	t.recent.add(e)
-}
-
-// counts reports whether pack replaces old as the place of a chunk, because old is gone. If both packs are gone, a
-// prune chooses the pack with the lower name. Only a prune has a private table. So two concurrent prunes choose the
-// same pack. Otherwise, each could rely on a pack that the other one deletes.
-func (t *Table) counts(pack, old uint32) bool {
-	a, b := &t.packs[pack], &t.packs[old]
-	return b.gone && (!a.gone || !t.conf.Private || bytes.Compare(a.name[:], b.name[:]) < 0)
-}
-
-// inRuns returns the newest entry of an id in the runs.
-func (t *Table) inRuns(id *chunk.ID) (e entry, slot int, ok bool) {
-	base := 0
-	for _, r := range t.runs {
-		base += r.n
-	}
-	for _, r := range slices.Backward(t.runs) {
+// each calls yield for each place of a chunk, until yield returns false.
+func (t *Table) each(id *chunk.ID, yield func(Loc) bool) {
+	base := t.Len() - t.recent.len()
+	more := t.recent.each(id, func(e entry, at int) bool { return yield(e.loc(base + at)) })
+	for i := len(t.runs) - 1; more && i >= 0; i-- {
+		r := t.runs[i]
 		base -= r.n
-		if !r.filter.has(id) {
-			continue
-		}
-		e, at, err := r.find(id)
+		err := r.each(id, func(e entry, at int) bool {
+			more = yield(e.loc(base + at))
+			return more
+		})
 		if err != nil {
 			t.damaged(err)
 		}
-		if at >= 0 {
-			return e, base + at, true
-		}
 	}
-	return entry{}, 0, false
-}
-
-// Lookup returns the place of a chunk.
-func (t *Table) Lookup(id chunk.ID) (Loc, bool) {
-	if at := t.recent.at(&id); at >= 0 {
-		return t.recent.entry(at).loc(t.Slots() - t.recent.len() + at), true
-	}
-	e, slot, ok := t.inRuns(&id)
-	return e.loc(slot), ok
 }
 
 func (e *entry) loc(slot int) Loc {
 	return Loc{Pack: int(e.pack), Segment: int(e.seg), Off: e.off, Len: e.ln, Stored: e.stored, Slot: slot}
 }
 
-// Has reports whether a pack that is not gone contains the chunk.
-func (t *Table) Has(id chunk.ID) bool {
-	l, ok := t.Lookup(id)
-	return ok && !t.packs[l.Pack].gone
+// compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a chunk.
+func (t *Table) compare(a, b Loc) int {
+	x, y := &t.packs[a.Pack], &t.packs[b.Pack]
+	return cmp.Or(cmp.Compare(x.state, y.state), x.name.Compare(y.name), cmp.Compare(a.Slot, b.Slot))
 }
 
-// Visit calls visit for each chunk with the result of Lookup.
+// All returns the places of a chunk, the best one first.
+func (t *Table) All(id chunk.ID) (all []Loc) {
+	t.each(&id, func(l Loc) bool {
+		all = append(all, l)
+		return true
+	})
+	slices.SortFunc(all, t.compare)
+	return all
+}
+
+// Lookup returns the best place of a chunk.
+func (t *Table) Lookup(id chunk.ID) (best Loc, found bool) {
+	t.each(&id, func(l Loc) bool {
+		if !found || t.compare(l, best) < 0 {
+			best, found = l, true
+		}
+		return true
+	})
+	return best, found
+}
+
+// Has reports whether a valid pack contains the chunk. The packs in except do not count.
+func (t *Table) Has(id chunk.ID, except map[pack.Name]bool) (has bool) {
+	t.each(&id, func(l Loc) bool {
+		p := &t.packs[l.Pack]
+		has = p.state == Valid && !except[p.name]
+		return !has
+	})
+	return has
+}
+
+// Visit calls visit for each place of each chunk.
 func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
-	m := t.all()
-	for m.next() {
-		visit(m.cur.id, m.cur.loc(m.slot))
+	slot := 0
+	for _, r := range t.runs {
+		c := cursor{r: r}
+		for ; c.next(); slot++ {
+			visit(c.id, c.loc(slot))
+		}
+		if c.err != nil {
+			t.damaged(c.err)
+			return c.err
+		}
 	}
-	if m.err != nil {
-		t.damaged(m.err)
+	for i := range t.recent.len() {
+		e := t.recent.entry(i)
+		visit(e.id, e.loc(slot+i))
 	}
-	return m.err
+	return nil
 }
 
 // Objects returns the index objects that Cover recorded, with the numbers of their packs. The caller must not change

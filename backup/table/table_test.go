@@ -77,7 +77,7 @@ func TestTable(t *testing.T) {
 		var records []*pack.Record
 		for n := range 60 {
 			records = append(records, record(n, ids(n*100, 100)...))
-			packs := []uint32{uint32(tab.Add(records[n], false))}
+			packs := []uint32{uint32(tab.Add(records[n], Valid))}
 			tab.Cover(name(1000+n), packs)
 		}
 		if spill < 1<<30 && len(tab.runs) == 0 || len(tab.runs) > 8 {
@@ -91,14 +91,14 @@ func TestTable(t *testing.T) {
 				}
 			}
 			for i := range 10_000 {
-				if tab.Has(id(1<<20 + i)) {
+				if tab.Has(id(1<<20+i), nil) {
 					t.Fatal("a chunk that nobody added is there")
 				}
 			}
 			slots := make(map[int]bool)
 			visited := 0
 			if err := tab.Visit(func(c chunk.ID, l Loc) {
-				if got, _ := tab.Lookup(c); got != l || slots[l.Slot] || l.Slot >= tab.Slots() {
+				if got, _ := tab.Lookup(c); got != l || slots[l.Slot] || l.Slot >= tab.Len() {
 					t.Fatalf("visited %+v, looked up %+v", l, got)
 				}
 				slots[l.Slot] = true
@@ -111,7 +111,7 @@ func TestTable(t *testing.T) {
 		next := New(conf)
 		for _, rec := range records { // chunks that no file contains
 			if _, ok := next.Number(rec.Name); !ok {
-				next.Add(rec, false)
+				next.Add(rec, Valid)
 			}
 		}
 		check(next)
@@ -123,44 +123,32 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// If two packs contain a chunk, the table returns the first one until that pack is deleted.
-func TestGone(t *testing.T) {
-	for _, spill := range []int{1 << 30, 10} {
-		tab := New(Config{Dir: t.TempDir(), Spill: spill})
-		first, second := record(1, ids(0, 20)...), record(2, ids(0, 10)...)
-		a := tab.Add(first, false)
-		tab.Add(second, false)
-		holds(t, tab, id(3), first)
-		tab.SetGone(a, true)
-		if tab.Has(id(3)) {
-			t.Error("a chunk of a pack that is gone is there")
-		}
-		holds(t, tab, id(3), first) // a deleted pack can still be found
-		tab.Add(second, false)
-		holds(t, tab, id(3), second)
-		holds(t, tab, id(15), first)
-		tab.Add(record(3, ids(500, 20)...), false) // runs are merged
-		holds(t, tab, id(3), second)
-		if !tab.Has(id(3)) || tab.Has(id(15)) || tab.Len() != 40 {
-			t.Errorf("%v %v %d", tab.Has(id(3)), tab.Has(id(15)), tab.Len())
-		}
-	}
-}
-
-// If all packs with a chunk are deleted, the result does not depend on the order in which they were
-// read. If one pack stays, only that one counts.
-func TestGoneInAnyOrder(t *testing.T) {
-	packs := []*pack.Record{record(1, ids(0, 20)...), record(2, ids(0, 20)...), record(3, ids(0, 20)...)}
+// The table knows every place of a chunk. The best one depends on the states and names of the packs, and not on the order
+// in which they were added.
+func TestSeveralPlaces(t *testing.T) {
+	packs := []*pack.Record{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
-		for _, spill := range []int{1 << 30, 10} {
-			for stays, want := range []int{0, 1, 2, 1} { // 3: all are deleted, and the lowest name counts
-				tab := New(Config{Dir: t.TempDir(), Spill: spill, Private: true})
-				for _, n := range order {
-					tab.Add(packs[n], n != stays)
-				}
-				holds(t, tab, id(3), packs[want])
-				tab.Close()
+		for _, spill := range []int{1 << 30, 300, 10} {
+			tab := New(Config{Dir: t.TempDir(), Spill: spill})
+			for _, n := range order {
+				tab.Add(packs[n], Valid)
 			}
+			for states, want := range map[[3]State]int{{}: 1, {Valid, Removed, Lost}: 0, {Lost, Lost, Removed}: 2, {Lost, Lost, Lost}: 1} {
+				for i, rec := range packs {
+					n, _ := tab.Number(rec.Name)
+					tab.SetState(n, states[i])
+				}
+				for _, c := range ids(0, 200) {
+					holds(t, tab, c, packs[want])
+					if all := tab.All(c); len(all) != 3 || tab.Name(all[0].Pack) != packs[want].Name {
+						t.Fatalf("states %v: places %v", states, all)
+					}
+					if tab.Has(c, nil) != (states[want] == Valid) || tab.Has(c, map[pack.Name]bool{packs[want].Name: true}) != (states == [3]State{}) {
+						t.Fatalf("states %v: Has is wrong", states)
+					}
+				}
+			}
+			tab.Close()
 		}
 	}
 }
@@ -175,7 +163,7 @@ func TestSamePrefix(t *testing.T) {
 		all = append(all, c)
 	}
 	rec := record(1, all...)
-	tab.Add(rec, false)
+	tab.Add(rec, Valid)
 	if len(tab.runs) != 1 {
 		t.Fatal("nothing was written")
 	}
@@ -184,7 +172,7 @@ func TestSamePrefix(t *testing.T) {
 	}
 	other := all[0]
 	other[31]++
-	if tab.Has(other) {
+	if tab.Has(other, nil) {
 		t.Error("an id in between is there")
 	}
 }
@@ -193,7 +181,7 @@ func TestSamePrefix(t *testing.T) {
 func TestDamage(t *testing.T) {
 	conf := Config{Dir: t.TempDir(), Spill: 100}
 	rec := record(1, ids(0, 1000)...)
-	New(conf).Add(rec, false)
+	New(conf).Add(rec, Valid)
 	saved := make(map[string][]byte)
 	files, err := os.ReadDir(conf.Dir)
 	if err != nil || len(files) != 3 {
@@ -243,7 +231,7 @@ func TestDamage(t *testing.T) {
 				t.Fatalf("%s damaged at %d: chunks are missing and nothing is said", f, at)
 			}
 			tab.Reset()
-			tab.Add(rec, false)
+			tab.Add(rec, Valid)
 			holds(t, tab, id(1), rec)
 			holds(t, New(conf), id(2), rec)
 		}
@@ -261,7 +249,7 @@ func TestShared(t *testing.T) {
 	for n := range 20 {
 		records = append(records, record(n, ids(n*60, 60)...))
 		for _, tab := range tabs {
-			tab.Add(records[n], false)
+			tab.Add(records[n], Valid)
 		}
 		tabs = append(tabs, New(conf))
 	}
@@ -281,9 +269,9 @@ func TestShared(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	tab := New(Config{Dir: "/dev/full/x", Spill: 100})
 	for n := range 20 {
-		tab.Add(record(n, ids(n*60, 60)...), false)
+		tab.Add(record(n, ids(n*60, 60)...), Valid)
 	}
-	if tab.Len() != 1200 || !tab.Has(id(1199)) {
+	if tab.Len() != 1200 || !tab.Has(id(1199), nil) {
 		t.Error("chunks are lost")
 	}
 }
@@ -309,10 +297,10 @@ func bytesPerChunk(t testing.TB, conf Config, n, perSegment int) float64 {
 				at++
 			}
 		}
-		tab.Add(rec, false)
+		tab.Add(rec, Valid)
 	}
 	per := float64(heap()-before) / float64(tab.Len())
-	if !tab.Has(id(n / 2)) {
+	if !tab.Has(id(n/2), nil) {
 		t.Error("a chunk is missing")
 	}
 	runtime.KeepAlive(tab)
@@ -359,7 +347,7 @@ func BenchmarkTable(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%d", what, perSegment), func(b *testing.B) {
 				n := 0
 				for b.Loop() {
-					if tab.Has(id(from+n*7919%some)) != (from == 0) && from > 0 {
+					if tab.Has(id(from+n*7919%some), nil) != (from == 0) && from > 0 {
 						b.Fatal("found what nobody added")
 					}
 					n++

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -121,15 +124,28 @@ func (a *app) checkTarget(ctx context.Context, m *machine.Machine, t *machine.Ta
 		a.printText("✓ %q is sound: %s, %s read.", t.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		return c, nil
 	}
-	list(a, report.Problems, func(p backup.Problem) {
-		a.note("! %s: %s", p.Object, p.Err)
-		for _, path := range p.Touches[:min(len(p.Touches), 3)] {
-			a.note("  needed by %s", path)
-		}
-	})
+	a.printDamage(report.Problems)
 	err = fmt.Errorf("%s: %w", t.Name, errDamaged)
 	if f.repair && !f.giveUp {
 		err = hint(err, "To store again what your files still contain: coffer backup\nThen connect your other targets and repair again. To give up what no target has: coffer check --repair --give-up")
 	}
 	return c, err
+}
+
+// printDamage lists the damaged objects, and then every path that cannot be restored.
+func (a *app) printDamage(problems []backup.Problem) {
+	list(a, problems, func(p backup.Problem) { a.note("! %s: %s", p.Object, p.Err) })
+	backups := make(map[string]string) // by path
+	for _, p := range problems {
+		for _, touch := range p.Touches {
+			id, path, _ := strings.Cut(touch, ":")
+			backups[path] = id
+		}
+	}
+	if len(backups) > 0 {
+		a.note("! %s cannot be restored from every backup:", human.Count(len(backups), "path"))
+	}
+	for _, path := range slices.Sorted(maps.Keys(backups)) {
+		a.note("  %s (backup %s)", path, backups[path])
+	}
 }
