@@ -242,7 +242,7 @@ func (c *checker) dir(ctx context.Context, s *Snapshot, path string, e *tree.Ent
 		if err != nil {
 			return nil, nil, err
 		}
-		return c.r.st.Decode(id, node, nil)
+		return store.Decode(id, node, nil)
 	})
 	clean = c.parsed(s, path, e.Subtree, err)
 	for i := range entries {

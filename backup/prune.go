@@ -204,7 +204,7 @@ func (p *pruner) use(ctx context.Context) error {
 		}
 		return l, exists && p.table.State(l.Pack) != table.Lost
 	}
-	u := &needs{r: p.r, read: p.r.st.NodeData}
+	u := &needs{read: p.r.st.NodeData}
 	u.dir = func(id chunk.ID) (fresh bool, err error) {
 		l, exists := note(id)
 		if !exists {

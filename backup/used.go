@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"coffer/backup/chunk"
+	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -14,7 +15,6 @@ var errSkip = errors.New("the chunk is lost")
 
 // needs finds the chunks that snapshots need. It walks each directory once, and stops if it cannot read one.
 type needs struct {
-	r    *Repo
 	read func(context.Context, chunk.ID) ([]byte, error) // reads a node of a directory, or a list of ids
 	// dir is called with the id of each node of a directory. It returns false if the node was walked before.
 	dir func(chunk.ID) (bool, error)
@@ -54,7 +54,7 @@ func (u *needs) node(ctx context.Context, id chunk.ID) error {
 	if err != nil {
 		return err
 	}
-	entries, leaves, err := u.r.st.Decode(id, node, nil)
+	entries, leaves, err := store.Decode(id, node, nil)
 	if errors.Is(err, tree.ErrFormat) {
 		u.undecodable = append(u.undecodable, id)
 	} else if err != nil {
@@ -106,7 +106,7 @@ func (r *Repo) lacking(ctx context.Context, read func(context.Context, chunk.ID)
 			missing[id] = missing[id] || node
 		}
 	}
-	u := &needs{r: r, read: read, data: func(id chunk.ID) { note(id, false) }}
+	u := &needs{read: read, data: func(id chunk.ID) { note(id, false) }}
 	u.dir = func(id chunk.ID) (bool, error) {
 		fresh := !seen[id]
 		seen[id] = true

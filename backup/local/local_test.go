@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"coffer/backup/chunk"
@@ -67,7 +66,7 @@ func TestTrees(t *testing.T) {
 }
 
 // If the cache is cut or overwritten while it is open, only nodes are lost: nothing crashes, and what
-// was read stays correct. An unfinished cache is ignored.
+// was read stays correct.
 func TestTreesChange(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "trees")
@@ -83,10 +82,6 @@ func TestTreesChange(t *testing.T) {
 	write()
 	trees := OpenTrees(path, sum)
 	defer trees.Close()
-	NewTreeWriter(path).Add(sum(node), node) // of a run that was killed
-	if files, err := Finished(dir); err != nil || !slices.Equal(files, []string{path}) {
-		t.Errorf("finished: %q, %v", files, err)
-	}
 	write()
 	if got := trees.Node(sum(big), nil); !bytes.Equal(got, big) {
 		t.Error("replacing the cache lost a node of the open one")
@@ -99,7 +94,7 @@ func TestTreesChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, 1000), int64(treeHead)); err != nil {
+	if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, 1000), 0); err != nil {
 		t.Fatal(err)
 	}
 	if bad := trees.Node(sum(node), nil); bad != nil || !bytes.Equal(got, node) {
@@ -110,6 +105,24 @@ func TestTreesChange(t *testing.T) {
 	}
 	if bad := trees.Node(sum(big), nil); bad != nil {
 		t.Errorf("an emptied cache still returns %q", bad)
+	}
+}
+
+// A Folder that stays open for weeks finds the nodes of later backups, and those that were kept since.
+func TestFolderStaysCurrent(t *testing.T) {
+	f := &Folder{Dir: t.TempDir(), Sum: sum}
+	for i := range byte(5) {
+		saved, fetched := []byte{1, i}, bytes.Repeat([]byte{2, i}, 1500)
+		w := NewTreeWriter(filepath.Join(f.Dir, "source"))
+		w.Add(sum(saved), saved)
+		w.w.Flush()
+		if f.Node(sum(saved), nil) != nil || f.Node(sum(fetched), nil) != nil {
+			t.Error("found a node of an unfinished run, or one that nobody has added")
+		}
+		Keep(f.Dir, sum(fetched), fetched)
+		if err := w.Commit(); err != nil || f.Node(sum(saved), nil) == nil || f.Node(sum(fetched), nil) == nil {
+			t.Errorf("round %d: a new node is missing: %v", i, err)
+		}
 	}
 }
 

@@ -6,33 +6,30 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
 	"coffer/backup/chunk"
 )
 
-// The cache contains the directories of the last snapshot. After the magic follow records: id 32, length 4
-// (little-endian), node.
 const (
-	treeMagic  = "cofftr1\n"
-	treeHead   = len(treeMagic)
-	treeRecord = 32 + 4
-
+	treeRecord = 32 + 4 // a cache is a sequence of records: id 32, length 4 (little-endian), node
 	unfinished = ".new" // suffix of a cache that is being written
 )
 
-// Trees are the directories of the last snapshot, by the ids of their nodes. The file is not mapped
+func recordHead(id chunk.ID, node []byte) []byte {
+	return binary.LittleEndian.AppendUint32(id[:], uint32(len(node)))
+}
+
+// Trees are the directories in one cache, by the ids of their nodes. The file is not mapped
 // into memory, because a damaged disk would then crash the process.
 type Trees struct {
-	f    *os.File // nil if there is no cache
-	size int64
-	at   map[chunk.ID]place
-	sum  func([]byte) chunk.ID
+	f   *os.File // nil if there is no cache
+	end int64    // of the records in at
+	at  map[chunk.ID]place
+	sum func([]byte) chunk.ID
 }
 
 // place is where a record is in the file.
@@ -41,53 +38,40 @@ type place struct {
 	n   uint32 // bytes of the node
 }
 
-// Finished lists the complete caches in a folder.
-func Finished(dir string) ([]string, error) {
-	all, err := filepath.Glob(filepath.Join(dir, "*"))
-	return slices.DeleteFunc(all, func(path string) bool { return strings.HasSuffix(path, unfinished) }), err
-}
-
 // OpenTrees opens the cache at path. If it is missing or damaged, the result is empty. sum computes
 // the id of a node.
 func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 	p := &Trees{sum: sum, at: make(map[chunk.ID]place)}
-	f, err := os.Open(path)
-	if err != nil {
-		return p
+	p.f, _ = os.Open(path)
+	p.grow(path)
+	return p
+}
+
+// grow reads the records that were appended to the file. It returns false if path names another file now.
+func (p *Trees) grow(path string) bool {
+	open, err := p.f.Stat()
+	now, nerr := os.Stat(path)
+	if err != nil || nerr != nil || !os.SameFile(open, now) {
+		return false
 	}
-	info, err := f.Stat()
-	if err != nil {
-		f.Close()
-		return p
+	var buffer [4 << 10]byte // small, because most of the file is skipped
+	var b []byte             // the file from p.end on
+	for p.end+treeRecord <= open.Size() {
+		if len(b) < treeRecord {
+			n, _ := p.f.ReadAt(buffer[:], p.end)
+			if b = buffer[:n]; n < treeRecord {
+				break
+			}
+		}
+		n := binary.LittleEndian.Uint32(b[32:])
+		length := treeRecord + int64(n)
+		if p.end+length > open.Size() {
+			break
+		}
+		p.at[chunk.ID(b)] = place{p.end, n}
+		p.end, b = p.end+length, b[min(length, int64(len(b))):]
 	}
-	p.f, p.size = f, info.Size()
-	in := io.NewSectionReader(f, 0, p.size)
-	r := bufio.NewReaderSize(in, 4<<10) // a small buffer, because most of the file is skipped
-	var head [treeHead]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil || string(head[:]) != treeMagic {
-		return p
-	}
-	for at := int64(treeHead); ; {
-		var rec [treeRecord]byte
-		if _, err := io.ReadFull(r, rec[:]); err != nil {
-			return p
-		}
-		n := int64(binary.LittleEndian.Uint32(rec[32:]))
-		if n > p.size-at-treeRecord {
-			return p
-		}
-		p.at[chunk.ID(rec[:32])] = place{at, uint32(n)}
-		at += treeRecord + n
-		if n <= int64(r.Buffered()) {
-			_, err = r.Discard(int(n))
-		} else {
-			_, err = in.Seek(at, io.SeekStart)
-			r.Reset(in)
-		}
-		if err != nil {
-			return p
-		}
-	}
+	return true
 }
 
 // Node returns a node, or nil if the cache does not contain it. It uses the memory of buf if there is enough.
@@ -131,7 +115,6 @@ func NewTreeWriter(path string) *TreeWriter {
 		return t
 	}
 	t.w = bufio.NewWriterSize(t.f, 64<<10)
-	t.w.WriteString(treeMagic)
 	return t
 }
 
@@ -146,10 +129,7 @@ func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 		return
 	}
 	t.seen[id] = struct{}{}
-	var head [treeRecord]byte
-	copy(head[:], id[:])
-	binary.LittleEndian.PutUint32(head[32:], uint32(len(node)))
-	t.w.Write(head[:])
+	t.w.Write(recordHead(id, node))
 	t.w.Write(node)
 }
 
@@ -159,14 +139,12 @@ func (t *TreeWriter) KeepOld(last *Trees) {
 	if t.f == nil {
 		return
 	}
-	old := Keep(filepath.Dir(t.path))
-	defer old.close()
 	for id := range last.at {
 		if _, current := t.seen[id]; current {
 			continue
 		}
 		if node := last.Node(id, nil); node != nil {
-			old.Add(id, node)
+			Keep(filepath.Dir(t.path), id, node)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
+	"coffer/backup/local"
 	"coffer/backup/pack"
 	"coffer/backup/table"
 	"coffer/seal"
@@ -93,12 +94,13 @@ type Store struct {
 	written []written           // objects written since the last Confirm
 	losses  int                 // see Losses
 
-	refreshing sync.Mutex    // one Refresh at a time
-	publishing sync.Mutex    // one index object at a time
-	confirming sync.Mutex    // one Confirm at a time
-	searching  sync.Mutex    // see noteLoss
-	reads      *segmentCache // recently read segments, with its own lock
-	nodes      nodeCache     // with its own lock
+	refreshing  sync.Mutex    // one Refresh at a time
+	publishing  sync.Mutex    // one index object at a time
+	confirming  sync.Mutex    // one Confirm at a time
+	searching   sync.Mutex    // see noteLoss
+	reads       *segmentCache // recently read segments, with its own lock
+	nodes       local.Folder  // with its own lock
+	nodeBuffers sync.Pool     // of *[]byte, because allocating memory for each node would take longer than reading it
 }
 
 // Encoding is deterministic: equal values have equal encodings.
@@ -144,7 +146,7 @@ func Open(c Config) (_ *Store, err error) {
 			s.cache = ""
 		}
 	}
-	s.table = s.newTable(false)
+	s.table, s.nodes.Dir, s.nodes.Sum = s.newTable(false), s.CacheFile("trees"), s.Sum
 	return s, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"coffer/backup/chunk"
+	"coffer/backup/local"
 	"coffer/backup/tree"
 )
 
@@ -15,19 +16,21 @@ func (s *Store) Node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Bra
 	return s.node(ctx, id, nil)
 }
 
-func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) (_ []tree.Entry, _ []tree.Branch, err error) {
-	buf, ok := s.nodes.bufs.Get().(*[]byte)
+func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+	buf, ok := s.nodeBuffers.Get().(*[]byte)
 	if !ok {
 		buf = new([]byte)
 	}
-	defer s.nodes.bufs.Put(buf)
-	data := s.nodes.find(s, id, *buf)
-	if data != nil {
+	defer s.nodeBuffers.Put(buf)
+	if data := s.nodes.Node(id, *buf); data != nil {
 		*buf = data // the results of Decode do not refer to data, so buf can be reused
-	} else if data, err = s.NodeData(ctx, id); err != nil {
+		return Decode(id, data, keep)
+	}
+	data, err := s.fetchNode(ctx, id)
+	if err != nil {
 		return nil, nil, err
 	}
-	return s.Decode(id, data, keep)
+	return Decode(id, data, keep)
 }
 
 // NodeData returns an encoded node, or a list of ids. It uses the cache folder if possible.
@@ -35,18 +38,22 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	if data := s.CachedNode(id); data != nil {
 		return data, nil
 	}
+	return s.fetchNode(ctx, id)
+}
+
+func (s *Store) fetchNode(ctx context.Context, id chunk.ID) ([]byte, error) {
 	data, err := s.Chunk(ctx, id, true)
 	if err == nil {
-		s.nodes.kept.Add(id, data)
+		local.Keep(s.nodes.Dir, id, data)
 	}
 	return data, err
 }
 
 // CachedNode returns an encoded node from the cache folder; nil if it is not there.
-func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.find(s, id, nil) }
+func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id, nil) }
 
 // Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
-func (s *Store) Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
 	entries, leaves, err := tree.Select(node, keep)
 	if errors.Is(err, tree.ErrVersion) {
 		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrVersion, err)

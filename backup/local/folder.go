@@ -1,0 +1,83 @@
+package local
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"coffer/backup/chunk"
+)
+
+// Folder finds nodes in all caches of a folder: the directories of the last backups, and those that [Keep] has added. So
+// listing a thousand snapshots fetches each directory only once. A Folder is safe for concurrent use.
+type Folder struct {
+	Dir string                // empty: there is no cache
+	Sum func([]byte) chunk.ID // computes the id of a node
+
+	mu   sync.RWMutex
+	open map[string]*Trees // by file name
+}
+
+// Node is like [Trees.Node]. It also finds nodes that were added since the last call, by any process.
+func (f *Folder) Node(id chunk.ID, buf []byte) []byte {
+	if node := f.find(id, buf); node != nil || f.Dir == "" {
+		return node
+	}
+	f.reload()
+	return f.find(id, buf)
+}
+
+func (f *Folder) find(id chunk.ID, buf []byte) []byte {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, t := range f.open {
+		if node := t.Node(id, buf); node != nil {
+			return node
+		}
+	}
+	return nil
+}
+
+// reload opens the files that are new or were replaced, and reads what was appended to the others.
+func (f *Folder) reload() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	files, _ := os.ReadDir(f.Dir)
+	now := make(map[string]*Trees)
+	for _, file := range files {
+		name, path := file.Name(), filepath.Join(f.Dir, file.Name())
+		if t := f.open[name]; t != nil && t.grow(path) {
+			now[name] = t
+			delete(f.open, name)
+		} else if !strings.HasSuffix(name, unfinished) {
+			now[name] = OpenTrees(path, f.Sum)
+		}
+	}
+	for _, t := range f.open {
+		t.Close()
+	}
+	f.open = now
+}
+
+// mostKept is the size in bytes at which Keep empties its cache.
+const mostKept = 512 << 20
+
+// Keep adds a node of an old snapshot to the folder dir. Several processes may do this at the same time. Keep ignores
+// errors, and does nothing if dir is empty.
+func Keep(dir string, id chunk.ID, node []byte) {
+	if dir == "" {
+		return
+	}
+	path := filepath.Join(dir, "read")
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return
+	}
+	_, err = f.Write(append(recordHead(id, node), node...))
+	info, serr := f.Stat()
+	if errors.Join(err, serr, f.Close()) != nil || info.Size() > mostKept { // readers find nothing after an incomplete record
+		os.Remove(path)
+	}
+}
