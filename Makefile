@@ -153,8 +153,8 @@ chaos-backup: SEED ?= 1
 chaos-backup: ROUNDS ?= 10000
 chaos-backup: KILLS ?= 200
 chaos-backup: DURATION ?= 10m
-chaos-backup: tools ## machines that back up, prune, forget and tag in random order, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
-	go test -count=1 -timeout 0 -v -run 'TestWorlds|TestUnreliableUpstream' ./backup -args -worlds=$(ROUNDS) -worlds-seed=$(SEED) -rounds=400 -rounds-seed=$(SEED)
+chaos-backup: tools ## machines that back up, prune, delete and forge in random order, wrong clocks, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
+	go test -count=1 -timeout 0 -v -run 'TestWorlds|TestUnreliableUpstream|TestHostileMachine' ./backup -args -worlds=$(ROUNDS) -worlds-seed=$(SEED) -rounds=400 -rounds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./internal/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
 .PHONY: chaos-gateway

@@ -1,6 +1,12 @@
 package backup
 
 import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -96,4 +102,73 @@ func TestDeletedByOthers(t *testing.T) {
 	reports(1)
 	owner.Accept()
 	reports(0)
+}
+
+// A machine backs up and applies its rules while its clock jumps. A second machine with the key deletes and forges its
+// backups, and a program saves files during restores. Nothing is lost without a report.
+func TestHostileMachine(t *testing.T) {
+	f, rnd, ctx := newFixture(t), rand.New(rand.NewPCG(*roundsSeed, 2)), t.Context()
+	other := f.conf
+	other.CacheDir, other.StateDir = "", ""
+	thief, err := Open(other)
+	must(t, err)
+	clock, did := time.Now().Add(-400*day), make(map[string]int)
+	var mine []*Snapshot // in the order of writing
+	for round := range *rounds * 2 {
+		jump := []time.Duration{time.Minute, time.Hour, day}[rnd.IntN(3)] * time.Duration(rnd.IntN(9)-3)
+		clock = clock.Add(jump).In(time.FixedZone("", (rnd.IntN(25)-12)*3600))
+		for i := range 4 {
+			f.write(fmt.Sprint("file", i), fmt.Append(nil, round, i))
+		}
+		last, _ := f.backup(func(o *BackupOptions) { o.Time = clock })
+		mine = append(mine, last)
+		all, err := f.reopen().Snapshots(ctx)
+		if own := f.repo.Own(all); err != nil || own[len(own)-1].ID != last.ID {
+			t.Fatalf("round %d: the last backup is not the newest: %v", round, err)
+		}
+		victim := mine[rnd.IntN(len(mine))]
+		action := []string{"keep", "keep", "forge", "delete", "restore"}[rnd.IntN(5)]
+		switch did[action]++; action {
+		case "keep":
+			keep := Keep{Daily: 1 + rnd.IntN(4)}
+			expired := keep.expired(slices.DeleteFunc(slices.Clone(mine), func(s *Snapshot) bool { return s.history != last.history }))
+			rep, err := f.repo.Forget(ctx, ForgetOptions{Keep: keep})
+			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *Snapshot) bool { return a.ID == b.ID }) {
+				t.Fatalf("round %d: the rules removed %d backups, and %d without the thief: %v", round, len(rep.Removed), len(expired), err)
+			}
+			mine = slices.DeleteFunc(mine, func(s *Snapshot) bool { return slices.Contains(expired, s) })
+			f.prune(atOnce)
+		case "forge":
+			forged := *victim
+			forged.Time, forged.unrecorded = clock.Add(time.Duration(rnd.IntN(200)-100)*day+1), rnd.IntN(4) > 0 // or the owner begins a new history
+			p, err := thief.begin(ctx)
+			must(t, err)
+			must(t, p.rewrite(ctx, &forged))
+		case "delete":
+			_, err := thief.Forget(ctx, ForgetOptions{IDs: []string{victim.ID}})
+			must(t, err)
+			back, err := f.repo.Unforget(ctx, nil) // only what it would report
+			if len(back) != 1 || err != nil {
+				t.Fatalf("round %d: %d backups came back: %v", round, len(back), err)
+			}
+			mine = slices.Replace(mine, slices.Index(mine, victim), slices.Index(mine, victim)+1, back...)
+		case "restore":
+			edit, saved := fmt.Sprint("edit ", round), make(chan error)
+			file, pause := filepath.Join(f.src, fmt.Sprint("file", rnd.IntN(4))), time.Duration(rnd.IntN(20000))*time.Microsecond
+			go func() { time.Sleep(pause); saved <- os.WriteFile(file, []byte(edit), 0o600) }()
+			_, err := f.repo.Restore(ctx, victim, RestoreOptions{To: f.src})
+			must(t, errors.Join(err, <-saved))
+			if exec.Command("grep", "-rqx", edit, f.src).Run() != nil {
+				t.Fatalf("round %d: the restore lost an edit", round)
+			}
+			must(t, os.RemoveAll(filepath.Join(f.src, "Replaced")))
+		}
+		if ids, _ := f.repo.Deleted(); len(ids) > 0 {
+			t.Fatalf("round %d: false report of %d deleted backups", round, len(ids))
+		}
+	}
+	for _, s := range mine {
+		readAll(t, f.repo, s, "file0", 0, -1)
+	}
+	t.Logf("%d rounds: %v", *rounds*2, did)
 }

@@ -120,13 +120,14 @@ func (x *stateFile) read() (raw []byte) {
 // backup of this machine that another machine has removed, until a version of it is back.
 func (x *stateFile) saw(found []*Snapshot, removed func(pack.Name) bool) {
 	_ = x.with(func(m *machineState) {
-		seen, exists := make(map[pack.Name]bool), make(map[version]bool)
+		seen, needed, exists := make(map[pack.Name]bool), make(map[version]bool), make(map[version]bool)
 		for _, o := range m.Seen {
-			seen[o.Name] = true
+			seen[o.Name], needed[o.Version] = true, needed[o.Version] || o.Needed
 		}
 		for _, s := range found {
 			if !seen[s.name] {
-				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: s.version(), Needed: !s.Incomplete && m.wrote(s)})
+				v := s.version()
+				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: v, Needed: needed[v] || !s.Incomplete && m.wrote(s)})
 			}
 		}
 		for _, o := range m.Seen {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/testminio"
 	"coffer/internal/testvault"
@@ -130,6 +131,22 @@ func TestPage(t *testing.T) {
 		t.Errorf("settings: %+v, %v", u, err)
 	}
 	v.get("/activity", "cake.md is back")
+	p.stop()
+}
+
+// Another machine deletes the only backup. The next backup does not hide this.
+func TestDeletedBackups(t *testing.T) {
+	m := newMachine(t)
+	m.write("docs/letter", "dear")
+	p := m.start()
+	p.saved(time.Time{})
+	s, err := m.repo().Find(t.Context(), "latest", "")
+	must(t, err)
+	_, err = m.repo().Forget(t.Context(), backup.ForgetOptions{IDs: []string{s.ID}})
+	must(t, err)
+	m.write("docs/letter", "dear Anna")
+	p.until("the problem", func(st daemonStatus) bool { return len(st.Problems) > 0 && st.Problems[0].Kind == "deleted" })
+	p.visit("Another machine has deleted 1 backup").get("/", "coffer forget --undo")
 	p.stop()
 }
 

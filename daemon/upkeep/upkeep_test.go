@@ -24,6 +24,7 @@ import (
 
 // home is a machine with a folder to back up, and a repository.
 type home struct {
+	other  *backup.Repo // as another machine opens it
 	t      *testing.T
 	repo   *backup.Repo
 	source string
@@ -45,6 +46,9 @@ func newHome(t *testing.T) *home {
 	key := seal.NewKey()
 	bc := backup.Config{Bucket: bucket, Keys: key.Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache")}
 	if h.repo, err = backup.Open(bc); err != nil {
+		t.Fatal(err)
+	}
+	if h.other, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
 	h.c = Config{Host: "laptop", Dir: filepath.Join(dir, "rehearsal"), Folders: []string{"docs"}, Clean: time.Hour, Check: time.Hour, Rehearse: time.Hour,
@@ -111,11 +115,21 @@ func TestClean(t *testing.T) {
 	if len(all) != 2 {
 		t.Errorf("%d backups left", len(all))
 	}
+	if _, err := h.other.Forget(t.Context(), backup.ForgetOptions{IDs: []string{all[1].ID}}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "no space was freed") {
+		t.Errorf("after another machine has deleted a backup: %q, %v", got, err)
+	}
+	h.repo.Accept()
+	if _, err := h.run("clean", 0); err != nil {
+		t.Error(err)
+	}
 	if err := h.bucket.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
 		t.Fatal(err)
 	}
 	_, err = h.run("clean", 0)
-	wantFound(t, err, "missing")
+	wantFound(t, err, "lacks 1 backup")
 }
 
 // TestRead: each check reads a part of the data. Together, they read everything, and find a flipped byte.
