@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"coffer/backup/store"
 )
 
 const day = 24 * time.Hour
@@ -82,7 +84,7 @@ func TestDeletedByOthers(t *testing.T) {
 	all := []*Snapshot{owner.save(1), owner.save(2), owner.save(3), other.save(4)}
 	reports := func(want int) {
 		t.Helper()
-		_, err := owner.Snapshots(t.Context())
+		_, err := owner.list(t.Context())
 		if ids, _ := owner.Deleted(); err != nil || len(ids) != want {
 			t.Fatalf("%d backups are reported as deleted, want %d; %v", len(ids), want, err)
 		}
@@ -98,9 +100,15 @@ func TestDeletedByOthers(t *testing.T) {
 	other.keeps(ForgetOptions{IDs: []string{back[0].ID}}, all[2])
 	other.prunes()
 	other.prunes()
-	owner.save(5)
+	last := owner.save(5)
 	reports(1)
 	owner.Accept()
+	reports(0)
+
+	before := s.bucket.state() // a backup is deleted without a removal, and comes back
+	must(t, s.bucket.Delete(t.Context(), store.SnapshotDir+last.ID))
+	reports(1)
+	s.bucket.restore(before)
 	reports(0)
 }
 

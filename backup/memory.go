@@ -46,7 +46,7 @@ type seenObject struct {
 	Time    int64     `cbor:"2,keyasint"` // of the snapshot, Unix seconds
 	Version version   `cbor:"3,keyasint"`
 	Needed  bool      `cbor:"4,keyasint,omitempty"` // a backup of this machine, which it has not tried to remove
-	Deleted int64     `cbor:"5,keyasint,omitempty"` // when this machine noticed that another one had removed it, Unix seconds
+	Deleted int64     `cbor:"5,keyasint,omitempty"` // when this machine noticed that it is gone although it is needed, Unix seconds
 }
 
 // stateFile stores a machineState. If the state folder cannot be used, it keeps the state only until the process ends.
@@ -116,41 +116,40 @@ func (x *stateFile) read() (raw []byte) {
 	return raw
 }
 
-// saw records snapshots that exist, and forgets removed ones. Missing and damaged snapshots stay on record. So does a
-// backup of this machine that another machine has removed, until a version of it is back.
-func (x *stateFile) saw(found []*Snapshot, removed func(pack.Name) bool) {
+// saw records which snapshots exist and which are missing. It forgets removed snapshots. But a backup of this machine
+// that another machine has removed stays on record, until a version of it is back.
+func (x *stateFile) saw(found []*Snapshot, missing []seenObject, removed func(pack.Name) bool) {
 	_ = x.with(func(m *machineState) {
-		seen, needed, exists := make(map[pack.Name]bool), make(map[version]bool), make(map[version]bool)
-		for _, o := range m.Seen {
-			seen[o.Name], needed[o.Version] = true, needed[o.Version] || o.Needed
+		index, needed, exists := make(map[pack.Name]int), make(map[version]bool), make(map[version]bool)
+		for i, o := range m.Seen {
+			index[o.Name], needed[o.Version] = i, needed[o.Version] || o.Needed
 		}
 		for _, s := range found {
-			if !seen[s.name] {
+			if i, ok := index[s.name]; !ok {
 				v := s.version()
 				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: v, Needed: needed[v] || !s.Incomplete && m.wrote(s)})
+			} else if !removed(s.name) {
+				m.Seen[i].Deleted = 0
 			}
 		}
-		for _, o := range m.Seen {
-			exists[o.Version] = exists[o.Version] || o.Deleted == 0 && !removed(o.Name)
+		for i, o := range m.Seen {
+			gone := removed(o.Name) || slices.Contains(missing, o)
+			if gone && o.Needed {
+				m.Seen[i].Deleted = cmp.Or(o.Deleted, time.Now().Unix())
+			}
+			exists[o.Version] = exists[o.Version] || !gone && o.Deleted == 0
 		}
-		var next []seenObject
-		for _, o := range m.Seen {
-			switch {
-			case o.Deleted == 0 && !removed(o.Name):
-				next = append(next, o)
-			case exists[o.Version]:
-			case o.Needed:
-				o.Deleted = cmp.Or(o.Deleted, time.Now().Unix())
-				next = append(next, o)
-			default:
+		m.Seen = slices.DeleteFunc(m.Seen, func(o seenObject) bool {
+			ended := removed(o.Name) && !o.Needed
+			if ended && !exists[o.Version] {
 				m.Wrote = slices.DeleteFunc(m.Wrote, func(v version) bool { return v == o.Version })
 			}
-		}
-		m.Seen = next
+			return ended || removed(o.Name) && exists[o.Version]
+		})
 	})
 }
 
-// Deleted returns the IDs of this machine's backups that another machine has removed from a repository, and when this
+// Deleted returns the IDs of this machine's backups that somebody else has deleted from a repository, and when this
 // machine last noticed that. It makes no request. dir is [Config.StateDir]. [Repo.Unforget] and [Repo.Accept] end this.
 func Deleted(dir string, id seal.StoreID) (ids []string, noticed time.Time) {
 	return (&Repo{memory: &stateFile{dir: dir, store: id}}).Deleted()

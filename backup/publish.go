@@ -76,7 +76,7 @@ func (p *publishing) publish(ctx context.Context, s *Snapshot) error {
 			return err
 		}
 		if err == nil && whole {
-			p.r.memory.saw([]*Snapshot{s}, p.r.st.Removed)
+			p.r.memory.saw([]*Snapshot{s}, nil, p.r.st.Removed)
 			p.all = append(p.all, s)
 			return nil
 		}

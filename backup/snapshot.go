@@ -237,7 +237,7 @@ func (r *Repo) list(ctx context.Context) (*listing, error) {
 	if err := r.findMissing(ctx, l); err != nil {
 		return nil, err
 	}
-	r.memory.saw(l.counted, r.st.Removed)
+	r.memory.saw(l.counted, l.missing, r.st.Removed)
 	return l, nil
 }
 
@@ -285,7 +285,7 @@ func (r *Repo) readSnapshots(ctx context.Context, l *listing, names []pack.Name)
 func (r *Repo) findMissing(ctx context.Context, l *listing) error {
 	r.memory.view(func(m *machineState) {
 		for _, o := range m.Seen {
-			if _, listed := l.stored[o.Name]; !listed && o.Deleted == 0 && !r.st.Removed(o.Name) {
+			if _, listed := l.stored[o.Name]; !listed && !r.st.Removed(o.Name) {
 				l.missing = append(l.missing, o)
 			}
 		}

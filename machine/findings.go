@@ -81,7 +81,7 @@ func (f *findings) key() {
 	f.all = append(f.all, f.KeyFindings()...)
 }
 
-// Deleted returns a finding if another machine has deleted backups of this one at the target. It sends no request: each
+// Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request: each
 // backup looks for this.
 func (t *Target) Deleted() []Finding {
 	s := t.state()
@@ -94,7 +94,7 @@ func (t *Target) Deleted() []Finding {
 		return nil
 	}
 	return []Finding{{Check: "deleted", State: "failed",
-		Text: fmt.Sprintf("another machine has deleted %s of this one from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
+		Text: fmt.Sprintf("somebody has deleted %s of this machine from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
 		Fix:  "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
 }
 

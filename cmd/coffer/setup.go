@@ -237,6 +237,11 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) e
 
 // chooseWayIn asks whether a paper key or a password should open the backups, and creates it.
 func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.User, key seal.Key) (ways []keyring.Method, err error) {
+	if f.paperKey != "" { // before the user chooses a password
+		if _, err := placeForKey(settings, f.paperKey); err != nil {
+			return nil, err
+		}
+	}
 	byPassword := f.password.vault != ""
 	if !byPassword && f.paperKey == "" && !f.yes && a.interactive() {
 		n, err := a.choose(ctx, "What should open your backups if this machine is lost?",

@@ -100,7 +100,7 @@ func TestDeletedBackupsAreReported(t *testing.T) {
 	other.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.home+".key")
 	for _, end := range []string{"forget --undo", "check --quick --accept"} {
 		other.run(exitOK, append([]string{"forget"}, p.backupIDs("target")...)...)
-		const report = `Another machine has deleted 1 backup of this one from "target"`
+		const report = `Somebody has deleted 1 backup of this machine from "target"`
 		if got := p.run(exitOK, "backup") + p.run(exitFailed, "status"); strings.Count(got, report) != 2 || !strings.Contains(got, end) {
 			t.Fatalf("got %s", got)
 		}

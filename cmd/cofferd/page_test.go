@@ -146,7 +146,7 @@ func TestDeletedBackups(t *testing.T) {
 	must(t, err)
 	m.write("docs/letter", "dear Anna")
 	p.until("the problem", func(st daemonStatus) bool { return len(st.Problems) > 0 && st.Problems[0].Kind == "deleted" })
-	p.visit("Another machine has deleted 1 backup").get("/", "coffer forget --undo")
+	p.visit("Somebody has deleted 1 backup").get("/", "coffer forget --undo")
 	p.stop()
 }
 

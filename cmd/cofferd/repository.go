@@ -113,7 +113,7 @@ func (r *repository) openToBackUp(ctx context.Context, target string) (daemon.Re
 func (r *repository) problems() (all []daemon.Problem) {
 	for _, t := range r.machine().Targets() {
 		for _, f := range t.Deleted() {
-			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "another machine has deleted backups", Hint: f.Fix})
+			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "somebody has deleted backups", Hint: f.Fix})
 		}
 	}
 	for _, f := range r.machine().KeyFindings() {

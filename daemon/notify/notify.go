@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
+	"coffer/internal/calendar"
 	"coffer/internal/config"
 )
 
@@ -51,7 +52,7 @@ func message(u *config.User, n daemon.Notice) Message {
 		if !u.Notify.Details {
 			p = daemon.Problem{Kind: p.Kind, Since: p.Since, Text: p.General, General: p.General, Minor: p.Minor}
 		}
-		line := "- " + p.Text + " (since " + p.Since.Local().Format("2006-01-02 15:04") + ")"
+		line := "- " + p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		if p.Hint != "" && n.Change != daemon.Solved {
 			line += "\n  what helps: " + p.Hint
 		}

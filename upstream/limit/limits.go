@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"coffer/internal/calendar"
 )
 
 // Window is a limit that applies at some hours.
@@ -64,7 +66,7 @@ func (l *Limits) refresh(now time.Time) {
 		return
 	}
 	l.checked = now
-	hour, minute, second := now.Clock()
+	hour, minute, second := now.In(calendar.Zone()).Clock()
 	at := time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute + time.Duration(second)*time.Second
 	up, down := rate.Inf, rate.Inf
 	for _, w := range l.windows {
