@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -115,7 +116,9 @@ func programsIn(dir string) (found []string) {
 // differ, so that none of them stays if the disk is full.
 func copyPrograms(from, to string) (changed bool, err error) {
 	remove := func(name string) {
-		changed, err = true, errors.Join(err, os.Remove(filepath.Join(to, name)))
+		if e := os.Remove(filepath.Join(to, name)); !errors.Is(e, fs.ErrNotExist) {
+			changed, err = true, errors.Join(err, e)
+		}
 	}
 	if info, e := os.Lstat(filepath.Join(to, programsFolder)); e == nil && !info.IsDir() { // a symlink could lead to any folder
 		if remove(programsFolder); err != nil {
@@ -124,7 +127,7 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	}
 	same := make(map[string]bool)
 	for _, name := range append(programsIn(to), programsNote) {
-		if same[name] = sameContent(filepath.Join(from, name), filepath.Join(to, name)); !same[name] && exists(filepath.Join(to, name)) {
+		if same[name] = sameContent(filepath.Join(from, name), filepath.Join(to, name)); !same[name] {
 			remove(name)
 		}
 	}

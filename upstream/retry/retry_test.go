@@ -41,7 +41,8 @@ func TestDo(t *testing.T) {
 	}
 }
 
-// A long task waits for a storage that has answered in any part of the task, but only once, and not for another storage.
+// A long task waits for a storage that has answered in any part of the task. It waits only once, and not for another
+// storage.
 func TestLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		task, known, other := Long(t.Context()), &Policy{Retries: Default}, &Policy{Retries: Default}
