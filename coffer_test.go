@@ -67,7 +67,7 @@ var mayImport = map[string][]string{
 	"daemon/notify":       {"daemon"},
 	"daemon/power":        {},
 	"daemon/upkeep":       {"backup", "daemon", "upstream"},
-	"daemon/web":          {"backup", "daemon", "keyring", "machine", "upstream"},
+	"daemon/web":          {"backup", "daemon", "keyring", "machine", "upstream", "upstream/retry"},
 	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client"},
 	"machine/database":    {},
 	"configs":             {},

@@ -17,6 +17,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/serve"
+	"coffer/upstream/retry"
 )
 
 // The control socket speaks HTTP. Bodies and answers are JSON.
@@ -179,7 +180,7 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 		if err := readBody(r, &q); err != nil {
 			return nil, err
 		}
-		return d.c.RestoreBucket(r.Context(), q.Bucket, q.Target, q.Backup)
+		return d.c.RestoreBucket(retry.Long(r.Context()), q.Bucket, q.Target, q.Backup)
 	})
 	mux.HandleFunc("POST /v1/backup", func(w http.ResponseWriter, r *http.Request) { d.streamBackup(w, r, stop) })
 	return mux

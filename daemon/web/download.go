@@ -19,6 +19,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/upstream/retry"
 )
 
 // fromBackup sets the headers for a file from a backup. A browser saves the file, and never shows it as a page.
@@ -38,7 +39,7 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	if r.FormValue("as") == "zip" {
 		return w.downloadFolder(rw, r, path.Base(c.Path), v)
 	}
-	f, err := w.open(r.Context(), v)
+	f, err := w.open(retry.Long(r.Context()), v)
 	if err != nil {
 		return err
 	}
@@ -51,7 +52,7 @@ func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	f, err := w.open(r.Context(), v)
+	f, err := w.open(retry.Long(r.Context()), v)
 	if err != nil {
 		return err
 	}
@@ -101,7 +102,7 @@ func (w *Web) downloadFolder(rw http.ResponseWriter, r *http.Request, name strin
 	if r.Method == http.MethodHead {
 		return nil
 	}
-	if err := writeZip(r.Context(), rw, v); err != nil {
+	if err := writeZip(retry.Long(r.Context()), rw, v); err != nil {
 		if r.Context().Err() == nil {
 			w.log.Warn("web: a download broke off", zap.NamedError("error", withoutName(err)))
 		}
