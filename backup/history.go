@@ -43,12 +43,6 @@ func (m *machineState) id() pack.Name {
 	return m.History
 }
 
-// HistoryID returns the id of this machine's history, and creates it if there is none. dir is [Config.StateDir].
-func HistoryID(dir string) (id string) {
-	_ = (&stateFile{dir: dir}).with(func(m *machineState) { id = m.id().String() })
-	return id
-}
-
 // start sets the time of a backup, if it is zero. It sorts the backup after all others of this machine, whatever the
 // clock says.
 func (p *publishing) start(o *BackupOptions) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -97,6 +98,11 @@ func (c *Client) TestNotify(ctx context.Context) ([]Delivery, error) {
 // at a target. It returns their number.
 func (c *Client) RestoreBucket(ctx context.Context, bucket, target, backup string) (int64, error) {
 	return ask[int64](ctx, c.http, restoreTimeout, "POST bucket", bucketRequest{bucket, target, backup})
+}
+
+// CheckObjects calls [Config.CheckObjects] in the service.
+func (c *Client) CheckObjects(ctx context.Context, q ObjectCheck) (lost []string, err error) {
+	return ask[[]string](ctx, c.http, math.MaxInt64, "POST objects", q)
 }
 
 // LoginURL returns a link to the page. It works once, for a few minutes. The error is ErrNotRunning if

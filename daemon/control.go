@@ -31,6 +31,7 @@ import (
 //	POST /v1/reload                 Configured: the settings were read again
 //	POST /v1/notify                 list of Delivery: a test was sent
 //	POST /v1/bucket  bucketRequest  number of restored objects
+//	POST /v1/objects ObjectCheck    names of lost objects of the S3 endpoint
 //	POST /v1/login                  URL that opens the local page, once
 //
 // An error has the status 400 and the body refusal.
@@ -63,6 +64,12 @@ type bucketRequest struct {
 	Bucket string `json:"bucket"`
 	Target string `json:"target"` // the target of the backup
 	Backup string `json:"backup"` // ID of the backup
+}
+
+// ObjectCheck asks for a check of the objects of the S3 endpoint.
+type ObjectCheck struct {
+	Read   bool `json:"read"`    // verify their content, too
+	GiveUp bool `json:"give_up"` // delete the objects that are lost
 }
 
 // refusal is the body of an error response. In the client, it is an error that wraps codes[Code].
@@ -181,6 +188,13 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 			return nil, err
 		}
 		return d.c.RestoreBucket(retry.Long(r.Context()), q.Bucket, q.Target, q.Backup)
+	})
+	handle("POST /v1/objects", func(r *http.Request) (any, error) {
+		var q ObjectCheck
+		if err := readBody(r, &q); err != nil {
+			return nil, err
+		}
+		return d.c.CheckObjects(r.Context(), q)
 	})
 	mux.HandleFunc("POST /v1/backup", func(w http.ResponseWriter, r *http.Request) { d.streamBackup(w, r, stop) })
 	return mux

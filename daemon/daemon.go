@@ -104,6 +104,8 @@ type Config struct {
 	// RestoreBucket restores the objects that are missing in an S3 bucket, from the backup with this ID at a target. It
 	// returns their number.
 	RestoreBucket func(ctx context.Context, bucket, target, backup string) (int64, error)
+	// CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
+	CheckObjects func(context.Context, ObjectCheck) ([]string, error)
 
 	Control string // path of the control socket; "": the service has none
 	Started func() // called when the control socket is open

@@ -18,7 +18,7 @@ import (
 // Problem is something that needs the user's attention.
 type Problem struct {
 	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
-	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "vault" or "key"
+	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault" or "key"
 	Folder  string    `json:"folder,omitempty"`
 	Target  string    `json:"target,omitempty"`
 	Since   time.Time `json:"since"`

@@ -2,167 +2,197 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"crypto/sha256"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
+	"sync"
 	"time"
 
-	"coffer/backup"
 	"coffer/internal/durable"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
-// ErrOtherEndpoint means that the S3 endpoint of another machine stores its objects at the target.
+// ErrOtherEndpoint means that another S3 endpoint stores its objects at the target, or may still do so.
 var ErrOtherEndpoint = errors.New("another machine's S3 endpoint uses this target")
 
-// ErrEndpointMoves means that the S3 endpoint of this machine waits until that of another machine has stopped.
-var ErrEndpointMoves = errors.New("this machine is taking over the objects of another machine's S3 endpoint")
-
-// endpointPause is how long a machine waits before it takes over the S3 endpoint of another machine. Meanwhile, the
-// other machine notices this, and its last writes end.
+// endpointPause is how long an S3 endpoint waits after it has taken over a target from a process that may still run.
+// Meanwhile, that process notices this, and its last writes end.
 const endpointPause = 20 * time.Second
 
-// endpoint names the only machine whose S3 endpoint may store objects at a target. The target stores it as endpoint/ID,
-// where ID is the ID of the repository whose key the endpoint uses.
-type endpoint struct {
-	Host    string    `json:"host"`
-	Machine string    `json:"machine"`         // [backup.Snapshot.History], which a clone of the machine does not share for long
-	Since   time.Time `json:"since,omitzero"`  // when the machine took over the target; zero if it was the first
-	Moving  bool      `json:"moving,omitzero"` // only in the copy of this machine: another machine may still write
-}
-
-func (e endpoint) same(other endpoint) bool {
-	return e.Machine == other.Machine && e.Since.Equal(other.Since)
-}
-
+// endpoints is the folder of the claims at a target. A claim is named after the repository whose key seals it.
 const endpoints = "endpoint/"
 
-// EndpointTerm implements [objects.Term] for the S3 gateway. If another machine's endpoint uses the target, the error
-// is [ErrOtherEndpoint]. If ctx ends while this machine takes over the target, the error is [ErrEndpointMoves].
+// claim names the only process whose S3 endpoint may write to a target. See proxy/FORMAT.md.
+type claim struct {
+	Number  uint64 `json:"number"` // of the term; it grows with each claim
+	ID      string `json:"id"`     // random
+	Machine string `json:"machine"`
+	Host    string `json:"host"`
+}
+
+// knownClaim is the newest claim that this machine has seen or made. It is in the state folder.
+type knownClaim struct {
+	claim
+	Self  string `json:"self"`  // the random ID of this machine, which its clones share
+	First uint64 `json:"first"` // all claims from this number on were made here; 0: the newest is from elsewhere
+	Place string `json:"place"` // see [Target.Endpoint]; "" until the process before has certainly stopped
+}
+
+// Endpoint is the claim of one process to the S3 objects at a target.
+type Endpoint struct {
+	t         *Target
+	id, place string
+
+	mu      sync.Mutex
+	claimed bool // this process has made a claim
+}
+
+// Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same place, only one
+// may be able to run at a time. So a process need not wait for an earlier one of its place.
+func (t *Target) Endpoint(place string) *Endpoint {
+	return &Endpoint{t: t, id: rand.Text(), place: cmp.Or(place, rand.Text())}
+}
+
+// Term returns the number of the term in which only this process writes S3 objects. Since the term first, nobody else
+// has written any.
 //
-// This machine keeps a copy of the endpoint. If the target loses its data or shows an older state, this must not begin
-// a new term: the gateway would forget its objects, instead of reporting that they are missing.
-func (t *Target) EndpointTerm(ctx context.Context) (id [sha256.Size]byte, err error) {
-	name, own, err := t.ownEndpoint(ctx)
-	if err != nil {
-		return id, err
-	}
-	for {
-		known, err := t.knownEndpoint(name)
+// The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
+// error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since.
+func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for range 10 {
+		c, err := e.t.readClaims(ctx)
 		if err != nil {
-			return id, err
+			return 0, 0, err
 		}
-		stored, etag, err := t.readEndpoint(ctx, name)
-		if err != nil {
-			return id, err
-		}
-		now := known
-		switch {
-		case etag != "" && stored.Machine != own.Machine:
-			now = stored
-		case known == (endpoint{}):
-			now = own
-			now.Since, now.Moving = stored.Since, etag != "" // if the copy was lost, another machine may still write
-		}
-		if now != known {
-			if err := t.keepEndpoint(name, now); err != nil {
-				return id, err
+		switch k := &c.known; {
+		case k.foreign() && (e.claimed || k.Machine != k.Self):
+			return 0, 0, c.other()
+		case c.stored != k.claim && k.Number > 0:
+			err = c.put(ctx)
+		case k.ID != e.id:
+			if k.Number == 0 {
+				k.Place = e.place
 			}
-		}
-		switch {
-		case now.Machine != own.Machine:
-			return id, fmt.Errorf("%s: %w: %q", t.Name, ErrOtherEndpoint, now.Host)
-		case etag == "" || !stored.same(now):
-			err := t.putEndpoint(ctx, name, now, upstream.PutOptions{IfAbsent: etag == "", IfMatch: etag})
-			if err != nil && !errors.Is(err, upstream.ErrExists) { // if it exists, another machine was faster
-				return id, err
-			}
-		case !now.Moving:
-			return sha256.Sum256([]byte(now.Machine + now.Since.String())), nil
-		default:
+			e.claimed, err = true, c.take(ctx, e.id)
+		case k.Place != e.place:
 			select {
 			case <-time.After(endpointPause):
 			case <-ctx.Done():
-				return id, fmt.Errorf("%s: %w", t.Name, ErrEndpointMoves)
+				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", e.t.Name, ErrOtherEndpoint)
 			}
-			now.Moving = false
-			if err := t.keepEndpoint(name, now); err != nil {
-				return id, err
-			}
+			k.Place = e.place
+			err = c.keep()
+		default:
+			return k.First, k.Number, nil
+		}
+		if err != nil && !errors.Is(err, upstream.ErrExists) { // ErrExists: another process was faster
+			return 0, 0, err
 		}
 	}
+	return 0, 0, fmt.Errorf("%s does not keep the claim of the S3 endpoint: %w", e.t.Name, upstream.ErrUnavailable)
 }
 
-// MoveEndpoint lets the S3 endpoint of this machine continue with the objects that another machine's endpoint has
-// stored at the target. The other endpoint stops.
-func (t *Target) MoveEndpoint(ctx context.Context) error {
-	name, own, err := t.ownEndpoint(ctx)
-	if err != nil {
+// UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
+// move, it stops that endpoint instead, and the endpoint of this machine continues with its objects.
+func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
+	c, err := t.readClaims(ctx)
+	switch {
+	case err != nil || !c.known.foreign():
 		return err
+	case move:
+		return c.take(ctx, rand.Text())
 	}
-	own.Since, own.Moving = time.Now().UTC().Round(0), true
-	if err := t.putEndpoint(ctx, name, own, upstream.PutOptions{}); err != nil {
-		return err
-	}
-	return t.keepEndpoint(name, own)
+	return c.other()
 }
 
-func (t *Target) ownEndpoint(ctx context.Context) (name string, own endpoint, err error) {
+func (k *knownClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
+
+// claims are the claim at a target and the claim that this machine knows.
+type claims struct {
+	t          *Target
+	keys       *seal.Keys
+	name, file string
+	stored     claim               // zero if the key does not prove it
+	unchanged  upstream.PutOptions // the condition that the stored object is still the same
+	known      knownClaim
+}
+
+// readClaims reads both claims. It adopts the stored claim unless this machine knows a later one.
+func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 	keys, err := t.MeetEndpoint(ctx)
 	if err != nil {
-		return "", own, err
+		return nil, err
 	}
-	return endpoints + keys.Store().String(), endpoint{Host: t.m.Settings.Host, Machine: backup.HistoryID(t.m.Settings.StateDir)}, nil
-}
-
-// knownEndpoint returns this machine's copy of an endpoint, or the zero value if there is none.
-func (t *Target) knownEndpoint(name string) (e endpoint, err error) {
-	raw, err := os.ReadFile(t.endpointFile(name))
-	if errors.Is(err, os.ErrNotExist) {
-		return e, nil
+	id := keys.Store().String()
+	c := &claims{t: t, keys: keys, name: endpoints + id, file: filepath.Join(t.m.Settings.StateDir, "endpoint-"+id)}
+	if err := c.get(ctx); err != nil {
+		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	_ = json.Unmarshal(raw, &e) // a damaged copy counts as lost
-	return e, err
-}
-
-func (t *Target) keepEndpoint(name string, e endpoint) error {
-	raw, err := json.Marshal(e)
-	if err == nil {
-		err = durable.WriteFile(t.endpointFile(name), raw, 0o600)
+	raw, err := os.ReadFile(c.file)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
 	}
-	return err
+	if json.Unmarshal(raw, &c.known) != nil {
+		c.known = knownClaim{Self: rand.Text()}
+	}
+	if c.stored.Number < c.known.Number || c.stored == c.known.claim {
+		return c, nil
+	}
+	c.known = knownClaim{claim: c.stored, Self: c.known.Self}
+	return c, c.keep()
 }
 
-func (t *Target) endpointFile(name string) string {
-	return filepath.Join(t.stateDir(), strings.ReplaceAll(name, "/", "-"))
-}
-
-// readEndpoint returns the endpoint that the target stores. If there is none, etag is "".
-func (t *Target) readEndpoint(ctx context.Context, name string) (e endpoint, etag string, err error) {
-	body, info, err := t.bucket.Get(ctx, name, 0, 4096)
-	if errors.Is(err, upstream.ErrNotExist) {
-		return e, "", nil
+func (c *claims) get(ctx context.Context) error {
+	body, info, err := c.t.bucket.Get(ctx, c.name, 0, 4096)
+	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
+		return nil
 	}
 	if err != nil {
-		return e, "", err
+		return err
 	}
 	defer body.Close()
-	raw, err := io.ReadAll(body)
-	_ = json.Unmarshal(raw, &e) // a damaged object names no machine
-	return e, info.ETag, err
-}
-
-func (t *Target) putEndpoint(ctx context.Context, name string, e endpoint, o upstream.PutOptions) error {
-	e.Moving = false
-	raw, err := json.Marshal(e)
-	if err == nil {
-		_, err = t.bucket.Put(ctx, name, bytes.NewReader(raw), int64(len(raw)), o)
+	c.unchanged.IfMatch = info.ETag
+	sealed, err := io.ReadAll(body)
+	if plain, forged := c.keys.Open(c.name, sealed); forged == nil {
+		return json.Unmarshal(plain, &c.stored)
 	}
 	return err
+}
+
+// take makes the next claim. It saves it here first, so that this machine knows its own claim after a crash.
+func (c *claims) take(ctx context.Context, id string) error {
+	k := &c.known
+	k.claim = claim{Number: k.Number + 1, ID: id, Machine: k.Self, Host: c.t.m.Settings.Host}
+	k.First = cmp.Or(k.First, k.Number)
+	if err := c.keep(); err != nil {
+		return err
+	}
+	return c.put(ctx)
+}
+
+// put writes the known claim to the target. It may use the reserve of a full disk, or nobody could delete objects.
+func (c *claims) put(ctx context.Context) error {
+	plain, _ := json.Marshal(c.known.claim) // never fails for this type
+	sealed, o := c.keys.Seal(c.name, plain), c.unchanged
+	o.Reserve = true
+	_, err := c.t.bucket.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
+	return err
+}
+
+func (c *claims) keep() error {
+	raw, _ := json.Marshal(c.known) // never fails for this type
+	return durable.WriteFile(c.file, raw, 0o600)
+}
+
+func (c *claims) other() error {
+	return fmt.Errorf("%s: %w: %q", c.t.Name, ErrOtherEndpoint, c.known.Host)
 }

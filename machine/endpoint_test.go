@@ -1,8 +1,14 @@
 package machine
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coffer/internal/config"
@@ -12,9 +18,11 @@ import (
 	"coffer/upstream/open"
 )
 
-// If the target loses the name of this machine or shows an earlier one, the gateway keeps its index, which knows what
-// is missing. After another machine has used the target, only MoveEndpoint brings the objects back to this one.
-func TestEndpointTerm(t *testing.T) {
+// One process has the target at a time. It waits only for a process that may still run. A claim that is lost, forged or
+// older changes nothing.
+func TestEndpointTerm(t *testing.T) { synctest.Test(t, testEndpointTerm) }
+
+func testEndpointTerm(t *testing.T) {
 	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	if err == nil {
 		err = bucket.Create(t.Context())
@@ -35,42 +43,56 @@ func TestEndpointTerm(t *testing.T) {
 		return x
 	}
 	anna, ben := newTarget("anna"), newTarget("ben")
-	name := endpoints + key.Repository(id).Store().String()
-	first, err := anna.EndpointTerm(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	same := func(what string) {
+	expect := func(what string, e *Endpoint, want string) {
 		t.Helper()
-		if id, err := anna.EndpointTerm(t.Context()); err != nil || id != first {
-			t.Errorf("%s: the term changed, %v", what, err)
+		start := time.Now()
+		first, number, err := e.Term(t.Context())
+		got := fmt.Sprint(first, " ", number, " ", time.Since(start), " ", err)
+		if errors.Is(err, ErrOtherEndpoint) {
+			got = "refused"
+		}
+		if strings.TrimSuffix(got, " <nil>") != want {
+			t.Fatalf("%s: got %q, want %q", what, got, want)
 		}
 	}
-	refused := func(what string, x *Target) {
+	must := func(err error) {
 		t.Helper()
-		if _, err := x.EndpointTerm(t.Context()); !errors.Is(err, ErrOtherEndpoint) {
-			t.Errorf("%s: %v", what, err)
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
-	same("asked again")
-	if err := bucket.Delete(t.Context(), name); err != nil {
-		t.Fatal(err)
+	expect("first start", anna.Endpoint("here"), "1 1 0s")
+	old, err := anna.readClaims(t.Context())
+	must(err)
+	clone := newTarget("anna")
+	raw, err := os.ReadFile(old.file)
+	must(errors.Join(err, os.WriteFile(filepath.Join(clone.m.Settings.StateDir, filepath.Base(old.file)), raw, 0o600)))
+	a := anna.Endpoint("here")
+	expect("restart", a, "1 2 0s")
+	old.unchanged = upstream.PutOptions{}
+	forged := *old
+	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.Store()), 100
+	lose := func(ctx context.Context) error { return bucket.Delete(ctx, old.name) }
+	for what, damage := range map[string]func(context.Context) error{"older": old.put, "forged": forged.put, "lost": lose} {
+		must(damage(t.Context()))
+		expect(what, a, "1 2 0s")
+		expect(what+", second machine", ben.Endpoint("there"), "refused")
 	}
-	same("lost")
-	_, own, err := anna.ownEndpoint(t.Context())
-	own.Since = time.Now().Add(-time.Hour)
-	if err := errors.Join(err, anna.putEndpoint(t.Context(), name, own, upstream.PutOptions{})); err != nil {
-		t.Fatal(err)
-	}
-	same("an earlier state")
-	refused("second machine", ben)
+	c := clone.Endpoint("clone")
+	expect("clone", c, "3 3 20s")
+	expect("after the clone", a, "refused")
+	a = anna.Endpoint("here")
+	expect("restart after the clone", a, "4 4 20s")
+	expect("the clone afterwards", c, "refused")
 
-	if err := ben.MoveEndpoint(t.Context()); err != nil {
-		t.Fatal(err)
+	b := ben.Endpoint("there")
+	if err := ben.UseEndpoint(t.Context(), false); !errors.Is(err, ErrOtherEndpoint) {
+		t.Errorf("second machine: %v", err)
 	}
-	refused("after the move", anna)
-	if err := bucket.Delete(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-	refused("the other machine is forgotten", anna)
+	must(ben.UseEndpoint(t.Context(), true))
+	expect("moved", b, "5 6 20s")
+	expect("after the move", a, "refused")
+	must(lose(t.Context()))
+	expect("restart without a claim", anna.Endpoint("here"), "refused")
+	expect("reboot", ben.Endpoint("later"), "5 7 20s")
 }

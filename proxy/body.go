@@ -78,13 +78,16 @@ type body struct {
 func (p *Proxy) openBody(rq *request, content bool) (*body, error) {
 	b := &body{size: rq.ContentLength, pool: &p.md5s, payload: rq.payload}
 	src := io.Reader(rq.Body)
-	switch {
-	case rq.payload.Chunked():
-		size, err := strconv.ParseInt(rq.Header.Get("X-Amz-Decoded-Content-Length"), 10, 64)
+	if decoded := rq.Header.Get("X-Amz-Decoded-Content-Length"); decoded != "" || rq.payload.Chunked() {
+		size, err := strconv.ParseInt(decoded, 10, 64)
 		if err != nil || size < 0 {
 			return nil, s3.ErrMissingLength
 		}
-		b.size, b.chunked = size, sign.NewChunkReader(rq.Body, rq.payload)
+		b.size = size // also for a plain body, so that chunks which the hash does not announce are too long
+	}
+	switch {
+	case rq.payload.Chunked():
+		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
 		src = b.chunked
 	case rq.payload.Kind == sign.Hashed:
 		b.sha = sha256.New()

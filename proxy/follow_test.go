@@ -20,11 +20,11 @@ func TestFollowDuringUpload(t *testing.T) {
 	}{{context.DeadlineExceeded, http.StatusOK}, {objects.ErrTerm, http.StatusServiceUnavailable}} {
 		var fails atomic.Bool
 		w := newBucket(t, func(config *Config) {
-			config.Term = func(context.Context) (id [32]byte, err error) {
+			config.Term = func(context.Context) (_, _ uint64, err error) {
 				if fails.Load() {
 					err = c.err
 				}
-				return id, err
+				return 1, 1, err
 			}
 		})
 		w.g.restart() // forgets the last answer

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strconv"
 	"strings"
@@ -42,11 +43,16 @@ func TestForgedV2(t *testing.T) {
 	for name, values := range map[string]url.Values{
 		"/bucket/open?response-content-disposition=a\nb": {"response-content-disposition": {"a\nb"}},
 		"x-amz-meta-a:b\nc\n/bucket/open":                {"X-Amz-Meta-A": {"b\nc"}},
+		"x-amz-copy-source:/bucket/a:1\n/bucket/open":    {"x-amz-copy-source:/bucket/a": {"1"}},
+		"/bucket/open?response-expires=a&versionId=v":    {"response-expires": {"a&versionId=v"}},
 		"x-amz-a\rb:c\n/bucket/open":                     {"X-Amz-A\rb": {"c"}},
 	} {
 		if a := get("/bucket/open", soon, sign("GET\n\n\n"+soon+"\n"+name), values); a.code() != "SignatureDoesNotMatch" {
 			t.Errorf("%q: %d %s", name, a.status, a.body)
 		}
+	}
+	if a := get("/bucket/open", soon, sign("GET\nsum\n\n"+soon+"\n/bucket/open"), url.Values{"Content-Md5": {"sum"}}); a.status != 403 {
+		t.Errorf("a signed checksum in the query, where nobody checks it: %d", a.status)
 	}
 	name := `attachment; filename="é & b.txt"`
 	if a := get("/bucket/open", soon, sign("GET\n\n\n"+soon+"\n/bucket/open?response-content-disposition="+name), url.Values{"response-content-disposition": {name}}); string(a.body) != "open" {
@@ -81,6 +87,33 @@ func TestQueryIsWhole(t *testing.T) {
 	w.sign(r)
 	if a := w.send(r); a.code() != "InvalidURI" {
 		t.Errorf("a signed header and a semicolon: %d %s", a.status, a.body)
+	}
+}
+
+// TestSignedAsSent: a signature is valid in each form that clients use. The gateway acts on exactly what is signed.
+func TestSignedAsSent(t *testing.T) {
+	w := newBucket(t)
+	for _, key := range []string{"a", "a,b"} {
+		w.must(call{method: "PUT", path: "/bucket/" + escape(key), body: []byte(key)}, 200)
+	}
+	w.must(call{method: "PUT", path: "/bucket/copy", header: http.Header{"X-Amz-Copy-Source": {"/bucket/a", "b"}}}, 200)
+	if a := w.get("/bucket/copy"); string(a.body) != "a,b" {
+		t.Errorf("a header that was split at its comma copies %q", a.body)
+	}
+	w.must(call{method: "PUT", path: "/bucket/a", body: []byte("1\r\nx\r\n0\r\n\r\n"), header: header("X-Amz-Decoded-Content-Length", "1")}, 400)
+
+	w.omit = "X-Amz-Content-Sha256"
+	w.get("/bucket/a")
+
+	h2 := httptest.NewUnstartedServer(w.g.Proxy)
+	h2.EnableHTTP2 = true
+	h2.StartTLS()
+	defer h2.Close()
+	w.g.url = h2.URL
+	r := w.request(call{method: "PUT", path: "/bucket/a", body: []byte("x"), header: header("Expect", "100-continue")})
+	w.sign(r)
+	if res, err := h2.Client().Do(r); err != nil || res.Body.Close() != nil || res.ProtoMajor != 2 || res.StatusCode != 200 {
+		t.Errorf("a signed Expect with HTTP/2: %v, %v", res, err)
 	}
 }
 

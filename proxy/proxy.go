@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
 
+	"coffer/proxy/index"
 	"coffer/proxy/objects"
 	"coffer/proxy/s3"
 	"coffer/seal"
@@ -197,6 +198,17 @@ func (p *Proxy) Hold(ctx context.Context) (s *objects.Store, release func(), err
 		return nil, nil, err
 	}
 	return s, p.life.RUnlock, nil
+}
+
+// Lost returns the result of [objects.Store.Lost] without waiting. It returns nil while the store is not open.
+func (p *Proxy) Lost() (lost []index.Name) {
+	if p.life.TryRLock() {
+		defer p.life.RUnlock()
+		if s := p.open.Load(); s != nil {
+			lost, _ = s.Lost() // follow replaces a damaged index
+		}
+	}
+	return lost
 }
 
 // NewBody makes the body of an object from content that no S3 client sent, such as a file in a backup.

@@ -146,6 +146,11 @@ func (p *Proxy) authenticate(rq *request) error {
 	if rq.who == nil { // the access key was removed just now
 		return s3.ErrAccessDenied
 	}
+	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"
+		if len(values) > 1 {
+			rq.Header.Set(name, strings.Join(values, ","))
+		}
+	}
 	for name, values := range signed.Headers {
 		if len(rq.Header.Values(name)) == 0 {
 			rq.Header[name] = values

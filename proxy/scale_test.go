@@ -29,13 +29,13 @@ func BenchmarkMillionKeys(b *testing.B) {
 		b.Fatal(err)
 	}
 	g.stop()
-	ix, _, err := index.Open(g.config.StateDir, keys, [32]byte{})
+	ix, _, err := index.Open(g.config.StateDir, keys, 0)
 	if err != nil {
 		b.Fatal(err)
 	}
 	c := ix.Change()
 	for i := range million {
-		c.PutObject("bucket", fmt.Sprintf("folder-%03d/file-%06d", i%1000, i/1000), &index.Object{
+		c.ReplaceObject("bucket", fmt.Sprintf("folder-%03d/file-%06d", i%1000, i/1000), nil, &index.Object{
 			Generation: uint64(i + 1), Size: 4096, ETag: fmt.Sprintf("%032x", i), Modified: time.Now().UnixNano(), Sealed: 5000, Header: make([]byte, 128),
 			Checksum: seal.Checksum{Type: s3.FullObject, Algo: "CRC64NVME", Value: "AAAAAAAAAAA="},
 		}, nil)

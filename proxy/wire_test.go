@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ type wire struct {
 	g      *gateway
 	secret string
 	access string
+	omit   string // a header that is not among the signed headers
 }
 
 func newWire(t testing.TB, g *gateway) *wire {
@@ -85,9 +87,11 @@ func (w *wire) sign(r *http.Request) (seed string) {
 	date := r.Header.Get("X-Amz-Date")
 	names := []string{"host"}
 	for name := range r.Header {
-		names = append(names, strings.ToLower(name))
+		if name != w.omit {
+			names = append(names, strings.ToLower(name))
+		}
 	}
-	sortStrings(names)
+	slices.Sort(names)
 	var headers strings.Builder
 	for _, name := range names {
 		v := strings.Join(r.Header.Values(name), ",")
@@ -102,7 +106,7 @@ func (w *wire) sign(r *http.Request) (seed string) {
 			query[i] = q + "="
 		}
 	}
-	sortStrings(query)
+	slices.Sort(query)
 	canonical := strings.Join([]string{r.Method, r.URL.EscapedPath(), strings.Join(query, "&"), headers.String(),
 		strings.Join(names, ";"), r.Header.Get("X-Amz-Content-Sha256")}, "\n")
 	sum := sha256.Sum256([]byte(canonical))
@@ -120,14 +124,6 @@ func mac(key []byte, data string) []byte {
 	h := hmac.New(sha256.New, key)
 	io.WriteString(h, data)
 	return h.Sum(nil)
-}
-
-func sortStrings(s []string) {
-	for i := range s {
-		for j := i; j > 0 && s[j] < s[j-1]; j-- {
-			s[j], s[j-1] = s[j-1], s[j]
-		}
-	}
 }
 
 func (w *wire) send(r *http.Request) answered {
@@ -490,7 +486,7 @@ func TestOddKeys(t *testing.T) {
 			}
 		}
 		sorted := append([]string{}, keys...)
-		sortStrings(sorted)
+		slices.Sort(sorted)
 		if got := w.listAll("list-type=2&max-keys=3", "continuation-token", "NextContinuationToken"); strings.Join(got, "\n") != strings.Join(sorted, "\n") {
 			t.Errorf("got  %q\nwant %q", got, sorted)
 		}

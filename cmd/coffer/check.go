@@ -32,8 +32,8 @@ func (a *app) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Read backups back, and repair damage",
-		Long: `Check reads all backups at each target and verifies them. The service does this by itself,
-a part at a time. Exit status 16 means damage.`,
+		Long: `Check reads all backups at each target and verifies them, and also the objects of the S3 endpoint.
+The service checks backups by itself, a part at a time. Exit status 16 means damage.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
 		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.check(ctx, m, &f) }),
 	}
@@ -41,17 +41,18 @@ a part at a time. Exit status 16 means damage.`,
 	fl.StringVar(&f.target, "target", "", "check only this `TARGET`")
 	fl.BoolVar(&f.quick, "quick", false, "check that everything is there, but do not read the files' content")
 	fl.BoolVar(&f.repair, "repair", false, "repair what is damaged, with the help of your other targets")
-	fl.BoolVar(&f.giveUp, "give-up", false, "with --repair: give up the files and backups that no target has")
+	fl.BoolVar(&f.giveUp, "give-up", false, "with --repair: give up the files, backups and S3 objects that no target has")
 	fl.BoolVar(&f.accept, "accept", false, "accept that backups are gone, for example after a disk was replaced or another machine deleted them")
 	return cmd
 }
 
 // checked is the result of checking one target.
 type checked struct {
-	Target   string               `json:"target"`
-	Report   *backup.CheckReport  `json:"report,omitempty"`
-	Repaired *backup.RepairReport `json:"repaired,omitempty"` // with --repair
-	Error    string               `json:"error,omitempty"`
+	Target      string               `json:"target"`
+	Report      *backup.CheckReport  `json:"report,omitempty"`
+	Repaired    *backup.RepairReport `json:"repaired,omitempty"`     // with --repair
+	LostObjects []string             `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
+	Error       string               `json:"error,omitempty"`
 }
 
 func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) error {
@@ -66,6 +67,11 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 	var failed error
 	for _, t := range targets {
 		c, err := a.checkTarget(ctx, m, t, f)
+		if g := m.Settings.Gateway; g.Listen != "" && g.Target == t.Name {
+			var lost error
+			c.LostObjects, lost = a.checkObjects(ctx, m, f)
+			err = errors.Join(err, lost)
+		}
 		if err != nil {
 			c.Error = err.Error()
 			failed = errors.Join(failed, err)

@@ -1023,6 +1023,7 @@ func TestWrongArguments(t *testing.T) {
 		"✗ Another program uses " + taken.Addr().String() + ".\n  Choose another port: coffer s3 on --listen 127.0.0.1:PORT\n": {"s3", "on", "--listen", taken.Addr().String()},
 		"✗ \"nonsense\" is not host:port.\n":                                                                                          {"s3", "on", "--listen", "nonsense"},
 		"✗ \"ab\": want 3 to 128 letters, digits, \"-\", \"_\" and \".\".\n":                                                          {"s3", "key", "add", "ab"},
+		"✗ \"s3://a\": want the name of a bucket, such as \"photos\", or its beginning, such as \"photos*\".\n":                       {"s3", "key", "add", "--bucket", "s3://a"},
 		"✗ \"25:00\" is not a time such as \"02:30\", \"Sat 12:00\", \"Mon..Fri 20:15\".\n":                                           {"add", "--as", "/dump", "--schedule", "25:00", "--", "touch", p.path("ran")},
 		"✗ \"#a#\" would have no effect: # begins a comment.\n  coffer skip '\\#a#'\n":                                                {"skip", "#a#"},
 		"✗ A restic repository must be in a folder or a bucket.\n  Mount it as a folder first, with \"sshfs\" or \"rclone mount\".\n": {"import", "rclone:drive:restic"},

@@ -19,6 +19,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine"
+	"coffer/upstream"
 )
 
 func (a *app) s3Command() *cobra.Command {
@@ -74,7 +75,7 @@ target. If another machine uses it, "on" asks whether to take over its objects.`
 // s3On sets the address, and creates an access key if there is none.
 func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
 	next := *m.Settings
-	next.Gateway.Listen = cmp.Or(listen, m.Settings.Gateway.Listen, "127.0.0.1:9421")
+	next.Gateway.Listen = cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)
 	if listen != "" {
 		if err := checkGateway(&next); err != nil {
 			return err
@@ -95,7 +96,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	if err := config.SetGateway(a.configFile, next.Gateway.Listen); err != nil {
 		return err
 	}
-	if len(m.Settings.Gateway.Keys) == 0 {
+	if m.Settings.Gateway.Listen = next.Gateway.Listen; len(m.Settings.Gateway.Keys) == 0 {
 		return a.s3KeyAdd(ctx, m, config.GatewayKey{})
 	}
 	a.note("✓ The S3 endpoint is on, at %s.", next.Gateway.Listen)
@@ -119,7 +120,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 	}
 	soon, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	if _, err = t.EndpointTerm(soon); !errors.Is(err, machine.ErrOtherEndpoint) {
+	if err = t.UseEndpoint(soon, false); !errors.Is(err, machine.ErrOtherEndpoint) {
 		return nil // after another error, the service tries again
 	}
 	if !yes && !a.interactive() {
@@ -131,12 +132,37 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
-	return t.MoveEndpoint(ctx)
+	return t.UseEndpoint(ctx, true)
 }
+
+// checkObjects lets the service check the objects of the S3 endpoint, because only the service can open their index.
+func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlags) (lost []string, err error) {
+	lost, err = daemon.NewClient(m.Settings.Control).CheckObjects(ctx, daemon.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp})
+	switch {
+	case errors.Is(err, daemon.ErrNotRunning):
+		a.note("! The objects of the S3 endpoint were not checked, because the service is not running. %s", startService())
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
+	case len(lost) == 0:
+		a.printText("✓ The objects of the S3 endpoint are sound.")
+		return nil, nil
+	}
+	list(a, lost, func(name string) { a.note("! %q is lost or damaged", name) })
+	return lost, hint(errObjectsLost, "Store them again, or get them from a backup of their bucket: coffer restore /s3/BUCKET\nTo delete them: coffer check --repair --give-up")
+}
+
+// errObjectsLost has the exit status of errDamaged.
+var errObjectsLost = upstream.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
 func (a *app) s3Off(ctx context.Context, m *machine.Machine) error {
 	if err := config.SetGateway(a.configFile, ""); err != nil {
 		return err
+	}
+	for _, k := range m.Settings.Gateway.Keys {
+		if err := a.removeSecret(k); err != nil {
+			return err
+		}
 	}
 	a.printText("✓ The S3 endpoint is off. Its objects stay.")
 	return a.applied(ctx, m.Settings)
@@ -185,7 +211,7 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 		a.note("! Nothing answers at %s yet. %s", url, startService())
 	}
 	e := s3Access{url, g.Region, k.AccessKey, secret}
-	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
+	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
 		e.Endpoint, e.Region, e.AccessKey, e.SecretKey)
 	return a.answer(e)
 }
@@ -226,6 +252,11 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.Gateway
 	if err := config.Add(a.configFile, &config.User{Gateway: config.Gateway{Keys: []config.GatewayKey{k}}}); err != nil {
 		return errors.Join(err, os.Remove(filepath.Join(filepath.Dir(a.configFile), k.SecretFile)))
 	}
+	if m.Settings.Gateway.Listen == "" { // the first key turns the endpoint on
+		if err := config.SetGateway(a.configFile, config.DefaultGateway); err != nil {
+			return err
+		}
+	}
 	a.printText("%s", k.AccessKey)
 	a.note(`  Give it to S3 programs: eval "$(coffer s3 env --key %s)"`, k.AccessKey)
 	return errors.Join(a.answer(s3KeyAdded{k.AccessKey, k.SecretFile}), a.applied(ctx, m.Settings))
@@ -251,11 +282,20 @@ func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) er
 	if err := config.Remove(a.configFile, "gateway.key", id); err != nil {
 		return err
 	}
-	if filepath.Dir(k.SecretFile) == filepath.Join(filepath.Dir(a.configFile), "secrets") { // coffer has created this file
-		if err := os.Remove(k.SecretFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if err := a.removeSecret(k); err != nil {
+		return err
 	}
 	a.note("%s is removed.", id)
 	return a.applied(ctx, m.Settings)
+}
+
+// removeSecret deletes the file with the secret of an access key, if coffer has created it.
+func (a *app) removeSecret(k config.GatewayKey) error {
+	if filepath.Dir(k.SecretFile) != filepath.Join(filepath.Dir(a.configFile), "secrets") {
+		return nil
+	}
+	if err := os.Remove(k.SecretFile); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

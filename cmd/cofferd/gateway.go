@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -56,33 +58,52 @@ type endpoint struct {
 }
 
 // problems implements [daemon.Config.Problems].
-func (g *gateway) problems() []daemon.Problem {
+func (g *gateway) problems() (all []daemon.Problem) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	general, err, do := "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit"
-	if err == nil && g.now != nil {
-		general, err, do = "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`
+	add := func(kind, general string, detail any, do string) {
+		all = append(all, daemon.Problem{Kind: kind, Text: fmt.Sprint(general, ": ", detail), General: general, Hint: do})
 	}
-	if err == nil {
-		return nil
+	if g.fault != nil {
+		add("gateway", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
+	} else if g.now != nil && g.other != nil {
+		add("gateway", "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
 	}
-	return []daemon.Problem{{Kind: "gateway", Text: general + ": " + err.Error(), General: general, Hint: do}}
+	if g.now == nil {
+		return all
+	}
+	if lost := g.now.Lost(); len(lost) > 0 {
+		first := fmt.Sprintf("%q", lost[0])
+		if len(lost) > 1 {
+			first += " and others"
+		}
+		add("objects", "objects of the S3 endpoint are lost or damaged", first, "coffer check --quick")
+	}
+	return all
 }
 
 // term implements [objects.Term] for a target.
-func (g *gateway) term(t *machine.Target) objects.Term {
-	return func(ctx context.Context) (id [32]byte, err error) {
-		id, err = t.EndpointTerm(ctx)
+func (g *gateway) term(e *machine.Endpoint) objects.Term {
+	return func(ctx context.Context) (first, number uint64, err error) {
+		first, number, err = e.Term(ctx)
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.other = nil; errors.Is(err, machine.ErrOtherEndpoint) {
-			g.other = err
+			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrTerm, err)
 		}
-		if g.other != nil || errors.Is(err, machine.ErrEndpointMoves) {
-			err = fmt.Errorf("%w: %w", objects.ErrTerm, err)
-		}
-		return id, err
+		return first, number, err
 	}
+}
+
+// place identifies the state folder until the machine restarts; "" if this is impossible. Only one service can use the
+// folder at a time. A copy of the folder and a clone of the machine have another place.
+func place(stateDir string) string {
+	var folder syscall.Stat_t
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil || syscall.Stat(stateDir, &folder) != nil {
+		return ""
+	}
+	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Dev, folder.Ino)
 }
 
 func newGateway(c *config.User, repo *repository, p *ports, log *zap.Logger, reg prometheus.Registerer) *gateway {
@@ -145,7 +166,7 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 		return errors.New("the S3 gateway needs a folder or an S3 bucket as its target")
 	}
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: bucket, Keys: g.repo, Term: g.term(target), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
+		Bucket: bucket, Keys: g.repo, Term: g.term(target.Endpoint(place(c.StateDir))), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
 		Region: e.settings.Region, Log: g.log, Metrics: &g.metrics,
 	})
 	return err
@@ -263,6 +284,27 @@ func (g *gateway) restoreBucket(ctx context.Context, bucket, target, id string) 
 	}
 	r, err := source.Restore(ctx, e.Proxy, bucket, backups, s)
 	return int64(r.Restored), err
+}
+
+// checkObjects implements [daemon.Config.CheckObjects].
+func (g *gateway) checkObjects(ctx context.Context, q daemon.ObjectCheck) (names []string, err error) {
+	e, err := g.current()
+	if err != nil {
+		return nil, err
+	}
+	s, release, err := e.Hold(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	if err = s.Compare(ctx, q.Read); err == nil && q.GiveUp {
+		err = s.GiveUp(ctx)
+	}
+	lost, failed := s.Lost()
+	for _, n := range lost {
+		names = append(names, n.String())
+	}
+	return names, errors.Join(err, failed)
 }
 
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.

@@ -165,7 +165,7 @@ func run(ctx context.Context, args []string) error {
 			return slices.Concat(repo.problems(), listen.problems(), gateway.problems(), vault.problems())
 		},
 		Notify: people.Tell, Notified: people.Channels, TestNotify: people.Test,
-		Control: c.Control, Endpoint: gateway.url, Login: page.login, Started: started,
+		Control: c.Control, Endpoint: gateway.url, CheckObjects: gateway.checkObjects, Login: page.login, Started: started,
 		Log: log.Named("daemon"), Metrics: telemetry.Prefix(reg, ""),
 	})
 	reload.d = d

@@ -21,6 +21,9 @@ var (
 	keyForm  = form{regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`), 3, 128, `letters, digits, "-", "_" and "."`}   // of access keys
 )
 
+// bucketPattern matches the name of an S3 bucket, or its beginning and "*".
+var bucketPattern = regexp.MustCompile(`^(\*|[a-z0-9][a-z0-9.-]*[a-z0-9*])$`)
+
 func (d *document) required(field, v string) {
 	if v == "" {
 		d.fail(field, "missing")

@@ -195,7 +195,7 @@ func TestWriteUser(t *testing.T) {
 		StateDir: "/s",
 		Targets:  []Target{{Name: "b", URL: "https://s3.example/b"}},
 		Folders:  []Folder{{Path: "/docs", Exclude: []string{"*.o", `a"b`}, ExcludeLarger: 16 << 20, Quiet: Duration(90 * time.Second)}},
-		Gateway:  Gateway{Listen: "127.0.0.1:9421", Keys: []GatewayKey{{AccessKey: "AKX", SecretFile: "/k", Buckets: []string{"x"}}}},
+		Gateway:  Gateway{Listen: "127.0.0.1:9421", Keys: []GatewayKey{{AccessKey: "AKX", SecretFile: "/k", Buckets: []string{"x*"}}}},
 		Vault:    VaultClient{CardApart: true},
 	}
 	file := filepath.Join(t.TempDir(), "new", "coffer.toml")

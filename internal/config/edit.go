@@ -68,12 +68,16 @@ func replace(file, array, name, by string) error {
 	})
 }
 
-// SetGateway sets the address of the S3 gateway. If listen is "", it removes all settings of the gateway, also the
-// access keys.
+// SetGateway sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
+// longer matters. If listen is "", it removes all settings of the gateway, also the access keys.
 func SetGateway(file, listen string) error {
-	return edit(file, func(text string, _ *User) (string, error) {
+	return edit(file, func(text string, u *User) (string, error) {
 		if listen != "" {
-			return setKey(text, "gateway", "listen", strconv.Quote(listen))
+			text, err := setKey(text, "gateway", "listen", strconv.Quote(listen))
+			if err != nil || u.Gateway.Target == "" {
+				return text, err
+			}
+			return setKey(text, "gateway", "target", strconv.Quote(u.Gateway.Target))
 		}
 		all, _, err := parse(text)
 		for i, p := range all {

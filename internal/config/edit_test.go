@@ -66,7 +66,7 @@ func TestEdit(t *testing.T) {
 		return u
 	}
 	err := Add(file, &User{Folders: []Folder{{Path: "/m u\"s'ic"}}, Targets: []Target{{Name: "usb", Path: "/usb"}},
-		Gateway: Gateway{Keys: []GatewayKey{{AccessKey: "two", SecretFile: "/two", Buckets: []string{"b"}}}}})
+		Gateway: Gateway{Keys: []GatewayKey{{AccessKey: "two", SecretFile: "/two", Buckets: []string{"b*"}}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,6 +201,10 @@ func TestKeepTargetOfGateway(t *testing.T) {
 	file := write(t, "[[target]]\nname = 'a'\npath = '/a'\n[[target]]\nname = 'b'\npath = '/b'\n[gateway]\nlisten = '127.0.0.1:9421'\n")
 	if err := Remove(file, "target", "a"); err == nil || !strings.Contains(err.Error(), "coffer s3 off") {
 		t.Errorf("got %v", err)
+	}
+	err := SetGateway(file, DefaultGateway)
+	if raw, _ := os.ReadFile(file); err != nil || !strings.Contains(string(raw), `target = "a"`) {
+		t.Errorf("the target is not saved: %v\n%s", err, raw)
 	}
 	if err := errors.Join(Remove(file, "target", "b"), SetGateway(file, "")); err != nil {
 		t.Error(err)

@@ -40,6 +40,9 @@ type User struct {
 	Metrics     Metrics     `toml:"metrics,omitzero"`
 }
 
+// DefaultGateway is the default of [Gateway.Listen].
+const DefaultGateway = "127.0.0.1:9421"
+
 // Gateway is the local S3 endpoint.
 type Gateway struct {
 	Target     string       `toml:"target,omitempty"`      // name of the target that stores the objects; default: the first
@@ -247,7 +250,7 @@ func (g *Gateway) complete(d *document, targets []Target) {
 	}
 	g.Region = cmp.Or(g.Region, "us-east-1")
 	if len(g.Keys) > 0 {
-		g.Listen = cmp.Or(g.Listen, "127.0.0.1:9421")
+		g.Listen = cmp.Or(g.Listen, DefaultGateway)
 	}
 	d.address("gateway.listen", g.Listen)
 	d.path("gateway.tls_cert", &g.TLSCert)
@@ -266,5 +269,10 @@ func (g *Gateway) complete(d *document, targets []Target) {
 		d.required(at+"secret_file", k.SecretFile)
 		d.path(at+"secret_file", &k.SecretFile)
 		d.oneOf(at+"rights", k.Rights, "read", "write")
+		for _, b := range k.Buckets {
+			if !bucketPattern.MatchString(b) || len(b) > 63 || len(b) < 3 && !strings.HasSuffix(b, "*") {
+				d.fail(at+"buckets", `%q: want the name of a bucket, such as "photos", or its beginning, such as "photos*"`, b)
+			}
+		}
 	}
 }

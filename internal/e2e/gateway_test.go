@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+
 	"coffer/internal/testminio"
 )
 
@@ -170,6 +172,38 @@ func TestAccessKeys(t *testing.T) {
 		_, errs, code := reader.run("aws", reader.endpoint("s3", "ls")...)
 		return code != 0 && strings.Contains(errs, "InvalidAccessKeyId")
 	})
+}
+
+// An object that the target has lost is reported until the user gives it up. Turning the endpoint off leaves no secret.
+func TestLostObject(t *testing.T) {
+	t.Parallel()
+	target := t.TempDir()
+	m, ctx := newMachine(t), t.Context()
+	m.setUp(target, freeAddress(t))
+	m.start("cofferd", "--config", m.path("coffer.toml"))
+	c := m.s3Client()
+	eventually(t, "the endpoint makes a bucket", time.Minute, func() bool { return c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}) == nil })
+	_, err := c.PutObject(ctx, "photos", "cat.jpg", strings.NewReader("cat"), 3, minio.PutObjectOptions{})
+	files, _ := filepath.Glob(filepath.Join(target, "s3/*/*.o="))
+	if err != nil || len(files) != 1 || os.Remove(files[0]) != nil {
+		t.Fatal(files, err)
+	}
+	for _, command := range []string{"check", "status"} {
+		if out, errs, code := m.run("coffer", command); code == 0 || !strings.Contains(out+errs, "s3://photos/cat.jpg") {
+			t.Errorf("%s: exit status %d\n%s%s", command, code, out, errs)
+		}
+	}
+	m.must("coffer", "check", "--repair", "--give-up")
+	if out, _, _ := m.run("coffer", "status"); strings.Contains(out, "cat.jpg") {
+		t.Errorf("after it was given up: %s", out)
+	}
+	env := m.must("coffer", "s3", "env")
+	_, secret, _ := strings.Cut(env, "AWS_SECRET_ACCESS_KEY=")
+	if !strings.Contains(env, "AWS_DEFAULT_REGION=us-east-1\n") {
+		t.Errorf("boto3 gets no region: %s", env)
+	}
+	m.must("coffer", "s3", "off")
+	notUpstream(t, m.home, strings.TrimSpace(secret))
 }
 
 // notUpstream fails if a file below dir contains one of the needles in its name or content.

@@ -41,12 +41,26 @@ func (c *Change) delete(key []byte) {
 	}
 }
 
-// PutObject adds a version and its table of parts.
-func (c *Change) PutObject(bucket, key string, o *Object, parts []seal.Part) {
-	c.set(versionKey(rowObject, bucket, key, o.Generation), o)
+// ReplaceObject adds a version and its table of parts. It removes the version old, unless that is nil.
+func (c *Change) ReplaceObject(bucket, key string, old, o *Object, parts []seal.Part) {
+	if old != nil {
+		c.DropObject(bucket, key, old)
+	}
+	c.MarkObject(bucket, key, o, o.Lost, o.Stamp)
 	if o.PartCount > 0 {
 		c.set(versionKey(rowParts, bucket, key, o.Generation), parts)
 	}
+}
+
+// MarkObject stores the version o with other values for [Object.Lost] and [Object.Stamp].
+func (c *Change) MarkObject(bucket, key string, o *Object, lost bool, stamp string) {
+	if n := (Name{bucket, key, o.Version}); lost {
+		c.set(n.key(rowLost), n)
+	} else if o.Lost {
+		c.delete(n.key(rowLost))
+	}
+	o.Lost, o.Stamp = lost, stamp
+	c.set(versionKey(rowObject, bucket, key, o.Generation), o)
 }
 
 // DropObject removes a version.
@@ -55,7 +69,13 @@ func (c *Change) DropObject(bucket, key string, o *Object) {
 	if o.PartCount > 0 {
 		c.delete(versionKey(rowParts, bucket, key, o.Generation))
 	}
+	if o.Lost {
+		c.delete(Name{bucket, key, o.Version}.key(rowLost))
+	}
 }
+
+// PutDeletion records that all writes to a name up to this generation are deleted.
+func (c *Change) PutDeletion(n Name, generation uint64) { c.set(n.key(rowDeletion), generation) }
 
 // PutBucket adds or replaces a bucket.
 func (c *Change) PutBucket(name string, b *Bucket) { c.set(bucketKey(name), b) }
@@ -85,7 +105,7 @@ func (c *Change) Settle(name string) {
 // Commit makes the change durable. The change must not be used afterwards.
 func (c *Change) Commit() error { return c.finish(pebble.Sync) }
 
-// CommitLater writes the change without waiting for the disk. It is for a rebuild, which starts again after a
+// CommitLater writes the change without waiting for the disk. It is for facts that the storage tells again after a
 // crash.
 func (c *Change) CommitLater() error { return c.finish(pebble.NoSync) }
 

@@ -17,7 +17,7 @@ func TestDamaged(t *testing.T) {
 			dir := t.TempDir()
 			use := func(fn func(ix *Index, complete bool)) {
 				t.Helper()
-				ix, complete, err := Open(dir, keys, [32]byte{})
+				ix, complete, err := Open(dir, keys, 0)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}

@@ -69,8 +69,8 @@ type head struct {
 	Format int      `cbor:"1,keyasint"`
 	Store  [16]byte `cbor:"2,keyasint"`
 	Salt   [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
-	Built  bool     `cbor:"4,keyasint"` // false during a rebuild
-	Term   [32]byte `cbor:"5,keyasint"` // other terms have another index
+	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the storage
+	Term   uint64   `cbor:"5,keyasint"` // the first of the latest terms in which only this index was used
 }
 
 var (
@@ -96,27 +96,28 @@ var (
 	}()
 )
 
-// Open opens the index in the folder dir, or creates it. If complete is false, the caller must fill the index and then
-// call [Index.Complete]. If term is not the term of the existing index, another gateway may have changed the storage.
-// Then Open empties the index.
-func Open(dir string, keys *seal.Keys, term [32]byte) (ix *Index, complete bool, err error) {
+// Open opens the index in the folder dir, or creates it. If the index is new or from another term, complete is false.
+// Then the caller must compare it with the storage, and call [Index.Complete].
+func Open(dir string, keys *seal.Keys, term uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: filepath.Join(dir, "index"), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
 		return nil, false, fmt.Errorf("opening the gateway's index: %w", err)
 	}
-	defer func() {
+	defer func(opened *Index) {
 		if err != nil {
-			err = errors.Join(err, ix.Close())
+			err = errors.Join(err, opened.Close())
 		}
-	}()
+	}(ix)
 	raw, err := ix.raw(headKey)
 	if err != nil {
 		return nil, false, err
 	}
-	// Begin a new index if there is none, or if it is outdated, or belongs to another target or an earlier key.
-	if decMode.Unmarshal(raw, &ix.head) != nil || ix.head.Store != keys.Store() || ix.head.Term != term {
-		ix.head = head{Format: format, Store: keys.Store(), Term: term}
+	if decMode.Unmarshal(raw, &ix.head) != nil || ix.head.Store != keys.Store() { // none, or of another target or key
+		ix.head = head{Format: format, Store: keys.Store()}
 		rand.Read(ix.head.Salt[:])
+		if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
+			return nil, false, fmt.Errorf("clearing the index: %w", err)
+		}
 	}
 	if ix.head.Format != format {
 		return nil, false, fmt.Errorf("gateway's index has format %d, want %d", ix.head.Format, format)
@@ -124,10 +125,11 @@ func Open(dir string, keys *seal.Keys, term [32]byte) (ix *Index, complete bool,
 	if ix.aead, err = rowCipher(keys, ix.head.Salt); err != nil {
 		return nil, false, err
 	}
-	if !ix.head.Built {
-		return ix, false, errors.Join(ix.writeHead(), ix.clear())
+	ix.head.Built, ix.head.Term = ix.head.Built && ix.head.Term == term, term
+	if err := errors.Join(ix.writeHead(), ix.load()); err != nil {
+		return nil, false, err
 	}
-	return ix, true, ix.load()
+	return ix, ix.head.Built, nil
 }
 
 // openDB opens the database. If its files are damaged, openDB deletes them.
@@ -191,21 +193,13 @@ func (ix *Index) writeHead() error {
 	return ix.db.Set(headKey, raw, pebble.Sync)
 }
 
-// clear removes the rows of an interrupted rebuild.
-func (ix *Index) clear() error {
-	for _, kind := range []byte{rowBucket, rowObject, rowParts, rowUpload, rowPart, rowIntent} {
-		if err := ix.db.DeleteRange([]byte{kind}, []byte{kind + 1}, pebble.Sync); err != nil {
-			return fmt.Errorf("clearing the index: %w", err)
-		}
-	}
-	return nil
-}
-
-// Complete marks a rebuilt index as complete.
+// Complete records that the index was compared with the storage.
 func (ix *Index) Complete() error {
 	if _, err := ix.Next(); err != nil { // stores the highest generation that was seen
 		return err
 	}
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
 	ix.head.Built = true
 	return ix.writeHead()
 }
@@ -214,7 +208,6 @@ func (ix *Index) Complete() error {
 func (ix *Index) load() error {
 	err := scan(ix, []byte{rowIntent}, nil, func(key []byte, in *Intent) (bool, error) {
 		ix.intents[string(key[1:])] = *in
-		ix.Seen(in.Generation)
 		return true, nil
 	})
 	if err != nil {
@@ -232,6 +225,13 @@ func (ix *Index) Seen(generation uint64) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.generation = max(generation, ix.generation)
+}
+
+// Last returns a generation that no write so far has exceeded.
+func (ix *Index) Last() uint64 {
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
+	return ix.generation
 }
 
 // Next returns a generation that is higher than all earlier ones, even after a crash. For this, it reserves blocks of

@@ -7,13 +7,15 @@ import (
 
 // The kinds of rows, by the first byte of their keys. FORMAT.md describes them.
 const (
-	rowMeta   = 'm' // the head, and the last generation
-	rowBucket = 'b' // a bucket
-	rowObject = 'o' // a version of an object
-	rowParts  = 'd' // the table of parts of a version
-	rowUpload = 'u' // an unfinished upload
-	rowPart   = 'p' // a part of an unfinished upload
-	rowIntent = 'i' // a write whose result may be unknown
+	rowMeta     = 'm' // the head, and the last generation
+	rowBucket   = 'b' // a bucket
+	rowObject   = 'o' // a version of an object
+	rowParts    = 'd' // the table of parts of a version
+	rowLost     = 'l' // a version that the storage has lost
+	rowDeletion = 'x' // a version or bucket that was deleted
+	rowUpload   = 'u' // an unfinished upload
+	rowPart     = 'p' // a part of an unfinished upload
+	rowIntent   = 'i' // a write whose result may be unknown
 )
 
 var (
@@ -26,6 +28,8 @@ func bucketKey(bucket string) []byte { return append([]byte{rowBucket}, bucket..
 func intentKey(name string) []byte { return append([]byte{rowIntent}, name...) }
 
 func uploadKey(bucket, key, id string) []byte { return append(nameKey(rowUpload, bucket, key), id...) }
+
+func (n Name) key(kind byte) []byte { return append(nameKey(kind, n.Bucket, n.Key), n.Version...) }
 
 func partPrefix(id string) []byte { return append([]byte{rowPart}, id...) }
 

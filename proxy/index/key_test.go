@@ -40,7 +40,7 @@ func FuzzNames(f *testing.F) {
 // TestPages compares listings with a simple model, for every size of a page.
 func TestPages(t *testing.T) {
 	keys := seal.NewKey().Keys(seal.NewStoreID())
-	ix, complete, err := Open(t.TempDir(), keys, [32]byte{})
+	ix, complete, err := Open(t.TempDir(), keys, 0)
 	if err != nil || complete {
 		t.Fatalf("complete %v, %v", complete, err)
 	}
@@ -54,7 +54,7 @@ func TestPages(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.PutUpload("bucket", name, &Upload{ID: fmt.Sprint(version)})
-			c.PutObject("bucket", name, &Object{Generation: generation, Version: fmt.Sprint(version), Marker: name == "c/deleted" && version == 1}, nil)
+			c.ReplaceObject("bucket", name, nil, &Object{Generation: generation, Version: fmt.Sprint(version), Marker: name == "c/deleted" && version == 1}, nil)
 		}
 	}
 	if err := c.Commit(); err != nil {

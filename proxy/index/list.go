@@ -143,12 +143,21 @@ func (ix *Index) Buckets(fn func(name string, b *Bucket) bool) error {
 
 // EachUpload calls fn for the unfinished uploads of all buckets until fn returns an error.
 func (ix *Index) EachUpload(fn func(bucket, key string, u *Upload) error) error {
-	return scan(ix, []byte{rowUpload}, nil, func(row []byte, u *Upload) (bool, error) {
+	return each(ix, rowUpload, fn)
+}
+
+// EachObject is like [Index.EachUpload], for all versions.
+func (ix *Index) EachObject(fn func(bucket, key string, o *Object) error) error {
+	return each(ix, rowObject, fn)
+}
+
+func each[T any](ix *Index, kind byte, fn func(bucket, key string, v *T) error) error {
+	return scan(ix, []byte{kind}, nil, func(row []byte, v *T) (bool, error) {
 		bucket, _, _ := strings.Cut(string(row[1:]), "\x00")
 		key, err := parseNameKey(row, bucket)
 		if err != nil {
 			return false, err
 		}
-		return true, fn(bucket, key, u)
+		return true, fn(bucket, key, v)
 	})
 }

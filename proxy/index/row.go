@@ -31,6 +31,23 @@ type Object struct {
 	Checksum   seal.Checksum     `cbor:"16,keyasint,omitzero"` // a delete marker has none
 	Retention  *Retention        `cbor:"17,keyasint,omitempty"`
 	Hold       string            `cbor:"18,keyasint,omitempty"` // legal hold: "", ON or OFF
+	Lost       bool              `cbor:"19,keyasint,omitempty"` // the storage does not return this version
+	Stamp      string            `cbor:"20,keyasint,omitempty"` // how a listing of the storage showed it when it was last verified
+}
+
+// Name names a version or a bucket.
+type Name struct {
+	Bucket  string `cbor:"1,keyasint"`
+	Key     string `cbor:"2,keyasint,omitempty"` // "" for the bucket itself
+	Version string `cbor:"3,keyasint,omitempty"`
+}
+
+// String returns the name as S3 programs write it.
+func (n Name) String() string {
+	if n.Version != "" {
+		n.Key += "?versionId=" + n.Version
+	}
+	return "s3://" + n.Bucket + "/" + n.Key
 }
 
 // Retention protects a version until a time.
@@ -85,11 +102,8 @@ func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b
 // Intent records that a write has begun. If the index does not know the result, the gateway must check the object in
 // the storage before it uses the name again.
 type Intent struct {
-	Generation uint64 `cbor:"1,keyasint"`
-	Bucket     string `cbor:"2,keyasint"`
-	Key        string `cbor:"3,keyasint,omitempty"` // "" for the bucket itself
-	Version    string `cbor:"4,keyasint,omitempty"`
-	Delete     bool   `cbor:"5,keyasint,omitempty"`
+	Name
+	Delete bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Upload is an unfinished multipart upload.
@@ -143,6 +157,24 @@ func (ix *Index) Newest(bucket, key string) (*Object, error) {
 // Version returns one version of a key by the id that clients see, or nil.
 func (ix *Index) Version(bucket, key, id string) (*Object, error) {
 	return ix.Find(bucket, key, func(o *Object) bool { return o.VersionID() == id })
+}
+
+// Deletion returns the generation that [Change.PutDeletion] has recorded, or 0.
+func (ix *Index) Deletion(n Name) (uint64, error) {
+	generation, err := get[uint64](ix, n.key(rowDeletion))
+	if generation == nil {
+		return 0, err
+	}
+	return *generation, err
+}
+
+// Lost returns the first versions that are lost, at most limit.
+func (ix *Index) Lost(limit int) (lost []Name, err error) {
+	err = scan(ix, []byte{rowLost}, nil, func(_ []byte, n *Name) (bool, error) {
+		lost = append(lost, *n)
+		return len(lost) < limit, nil
+	})
+	return lost, err
 }
 
 // Parts returns the table of parts that opens an object.

@@ -28,7 +28,7 @@ func (s *Store) CreateBucket(ctx context.Context, name string, b *index.Bucket) 
 	if err := s.settleKey(ctx, name, ""); err != nil { // an unfinished removal may have succeeded
 		return err
 	}
-	unlock, err := s.locks.lock(ctx, name)
+	unlock, err := s.lockKey(ctx, name, "")
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (s *Store) checkLock(ctx context.Context, b *index.Bucket) error {
 
 // ChangeBucket calls change to alter the settings of a bucket, and stores them.
 func (s *Store) ChangeBucket(ctx context.Context, name string, change func(*index.Bucket) error) error {
-	unlock, err := s.locks.lock(ctx, name)
+	unlock, err := s.lockKey(ctx, name, "")
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (s *Store) putBucket(ctx context.Context, name string, b *index.Bucket) err
 	if len(sealed) > maxSettings { // readBucket could not read them
 		return ErrSettings
 	}
-	return s.write(ctx, at, b.Generation, false, func(ctx context.Context) error {
+	return s.write(ctx, at, false, func(ctx context.Context) error {
 		_, err := s.storage.Put(ctx, at.name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}, func(c *index.Change) { c.PutBucket(name, b) })
@@ -127,26 +127,9 @@ func (s *Store) readBucket(ctx context.Context, name string) (*index.Bucket, err
 	return b, nil
 }
 
-// newestBucket is like readBucket, but refuses settings that are older than those in the index. Otherwise, the storage
-// could return settings from before the bucket kept versions.
-func (s *Store) newestBucket(ctx context.Context, at location) (*index.Bucket, error) {
-	b, err := s.readBucket(ctx, at.name)
-	if err != nil {
-		return nil, err
-	}
-	known, err := s.ix.Bucket(at.bucket)
-	if err == nil && b.Generation < known.Generation {
-		return nil, ErrOther
-	}
-	if err != nil && !errors.Is(err, index.ErrNoBucket) {
-		return nil, err
-	}
-	return b, nil
-}
-
 // DeleteBucket deletes an empty bucket and its unfinished uploads.
 func (s *Store) DeleteBucket(ctx context.Context, name string) error {
-	unlock, err := s.locks.lock(ctx, name)
+	unlock, err := s.lockKey(ctx, name, "")
 	if err != nil {
 		return err
 	}
@@ -189,9 +172,12 @@ func (s *Store) removeBucket(ctx context.Context, name string, b *index.Bucket) 
 	if err != nil {
 		return err
 	}
-	return s.write(ctx, at, b.Generation, true, func(ctx context.Context) error {
+	return s.write(ctx, at, true, func(ctx context.Context) error {
 		return s.storage.Delete(ctx, at.name)
-	}, func(c *index.Change) { c.DropBucket(name) })
+	}, func(c *index.Change) {
+		c.DropBucket(name)
+		s.bury(c, at, b.Generation, true)
+	})
 }
 
 // List returns a page of the objects in a bucket.

@@ -93,9 +93,12 @@ func (s *Store) deleteVersion(ctx context.Context, at location, bypass bool) (*i
 	if protected(o, s.now(), bypass) {
 		return nil, ErrProtected
 	}
-	return o, s.write(ctx, at, o.Generation, true, func(ctx context.Context) error {
+	return o, s.write(ctx, at, true, func(ctx context.Context) error {
 		return s.storage.Delete(ctx, at.name)
-	}, func(c *index.Change) { c.DropObject(at.bucket, at.key, o) })
+	}, func(c *index.Change) {
+		c.DropObject(at.bucket, at.key, o)
+		s.bury(c, at, o.Generation, true)
+	})
 }
 
 // protected reports whether object lock prevents the deletion of a version.

@@ -118,16 +118,7 @@ func (s *Store) unchanged(name string, info upstream.Info) seal.Source {
 	}
 }
 
-// inspect reads the description of a stored object for the index. The error is upstream.ErrNotExist if there is no
-// object.
-func (s *Store) inspect(ctx context.Context, at location) (*index.Object, []seal.Part, error) {
-	info, err := s.storage.Head(ctx, at.name)
-	if err != nil {
-		return nil, nil, err
-	}
-	return s.inspectWith(ctx, at, info, s.unchanged(at.name, info))
-}
-
+// inspectWith opens the envelope and the footer of a stored object.
 func (s *Store) inspectWith(ctx context.Context, at location, info upstream.Info, src seal.Source) (*index.Object, []seal.Part, error) {
 	e, err := s.openEnvelope(at, info)
 	if err != nil {

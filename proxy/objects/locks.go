@@ -45,6 +45,7 @@ func (l *keyLocks) lock(ctx context.Context, name string) (unlock func(), err er
 	}
 }
 
+// lockKey locks a key. The key "" locks the settings of the bucket.
 func (s *Store) lockKey(ctx context.Context, bucket, key string) (unlock func(), err error) {
 	return s.locks.lock(ctx, bucket+"/"+key)
 }

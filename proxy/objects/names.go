@@ -1,13 +1,16 @@
 package objects
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"strings"
 
+	"coffer/proxy/index"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 // Names in the storage: "s3/BUCKET/bucket" describes a bucket, "s3/BUCKET/KEY.o" is the null version of an
@@ -27,13 +30,14 @@ type location struct {
 	name                 string
 }
 
-func (s *Store) locate(bucket, key, version string) (location, error) {
-	return locate(s.keys, bucket, key, version)
+// Name returns the name of the version in the index.
+func (at location) Name() index.Name {
+	return index.Name{Bucket: at.bucket, Key: at.key, Version: at.version}
 }
 
-func locate(keys *seal.Keys, bucket, key, version string) (location, error) {
+func (s *Store) locate(bucket, key, version string) (location, error) {
 	at := location{bucket: bucket, key: key, version: version}
-	folder, err := keys.SealBucket(bucket)
+	folder, err := s.keys.SealBucket(bucket)
 	if err != nil {
 		return at, err
 	}
@@ -42,7 +46,7 @@ func locate(keys *seal.Keys, bucket, key, version string) (location, error) {
 		at.name += bucketObject
 		return at, nil
 	}
-	sealed, err := keys.SealName(bucket, key)
+	sealed, err := s.keys.SealName(bucket, key)
 	if err != nil {
 		return at, err
 	}
@@ -54,28 +58,31 @@ func locate(keys *seal.Keys, bucket, key, version string) (location, error) {
 	return at, nil
 }
 
-// parseName is the inverse of locate. If only the envelope contains the key, it returns the sealed key.
-func parseName(keys *seal.Keys, name string) (at location, sealed string, err error) {
+// parseName is the inverse of locate. For a long key, it reads the envelope.
+func (s *Store) parseName(ctx context.Context, name string) (at location, err error) {
 	at.name = name
 	rest, ok := strings.CutPrefix(name, storagePrefix)
 	folder, rest, cut := strings.Cut(rest, "/")
 	if !ok || !cut {
-		return at, "", fmt.Errorf("not a name of the gateway: %w", seal.ErrCorrupt)
+		return at, fmt.Errorf("not a name of the gateway: %w", seal.ErrCorrupt)
 	}
-	if at.bucket, err = keys.OpenBucket(folder); err != nil || rest == bucketObject {
-		return at, "", err
+	if at.bucket, err = s.keys.OpenBucket(folder); err != nil || rest == bucketObject {
+		return at, err
 	}
 	sealed, ending, _ := strings.Cut(rest, ".") // sealed names contain none
 	if ending = "." + ending; ending != nullEnding {
 		at.version, ok = strings.CutPrefix(ending, versionEnding)
 		if !ok || !IsVersionID(at.version) {
-			return at, "", fmt.Errorf("name without an ending: %w", seal.ErrCorrupt)
+			return at, fmt.Errorf("name without an ending: %w", seal.ErrCorrupt)
 		}
 	}
-	if at.key, err = keys.OpenName(at.bucket, sealed); errors.Is(err, seal.ErrLongName) {
-		return at, sealed, nil
+	if at.key, err = s.keys.OpenName(at.bucket, sealed); errors.Is(err, seal.ErrLongName) {
+		var info upstream.Info
+		if info, err = s.storage.Head(ctx, name); err == nil {
+			at.key, _, err = s.keys.OpenLongName(at.bucket, sealed, info.Meta[envelopeKey])
+		}
 	}
-	return at, "", err
+	return at, err
 }
 
 // IsVersionID reports whether s has the form of the ids of versions and uploads.

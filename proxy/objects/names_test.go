@@ -5,24 +5,29 @@ import (
 	"testing"
 
 	"coffer/seal"
+	"coffer/upstream/folder"
 )
 
 // FuzzStoredName: if parseName accepts a name, locate returns the same name for its result.
 func FuzzStoredName(f *testing.F) {
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	storage, err := folder.Create(f.TempDir())
+	if err != nil {
+		f.Fatal(err)
+	}
+	s := &Store{storage: storage, keys: seal.NewKey().Keys(seal.NewStoreID())}
 	for _, version := range []string{"", strings.Repeat("0f", 16)} {
-		at, err := locate(keys, "bucket", "some/key", version)
+		at, err := s.locate("bucket", "some/key", version)
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(at.name)
 	}
 	f.Fuzz(func(t *testing.T, name string) {
-		at, sealed, err := parseName(keys, name)
-		if err != nil || sealed != "" {
+		at, err := s.parseName(t.Context(), name)
+		if err != nil {
 			return
 		}
-		if again, err := locate(keys, at.bucket, at.key, at.version); err != nil || again != at {
+		if again, err := s.locate(at.bucket, at.key, at.version); err != nil || again != at {
 			t.Errorf("%q is %+v, which has the name %q (%v)", name, at, again.name, err)
 		}
 	})

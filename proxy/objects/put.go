@@ -151,11 +151,12 @@ func (s *Store) retention(o *index.Object) *upstream.Retention {
 	return r
 }
 
-// free reports whether the index has no version at a location. A delete marker is a version, too: the storage has an
-// object for it, so a request with IfAbsent would fail.
+// free reports whether the storage should have no object at a location. It has one for a delete marker, and it may
+// have brought back a deleted one.
 func (s *Store) free(at location) bool {
 	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	return err == nil && old == nil
+	deleted, _ := s.ix.Deletion(at.Name())
+	return err == nil && old == nil && deleted == 0
 }
 
 // finish records size, checksums and time of an object after its body was read.
@@ -248,12 +249,7 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 	if o.Generation, err = s.ix.Next(); err != nil {
 		return err
 	}
-	return s.write(ctx, at, o.Generation, false, do, func(c *index.Change) {
-		if old != nil {
-			c.DropObject(w.Bucket, w.Key, old)
-		}
-		c.PutObject(w.Bucket, w.Key, o, parts)
-	})
+	return s.write(ctx, at, false, do, func(c *index.Change) { c.ReplaceObject(w.Bucket, w.Key, old, o, parts) })
 }
 
 // putStream seals the body while it arrives. It withholds the last chunk and the footer until the body is complete and

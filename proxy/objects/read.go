@@ -3,7 +3,6 @@ package objects
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"coffer/proxy/index"
@@ -60,35 +59,25 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 	return s.ix.Parts(v.at.bucket, v.at.key, v.Object)
 }
 
-// Refresh handles the error of a failed operation on v. If the storage has a newer object than the index, Refresh
-// corrects the index and returns true: find the version again and repeat the operation. If the storage has an older
-// object, Refresh returns an error.
+// Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the storage,
+// Refresh returns true: find the version again and repeat the read. Otherwise, it marks a damaged version as lost.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
-	if !errors.Is(failed, ErrOther) && !errors.Is(failed, upstream.ErrNotExist) || errors.Is(failed, index.ErrNoUpload) {
+	if !IsForeign(failed) && !errors.Is(failed, upstream.ErrNotExist) || errors.Is(failed, index.ErrNoUpload) {
 		return false, failed
 	}
-	unlock, err := s.lockKey(ctx, v.at.bucket, v.at.key)
-	if err != nil {
-		return false, err
-	}
-	defer unlock()
-	known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
-	if err != nil || known == nil || !known.Same(v.Object) {
-		return err == nil, err
-	}
-	stored, parts, err := s.inspect(ctx, v.at)
-	if err != nil {
-		return false, err
-	}
-	if known.Newer(stored) {
-		return false, fmt.Errorf("generation %d, expected %d: %w", stored.Generation, known.Generation, ErrOther)
-	}
-	if !stored.Newer(known) {
-		return true, nil
-	}
-	c := s.ix.Change()
-	s.adopt(c, v.at, known, stored, parts)
-	return true, c.Commit()
+	err = s.locked(ctx, v.at, func() error {
+		if errors.Is(failed, ErrOther) {
+			if err := s.learn(ctx, v.at, look{}); err != nil {
+				return err
+			}
+		}
+		known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+		if again = err == nil && (known == nil || !known.Same(v.Object)); err != nil || again {
+			return err
+		}
+		return errors.Join(failed, s.mark(ctx, v.at, known, true, ""))
+	})
+	return again, err
 }
 
 // Open reads n bytes of an object from offset off. It verifies every byte before it returns it. For a range, it fetches

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"coffer/proxy/index"
-	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -18,14 +17,14 @@ const (
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
-// write changes the stored object at a location. It records the intent and calls do. Then it calls keep, which adds the
+// write changes the stored object at a location, or deletes it. It records the intent and calls do. Then it calls keep, which adds the
 // result to a change of the index, and commits this change. The caller holds the lock of the key and has called settle.
 // Once do has returned nil, the result is committed even if the client is gone.
-func (s *Store) write(ctx context.Context, at location, generation uint64, isDelete bool, do func(context.Context) error, keep func(*index.Change)) error {
+func (s *Store) write(ctx context.Context, at location, isDelete bool, do func(context.Context) error, keep func(*index.Change)) error {
 	if err := s.CheckTerm(ctx); err != nil {
 		return err
 	}
-	in := index.Intent{Generation: generation, Bucket: at.bucket, Key: at.key, Version: at.version, Delete: isDelete}
+	in := index.Intent{Name: at.Name(), Delete: isDelete}
 	if err := s.ix.Begin(at.name, in); err != nil {
 		return err
 	}
@@ -34,25 +33,16 @@ func (s *Store) write(ctx context.Context, at location, generation uint64, isDel
 		err = s.CheckTerm(ctx) // if another gateway has taken over during a long write, its index may lack this object
 	}
 	if err != nil {
-		if errors.Is(err, upstream.ErrExists) {
-			in.Generation = 0 // adopt the object, which comes from a write that took effect after it had failed
-		}
 		s.ix.Unsure(at.name, in)
-		s.settleNow(ctx, at)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+		defer cancel()
+		_ = s.settle(ctx, at) // if this fails, the write is settled before the name is used again
 		return err
 	}
 	c := s.ix.Change()
 	keep(c)
 	c.Settle(at.name)
 	return c.Commit()
-}
-
-// settleNow tries once to settle a write that just failed. If this fails, the write is settled before the name is used
-// again.
-func (s *Store) settleNow(ctx context.Context, at location) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	_ = s.settle(ctx, at) // if this fails, the intent stays
 }
 
 // settle asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
@@ -62,54 +52,25 @@ func (s *Store) settle(ctx context.Context, at location) error {
 	if !ok {
 		return nil
 	}
-	if at.key == "" {
-		return s.settleBucket(ctx, at)
-	}
-	stored, parts, err := s.inspect(ctx, at)
-	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !IsForeign(err) {
+	if err := s.learn(ctx, at, look{deleted: in.Delete}); err != nil {
 		return fmt.Errorf("settling an unfinished write: %w", err)
 	}
-	known, findErr := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	if findErr != nil {
-		return findErr
-	}
 	c := s.ix.Change()
-	switch {
-	case gone && in.Delete && known != nil:
-		c.DropObject(at.bucket, at.key, known)
-	case err == nil && (known != nil && stored.Newer(known) || known == nil && !in.Delete && stored.Generation >= in.Generation):
-		s.adopt(c, at, known, stored, parts)
-	}
 	c.Settle(at.name)
 	return c.Commit()
 }
 
-// adopt replaces the version in the index with the stored one. known may be nil.
-func (s *Store) adopt(c *index.Change, at location, known, stored *index.Object, parts []seal.Part) {
-	s.ix.Seen(stored.Generation)
-	if known != nil {
-		c.DropObject(at.bucket, at.key, known)
-	}
-	c.PutObject(at.bucket, at.key, stored, parts)
-}
-
-// settleBucket is like settle, for the settings of a bucket.
-func (s *Store) settleBucket(ctx context.Context, at location) error {
-	b, err := s.newestBucket(ctx, at)
-	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !IsForeign(err) {
+// locked locks the key or bucket of a location, settles its unfinished write, and calls do.
+func (s *Store) locked(ctx context.Context, at location, do func() error) error {
+	unlock, err := s.lockKey(ctx, at.bucket, at.key)
+	if err != nil {
 		return err
 	}
-	c := s.ix.Change()
-	switch {
-	case err == nil:
-		c.PutBucket(at.bucket, b)
-	case gone:
-		c.DropBucket(at.bucket)
+	defer unlock()
+	if err := s.settle(ctx, at); err != nil {
+		return err
 	}
-	c.Settle(at.name)
-	return c.Commit()
+	return do()
 }
 
 // settleKey settles the unfinished writes of one key, "" for the bucket itself. Usually there are none.
@@ -137,17 +98,7 @@ func (s *Store) settleSome(ctx context.Context, some func(index.Intent) bool) er
 	waiting := s.ix.AllUnsettled(some)
 	for _, name := range slices.Sorted(maps.Keys(waiting)) {
 		in := waiting[name]
-		lock := in.Bucket
-		if in.Key != "" {
-			lock += "/" + in.Key
-		}
-		unlock, err := s.locks.lock(ctx, lock)
-		if err != nil {
-			return err
-		}
-		err = s.settle(ctx, location{in.Bucket, in.Key, in.Version, name})
-		unlock()
-		if err != nil {
+		if err := s.locked(ctx, location{in.Bucket, in.Key, in.Version, name}, func() error { return nil }); err != nil {
 			return err
 		}
 	}

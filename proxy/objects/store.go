@@ -74,10 +74,10 @@ type Config struct {
 	Term    Term             // nil: nobody else writes to the storage
 }
 
-// Term returns the ID of the current term. During a term, only this gateway writes to the storage. If another gateway
-// writes to it, Term returns an error. Two gateways would replace each other's objects, because neither index has those
-// of the other.
-type Term func(ctx context.Context) (id [32]byte, err error)
+// Term returns the number of the current term. During a term, only this gateway writes to the storage. Each term has a
+// higher number than all before it. No other gateway has written since the term first. If another gateway writes now,
+// Term returns an error. Two gateways would replace each other's objects, because neither index has those of the other.
+type Term func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.
 type Store struct {
@@ -94,23 +94,23 @@ type Store struct {
 	// of the bucket for writing.
 	buckets sync.Map
 
-	swept time.Time // when abandoned uploads in the storage were last removed; for Tidy only
+	tidied time.Time // the daily tasks run a day after this time; for Tidy only
 }
 
-// Open opens the store. If the index is missing, it rebuilds it from the storage, which takes a request for
-// each object.
+// Open opens the store. If the index is missing, or another gateway has written to the storage, it first compares the
+// index with the storage, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(filepath.Join(c.Dir, "spool"), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
 	}
-	var term [32]byte
+	var first, number uint64
 	if c.Term != nil {
 		var err error
-		if term, err = c.Term(ctx); err != nil {
+		if first, number, err = c.Term(ctx); err != nil {
 			return nil, err
 		}
 	}
-	ix, complete, err := index.Open(c.Dir, c.Keys, term)
+	ix, complete, err := index.Open(c.Dir, c.Keys, first)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,8 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir,
 		log: c.Log, now: c.Now,
 	}
-	s.term.ask, s.term.id, s.term.fresh = c.Term, term, termTime
+	s.term.ask, s.term.first, s.term.fresh = c.Term, first, termTime
+	ix.Seen(number << termBits)
 	if s.log == nil {
 		s.log = zap.NewNop()
 	}
@@ -126,7 +127,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		s.now = time.Now
 	}
 	if !complete {
-		err = s.rebuild(ctx)
+		err = s.compare(ctx, look{takeover: true})
 	}
 	if err == nil {
 		err = s.cleanSpool()
@@ -146,20 +147,18 @@ func (s *Store) Damaged() bool { return s.ix.Damaged() }
 // Close closes the store. No other method may run during or after Close.
 func (s *Store) Close() error { return s.ix.Close() }
 
-// Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads.
-// Call it every few minutes.
+// Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads. In
+// its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
-	for _, task := range []struct {
-		run     func(context.Context) error
-		message string
-	}{
-		{s.settleAll, "checking writes with an unknown result"},
-		{s.expireUploads, "removing forgotten uploads"},
-		{s.sweepUploads, "removing abandoned uploads from the storage"},
-	} {
-		if err := task.run(ctx); err != nil && ctx.Err() == nil {
-			s.log.Warn(task.message+" failed; it is tried again", zap.Error(err))
+	err := errors.Join(s.settleAll(ctx), s.expireUploads(ctx))
+	if now := s.now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
+		daily := errors.Join(s.Compare(ctx, false), s.sweepUploads(ctx))
+		if err, s.tidied = errors.Join(err, daily), now; daily != nil {
+			s.tidied = now.Add(-23 * time.Hour) // a listing is too expensive to repeat every minute
 		}
+	}
+	if err != nil && ctx.Err() == nil {
+		s.log.Warn("tidying the store failed; it is tried again", zap.Error(err))
 	}
 }
 

@@ -12,14 +12,18 @@ import (
 // termTime is the time after which the store asks again whether another gateway has written to the storage.
 const termTime = 5 * time.Second
 
+// termBits is the number of bits in a generation below the number of its term. So a gateway uses higher generations than
+// all gateways before it, even if it cannot see their objects.
+const termBits = 40
+
 // ErrTerm means that another gateway has written to the storage. Open the store again.
 var ErrTerm = errors.New("another gateway has used the storage meanwhile")
 
 type term struct {
 	ask    Term
 	fresh  time.Duration // termTime; shorter in tests
-	id     [32]byte
-	asked  atomic.Int64 // Unix nanoseconds: the monotonic clock stops while the machine sleeps
+	first  uint64        // see [Term]
+	asked  atomic.Int64  // Unix nanoseconds: the monotonic clock stops while the machine sleeps
 	asking singleflight.Group
 }
 
@@ -63,8 +67,8 @@ func (s *Store) CheckTerm(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout) // other callers wait, too
 		defer cancel()
 		now := time.Now().UnixNano()
-		id, err := s.term.ask(ctx)
-		if err == nil && id != s.term.id {
+		first, _, err := s.term.ask(ctx)
+		if err == nil && first != s.term.first {
 			err = ErrTerm
 		}
 		if err == nil {

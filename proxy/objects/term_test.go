@@ -52,11 +52,11 @@ func TestTermEndsLongWrites(t *testing.T) {
 	s.storage = slow{s.storage}
 	var began atomic.Int64
 	s.term.fresh = 100 * time.Millisecond
-	s.term.ask = func(context.Context) (id [32]byte, err error) {
+	s.term.ask = func(context.Context) (first, number uint64, err error) {
 		if time.Now().UnixNano()-began.Load() > int64(500*time.Millisecond) {
-			id[0] = 1 // the other gateway has the storage now
+			first = 1 // the other gateway has the storage now
 		}
-		return id, nil
+		return first, first, nil
 	}
 	for name, write := range map[string]func() error{
 		"small":  func() error { return s.put("key", []byte("new")) },

@@ -14,14 +14,10 @@ import (
 // Update changes the attributes of a version in place. The storage copies the object onto itself with a new envelope,
 // so no data is sent unless the attributes are too large for an envelope.
 func (s *Store) Update(ctx context.Context, v *Version, change func(*index.Object) error) error {
-	unlock, err := s.lockKey(ctx, v.at.bucket, v.at.key)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if err := s.settle(ctx, v.at); err != nil {
-		return err
-	}
+	return s.locked(ctx, v.at, func() error { return s.update(ctx, v, change) })
+}
+
+func (s *Store) update(ctx context.Context, v *Version, change func(*index.Object) error) error {
 	now, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
 	if err != nil {
 		return err
@@ -40,12 +36,9 @@ func (s *Store) Update(ctx context.Context, v *Version, change func(*index.Objec
 	if o.Envelope, err = s.ix.Next(); err != nil {
 		return err
 	}
-	return s.write(ctx, v.at, o.Envelope, false, func(ctx context.Context) error {
+	return s.write(ctx, v.at, false, func(ctx context.Context) error {
 		return s.rewrite(ctx, v.at, now, &o, parts)
-	}, func(c *index.Change) {
-		c.DropObject(v.at.bucket, v.at.key, now)
-		c.PutObject(v.at.bucket, v.at.key, &o, parts)
-	})
+	}, func(c *index.Change) { c.ReplaceObject(v.at.bucket, v.at.key, now, &o, parts) })
 }
 
 // rewrite replaces the attributes of a stored object. now describes the stored object, and o contains the new

@@ -18,9 +18,8 @@ const (
 	// uploadAge is the age at which a forgotten upload is removed.
 	uploadAge = 7 * 24 * time.Hour
 
-	// sweepAge is the time between two searches for uploads in the storage that the index does not know. A search
-	// removes uploads that are older than uploadAge+sweepAge, because clocks may differ.
-	sweepAge = 24 * time.Hour
+	// sweepAge is the age at which an upload that the index does not know is removed. Clocks may differ.
+	sweepAge = uploadAge + 24*time.Hour
 )
 
 // newUploadID returns an id that sorts by time: uploads of one key are listed in the order of their start. Its ending
@@ -147,19 +146,12 @@ func (s *Store) expireUploads(ctx context.Context) error {
 // sweepUploads removes uploads from the storage that the index no longer knows, because of a crash.
 // MinIO does not list them, but removes them itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
-	if s.now().Sub(s.swept) < sweepAge {
-		return nil
-	}
-	err := s.storage.ListMultipart(ctx, storagePrefix, func(u upstream.Upload) error {
-		if s.now().Sub(u.Started) < uploadAge+sweepAge {
+	return s.storage.ListMultipart(ctx, storagePrefix, func(u upstream.Upload) error {
+		if s.now().Sub(u.Started) < sweepAge {
 			return nil
 		}
 		return s.storage.AbortMultipart(ctx, u.Name, u.ID)
 	})
-	if err == nil {
-		s.swept = s.now()
-	}
-	return err
 }
 
 func (s *Store) spoolDir() string { return filepath.Join(s.dir, "spool") }

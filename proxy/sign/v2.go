@@ -61,8 +61,8 @@ func (v *Verifier) changed(q url.Values) bool {
 	return false
 }
 
-// stringToSignV2 returns the text that version 2 signs. Version 2 does not escape the values in it. So ok is false if a
-// value contains a control character: with line breaks, two different requests could have the same text and signature.
+// stringToSignV2 returns the text that version 2 signs. Version 2 escapes nothing. So ok is false if a name or value
+// contains what separates it from the next one: two different requests could have the same text and signature.
 func stringToSignV2(r *http.Request, q url.Values, resource string) (text string, ok bool) {
 	ok = true
 	bare := func(s string) string {
@@ -77,6 +77,7 @@ func stringToSignV2(r *http.Request, q url.Values, resource string) (text string
 	}
 	for name, values := range q { // boto3 moves signed headers into the query
 		if name = strings.ToLower(name); strings.HasPrefix(name, "x-amz-") && len(values) == 1 {
+			ok = ok && !strings.Contains(name, ":")
 			amz = append(amz, bare(name+":"+values[0])+"\n")
 		}
 	}
@@ -87,6 +88,7 @@ func stringToSignV2(r *http.Request, q url.Values, resource string) (text string
 			continue
 		}
 		if v := q.Get(name); v != "" {
+			ok = ok && !slices.ContainsFunc(signedV2, func(next string) bool { return strings.Contains(v, "&"+next) })
 			name += "=" + v
 		}
 		signed = append(signed, bare(name))
@@ -94,12 +96,6 @@ func stringToSignV2(r *http.Request, q url.Values, resource string) (text string
 	if len(signed) > 0 {
 		resource += "?" + strings.Join(signed, "&")
 	}
-	header := func(name string) string {
-		if v := r.Header.Get(name); v != "" {
-			return bare(v)
-		}
-		return bare(q.Get(name))
-	}
-	return r.Method + "\n" + header("Content-Md5") + "\n" + header("Content-Type") + "\n" + bare(q.Get("Expires")) + "\n" +
-		strings.Join(amz, "") + resource, ok
+	text = r.Method + "\n" + bare(r.Header.Get("Content-Md5")) + "\n" + bare(r.Header.Get("Content-Type")) + "\n" + bare(q.Get("Expires")) + "\n"
+	return text + strings.Join(amz, "") + resource, ok
 }

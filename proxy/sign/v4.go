@@ -160,10 +160,11 @@ func (s *signature) checkTime(now time.Time) error {
 }
 
 // checkHeaders refuses a request with an X-Amz- header that is not signed, because someone else may have added it.
+// Every signature covers X-Amz-Content-Sha256, as the hash of the payload.
 func (s *signature) checkHeaders(h http.Header) error {
 	for name := range h {
 		name = strings.ToLower(name)
-		if strings.HasPrefix(name, "x-amz-") && !slices.Contains(s.headers, name) && (name != "x-amz-content-sha256" || !s.presigned) {
+		if strings.HasPrefix(name, "x-amz-") && !slices.Contains(s.headers, name) && name != "x-amz-content-sha256" {
 			return s3.ErrAccessDenied.WithMessage("There were headers present in the request which were not signed: %s", name)
 		}
 	}
@@ -222,6 +223,8 @@ func canonicalHeaders(r *http.Request, signed []string) string {
 			values = []string{strconv.FormatInt(r.ContentLength, 10)}
 		case name == "transfer-encoding" && len(values) == 0:
 			values = r.TransferEncoding
+		case name == "expect" && len(values) == 0: // net/http removes it from a request with HTTP/2
+			values = []string{"100-continue"}
 		}
 		b.WriteString(name + ":")
 		for i, v := range values {

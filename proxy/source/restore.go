@@ -24,8 +24,8 @@ type Result struct {
 // errExists stops the restore of one object.
 var errExists = errors.New("the bucket has this object")
 
-// Restore puts the objects of a backup back into a bucket, which it creates if necessary. It never
-// replaces an object.
+// Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces
+// only objects that are lost.
 func Restore(ctx context.Context, gateway *proxy.Proxy, bucket string, repo *backup.Repo, s *backup.Snapshot) (r Result, err error) {
 	store, release, err := gateway.Hold(ctx)
 	if err != nil {
@@ -80,7 +80,7 @@ func restore(ctx context.Context, gateway *proxy.Proxy, store *objects.Store, bu
 		return fmt.Errorf("%q is not an object of a bucket: %w", name, fs.ErrInvalid)
 	}
 	w := &objects.Write{Bucket: bucket, Key: key, Headers: a.Headers, Meta: a.Meta, Tags: a.Tags, Check: func(newest *index.Object) error {
-		if newest != nil && !newest.Marker {
+		if newest != nil && !newest.Marker && !newest.Lost {
 			return errExists
 		}
 		return nil

@@ -1,0 +1,167 @@
+package objects
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"coffer/proxy/index"
+	"coffer/upstream"
+	"coffer/upstream/faulty"
+)
+
+func (s *testStore) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *testStore) remove(key string) {
+	s.t.Helper()
+	_, err := s.Delete(s.t.Context(), Deletion{Bucket: "bucket", Key: key})
+	s.must(err)
+}
+
+// stored returns the name of a key in the storage, and a function that brings back the object that is there now, with
+// some bytes flipped.
+func (s *testStore) stored(key string) (name string, bringBack func(flip ...int)) {
+	s.t.Helper()
+	at, err := s.locate("bucket", key, "")
+	s.must(err)
+	body, info, err := s.storage.Get(s.t.Context(), at.name, 0, -1)
+	s.must(err)
+	defer body.Close()
+	data, err := io.ReadAll(body)
+	s.must(err)
+	return at.name, func(flip ...int) {
+		data := bytes.Clone(data)
+		for _, i := range flip {
+			data[i] ^= 1
+		}
+		_, err := s.storage.Put(s.t.Context(), at.name, bytes.NewReader(data), info.Size, upstream.PutOptions{Meta: info.Meta})
+		s.must(err)
+	}
+}
+
+// expect compares the keys that the bucket lists and those that are lost with want, such as "a b, lost: b".
+func (s *testStore) expect(what, want string) {
+	s.t.Helper()
+	page, err := s.List(s.t.Context(), "bucket", index.Query{Max: 100})
+	lost, failed := s.Lost()
+	s.must(errors.Join(err, failed))
+	var keys []string
+	for _, e := range page.Entries {
+		keys = append(keys, e.Key)
+	}
+	got := strings.Join(keys, " ") + ", lost:"
+	for _, n := range lost {
+		got += " " + n.Key
+	}
+	if got != want {
+		s.t.Errorf("%s: got %q, want %q", what, got, want)
+	}
+}
+
+// in opens the store in a term, with the state folder dir.
+func (s *testStore) in(dir string, first, number uint64) {
+	s.config.Dir, s.config.Term = dir, func(context.Context) (uint64, uint64, error) { return first, number, nil }
+	s.reopen(false)
+}
+
+// A comparison finds objects that are missing, older or damaged. They stay lost until they are back, replaced or given up.
+func TestLost(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	for _, key := range []string{"missing", "older", "read", "rotten", "sound"} {
+		s.must(s.put(key, make([]byte, 1000)))
+	}
+	missing, found := s.stored("missing")
+	_, rollBack := s.stored("older")
+	_, read := s.stored("read")
+	_, rotten := s.stored("rotten")
+	settings, _ := s.stored("")
+	s.must(s.put("older", nil))
+	rollBack()
+	read(500)
+	rotten(500)
+	s.must(errors.Join(s.storage.Delete(ctx, missing), s.storage.Delete(ctx, settings)))
+	const all = "missing older read rotten sound, lost:"
+	s.Tidy(ctx)
+	s.expect("first day", all+" missing older")
+	v, err := s.Find(ctx, "bucket", "read", "")
+	s.must(err)
+	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !IsForeign(err) {
+		t.Errorf("reading a damaged object: %t, %v", again, err)
+	}
+	s.reopen(false)
+	s.Tidy(ctx)
+	s.expect("after a read and a restart", all+" missing older read")
+	s.must(s.Compare(ctx, true))
+	s.expect("full check", all+" missing older read rotten")
+	found()
+	s.must(errors.Join(s.put("older", nil), s.Compare(ctx, false)))
+	s.expect("found and replaced", all+" read rotten")
+	s.must(errors.Join(s.GiveUp(ctx), s.Compare(ctx, false)))
+	s.faults.Reset()
+	if s.must(s.Compare(ctx, false)); s.faults.Calls(faulty.Head) > 0 {
+		t.Error("a comparison asks for objects that have not changed")
+	}
+	s.reopen(true)
+	s.expect("given up, and a new index", "missing older sound, lost:")
+}
+
+// The storage brings back deleted objects and buckets in vain, also after another gateway has used it.
+func TestDeletedStaysDeleted(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.must(s.put("lock", []byte("old")))
+	_, object := s.stored("lock")
+	_, bucket := s.stored("")
+	s.remove("lock")
+	s.must(s.DeleteBucket(ctx, "bucket"))
+	object()
+	bucket()
+	s.in(s.config.Dir, 5, 5)
+	s.bucket("bucket", "")
+	s.expect("brought back", ", lost:")
+	w := &Write{Bucket: "bucket", Key: "lock", Absent: true}
+	s.must(s.Begin(ctx, w))
+	if _, err := s.Put(ctx, w, content("new")); err != nil || string(s.get("lock")) != "new" {
+		t.Errorf("creating it again: %v", err)
+	}
+}
+
+// An older index learns what was written since. It also learns of deletions if another term came in between.
+func TestOlderIndex(t *testing.T) {
+	for first, want := range map[uint64]string{1: "again changed deleted new, lost: deleted", 3: "again changed new, lost:"} {
+		s, older := newStore(t), t.TempDir()
+		s.in(s.config.Dir, 1, 1)
+		s.bucket("bucket", "")
+		for _, key := range []string{"changed", "deleted", "again"} {
+			s.must(s.put(key, []byte("old")))
+		}
+		s.remove("again")
+		s.reopen(false)
+		s.must(os.CopyFS(older, os.DirFS(s.config.Dir)))
+		s.in(t.TempDir(), 2, 2)
+		s.remove("deleted")
+		s.bucket("second", "")
+		for _, key := range []string{"again", "changed", "new"} {
+			s.must(s.put(key, []byte("new")))
+		}
+		s.in(older, first, 3)
+		if first == 1 {
+			s.Tidy(t.Context())
+		}
+		s.expect(fmt.Sprint("first term ", first), want)
+		if _, err := s.Bucket("second"); err != nil || string(s.get("changed")) != "new" {
+			t.Errorf("first term %d: a change is missing: %v", first, err)
+		}
+	}
+}
