@@ -27,7 +27,7 @@ var (
 	worldsSeed = flag.Uint64("worlds-seed", 1, "seed of the first world")
 )
 
-// A world simulates a target and five machines that back up, prune, forget and tag. It runs one request at a time
+// A world simulates a target and five machines that back up, prune, forget, forge and tag. It runs one request at a time
 // and chooses the machine at random. So a machine can pause for any time before each request.
 type world struct {
 	kind  worldKind
@@ -308,7 +308,9 @@ func (m *worldMachine) backup(ctx context.Context) {
 	}
 	w.mu.Lock()
 	files, last := slices.Clone(w.files), w.rnd.IntN(3)
+	now := w.clock.Add(time.Duration(w.rnd.IntN(201)-100) * time.Hour) // the clock of the machine is wrong
 	w.mu.Unlock()
+	p.start(&BackupOptions{Time: now})
 	s, err := buildSnapshot(ctx, m.repo, files)
 	if err != nil {
 		return
@@ -320,11 +322,17 @@ func (m *worldMachine) backup(ctx context.Context) {
 	w.mu.Lock()
 	w.trees[s.root.Subtree] = ids
 	w.mu.Unlock()
+	s.Time, s.later = now, p.later
 	if p.publish(ctx, s) == nil {
 		m.promise(s)
 	}
 	if last > 0 {
-		m.repo.Forget(ctx, ForgetOptions{Keep: Keep{Last: last}})
+		rep, _ := m.repo.Forget(ctx, ForgetOptions{Keep: Keep{Daily: last}})
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if slices.ContainsFunc(rep.Removed, func(x *Snapshot) bool { return x.version() == s.version() || x.User == "thief" }) {
+			w.lost = "the last backup, or the rules counted a forged one"
+		}
 	}
 }
 
@@ -350,14 +358,15 @@ func (m *worldMachine) prune(ctx context.Context) {
 	}
 }
 
-// owner acts as the owner of the backups: it forgets a snapshot, changes its tags, or brings one back.
+// owner acts as the owner of the backups: it forgets a snapshot, changes its tags, or brings one back. Or it
+// acts as a thief, who forges a newer one.
 func (m *worldMachine) owner(ctx context.Context) {
 	l, err := m.repo.list(ctx)
 	if err != nil {
 		return
 	}
 	m.w.mu.Lock()
-	do, one := m.w.rnd.IntN(4), m.w.rnd.IntN(100)
+	do, one := m.w.rnd.IntN(5), m.w.rnd.IntN(100)
 	m.w.mu.Unlock()
 	switch {
 	case do == 0 && len(l.removed) > 0:
@@ -365,13 +374,18 @@ func (m *worldMachine) owner(ctx context.Context) {
 		if err == nil {
 			m.promise(found[0])
 		}
-	case do == 1 && len(l.counted) > 0:
+	case (do == 1 || do == 2) && len(l.counted) > 0:
 		p, err := m.repo.begin(ctx)
 		if err != nil {
 			return
 		}
 		old := l.counted[one%len(l.counted)]
 		next := *old
+		if do == 2 {
+			next.Time, next.User, next.unrecorded = old.Time.Add(time.Duration(one+1)*day), "thief", one%4 > 0
+			p.rewrite(ctx, &next)
+			return
+		}
 		next.Tags = []string{fmt.Sprint(one)}
 		if p.rewrite(ctx, &next) == nil {
 			m.promise(&next)
