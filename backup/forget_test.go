@@ -78,6 +78,23 @@ func TestOthersDisplaceNothing(t *testing.T) {
 	heir.keeps(ForgetOptions{Keep: Keep{Last: 1}}, slices.Delete(want, 1, 2)...)
 }
 
+// A thief cannot hide a backup from the recovery behind a newer version.
+func TestVersionAfterTheft(t *testing.T) {
+	s := newScene(t)
+	good, heir, stolen := s.machine().save(1), s.machine(), time.Now()
+	copied, moved := *good, *good
+	moved.Paths, moved.generation = []string{"/etc"}, 9
+	for _, forged := range []*Snapshot{&copied, &moved} {
+		must(t, (&publishing{r: s.machine().Repo}).write(t.Context(), forged))
+	}
+	heir.memory.dir = t.TempDir()
+	must(t, Continue(heir.memory.dir, good, stolen))
+	all, err := heir.Snapshots(t.Context())
+	if own := heir.Own(all); err != nil || len(own) != 1 || own[0].Paths[0] != good.Paths[0] {
+		t.Errorf("the new machine has %v, %v", own, err)
+	}
+}
+
 func TestDeletedByOthers(t *testing.T) {
 	s := newScene(t)
 	owner, other := s.machine(), s.machine()

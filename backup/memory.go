@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"maps"
@@ -26,13 +25,12 @@ const HistoryFile = "history"
 // machineState is what this machine remembers. It may be lost or out of date, because only warnings and the choice of
 // snapshots depend on it.
 type machineState struct {
-	History pack.Name             `cbor:"1,keyasint"` // zero until it is needed
-	Earlier []pastline            `cbor:"2,keyasint"` // earlier histories that History continues
-	Last    time.Time             `cbor:"3,keyasint"` // the highest [Snapshot.order] so far
-	Ahead   time.Duration         `cbor:"4,keyasint"` // how far the clock was set back in total
-	Repos   map[string]*repoState `cbor:"5,keyasint"` // by store id
-
-	*repoState `cbor:"-"` // the entry of Repos for the open repository
+	History    pack.Name                   `cbor:"1,keyasint"` // zero until it is needed
+	Earlier    []pastline                  `cbor:"2,keyasint"` // earlier histories that History continues
+	Last       time.Time                   `cbor:"3,keyasint"` // the highest [Snapshot.order] so far
+	Ahead      time.Duration               `cbor:"4,keyasint"` // how far the clock was set back in total
+	Repos      map[seal.StoreID]*repoState `cbor:"5,keyasint"`
+	*repoState `cbor:"-"`                  // the entry of Repos for the open repository
 }
 
 type repoState struct {
@@ -85,7 +83,7 @@ func (x *stateFile) with(fn func(*machineState)) error {
 	if err == nil {
 		now, err = store.Encoding.Marshal(&x.last)
 	}
-	if err == nil && !bytes.Equal(before, now) {
+	if err == nil && !slices.Equal(before, now) {
 		err = durable.WriteFile(path, now, 0o600)
 	}
 	if err != nil && x.dir != "" {
@@ -108,11 +106,9 @@ func (x *stateFile) read() (raw []byte) {
 			cmp.Or(x.log, zap.NewNop()).Warn("the file with this machine's history cannot be read", zap.Error(err))
 		}
 	}
-	id := x.store.String()
-	x.last.repoState = cmp.Or(x.last.Repos[id], &repoState{})
-	repos := map[string]*repoState{id: x.last.repoState}
+	repos := map[seal.StoreID]*repoState{x.store: {}}
 	maps.Copy(repos, x.last.Repos)
-	x.last.Repos = repos
+	x.last.Repos, x.last.repoState = repos, cmp.Or(repos[x.store], &repoState{})
 	return raw
 }
 
@@ -157,15 +153,14 @@ func Deleted(dir string, id seal.StoreID) (ids []string, noticed time.Time) {
 
 // Deleted is like the function [Deleted].
 func (r *Repo) Deleted() (ids []string, noticed time.Time) {
-	var last int64
 	r.memory.view(func(m *machineState) {
 		for _, o := range m.Seen {
 			if o.Deleted != 0 {
-				ids, last = append(ids, o.Name.String()), max(last, o.Deleted)
+				ids, noticed = append(ids, o.Name.String()), time.Unix(max(noticed.Unix(), o.Deleted), 0)
 			}
 		}
 	})
-	return ids, time.Unix(last, 0)
+	return ids, noticed
 }
 
 // Accept makes this machine forget the snapshots that are missing or deleted. If they reappear, they count again.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup/chunk"
 	"coffer/backup/pack"
 	"coffer/backup/store"
 	"coffer/backup/tree"
@@ -41,7 +42,7 @@ type snapshotDoc struct {
 	Itself  bool              `cbor:"20,keyasint,omitempty"` // see Snapshot.itself
 
 	Incomplete bool       `cbor:"21,keyasint,omitempty"`
-	Beside     [][32]byte `cbor:"22,keyasint,omitempty"` // chunks of half-read files
+	Beside     []chunk.ID `cbor:"22,keyasint,omitempty"` // chunks of half-read files
 	Replaces   [][16]byte `cbor:"23,keyasint,omitempty"` // checkpoints that are not needed any more
 	Settings   []byte     `cbor:"24,keyasint,omitempty"`
 	Unrecorded bool       `cbor:"25,keyasint,omitempty"` // see Snapshot
@@ -63,11 +64,9 @@ func (s *Snapshot) encode() ([]byte, error) {
 	d := snapshotDoc{Version: snapshotVersion, Time: s.Time.UTC(), End: s.End.UTC(), Host: utf8(s.Host), User: utf8(s.User),
 		Source: utf8(s.Source), Tags: s.Tags, Root: tree.One(&s.root), Program: s.Program, Partial: s.Partial,
 		Users: s.users, Groups: s.groups, History: s.history, Origin: utf8(s.Origin), Itself: s.itself, Changes: s.generation,
-		Incomplete: s.Incomplete, Replaces: s.replaces, Settings: s.Settings, Unrecorded: s.unrecorded, Later: int64(s.later), Earlier: s.earlier}
+		Incomplete: s.Incomplete, Beside: s.beside, Replaces: s.replaces, Settings: s.Settings,
+		Unrecorded: s.unrecorded, Later: int64(s.later), Earlier: s.earlier}
 	_, d.Zone = s.Time.Zone()
-	for _, id := range s.beside {
-		d.Beside = append(d.Beside, id)
-	}
 	if s.generation > 0 {
 		d.First = s.first[:]
 	}
@@ -99,13 +98,12 @@ func decodeSnapshot(n pack.Name, b []byte) (*Snapshot, error) {
 	if err != nil || len(top) != 1 || top[0].Type != tree.Dir {
 		return nil, fmt.Errorf("root of snapshot: %w (%v)", ErrCorrupt, err)
 	}
-	s := &Snapshot{ID: n.String(), name: n, Time: d.Time.In(time.FixedZone("", d.Zone%(24*3600))), End: d.End, Host: d.Host, User: d.User, Source: d.Source, Tags: d.Tags,
+	s := &Snapshot{ID: n.String(), name: n, Time: d.Time.In(time.FixedZone("", d.Zone%(24*3600))), End: d.End,
+		Host: d.Host, User: d.User, Source: d.Source, Tags: d.Tags,
 		Program: d.Program, Partial: d.Partial, root: top[0], users: d.Users, groups: d.Groups,
 		History: pack.Name(d.History).String(), history: d.History, first: n, Origin: d.Origin, itself: d.Itself,
-		Incomplete: d.Incomplete, replaces: d.Replaces, Settings: d.Settings, unrecorded: d.Unrecorded, later: time.Duration(d.Later), earlier: d.Earlier}
-	for _, id := range d.Beside {
-		s.beside = append(s.beside, id)
-	}
+		Incomplete: d.Incomplete, beside: d.Beside, replaces: d.Replaces, Settings: d.Settings,
+		unrecorded: d.Unrecorded, later: time.Duration(d.Later), earlier: d.Earlier}
 	if len(d.First) == len(n) {
 		s.first, s.generation = pack.Name(d.First), d.Changes
 	}
@@ -123,7 +121,7 @@ func decodeSnapshot(n pack.Name, b []byte) (*Snapshot, error) {
 	return s, nil
 }
 
-// order returns the time by which s is sorted. It increases with each backup of a machine, even if its clock is set back.
+// order returns the time by which s is sorted. It grows with each backup of a machine, whatever its clock says.
 func (s *Snapshot) order() time.Time { return s.Time.Add(s.later) }
 
 // OldestFirst compares snapshots. Those of one machine are in the order in which it began them, also across targets.
@@ -198,7 +196,7 @@ func (l *listing) problem() error {
 	err := l.unchecked
 	if len(l.missing) > 0 {
 		oldest := slices.MinFunc(l.missing, func(a, b seenObject) int { return cmp.Compare(a.Time, b.Time) })
-		err = also(fmt.Errorf("%w: it lacks %s, the oldest of %s", ErrRollback, human.Count(len(l.missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
+		err = also(fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, human.Count(len(l.missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
 	}
 	if len(l.damaged) > 0 {
 		err = also(fmt.Errorf("%w: %w", ErrBadSnapshot, l.damaged[0].err), err)

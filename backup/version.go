@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 )
 
 // version is a hash of the fields that all versions of a snapshot share. The field first alone is not enough: an
@@ -16,8 +15,10 @@ import (
 type version [16]byte
 
 func (s *Snapshot) version() version {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %x %s %d %t %q %q %x", s.first[:], s.root.Subtree[:], s.history[:],
-		s.Time.Format(time.RFC3339Nano), s.later, s.Incomplete, utf8(s.Host), utf8(s.Source), sha256.Sum256(s.Settings)))
+	shared := *s
+	shared.generation, shared.Tags, shared.Partial, shared.beside = 1, nil, false, nil
+	b, _ := shared.encode() // it succeeds, because s was encoded or decoded before
+	sum := sha256.Sum256(b)
 	return version(sum[:])
 }
 
@@ -28,10 +29,11 @@ func shown(all []*Snapshot) []*Snapshot {
 	for _, s := range slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
 		return cmp.Or(cmp.Compare(b.generation, a.generation), b.name.Compare(a.name))
 	}) {
-		if v := s.version(); newest[v] == nil {
+		v := s.version()
+		if n := newest[v]; n == nil {
 			newest[v], s.replaced = s, nil
-		} else {
-			newest[v].replaced = append(newest[v].replaced, s.name)
+		} else if n.replaced = append(n.replaced, s.name); s.storedBy(n.stored) {
+			n.stored = s.stored // a version from a thief must not make a backup look newer than the theft
 		}
 	}
 	return slices.SortedFunc(maps.Values(newest), OldestFirst)

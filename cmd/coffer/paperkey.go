@@ -40,7 +40,7 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 	return nil
 }
 
-// placeForKey returns the real path of a file that is to contain a paper key. It refuses a file that would be backed up,
+// placeForKey returns the real path of a file for a paper key. It refuses a file that would be backed up,
 // because everybody with an older key could read it there.
 func placeForKey(settings *config.User, file string) (string, error) {
 	dir, name := filepath.Split(file)

@@ -25,7 +25,7 @@ func (p *person) backupIDs(target string) (ids []string) {
 	return ids
 }
 
-// A thief deletes the backups, and backs up his own files and commands. The recovery uses none of this, from any target.
+// A thief deletes the backups, and backs up his own files and commands. The recovery uses none of this.
 func TestStolenLaptop(t *testing.T) {
 	old := ready(t)
 	old.addSecond()

@@ -78,8 +78,8 @@ func day(name string) int {
 	return -1
 }
 
-// Next returns the next time of the schedule after t, in the time zone of t. An empty schedule has none, so Next returns
-// the zero time.
+// Next returns the next time of the schedule after t, in the time zone of t. An empty schedule has none, so Next
+// returns the zero time.
 func (s Schedule) Next(t time.Time) (next time.Time) {
 	for _, e := range s {
 		for d := range 8 {
@@ -98,8 +98,8 @@ func (s Schedule) Next(t time.Time) (next time.Time) {
 func Day(t time.Time) time.Time { return wall(t).Truncate(24 * time.Hour) }
 
 // At returns the moment when the clocks in zone show clock on a [Day]. A clock of 24 hours means the next midnight. If
-// the clocks show this time twice, At returns the first moment. If they skip it, At returns a moment after the gap: 03:30
-// instead of 02:30.
+// the clocks show this time twice, At returns the first moment. If they skip it, At returns a moment after the gap:
+// 03:30 instead of 02:30.
 func At(day time.Time, clock time.Duration, zone *time.Location) time.Time {
 	want := day.Add(clock)
 	by := func(near time.Duration) time.Time { // with the offset from UTC that the zone has at a time near want
