@@ -45,6 +45,7 @@ type Restored struct {
 	KeptIn   string             `json:"-"`         // the folder that contains them now
 	Renamed  []backup.Rename    `json:"renamed"`   // files whose names this system cannot store
 	Unowned  bool               `json:"unowned"`   // this system cannot store the owners and modes that the files had
+	InUse    []InUse            `json:"in_use,omitempty"`
 	Failed   []backup.FileError `json:"failed"`
 	Problem  error              `json:"-"` // if not nil, backups are missing at the target, perhaps one with a newer version
 }
@@ -95,6 +96,9 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 	report, err := h.Repo.Restore(ctx, v.Backup, r)
 	done.Files, done.Bytes, done.Same, done.Failed = report.Files, report.Bytes, report.Unchanged, report.Failed
 	done.Replaced, done.KeptIn, done.Renamed, done.Unowned = report.Replaced, report.KeptIn, report.Renamed, report.Unowned
+	if done.KeptIn != "" || o.Discard && done.Same < done.Files {
+		done.InUse = inUse(done.KeptIn, done.Path)
+	}
 	return done, err
 }
 

@@ -20,8 +20,10 @@ func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		saved[naming.Key(n)] = true
 	}
 	for _, n := range names {
+		db, isLog := osfs.DatabaseOf(n)
 		switch {
 		case saved[naming.Key(n)] || n == Replaced && d == d.replaced.top:
+		case isLog && saved[naming.Key(db)] && d.regular(n).Type != 0 && d.hasDatabase(db): // it moves with its database, or stays
 		case isTemp(n):
 			x.touch(d)
 			err = errors.Join(err, d.Remove(n))

@@ -33,6 +33,7 @@ type outFile struct {
 	ino    uint64 // inode of the file with the tempName, while it is closed
 
 	recorded bool // the record for Undo contains this file
+	waits    bool // it belongs to a database, and keeps its tempName when it is complete
 }
 
 // write writes one chunk. After the last chunk, it completes the file.
@@ -100,6 +101,9 @@ func (f *outFile) complete(file *osfs.File) {
 	}
 	err := errTwice
 	if file.Inode() != 0 {
+		if f.waits {
+			return
+		}
 		err = f.x.place(f.dir, f.e, f.recorded)
 	}
 	if err != nil {
@@ -195,6 +199,7 @@ func (x *restorer) abandon() {
 		}
 		f.mu.Unlock()
 	}
+	x.placeDatabases(true)
 	for i := len(x.all) - 1; i >= 0; i-- {
 		x.relock(x.all[i])
 	}

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -82,6 +83,9 @@ type restorer struct {
 	waiting int                      // number of chunks in wants
 	batch   []*outFile               // files that are planned but not complete
 
+	databases        map[string]bool // paths of the SQLite databases that are planned
+	waitingDatabases []*database
+
 	started                        time.Time
 	allFiles, allBytes             atomic.Int64
 	doneFiles, doneBytes, received atomic.Int64
@@ -116,7 +120,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		o.Batch = defaultBatch
 	}
 	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups), hash: st.Hasher(),
-		first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
+		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
 	x.findOwn()
 	if !osfs.HasOwners && len(s.Users) > 0 {
@@ -181,12 +185,17 @@ func (x *restorer) finishBatch(ctx context.Context) error {
 		if !x.o.Verify || f.failed.Load() {
 			continue
 		}
-		if err := x.verify(f.dir, f.e); err != nil {
+		e := *f.e
+		if f.waits {
+			e.Name = tempName(e.Name)
+		}
+		if err := x.verify(f.dir, &e); err != nil {
 			f.failed.Store(true)
 			x.log.Failed(tree.Join(f.dir.path, f.e.Name), fmt.Errorf("verifying: %w", err))
 		}
 	}
 	x.batch = slices.Clone(rest)
+	x.placeDatabases(false)
 	return ctx.Err()
 }
 
@@ -246,14 +255,19 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 		return x.children(ctx, at, &e, "")
 	}
 	for i, name := range names {
+		var l logs
+		last := i == len(names)-1
 		child, err := x.st.Child(ctx, e.Subtree, name)
+		if err == nil && last && child.Type == tree.File {
+			child, l, err = x.withLogs(&e, child)
+			name = child.Name
+		}
 		if err != nil {
 			return fmt.Errorf("%q: %w", p, err)
 		}
 		child.Name = x.nameHere(ctx, &e, name)
 		x.owners.apply(&child, &x.log, tree.Join(at.path, name))
 		e, rel = child, tree.Join(rel, name)
-		last := i == len(names)-1
 		if e.Name != name && (!x.o.Strip || last && e.Type != tree.Dir) {
 			x.log.Renamed(tree.Join(at.path, name), e.Name)
 		}
@@ -267,7 +281,7 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 			}
 			return x.children(ctx, at, &e, rel)
 		case last:
-			return x.entry(ctx, at, &e, rel)
+			return x.entry(ctx, at, &e, rel, l)
 		case !x.o.Strip:
 			if at = x.makeDir(at, &e, rel, true); at == nil {
 				return nil // reported
@@ -290,7 +304,10 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 	if x.o.Exact && !x.leads(rel) {
 		x.clearOthers(d, entries)
 	}
-	names := x.fit(entries)
+	names, l := x.fit(entries), make(logs)
+	for i := range entries {
+		l.add(&entries[i])
+	}
 	for i := range entries {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -305,7 +322,7 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 			c.Name = name
 		}
 		x.owners.apply(c, &x.log, tree.Join(d.path, c.Name))
-		if err := x.entry(ctx, d, c, childRel); err != nil {
+		if err := x.entry(ctx, d, c, childRel, l); err != nil {
 			return err
 		}
 	}
@@ -345,7 +362,8 @@ func (x *restorer) leads(rel string) bool {
 // ErrNeverSaved means that a snapshot contains only the name of a file or directory.
 var ErrNeverSaved = errors.New("it was never saved, because no backup could read it")
 
-func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
+// entry plans an entry. l contains its logs, if it is a database.
+func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel string, l logs) error {
 	if e.Flags&tree.Missing != 0 {
 		x.log.Failed(tree.Join(d.path, e.Name), ErrNeverSaved)
 		return nil
@@ -358,6 +376,9 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 		}
 		return x.children(ctx, sub, e, rel)
 	case tree.File:
+		if is, err := x.database(d, e, path.Base(rel), l); is {
+			return err
+		}
 		return x.file(ctx, d, e)
 	default:
 		x.special(d, e)
@@ -392,12 +413,17 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 		x.doneFiles.Add(1)
 		return nil
 	}
-	spans, err := x.st.Spans(ctx, e)
+	return x.planContent(ctx, f, c.isNew)
+}
+
+// planContent plans the chunks of a file. isNew means that its name is free.
+func (x *restorer) planContent(ctx context.Context, f *outFile, isNew bool) error {
+	spans, err := x.st.Spans(ctx, f.e)
 	if err != nil {
 		if ctx.Err() != nil {
 			return err
 		}
-		x.log.Failed(path, err)
+		f.giveUp(err)
 		return nil
 	}
 	x.noteFirst(f)
@@ -406,8 +432,8 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 		f.write(0, nil)
 		return nil
 	}
-	if c.isNew {
-		x.record.plan(d.below(e.Name), creation(e))
+	if isNew {
+		x.record.plan(f.dir.below(f.e.Name), creation(f.e))
 		f.recorded = true
 	}
 	return x.want(ctx, f, spans)

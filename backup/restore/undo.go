@@ -50,6 +50,10 @@ type step struct {
 	Type      tree.Type `json:",omitempty"` // Type, Size and Time describe the restored file; 0: there is no file
 	Size      int64     `json:",omitempty"`
 	Time      tree.Time `json:",omitzero"`
+	Log       bool      `json:",omitempty"` // the earlier file is a log of a database
+
+	// Database changes nothing. It describes the files of the SQLite database at Path by their suffixes, for [wholeDatabases].
+	Database map[string]step `json:",omitempty"`
 }
 
 func newRecord(o *Options) *record {
@@ -185,7 +189,7 @@ func Undo(file string) (report.Report, error) {
 	}
 	var log report.Log
 	targets := make(map[string]*undoer)
-	for _, s := range slices.Backward(steps) {
+	for _, s := range slices.Backward(wholeDatabases(steps, &log)) {
 		u := targets[string(s.To)]
 		if u == nil {
 			u = newUndoer(string(s.To), &log)
@@ -375,7 +379,9 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err er
 		return fmt.Errorf("%w; the file from before the restore is %s", err, tree.Join(u.to, kept))
 	}
 	u.back[p] = true
-	u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
+	if !s.Log {
+		u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
+	}
 	return nil
 }
 

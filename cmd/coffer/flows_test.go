@@ -18,6 +18,7 @@ import (
 	"unicode/utf16"
 
 	"coffer/backup"
+	"coffer/internal/testsqlite"
 	"coffer/internal/testuser"
 	"coffer/machine"
 )
@@ -677,6 +678,20 @@ func TestRecoverMovedTarget(t *testing.T) {
 	other := newPerson(t)
 	other.run(exitOK, "recover", "--yes", "--target", p.path("moved"), "--paper-key", p.home+".key")
 	other.sees("target  folder  "+p.path("moved"), "target")
+}
+
+// A restore names a program that still has the replaced file open.
+func TestRestoreInUse(t *testing.T) {
+	p := ready(t)
+	testsqlite.Query(t, p.path("app.db"), "pragma journal_mode=wal;"+testsqlite.Create)
+	p.run(exitOK, "backup")
+	for _, discard := range []string{"--discard=false", "--discard"} {
+		app := testsqlite.Open(t, p.path("app.db"), testsqlite.Update)
+		if got := p.run(exitOK, "restore", p.path("app.db"), discard); !strings.Contains(got, "! sqlite3 still uses app.db. Close it now") || strings.Contains(got, "files") {
+			t.Errorf("got %s", got)
+		}
+		app.Close()
+	}
 }
 
 // A bad dump never replaces a good one.

@@ -200,8 +200,12 @@ func (a *app) printRestored(o machine.RestoreOptions, r machine.Restored) {
 	}
 }
 
-// printLimits says which owners, permissions and names this system could not store.
+// printLimits says which owners, permissions and names this system could not store, and which programs do not see the
+// restored files.
 func (a *app) printLimits(r machine.Restored) {
+	list(a, r.InUse, func(u machine.InUse) {
+		a.note("! %s still uses %s. Close it now: it works with the replaced file.", u.Program, u.File)
+	})
 	if r.Unowned {
 		a.printText("  Owners and permissions are not restored, because Windows does not have them.")
 	}

@@ -1,0 +1,141 @@
+package restore
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"coffer/backup/store"
+	"coffer/internal/testsqlite"
+	"coffer/internal/testuser"
+)
+
+const inLog = "pragma journal_mode=wal; pragma wal_autocheckpoint=0;"
+
+// newDatabase backs up the database "db". Its first update is only in its log. Then the app makes another update.
+func newDatabase(t *testing.T) (f *fixture, db string, app *testsqlite.App) {
+	f = newFixture(t)
+	db = filepath.Join(f.dir, "db")
+	testsqlite.Query(t, db, inLog+testsqlite.Create)
+	app = testsqlite.Open(t, db, inLog+testsqlite.Update)
+	f.backup()
+	app.Do(testsqlite.Update)
+	return f, db, app
+}
+
+// rows examines a copy of a database, because SQLite would change its files. It returns "" if there is no database.
+func rows(t *testing.T, db string) string {
+	if _, err := os.Stat(db); err != nil {
+		return ""
+	}
+	dir := t.TempDir()
+	testuser.Shell(t, dir, "cp '"+db+"'* .")
+	return testsqlite.Query(t, filepath.Join(dir, "db"), testsqlite.Examine)
+}
+
+func wantRows(t *testing.T, db, want string) {
+	t.Helper()
+	if got := rows(t, db); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A database is restored, replaced and undone together with its logs, and counts as one file.
+func TestDatabase(t *testing.T) {
+	f, db, app := newDatabase(t)
+	app.Kill()
+	for _, paths := range [][]string{nil, {"db"}, {"db-wal"}, {"db", "db-wal"}} {
+		if r := f.restore(func(o *Options) { o.Paths, o.Batch, o.Verify = paths, 1, true }); r.Files != 1 || len(r.Replaced) != 1 {
+			t.Errorf("%q: %+v", paths, r)
+		}
+		wantRows(t, db, "ok 3000|1")
+		if r := f.restore(func(o *Options) { o.Paths = paths }); r.Unchanged != 1 || len(r.Replaced) > 0 {
+			t.Errorf("again: %+v", r)
+		}
+		if r, err := Undo(f.record); err != nil || len(r.Replaced) != 1 || len(r.Failed) > 0 {
+			t.Errorf("undo: %+v, %v", r, err)
+		}
+		wantRows(t, db, "ok 3000|2")
+	}
+
+	// After an app has changed a restored database, Undo must not give it the old files.
+	f.restore()
+	testsqlite.Open(t, db, inLog+testsqlite.Update+testsqlite.Update).Kill()
+	f.undo(1)
+	wantRows(t, db, "ok 3000|3")
+	f.restore(func(o *Options) { o.Discard = true })
+	f.undo(2)
+	wantRows(t, db, "ok 3000|1")
+}
+
+// An app has the database open during a restore, writes, and closes it. The backup has a log, or it has none.
+func TestOpenDatabase(t *testing.T) {
+	f, db, app := newDatabase(t)
+	for _, exact := range []bool{false, true} {
+		f.restore(func(o *Options) { o.Exact = exact })
+		app.Do(testsqlite.Update)
+		app.Close()
+		wantRows(t, db, "ok 3000|1")
+		testsqlite.Query(t, db, testsqlite.Examine)
+		must(t, os.RemoveAll(filepath.Join(f.dir, Replaced)))
+		f.backup()
+		app = testsqlite.Open(t, db, inLog+testsqlite.Update)
+	}
+}
+
+// A restore or an Undo that is killed leaves one of both databases, or none. Undo then brings the earlier one back.
+func TestDatabaseKilled(t *testing.T) {
+	f, db, app := newDatabase(t)
+	app.Kill()
+	defer func() { beforeMove = func() {} }()
+	for kill, killed := 0, true; killed; kill++ {
+		steps, ended := 0, make(chan bool)
+		beforeMove = func() {
+			if steps++; steps > kill {
+				ended <- true
+				select {}
+			}
+		}
+		go func() {
+			f.restore()
+			f.undo(0)
+			ended <- false
+		}()
+		killed = <-ended
+		beforeMove = func() {}
+		if got := rows(t, db); got != "" && got != "ok 3000|1" && got != "ok 3000|2" {
+			t.Errorf("killed at step %d: %q", kill, got)
+		}
+		_, _ = Undo(f.record) // there may be nothing to undo
+		wantRows(t, db, "ok 3000|2")
+	}
+}
+
+// If the log cannot be restored, the database stays as it is.
+func TestDatabaseWithLostLog(t *testing.T) {
+	f, db, app := newDatabase(t)
+	f.backup() // stores the longer log, but not the database
+	app.Do(testsqlite.Update)
+	must(t, f.st.Refresh(t.Context()))
+	log, err := f.st.Child(t.Context(), f.saved.Root.Subtree, "db-wal")
+	ids, err2 := f.st.FileIDs(t.Context(), &log)
+	must(t, errors.Join(err, err2))
+	at, _ := f.st.Lookup(ids[len(ids)-1])
+	must(t, f.bucket.Delete(t.Context(), store.PackName(at.Name)))
+	r, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir})
+	if err != nil || len(r.Failed) != 2 || len(f.files()) != 3 {
+		t.Errorf("%+v, %v", r, err)
+	}
+	wantRows(t, db, "ok 3000|3")
+}
+
+// Files that only have the names of logs are ordinary files.
+func TestNoDatabase(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"trip": "", "trip-journal": "saved"})
+	f.backup()
+	f.write(map[string]string{"trip": "mine", "trip-journal": "diary", "trip-wal": "notes"})
+	f.restore(func(o *Options) { o.Paths = []string{"trip"} })
+	f.want(map[string]string{"trip": "", "trip-journal": "diary", "trip-wal": "notes", "Replaced/TIME/trip": "mine"})
+}
