@@ -41,6 +41,7 @@ var mayImport = map[string][]string{
 	"vault/ledger":        {"vault/protocol"}, // never raftstore: Raft orders commands, it does not authorise them
 	"vault/node":          {"hsm", "ppss", "raftstore", "vault/ledger", "vault/protocol"},
 	"vault/client":        {"ppss", "vault/protocol"},
+	"internal/testfiles":  {"backup/osfs", "backup/tree"},
 	"internal/testvault":  {"ppss", "vault/ledger", "vault/protocol"},
 	"keyring":             {"seal", "upstream", "vault/client"},
 	"backup":              {"backup/chunk", "backup/field", "backup/ignore", "backup/local", "backup/pack", "backup/report", "backup/restic", "backup/restore", "backup/scan", "backup/store", "backup/table", "backup/tree", "seal", "upstream", "upstream/retry"},

@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/store"
+	"coffer/internal/testfiles"
 	"coffer/seal"
 )
 
@@ -62,16 +63,7 @@ func (f *fixture) loseCache() {
 	f.reopen()
 }
 
-func (f *fixture) write(name string, data []byte) {
-	f.tb.Helper()
-	p := filepath.Join(f.src, name)
-	if err := os.MkdirAll(filepath.Dir(p), 0o755); err != nil {
-		f.tb.Fatal(err)
-	}
-	if err := os.WriteFile(p, data, 0o644); err != nil {
-		f.tb.Fatal(err)
-	}
-}
+func (f *fixture) write(name string, data []byte) { testfiles.Write(f.tb, f.src, name, data) }
 
 // settle waits until the files are old enough that the next run trusts their times.
 func (f *fixture) settle() { time.Sleep(25 * time.Millisecond) }

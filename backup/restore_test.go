@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,94 +16,19 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/restore"
 	"coffer/backup/tree"
+	"coffer/internal/testfiles"
 )
 
-// describe returns everything that a backup saves of a tree, by path, with the contents. Hard links
-// refer to the first of their names. Files that restores have replaced are left out.
+// describe returns the files below dir, without those that restores have replaced.
 func describe(tb testing.TB, dir string) map[string]string {
-	tb.Helper()
-	out := make(map[string]string)
-	names := make(map[uint64]string)
-	var visit func(d *osfs.Dir, rel string)
-	visit = func(d *osfs.Dir, rel string) {
-		list, err := d.Names()
-		must(tb, err)
-		for _, name := range list {
-			p := rel + "/" + name
-			var e tree.Entry
-			must(tb, d.Stat(name, &e))
-			if e.Type == 0 || p == "/"+restore.Replaced {
-				continue
-			}
-			must(tb, d.Details(name, &e))
-			text := fmt.Sprintf("type %d mode %o owner %d:%d mtime %d.%09d dev %d:%d xattrs %q", e.Type, e.Mode, e.UID, e.GID,
-				e.Mtime.Sec, e.Mtime.Nsec, e.Major, e.Minor, e.Xattrs)
-			switch e.Type {
-			case tree.Dir:
-				sub, err := d.Dir(name)
-				must(tb, err)
-				visit(sub, p)
-				must(tb, sub.Close())
-			case tree.Symlink:
-				text += " -> " + e.Target
-			case tree.File:
-				text += fileText(tb, d, name, e.Size)
-			}
-			if e.Flags&tree.Linked != 0 {
-				if first, ok := names[e.Inode]; ok {
-					text += " same as " + first
-				} else {
-					names[e.Inode] = p
-				}
-			}
-			out[p] = text
-		}
-	}
-	d, err := osfs.Open(dir)
-	must(tb, err)
-	defer d.Close()
-	visit(d, "")
-	return out
-}
-
-func fileText(tb testing.TB, d *osfs.Dir, name string, size int64) string {
-	f, err := d.File(name)
-	must(tb, err)
-	defer f.Close()
-	holes, err := f.Holes(size)
-	must(tb, err)
-	b, err := io.ReadAll(f)
-	must(tb, err)
-	return fmt.Sprintf(" size %d sparse %v content %x", size, len(holes) > 0, hashOf(b))
-}
-
-func hashOf(b []byte) []byte {
-	h := uint64(14695981039346656037)
-	for _, c := range b {
-		h = (h ^ uint64(c)) * 1099511628211
-	}
-	return fmt.Appendf(nil, "%016x", h)
+	return testfiles.Describe(tb, dir, "", "/"+restore.Replaced)
 }
 
 // same compares two trees.
 func same(tb testing.TB, got, want string) {
 	tb.Helper()
-	a, b := describe(tb, got), describe(tb, want)
-	for p, w := range b {
-		if g, ok := a[p]; !ok {
-			tb.Errorf("%q is missing", short(p))
-		} else if g != w {
-			tb.Errorf("%q:\n got %s\nwant %s", short(p), g, w)
-		}
-	}
-	for p := range a {
-		if _, ok := b[p]; !ok {
-			tb.Errorf("%q is unexpected", short(p))
-		}
-	}
+	testfiles.Same(tb, describe(tb, got), describe(tb, want))
 }
-
-func short(p string) string { return p[max(0, len(p)-100):] }
 
 func (f *fixture) restore(opts ...func(*RestoreOptions)) (string, Report) {
 	f.tb.Helper()
@@ -124,12 +47,7 @@ func (f *fixture) restore(opts ...func(*RestoreOptions)) (string, Report) {
 	return o.To, rep
 }
 
-func must(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
-}
+var must = testfiles.Must
 
 // hostile makes everything that a file system can contain. As root, it also makes devices and foreign
 // owners.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -21,15 +22,8 @@ var kinds = map[string]func(p string) error{
 	"symlink": func(p string) error { return os.Symlink("target", p) },
 	"fifo":    func(p string) error { return unix.Mkfifo(p, 0o640) },
 	"dir": func(p string) error {
-		return cmpErr(os.Mkdir(p, 0o750), func() error { return os.WriteFile(p+"/inner", random(5001, 150<<10), 0o600) })
+		return errors.Join(os.Mkdir(p, 0o750), os.WriteFile(p+"/inner", random(5001, 150<<10), 0o600))
 	},
-}
-
-func cmpErr(err error, next func() error) error {
-	if err != nil {
-		return err
-	}
-	return next()
 }
 
 // A file of any type can replace one of any other type.

@@ -255,8 +255,8 @@ func (h *History) Top(s *backup.Snapshot) string {
 	return top
 }
 
-// inside converts a path of this machine to a path in a backup. The backup of a single file does not count as a backup
-// of the folder that contains the file.
+// inside converts a path of this machine to a path in a backup. The backup of a single file says nothing about the
+// folder that contains the file, or about other files there.
 func (h *History) inside(s *backup.Snapshot, path string) (string, bool) {
 	rel, err := filepath.Rel(h.Top(s), path)
 	rel = filepath.ToSlash(rel)
@@ -266,7 +266,7 @@ func (h *History) inside(s *backup.Snapshot, path string) (string, bool) {
 	if rel == "." {
 		return "/", s.File() == ""
 	}
-	return "/" + rel, true
+	return "/" + rel, s.File() == "" || s.File() == rel
 }
 
 // Version is the state of a file or folder in one backup.
@@ -301,18 +301,19 @@ func (v *Version) better(other *Version) bool {
 }
 
 func (h *History) at(ctx context.Context, path string, until time.Time) (Version, error) {
-	why := ErrNotBackedUp
+	why, lacking := ErrNotBackedUp, 0
 	for _, s := range slices.Backward(h.Backups) {
 		inside, ok := h.inside(s, path)
-		if !ok || !until.IsZero() && s.Time.After(until) {
+		depth := len(filepath.Join(h.Top(s), s.File()))
+		if !ok || depth <= lacking || !until.IsZero() && s.Time.After(until) {
 			continue
 		}
 		e, err := h.Repo.Stat(ctx, s, inside)
-		if errors.Is(err, backup.ErrNoPath) {
-			if until.IsZero() {
-				continue // the path was deleted; an older backup may contain it
+		if errors.Is(err, backup.ErrNoPath) { // without until, any older backup may contain the deleted path
+			if !until.IsZero() {
+				lacking = depth // it did not exist at that time, except in a source inside this one, such as a dump
 			}
-			break // the path did not exist at that time
+			continue
 		}
 		if err != nil || !e.Missing {
 			return Version{s.Time, e, s, inside, h}, err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/store"
 	"coffer/backup/tree"
+	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/seal"
 	"coffer/upstream"
@@ -63,19 +63,11 @@ func (b *slowBucket) Get(ctx context.Context, name string, off, n int64) (io.Rea
 	return b.Bucket.Get(ctx, name, off, n)
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testfiles.Must
 
 func (f *fixture) write(files map[string]string) {
-	f.Helper()
 	for name, content := range files {
-		p := filepath.Join(f.dir, name)
-		must(f.T, os.MkdirAll(filepath.Dir(p), 0o755))
-		must(f.T, os.WriteFile(p, []byte(content), 0o644))
+		testfiles.Write(f.T, f.dir, name, content)
 	}
 }
 
@@ -125,9 +117,7 @@ func (f *fixture) files() map[string]string {
 
 func (f *fixture) want(want map[string]string) {
 	f.Helper()
-	if got := f.files(); !maps.Equal(got, want) {
-		f.Errorf("got %q\nwant %q", got, want)
-	}
+	testfiles.Same(f.T, f.files(), want)
 }
 
 // What a restore replaces moves to Replaced; undo brings everything back as it was.

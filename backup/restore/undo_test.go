@@ -3,11 +3,9 @@ package restore
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,53 +13,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/osfs"
 	"coffer/backup/tree"
+	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 )
 
-// state describes everything in a folder: types, contents, owners, modes, times, extended attributes, and which names
-// are the same file.
-func state(t *testing.T, dir string) map[string]string {
-	t.Helper()
-	all := make(map[string]string)
-	names := make(map[uint64]string)
-	must(t, filepath.WalkDir(dir, func(p string, _ fs.DirEntry, err error) error {
-		must(t, err)
-		d, err := osfs.Open(filepath.Dir(p))
-		must(t, err)
-		defer d.Close()
-		var e tree.Entry
-		must(t, d.Stat(filepath.Base(p), &e))
-		must(t, d.Details(filepath.Base(p), &e))
-		rel := strings.TrimPrefix(p, dir)
-		text := fmt.Sprintf("type %d, mode %o, owner %d:%d, time %v, attributes %q, to %q", e.Type, e.Mode, e.UID, e.GID, e.Mtime, e.Xattrs, e.Target)
-		if e.Type == tree.File {
-			b, err := os.ReadFile(p)
-			must(t, err)
-			text += fmt.Sprintf(", content %q", b)
-		}
-		if first, ok := names[e.Inode]; ok {
-			text += ", same as " + first
-		}
-		names[e.Inode] = rel
-		all[rel] = text
-		return nil
-	}))
-	return all
-}
+var state = testfiles.Describe
 
 // sameState reports each difference between a folder and an earlier state.
 func sameState(t *testing.T, dir string, want map[string]string) {
 	t.Helper()
-	got := state(t, dir)
-	paths := maps.Clone(got)
-	maps.Copy(paths, want)
-	for _, p := range slices.Sorted(maps.Keys(paths)) {
-		if got[p] != want[p] {
-			t.Errorf("%q is  %s\nand was %s", p, got[p], want[p])
-		}
-	}
+	testfiles.Same(t, state(t, dir), want)
 }
 
 func (f *fixture) undo(failed int) {

@@ -23,6 +23,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/store"
 	"coffer/backup/tree"
+	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/seal"
 	"coffer/upstream"
@@ -47,19 +48,9 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{T: t, st: st, src: t.TempDir()}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testfiles.Must
 
-func (f *fixture) write(name, content string) {
-	f.Helper()
-	p := filepath.Join(f.src, name)
-	must(f.T, os.MkdirAll(filepath.Dir(p), 0o755))
-	must(f.T, os.WriteFile(p, []byte(content), 0o644))
-}
+func (f *fixture) write(name, content string) { testfiles.Write(f.T, f.src, name, content) }
 
 // scan compares the source with the last scan.
 func (f *fixture) scan(with ...func(*Options)) *Result {
@@ -121,17 +112,7 @@ func (f *fixture) list(dir *tree.Entry, at string, out map[string]string) {
 
 func (f *fixture) want(r *Result, want map[string]string) {
 	f.Helper()
-	if got := f.files(r); !maps.Equal(got, want) {
-		f.Errorf("got %s\nwant %s", brief(got), brief(want))
-	}
-}
-
-func brief(files map[string]string) string {
-	var b strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		fmt.Fprintf(&b, "%s=%.20q(%d) ", name, files[name], len(files[name]))
-	}
-	return b.String()
+	testfiles.Same(f.T, f.files(r), want)
 }
 
 // source is a source in memory.
@@ -414,7 +395,7 @@ func TestCheckpoint(t *testing.T) {
 		files = f.files(r)
 	}
 	if !r.Incomplete || files["b/half"] != "old" {
-		t.Errorf("checkpoint: %s", brief(files))
+		t.Errorf("checkpoint: %s", files)
 	}
 	go func() {
 		for range k.results {
@@ -491,7 +472,7 @@ func TestChangedFirst(t *testing.T) {
 		if files["a/passed"] == "new" && files["z/deep/letter"] == "new" {
 			seen++
 		} else if seen > 0 {
-			t.Fatalf("a later checkpoint lacks the new files: %s", brief(files))
+			t.Fatalf("a later checkpoint lacks the new files: %s", files)
 		}
 	}
 	close(slow.goOn)
@@ -501,7 +482,7 @@ func TestChangedFirst(t *testing.T) {
 	}()
 	files := f.files(<-done)
 	if files["a/passed"] != "new" || files["z/deep/letter"] != "new" || files["z/later"] != "old" || len(files) != 307 {
-		t.Errorf("the final result has %d files, %s", len(files), brief(files))
+		t.Errorf("the final result has %d files, %s", len(files), files)
 	}
 }
 

@@ -87,3 +87,19 @@ func TestNeverSaved(t *testing.T) {
 	p.run(exitIncomplete, "restore", "dir/locked", "dir/older", "--to", "out")
 	testuser.Shell(t, p.home, "grep saved out/older out/dir/open; chmod 700 dir/*")
 }
+
+// With --at, a source does not hide the files of a source inside it or around it, whichever was saved last.
+func TestNestedSources(t *testing.T) {
+	p := ready(t)
+	p.write("app/photo", "smile")
+	p.write("app/notes", "milk")
+	p.run(exitOK, "add", p.path("app/notes"))
+	p.run(exitOK, "skip", "--folder", p.home, "notes")
+	p.run(exitOK, "backup")
+	for _, last := range []string{p.home, p.path("app/notes")} {
+		p.write("app/notes", "milk")
+		p.write("other", last)
+		p.run(exitOK, "backup", last)
+		p.sees("smilemilk", "restore", "app/photo", "app/notes", "--to", "-", "--at", "today")
+	}
+}

@@ -1,0 +1,101 @@
+// Package testfiles writes and compares trees of files in tests.
+package testfiles
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+)
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Write writes a file below dir, and creates the directories above it.
+func Write[T string | []byte](t testing.TB, dir, name string, content T) {
+	t.Helper()
+	p := filepath.Join(dir, name)
+	Must(t, os.MkdirAll(filepath.Dir(p), 0o755))
+	Must(t, os.WriteFile(p, []byte(content), 0o644))
+}
+
+// Describe returns everything that a backup saves of a tree, by path. Paths begin with "/", and "" is dir itself. Hard
+// links refer to the first of their names. Describe leaves out the paths in skip.
+func Describe(t testing.TB, dir string, skip ...string) map[string]string {
+	t.Helper()
+	all, first := make(map[string]string), make(map[uint64]string)
+	var visit func(d *osfs.Dir, name, path string)
+	visit = func(d *osfs.Dir, name, path string) {
+		var e tree.Entry
+		if Must(t, d.Stat(name, &e)); e.Type == 0 || name != "" && slices.Contains(skip, path) {
+			return
+		}
+		Must(t, d.Details(name, &e))
+		text := fmt.Sprintf("type %d mode %o owner %d:%d mtime %v dev %d:%d xattrs %q to %q", e.Type, e.Mode, e.UID, e.GID, e.Mtime, e.Major, e.Minor, e.Xattrs, e.Target)
+		switch {
+		case name == "":
+			names, err := d.Names()
+			Must(t, err)
+			for _, n := range names {
+				visit(d, n, path+"/"+n)
+			}
+		case e.Type == tree.Dir:
+			sub, err := d.Dir(name)
+			Must(t, err)
+			defer sub.Close()
+			visit(sub, "", path)
+		case e.Type == tree.File:
+			text += content(t, d, name, e.Size)
+		}
+		if other, ok := first[e.Inode]; ok {
+			text += " same as " + other
+		} else if e.Flags&tree.Linked != 0 {
+			first[e.Inode] = path
+		}
+		if !slices.Contains(skip, path) {
+			all[path] = text
+		}
+	}
+	d, err := osfs.Open(dir)
+	Must(t, err)
+	defer d.Close()
+	visit(d, "", "")
+	return all
+}
+
+func content(t testing.TB, d *osfs.Dir, name string, size int64) string {
+	f, err := d.File(name)
+	Must(t, err)
+	defer f.Close()
+	holes, err := f.Holes(size)
+	Must(t, err)
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	Must(t, err)
+	return fmt.Sprintf(" size %d sparse %v content %.8x", size, len(holes) > 0, sum.Sum(nil))
+}
+
+// Same reports each path whose texts differ, or which only one of the maps contains.
+func Same(t testing.TB, got, want map[string]string) {
+	t.Helper()
+	paths := maps.Clone(got)
+	maps.Copy(paths, want)
+	for _, p := range slices.Sorted(maps.Keys(paths)) {
+		g, has := got[p]
+		if w, wanted := want[p]; g != w || has != wanted {
+			t.Errorf("%q:\n got %v %.500q\nwant %v %.500q", p[max(0, len(p)-100):], has, g, wanted, w)
+		}
+	}
+}
