@@ -2,10 +2,8 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path"
 	"strings"
 	"time"
@@ -59,51 +57,31 @@ func (r *Repo) Stat(ctx context.Context, s *Snapshot, name string) (Entry, error
 	return entryOf(&e), nil
 }
 
-// List calls fn for each entry of a directory, in the byte order of the names. If name is a file, List
-// calls fn once, with that file. List stops at the first error of fn.
-func (r *Repo) List(ctx context.Context, s *Snapshot, name string, fn func(Entry) error) error {
+// List returns the entries of a directory, in the byte order of the names.
+func (r *Repo) List(ctx context.Context, s *Snapshot, name string) ([]*Child, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if e.Type != tree.Dir {
-		return fn(entryOf(&e))
-	}
-	entries, err := r.st.Dir(ctx, e.Subtree)
-	if err != nil {
-		return err
-	}
-	for i := range entries {
-		if err := fn(entryOf(&entries[i])); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.child(s, &e).Children(ctx)
 }
 
 // Walk calls fn for the entry at name and for everything below it: parents first, and each directory
-// in the byte order of its names. Paths begin with "/". If fn returns [fs.SkipDir] for a directory,
-// Walk skips its content.
+// in the byte order of its names. Paths begin with "/".
 func (r *Repo) Walk(ctx context.Context, s *Snapshot, name string, fn func(path string, e Entry) error) error {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return err
 	}
-	return r.walk(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, func(p string, e *tree.Entry) error { return fn(p, entryOf(e)) })
+	return r.walk(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, fn)
 }
 
-func (r *Repo) walk(ctx context.Context, name string, e *tree.Entry, fn func(string, *tree.Entry) error) error {
+func (r *Repo) walk(ctx context.Context, name string, e *tree.Entry, fn func(string, Entry) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := fn(name, e); err != nil {
-		if errors.Is(err, fs.SkipDir) && e.Type == tree.Dir {
-			return nil
-		}
+	if err := fn(name, entryOf(e)); err != nil || e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
 		return err
-	}
-	if e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
-		return nil
 	}
 	entries, err := r.st.Dir(ctx, e.Subtree)
 	if err != nil {

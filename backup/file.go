@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
+	"sort"
 	"sync"
 
 	"coffer/backup/store"
@@ -52,21 +52,9 @@ func (f *File) Extent(off int64) (end int64, hole bool) {
 	return end, hole
 }
 
-// span returns the number of the span that contains off.
+// span returns the number of the span that contains off, or the number of spans.
 func (f *File) span(off int64) int {
-	i, found := slices.BinarySearchFunc(f.spans, off, func(s store.Span, off int64) int {
-		switch {
-		case s.Off > off:
-			return 1
-		case s.Off+s.Len <= off:
-			return -1
-		}
-		return 0
-	})
-	if !found {
-		return len(f.spans)
-	}
-	return i
+	return sort.Search(len(f.spans), func(i int) bool { return f.spans[i].Off+f.spans[i].Len > off })
 }
 
 // ReadAt reads up to len(p) bytes from off on. At the end of the file, it reads fewer and returns
@@ -74,7 +62,7 @@ func (f *File) span(off int64) int {
 func (f *File) ReadAt(ctx context.Context, p []byte, off int64) (n int, err error) {
 	for n < len(p) {
 		i := f.span(off)
-		if i == len(f.spans) {
+		if i == len(f.spans) || off < 0 {
 			return n, io.EOF
 		}
 		s := f.spans[i]
@@ -153,7 +141,7 @@ func (c *Child) Child(ctx context.Context, name string) (*Child, error) {
 func (c *Child) directory() error {
 	switch {
 	case c.e.Type != tree.Dir:
-		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory", c.Name, c.s.ID, c.Type)
+		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.s.ID, c.Type, ErrNoPath)
 	case c.e.Flags&tree.Missing != 0:
 		return fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", c.Name, c.s.ID, ErrNotExist)
 	}

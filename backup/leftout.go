@@ -5,20 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	"coffer/backup/ignore"
 	"coffer/backup/scan"
 )
 
 // LeftOut says what a backup would save and what it would leave out.
 type LeftOut = scan.LeftOut
-
-// PatternProblem is a pattern that has no effect.
-type PatternProblem = ignore.Problem
-
-// CheckPatterns finds patterns in the settings of a folder that cannot have any effect.
-func CheckPatterns(folder string, patterns []string) []PatternProblem {
-	return ignore.Check(folder, patterns)
-}
 
 // chooses returns the options that decide which files are backed up.
 func (o *BackupOptions) chooses() scan.Options {

@@ -25,21 +25,14 @@ func (r *Repo) Search(ctx context.Context, snapshots []*Snapshot, match func(nam
 	if _, err := x.dir(ctx, newest.root.Subtree); err != nil {
 		return fmt.Errorf("searching snapshot %.8s: %w", newest.ID, err)
 	}
-	found := make([]*foundDir, len(snapshots))
-	g, gctx := errgroup.WithContext(ctx)
-	part := len(snapshots)/r.st.Workers() + 1
-	for first := 0; first < len(snapshots); first += part { // consecutive snapshots share most directories
-		g.Go(func() (err error) {
-			for i := first; i < min(first+part, len(snapshots)) && err == nil; i++ {
-				if found[i], err = x.dir(gctx, snapshots[i].root.Subtree); err != nil {
-					err = fmt.Errorf("searching snapshot %.8s: %w", snapshots[i].ID, err)
-				}
-			}
-			return err
-		})
+	roots := make([]tree.Entry, len(snapshots))
+	for i, s := range snapshots {
+		roots[i] = s.root
+		roots[i].Name = "snapshot " + s.ID // for errors
 	}
-	if err := g.Wait(); err != nil {
-		return err
+	found, err := x.subdirs(ctx, roots)
+	if err != nil {
+		return fmt.Errorf("searching %w", err)
 	}
 	var before *foundDir
 	for i, s := range snapshots {

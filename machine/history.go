@@ -366,15 +366,6 @@ func (h *History) versions(ctx context.Context, path string) (all []Version, err
 	return all, nil
 }
 
-// List returns the entries of the folder v.
-func (h *History) List(ctx context.Context, v Version) (all []backup.Entry, err error) {
-	err = v.In.Repo.List(ctx, v.Backup, v.Inside, func(e backup.Entry) error {
-		all = append(all, e)
-		return nil
-	})
-	return all, err
-}
-
 func sameVersion(a, b backup.Entry) bool {
 	return a.Type == b.Type && a.Size == b.Size && a.ModTime.Equal(b.ModTime) && a.Target == b.Target
 }

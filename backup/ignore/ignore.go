@@ -6,6 +6,8 @@
 package ignore
 
 import (
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -48,20 +50,20 @@ func parse(line string) (p pattern, ok bool) {
 	}
 	tied := strings.Contains(line, "/")
 	line = strings.TrimLeft(line, "/")
-	p.segments = strings.Split(line, "/")
+	p.segments = strings.Split(translate(line), "/")
 	if !tied {
 		p.segments = append([]string{"**"}, p.segments...)
 	}
 	return p, line != ""
 }
 
-// Match reports whether the file at path is left out. path is relative to the folder. Match does not check whether a
+// Match reports whether a file is left out. Its path is relative to the folder. Match does not check whether a
 // directory above the file is left out.
-func (r Rules) Match(path string, dir bool) bool {
+func (r Rules) Match(file string, dir bool) bool {
 	if len(r) == 0 {
 		return false
 	}
-	names := strings.Split(path, "/")
+	names := strings.Split(file, "/")
 	for _, p := range slices.Backward(r) {
 		if (dir || !p.dirOnly) && matchPath(p.segments, names) {
 			return !p.negate
@@ -94,74 +96,34 @@ func matchPath(segments, names []string) bool {
 	return s == len(segments)
 }
 
-// matchName matches one name. After a mismatch, it tries again only from the last "*".
-func matchName(pat, name string) bool {
-	p, n, star, mark := 0, 0, -1, 0
-	for n < len(name) {
-		if p < len(pat) && pat[p] == '*' {
-			star, mark = p, n
-			p++
-			continue
+// matchName matches one name. A malformed pattern matches nothing.
+func matchName(pattern, name string) bool {
+	if !strings.ContainsAny(pattern, `*?[\`) { // much faster than path.Match
+		return pattern == name
+	}
+	ok, _ := path.Match(pattern, name)
+	return ok
+}
+
+var (
+	// class finds escaped characters, classes such as "[!a-z]", and a "[" that is not closed.
+	class = regexp.MustCompile(`\\.|\[([!^]?)(\]?(?:\\.|[^\]\\])*)\]|\[`)
+	// member finds the characters and ranges in a class.
+	member = regexp.MustCompile(`\\?.-\\?.|\\?.`)
+)
+
+// translate converts the classes in a pattern to the stricter syntax of [path.Match].
+func translate(pattern string) string {
+	return class.ReplaceAllStringFunc(pattern, func(s string) string {
+		m := class.FindStringSubmatch(s)
+		if m[2] == "" {
+			return `\` + strings.TrimPrefix(s, `\`)
 		}
-		if p < len(pat) {
-			if next, ok := matchByte(pat, p, name[n]); ok {
-				p, n = next, n+1
-				continue
+		return "[" + strings.ReplaceAll(m[1], "!", "^") + member.ReplaceAllStringFunc(m[2], func(c string) string {
+			if c[0] == '-' || c[0] == ']' {
+				return `\` + c
 			}
-		}
-		if star < 0 {
-			return false
-		}
-		mark++
-		p, n = star+1, mark
-	}
-	for p < len(pat) && pat[p] == '*' {
-		p++
-	}
-	return p == len(pat)
-}
-
-// matchByte matches c against the pattern at p, and returns where the pattern continues.
-func matchByte(pat string, p int, c byte) (next int, ok bool) {
-	switch pat[p] {
-	case '?':
-		return p + 1, true
-	case '\\':
-		if p+1 < len(pat) {
-			return p + 2, pat[p+1] == c
-		}
-		return p + 1, c == '\\'
-	case '[':
-		if next, in, ok := matchClass(pat, p, c); ok {
-			return next, in
-		}
-	}
-	return p + 1, pat[p] == c
-}
-
-// matchClass matches "[a-z]" or "[!a-z]". ok is false if there is no "]".
-func matchClass(pat string, p int, c byte) (next int, in, ok bool) {
-	i := p + 1
-	negate := i < len(pat) && (pat[i] == '!' || pat[i] == '^')
-	if negate {
-		i++
-	}
-	for first := true; i < len(pat); first = false {
-		if pat[i] == ']' && !first {
-			return i + 1, in != negate, true
-		}
-		lo := pat[i]
-		if lo == '\\' && i+1 < len(pat) {
-			i++
-			lo = pat[i]
-		}
-		hi := lo
-		if i+2 < len(pat) && pat[i+1] == '-' && pat[i+2] != ']' {
-			hi = pat[i+2]
-			i += 2
-		}
-		in = in || lo <= c && c <= hi
-		i++
-	}
-	return 0, false, false
+			return c
+		}) + "]"
+	})
 }

@@ -143,13 +143,6 @@ func (l *Log) KeptIn(path string) {
 	l.report.KeptIn = cmp.Or(l.report.KeptIn, path)
 }
 
-// Unowned records that this system cannot store the owners and modes of the files.
-func (l *Log) Unowned() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.report.Unowned = true
-}
-
 // Failures returns the number of calls of Failed.
 func (l *Log) Failures() int64 {
 	l.mu.Lock()

@@ -228,10 +228,6 @@ type fetcher struct {
 	segments store.SegmentReader
 }
 
-func (x *restorer) newFetcher() *fetcher {
-	return &fetcher{x: x, hash: x.st.Hasher()}
-}
-
 // packAttempts is the number of attempts to read a pack if the connection breaks.
 const packAttempts = 3
 

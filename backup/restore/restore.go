@@ -12,12 +12,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
 	"coffer/backup/ignore"
@@ -123,9 +126,6 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
 	x.findOwn()
-	if !osfs.HasOwners && len(s.Users) > 0 {
-		x.log.Unowned()
-	}
 	err := x.run(ctx)
 	if err != nil {
 		x.abandon()
@@ -138,7 +138,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	}
 	rep := x.log.Report(report.Statistics{Files: x.doneFiles.Load(), Bytes: x.doneBytes.Load(), Dirs: x.nDirs.Load(),
 		Others: x.others.Load(), Unchanged: x.kept.Load(), Read: x.received.Load()})
-	rep.Took = time.Since(x.started)
+	rep.Took, rep.Unowned = time.Since(x.started), !osfs.HasOwners && len(s.Users) > 0
 	return rep, err
 }
 
@@ -460,21 +460,16 @@ func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) err
 	return nil
 }
 
-// packPart is a part of the chunks that are wanted from a pack. No other part has chunks of the same segments.
-type packPart struct {
-	name  pack.Name
-	wants []want
-}
-
-// split sorts the chunks that are wanted from a pack, and splits them into at most n parts.
-func (p *packWants) split(name pack.Name, n int) (parts []packPart) {
+// split sorts the chunks that are wanted from a pack, and splits them into at most n parts. No two parts have
+// chunks of the same segment.
+func (p *packWants) split(n int) (parts [][]want) {
 	slices.SortStableFunc(p.list, func(a, b want) int { return cmp.Compare(a.seg, b.seg) })
 	for rest := p.list; len(rest) > 0; {
 		end := max(1, min(len(rest), (len(p.list)+n-1)/n))
 		for end < len(rest) && rest[end].seg == rest[end-1].seg {
 			end++
 		}
-		parts = append(parts, packPart{name, rest[:end]})
+		parts = append(parts, rest[:end])
 		rest = rest[end:]
 	}
 	return parts
@@ -483,37 +478,26 @@ func (p *packWants) split(name pack.Name, n int) (parts []packPart) {
 // fetch reads the packs that are needed, several at a time. If they are few, it reads parts of them at the same time.
 func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
-	packs := make([]pack.Name, 0, len(x.wants))
-	for n := range x.wants {
-		packs = append(packs, n)
-	}
-	slices.SortFunc(packs, func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
+	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
 	workers := max(3, x.st.Workers())
-	queue := make(chan packPart)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
+	fetchers := make(chan *fetcher, workers) // each has a large buffer
 	for range workers {
-		wg.Go(func() {
-			f := x.newFetcher()
-			for p := range queue {
-				if err := f.pack(ctx, p.name, p.wants); err != nil {
-					cancel(err)
-				}
-			}
-		})
+		fetchers <- &fetcher{x: x, hash: x.st.Hasher()}
 	}
+	g, gctx := errgroup.WithContext(ctx)
 	for _, n := range packs {
-		for _, p := range x.wants[n].split(n, (workers+len(packs)-1)/len(packs)) {
-			select {
-			case queue <- p:
-			case <-ctx.Done():
+		for _, part := range x.wants[n].split((workers + len(packs) - 1) / len(packs)) {
+			f := <-fetchers
+			if gctx.Err() != nil {
+				return cmp.Or(g.Wait(), context.Cause(ctx))
 			}
+			g.Go(func() error {
+				defer func() { fetchers <- f }()
+				return f.pack(gctx, n, part)
+			})
 		}
 	}
-	close(queue)
-	wg.Wait()
-	return context.Cause(ctx)
+	return g.Wait()
 }
 
 // finishDirs sets the attributes of directories, the deepest first.

@@ -17,7 +17,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/scan"
 	"coffer/backup/store"
@@ -438,9 +437,9 @@ func TestSplitPack(t *testing.T) {
 			p.list = append(p.list, want{seg: uint32(i * 7 % 20 / 3), off: int64(i)})
 		}
 		seen, segments := make(map[int64]bool), make(map[uint32]int)
-		parts := p.split(pack.Name{}, n)
+		parts := p.split(n)
 		for i, part := range parts {
-			for _, w := range part.wants {
+			for _, w := range part {
 				if at, ok := segments[w.seg]; ok && at != i {
 					t.Errorf("%d parts: segment %d is in parts %d and %d", n, w.seg, at, i)
 				}

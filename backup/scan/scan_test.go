@@ -395,7 +395,7 @@ func TestCheckpoint(t *testing.T) {
 		files = f.files(r)
 	}
 	if !r.Incomplete || files["b/half"] != "old" {
-		t.Errorf("checkpoint: %s", files)
+		t.Errorf("checkpoint: %.40q", files)
 	}
 	go func() {
 		for range k.results {
@@ -472,7 +472,7 @@ func TestChangedFirst(t *testing.T) {
 		if files["a/passed"] == "new" && files["z/deep/letter"] == "new" {
 			seen++
 		} else if seen > 0 {
-			t.Fatalf("a later checkpoint lacks the new files: %s", files)
+			t.Fatalf("a later checkpoint lacks the new files: %.40q", files)
 		}
 	}
 	close(slow.goOn)
@@ -482,7 +482,7 @@ func TestChangedFirst(t *testing.T) {
 	}()
 	files := f.files(<-done)
 	if files["a/passed"] != "new" || files["z/deep/letter"] != "new" || files["z/later"] != "old" || len(files) != 307 {
-		t.Errorf("the final result has %d files, %s", len(files), files)
+		t.Errorf("the final result has %d files, %.40q", len(files), files)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -242,7 +242,7 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, again bo
 
 // checkPattern returns an error if a new pattern would have no effect in a folder.
 func checkPattern(f config.Folder, pattern string) error {
-	for _, p := range backup.CheckPatterns(f.Path, append(slices.Clone(f.Exclude), pattern)) {
+	for _, p := range ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern)) {
 		if p.Pattern != pattern {
 			continue
 		}

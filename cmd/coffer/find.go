@@ -76,7 +76,7 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 		return explainNotThen(ctx, h, path, until, err)
 	}
 	if v.Entry.Dir() {
-		return a.listFolder(ctx, h, path, v, until, f)
+		return a.listFolder(ctx, path, v, until, f)
 	}
 	versions, err := h.Versions(ctx, path)
 	if err != nil {
@@ -132,8 +132,8 @@ func (a *app) findWord(ctx context.Context, h *machine.History, word string, unt
 const neverSaved = "never saved: it could not be read"
 
 // listFolder prints what a folder contained, and how it has changed.
-func (a *app) listFolder(ctx context.Context, h *machine.History, path string, v machine.Version, until time.Time, f *fromFlags) error {
-	entries, err := h.List(ctx, v)
+func (a *app) listFolder(ctx context.Context, path string, v machine.Version, until time.Time, f *fromFlags) error {
+	entries, err := v.In.Repo.List(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
 	}

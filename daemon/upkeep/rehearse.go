@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
@@ -115,20 +116,12 @@ func pick(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) ([]sample,
 func descend(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) (sample, bool, error) {
 	name := ""
 	for {
-		var one backup.Entry
-		n := 0
-		err := repo.List(ctx, s, name, func(e backup.Entry) error {
-			if e.Missing || e.Type != "file" && !e.Dir() {
-				return nil
-			}
-			if n++; rand.IntN(n) == 0 { // each entry has the same chance
-				one = e
-			}
-			return nil
-		})
-		if err != nil || n == 0 {
+		all, err := repo.List(ctx, s, name)
+		all = slices.DeleteFunc(all, func(e *backup.Child) bool { return e.Missing || e.Type != "file" && !e.Dir() })
+		if len(all) == 0 {
 			return sample{}, false, err
 		}
+		one := all[rand.IntN(len(all))].Entry
 		name = strings.TrimPrefix(name+"/"+one.Name, "/")
 		if one.Type == "file" {
 			return sample{name, one}, !one.Changed, nil // a file that changed during the backup cannot be compared

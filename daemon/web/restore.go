@@ -209,14 +209,14 @@ func (w *Web) list(ctx context.Context, v machine.Version) (f folder, err error)
 			f.Later = s.Time
 		}
 	}
-	all, err := v.In.List(ctx, v)
+	all, err := v.In.Repo.List(ctx, v.Backup, v.Inside)
 	if err != nil && v.In.Away { // this machine has never seen the folder
 		err = w.away(v.In)
 	}
 	for _, dirs := range []bool{true, false} {
 		for _, e := range all {
 			if e.Dir() == dirs {
-				f.Entries = append(f.Entries, e)
+				f.Entries = append(f.Entries, e.Entry)
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -201,7 +202,7 @@ func (w *Web) skip(rw http.ResponseWriter, r *http.Request) error {
 			if f.Name != folder {
 				continue
 			}
-			for _, p := range backup.CheckPatterns(f.Path, patterns) {
+			for _, p := range ignore.Check(f.Path, patterns) {
 				use := ""
 				if p.Instead != "" {
 					use = fmt.Sprintf("Use %q.", p.Instead)
