@@ -319,7 +319,7 @@ func TestOrdinaryUser(t *testing.T) {
 		f.settle()
 	}
 	s, rep := f.backup()
-	if len(rep.Failed) != 2 || !s.Partial || rep.Files != 2 {
+	if len(rep.Failed) != 2 || !s.Partial || rep.Files != 1 || rep.New != 1 {
 		t.Errorf("%+v", rep)
 	}
 	e, err := f.repo.Stat(t.Context(), s, "secret")

@@ -116,8 +116,10 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 	case tree.Dir:
 		return s.lostDir(n, child, e, old, noDir{err})
 	case tree.File:
-		s.asBefore(e, old)
-		if n.lost && e.Flags&tree.Missing == 0 {
+		if s.asBefore(e, old); e.Flags&tree.Missing != 0 {
+			break
+		}
+		if n.lost {
 			e.Flags = old.Flags // the lost directory has the flag Changed already
 		}
 		s.files.Add(1)

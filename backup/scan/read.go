@@ -126,12 +126,19 @@ func (r *reader) unreadable(t task, err error) error {
 	r.allBytes.Add(-e.Size)
 	if errors.Is(err, fs.ErrNotExist) {
 		*e = tree.Entry{}
-		r.files.Add(-1)
 	} else {
 		r.log.Failed(tree.Join(t.n.path, e.Name), err)
 		r.asBefore(e, t.old)
 		r.allBytes.Add(e.Size)
 		r.doneBytes.Add(e.Size)
+	}
+	if e.Type == 0 || e.Flags&tree.Missing != 0 {
+		r.files.Add(-1)
+	}
+	if t.old == nil {
+		r.fresh.Add(-1)
+	} else {
+		r.changedFiles.Add(-1)
 	}
 	r.allFiles.Add(-1)
 	return t.n.done(t.slot)
