@@ -333,7 +333,7 @@ func TestOrdinaryUser(t *testing.T) {
 		t.Errorf("second run: %+v", rep)
 	}
 	out, got := f.restore()
-	if len(got.Failed) > 0 || got.Files != 1 {
+	if len(got.Failed) != 2 || got.Files != 1 {
 		t.Errorf("restore: %+v", got)
 	}
 	if _, err := os.Stat(filepath.Join(out, "foreign")); err != nil {

@@ -13,17 +13,18 @@ import (
 	"coffer/internal/testuser"
 )
 
-// disks returns a folder that can exchange names. For root, it also returns an exFAT disk, which can neither exchange
-// names nor link files.
+// disks returns a folder that can exchange names. For root, it also returns two that cannot: one with hard links,
+// and an exFAT disk without them.
 func disks(t *testing.T) []string {
 	if os.Geteuid() != 0 {
 		return []string{t.TempDir()}
 	}
 	testuser.LockDisks(t)
 	dir := t.TempDir()
-	testuser.Shell(t, dir, `mkdir disk; truncate -s 16M image; mkfs.exfat image; mount -o loop -t exfat-fuse image disk >/dev/null 2>&1`)
-	t.Cleanup(func() { testuser.Shell(t, dir, "umount --lazy disk") })
-	return []string{t.TempDir(), filepath.Join(dir, "disk")}
+	testuser.Shell(t, dir, `mkdir disk real links; bindfs real links >/dev/null 2>&1
+		truncate -s 16M image; mkfs.exfat image; mount -o loop -t exfat-fuse image disk >/dev/null 2>&1`)
+	t.Cleanup(func() { testuser.Shell(t, dir, "umount --lazy disk links") })
+	return []string{t.TempDir(), dir + "/links", dir + "/disk"}
 }
 
 // TestSaveAndKill saves a file as editors do, and kills the process, before each step of a restore and its Undo. The
@@ -76,14 +77,14 @@ func TestSaveAndKill(t *testing.T) {
 	}
 }
 
-// Files and folders that appear while a restore reads its data are not overwritten, and Undo brings them back.
+// Files and folders that appear during a restore are not overwritten, and Undo brings them back.
 func TestNameIsTakenMeanwhile(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"new/a": "saved", "new/sub/b": "saved too"})
 	f.backup()
 	f.dir = t.TempDir()
 	mine := map[string]string{"new/a": "mine", "new/sub/c": "mine too"}
-	f.bucket.before = func() { f.bucket.before = nil; f.write(mine) }
+	beforeMove = func() { beforeMove = func() {}; f.write(mine) } // before the first file gets its name
 	f.restore(func(o *Options) { o.Batch = 1 })
 	f.want(map[string]string{"new/a": "saved", "new/sub/b": "saved too", "new/sub/c": "mine too", "Replaced/TIME/new/a": "mine"})
 	f.undo(0)
