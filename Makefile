@@ -19,8 +19,9 @@ unexport AWS_CA_BUNDLE
 RELEASE_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross openssh-client zip
 
 .PHONY: build
-build: ## the three programs, into bin/
-	CGO_ENABLED=0 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer ./cmd/cofferd
+build: ## the programs, into bin/
+	CGO_ENABLED=0 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer
+	ln -sf coffer $(BIN)/cofferd
 	CGO_ENABLED=1 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer-vault
 
 .PHONY: demo
@@ -61,7 +62,6 @@ check-fast:
 .PHONY: cross
 cross: tools ## coffer for Windows, macOS and FreeBSD, and both programs for Linux on arm64
 	CGO_ENABLED=0 GOARCH=arm64 go build -o /dev/null ./cmd/coffer
-	CGO_ENABLED=0 GOARCH=arm64 go build -o /dev/null ./cmd/cofferd
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=freebsd go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=windows go build -o /dev/null ./cmd/coffer

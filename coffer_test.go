@@ -72,9 +72,9 @@ var mayImport = map[string][]string{
 	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client"},
 	"machine/database":    {},
 	"configs":             {},
-	"cmd/coffer":          {"machine", ".", "backup", "backup/ignore", "configs", "daemon", "keyring", "proxy", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
+	"cmd/coffer":          {"machine", ".", "backup", "backup/ignore", "configs", "daemon", "keyring", "proxy", "seal", "service", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "vault/client"},
-	"cmd/cofferd":         {"machine", ".", "backup", "backup/scan", "daemon", "daemon/notify", "daemon/power", "daemon/upkeep", "daemon/web", "keyring", "proxy", "proxy/objects", "proxy/sign", "proxy/source", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
+	"service":             {"machine", ".", "backup", "backup/scan", "daemon", "daemon/notify", "daemon/power", "daemon/upkeep", "daemon/web", "keyring", "proxy", "proxy/objects", "proxy/sign", "proxy/source", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
 	"cmd/coffer-vault":    {".", "hsm", "vault/client", "vault/node", "vault/protocol"},
 }
 
@@ -102,7 +102,7 @@ var homes = map[string][]string{
 	"codeberg.org/go-pdf/fpdf":        {"keyring"},
 	"rsc.io/qr":                       {"keyring"},
 	"github.com/coreos/go-systemd":    {"cmd/", "internal/telemetry", "daemon"},
-	"github.com/prometheus/":          {"internal/telemetry", "machine", "upstream/limit", "upstream/s3", "backup", "proxy", "daemon", "daemon/web", "vault/node", "raftstore", "hsm", "cmd/"},
+	"github.com/prometheus/":          {"internal/telemetry", "machine", "upstream/limit", "upstream/s3", "backup", "proxy", "daemon", "daemon/web", "vault/node", "raftstore", "hsm", "service", "cmd/"},
 	"github.com/chromedp":             {"none"},
 	"github.com/rogpeppe/go-internal": {"none"},
 	"pgregory.net/rapid":              {"none"},

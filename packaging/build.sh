@@ -68,7 +68,7 @@ client() {
 	file configs/coffer.toml usr/share/doc/coffer/examples/coffer.toml
 	for f in docs/json/*.json; do file "$f" "usr/share/doc/coffer/json/${f##*/}"; done
 	[[ $GOOS == linux ]] || return 0
-	program 0 cofferd
+	ln -s coffer "$root/usr/bin/cofferd"
 	page man/cofferd.8
 	for u in systemd/system/coffer{,-notify}.service; do file "$u" "usr/lib/systemd/system/${u##*/}"; done
 	for u in systemd/user/*; do file "$u" "usr/lib/systemd/user/${u##*/}"; done
@@ -108,6 +108,7 @@ papers() {
 	} | gzip -9n | text "$doc/changelog.gz"
 	for f in docs/*.md; do file "$f" "$doc/${f##*/}"; done
 	for f in "$root"/usr/bin/*; do
+		[[ ! -L $f ]] || continue
 		"$tools/cyclonedx-gomod" bin -json -noserial -notimestamp -std -version "$VERSION" -output "$root/$doc/${f##*/}.cdx.json" "$f" 2>/dev/null
 	done
 }
@@ -127,7 +128,7 @@ archive() {
 		(cd "$root/usr/bin" && zip -qX "$out/$1_windows_$GOARCH.zip" "$1.exe")
 		return
 	fi
-	(cd "$root/usr" && find . -type f -printf '%P\n' | sort |
+	(cd "$root/usr" && find . ! -type d -printf '%P\n' | sort |
 		tar --create --format=ustar --owner=0 --group=0 --numeric-owner --no-recursion --files-from=-) |
 		gzip -9n >"$out/$1_${GOOS}_$GOARCH.tar.gz"
 }

@@ -9,17 +9,22 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/service"
 	"coffer/upstream/retry"
 )
 
 func main() {
 	hideMemory()
 	backup.LimitMemory()
+	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
+		os.Exit(service.Main(os.Args[1:]))
+	}
 	os.Exit(run(os.Args[1:], &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}))
 }
 

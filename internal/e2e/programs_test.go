@@ -18,7 +18,7 @@ var binDir string
 
 var buildOnce = sync.OnceValue(func() error {
 	for _, b := range []struct{ cgo, pkgs string }{
-		{"CGO_ENABLED=0", "coffer/cmd/coffer coffer/cmd/cofferd coffer/cmd/coffer-restore"},
+		{"CGO_ENABLED=0", "coffer/cmd/coffer coffer/cmd/coffer-restore"},
 		{"CGO_ENABLED=1", "coffer/cmd/coffer-vault"},
 	} {
 		cmd := exec.Command("go", append([]string{"build", "-o", binDir + "/"}, strings.Fields(b.pkgs)...)...)
@@ -27,7 +27,7 @@ var buildOnce = sync.OnceValue(func() error {
 			return fmt.Errorf("building %s: %w\n%s", b.pkgs, err, out)
 		}
 	}
-	return nil
+	return os.Symlink("coffer", filepath.Join(binDir, "cofferd"))
 })
 
 func TestMain(m *testing.M) {

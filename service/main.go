@@ -1,5 +1,5 @@
-// Cofferd is the service: it watches folders and backs them up, shows the local page, and serves the S3
-// endpoint. It reads coffer.toml, which "coffer setup" writes.
+// Package service watches folders and backs them up, shows the local page, and serves the S3 endpoint. It reads
+// coffer.toml, which "coffer setup" writes. The program coffer runs it if it is called through the link cofferd.
 //
 //	cofferd [--config FILE]
 //	cofferd [--config FILE] --tell
@@ -7,7 +7,7 @@
 // It runs in the foreground. SIGINT and SIGTERM stop it, and SIGHUP makes it read the settings again.
 // With --tell, it only notifies people that the service has failed. Exit status: 0 stopped, 1 failed,
 // 2 wrong usage, 75 already running, 78 wrong settings.
-package main
+package service
 
 import (
 	"context"
@@ -23,10 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"coffer"
-	"coffer/backup"
 	"coffer/daemon"
 	"coffer/daemon/notify"
 	"coffer/daemon/power"
@@ -44,15 +42,13 @@ const (
 	exitConfig  = 78
 )
 
-func main() {
-	// Prevent core dumps and debuggers, because the key will be in memory.
-	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) // it cannot fail for 0
-	backup.LimitMemory()
+// Main runs the service with the arguments args until the process gets a signal. It returns the exit status.
+func Main(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := run(ctx, os.Args[1:])
+	err := run(ctx, args)
 	if err == nil || errors.Is(err, flag.ErrHelp) {
-		return
+		return 0
 	}
 	fmt.Fprintln(os.Stderr, "cofferd: error:", err)
 	var fault *exitError
@@ -60,9 +56,9 @@ func main() {
 		if fault.hint != "" {
 			fmt.Fprintln(os.Stderr, "cofferd: hint:", fault.hint)
 		}
-		os.Exit(fault.status)
+		return fault.status
 	}
-	os.Exit(exitFailed)
+	return exitFailed
 }
 
 // exitError is an error with its exit status and a hint.

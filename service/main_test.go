@@ -1,4 +1,4 @@
-package main
+package service
 
 import (
 	"bufio"
@@ -37,8 +37,7 @@ import (
 // -race.
 func TestMain(m *testing.M) {
 	if os.Getenv("COFFERD_TEST_IS_PROGRAM") != "" {
-		main()
-		os.Exit(0)
+		os.Exit(Main(os.Args[1:]))
 	}
 	os.Exit(m.Run())
 }
