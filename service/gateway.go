@@ -11,13 +11,13 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup/osfs"
 	"coffer/backup/scan"
 	"coffer/daemon"
 	"coffer/internal/config"
@@ -98,12 +98,12 @@ func (g *gateway) term(e *machine.Endpoint) objects.Term {
 // place identifies the state folder until the machine restarts; "" if this is impossible. Only one service can use the
 // folder at a time. A copy of the folder and a clone of the machine have another place.
 func place(stateDir string) string {
-	var folder syscall.Stat_t
+	folder, statErr := osfs.Stat(stateDir)
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil || syscall.Stat(stateDir, &folder) != nil {
+	if err != nil || statErr != nil {
 		return ""
 	}
-	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Dev, folder.Ino)
+	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Device, folder.Inode)
 }
 
 func newGateway(c *config.User, repo *repository, p *ports, log *zap.Logger, reg prometheus.Registerer) *gateway {

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"go.uber.org/zap"
-	"golang.org/x/sys/unix"
 
 	"coffer/backup"
 	"coffer/internal/human"
@@ -138,7 +138,15 @@ func compare(restored, original string, e backup.Entry) error {
 	if info.Size() != e.Size || !info.ModTime().Equal(e.ModTime) || uint32(info.Mode().Perm()) != e.Mode&0o777 {
 		return fmt.Errorf("restored with %d bytes of %v, mode %v; want %d of %v, %#o", info.Size(), info.ModTime(), info.Mode(), e.Size, e.ModTime, e.Mode)
 	}
-	h, err := os.OpenFile(original, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0) // O_NONBLOCK, because it may have become a FIFO
+	if info, err := os.Lstat(original); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	dir, err := os.OpenRoot(filepath.Dir(original)) // on Windows, users can still rename a file that is opened in this way
+	if err != nil {
+		return nil
+	}
+	defer dir.Close()
+	h, err := dir.OpenFile(filepath.Base(original), os.O_RDONLY|syscall.O_NONBLOCK, 0) // O_NONBLOCK, because it may have become a FIFO
 	if err != nil {
 		return nil // it was deleted, or its permissions have changed
 	}

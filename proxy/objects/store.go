@@ -15,11 +15,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"go.uber.org/zap"
 
+	"coffer/internal/disk"
 	"coffer/proxy/index"
 	"coffer/seal"
 	"coffer/upstream"
@@ -171,15 +171,15 @@ const (
 
 // CheckRoom returns ErrStateFull if the state folder has no room for a write or a removal.
 func (s *Store) CheckRoom(removal bool) error {
-	need := uint64(roomToWrite)
+	need := int64(roomToWrite)
 	if removal {
 		need = roomToRemove
 	}
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(s.dir, &fs); err != nil {
+	free, _, err := disk.Room(s.dir)
+	if err != nil {
 		return fmt.Errorf("checking free space in the state folder: %w", err)
 	}
-	if free := fs.Bavail * uint64(fs.Bsize); free < need {
+	if free < need {
 		return fmt.Errorf("%d bytes are free in %s, want %d: %w", free, s.dir, need, ErrStateFull)
 	}
 	return nil

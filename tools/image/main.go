@@ -160,14 +160,18 @@ func (a *archive) folder(dir, prefix string, mode int64) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		content, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
 		name, err := filepath.Rel(dir, path)
 		if err != nil {
 			return err
 		}
-		return a.file(prefix+filepath.ToSlash(name), mode, content)
+		name = prefix + filepath.ToSlash(name)
+		if to, err := os.Readlink(path); err == nil {
+			return a.WriteHeader(&tar.Header{Name: name, Typeflag: tar.TypeSymlink, Linkname: to, Mode: 0o777, ModTime: a.time})
+		}
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return a.file(name, mode, content)
 	})
 }
