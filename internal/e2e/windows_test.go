@@ -188,6 +188,11 @@ func TestWindows(t *testing.T) {
 	if err := os.WriteFile(windows.home("src", "README"), []byte("changed on Windows"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	for _, step := range [][]string{{"restore", `~\src\README`, "The file that was here"}, {"restore", "--undo", "1 file is back"}} {
+		if out := windows.must(step[:2]...); !strings.Contains(out, step[2]) {
+			t.Errorf("%q prints\n%s", step[:2], out)
+		}
+	}
 	windows.must("backup")
 	for _, want := range [][]string{{"find", "new", "new.txt"}, {"status", "The last backup was made just now"}, {"check", "is sound"}} {
 		last := len(want) - 1
