@@ -83,7 +83,6 @@ var mayImport = map[string][]string{
 var homes = map[string][]string{
 	"github.com/minio/minio-go":       {"upstream/s3", "proxy/s3"},
 	"github.com/pkg/sftp":             {"upstream/sftp"},
-	"github.com/minio/md5-simd":       {"proxy"},
 	"github.com/godbus":               {"daemon/notify", "daemon/power", "internal/disk"},
 	"github.com/wneessen/go-mail":     {"daemon/notify"},
 	"github.com/fsnotify":             {"daemon"},

@@ -64,8 +64,6 @@ type body struct {
 	sha      hash.Hash // nil unless a SHA-256 is declared
 	md5      hash.Hash // nil if nobody needs it
 	md5Want  []byte
-	md5Sum   []byte // set by verify
-	pool     *md5Pool
 	declared s3.Declared
 	check    hash.Hash // the declared checksum; nil if nobody needs it
 	sum      string    // of check, in base64; set by verify
@@ -76,7 +74,7 @@ type body struct {
 // or part. Then its checksum is computed even if the client declares none. Any other body may have at most maxXML
 // bytes.
 func (p *Proxy) openBody(rq *request, content bool) (*body, error) {
-	b := &body{size: rq.ContentLength, pool: &p.md5s, payload: rq.payload}
+	b := &body{size: rq.ContentLength, payload: rq.payload}
 	src := io.Reader(rq.Body)
 	if decoded := rq.Header.Get("X-Amz-Decoded-Content-Length"); decoded != "" || rq.payload.Chunked() {
 		size, err := strconv.ParseInt(decoded, 10, 64)
@@ -128,7 +126,7 @@ func (p *Proxy) openBody(rq *request, content bool) (*body, error) {
 // innerBody returns a body for content from a copy, a backup or a form. Only a checksum may be declared for it. It has
 // no limit, because a backup contains objects that were uploaded in parts.
 func (p *Proxy) innerBody(src io.Reader, size int64, declared s3.Declared) *body {
-	b := &body{src: measured{r: src, size: size, limit: math.MaxInt64}, size: size, declared: declared, pool: &p.md5s}
+	b := &body{src: measured{r: src, size: size, limit: math.MaxInt64}, size: size, declared: declared}
 	b.check = declared.Algorithm.Hasher()
 	b.md5 = md5.New()
 	return b
@@ -151,8 +149,8 @@ func (b *body) Size() int64 { return b.size }
 
 // Digests implements [objects.Body].
 func (b *body) Digests() objects.Digests {
-	d := objects.Digests{Size: b.src.read, MD5: b.md5Sum}
-	if d.MD5 == nil && b.md5 != nil {
+	d := objects.Digests{Size: b.src.read}
+	if b.md5 != nil {
 		d.MD5 = b.md5.Sum(nil)
 	}
 	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.check)}
@@ -179,10 +177,7 @@ func (b *body) verify() error {
 	if b.sha != nil && subtle.ConstantTimeCompare(b.sha.Sum(nil), b.payload.SHA256) != 1 {
 		return s3.ErrContentSHA256Mismatch
 	}
-	if b.md5 != nil {
-		b.md5Sum = b.md5.Sum(nil)
-	}
-	if b.md5Want != nil && !bytes.Equal(b.md5Sum, b.md5Want) {
+	if b.md5Want != nil && !bytes.Equal(b.md5.Sum(nil), b.md5Want) {
 		return s3.ErrBadDigest
 	}
 	if b.check == nil {
@@ -204,12 +199,6 @@ func (b *body) verify() error {
 // CopyTo implements [objects.Body]. It hashes a long body in a separate goroutine, because MD5 takes longer than all
 // other steps together.
 func (b *body) CopyTo(w io.Writer) error {
-	long := b.size < 0 || b.size > readAhead
-	if long && b.md5 != nil {
-		var leave func()
-		b.md5, leave = b.pool.enter()
-		defer leave()
-	}
 	var hashes []io.Writer
 	for _, h := range []hash.Hash{b.sha, b.md5, b.check, b.crc} {
 		if h != nil {
@@ -217,7 +206,7 @@ func (b *body) CopyTo(w io.Writer) error {
 		}
 	}
 	var err error
-	if long {
+	if b.size < 0 || b.size > readAhead {
 		err = copyHashing(w, &b.src, io.MultiWriter(hashes...))
 	} else {
 		_, err = io.CopyBuffer(w, io.TeeReader(&b.src, io.MultiWriter(hashes...)), make([]byte, min(b.size+1, seal.ChunkSize)))

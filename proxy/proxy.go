@@ -54,7 +54,6 @@ type Proxy struct {
 	domain  string                                // for BUCKET.DOMAIN in the Host header
 	log     *zap.Logger
 	metrics *metrics
-	md5s    md5Pool
 	admit   *admission
 	now     func() time.Time
 
@@ -185,7 +184,6 @@ func (p *Proxy) close() error {
 	p.life.Lock()
 	defer p.life.Unlock()
 	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil }) // waits until nobody opens the store
-	p.md5s.close()
 	return p.closeStore()
 }
 
