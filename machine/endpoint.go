@@ -43,6 +43,7 @@ type knownClaim struct {
 	Self  string `json:"self"`  // the random ID of this machine, which its clones share
 	First uint64 `json:"first"` // all claims from this number on were made here; 0: the newest is from elsewhere
 	Place string `json:"place"` // see [Target.Endpoint]; "" until the process before has certainly stopped
+	Ended bool   `json:"ended"` // the process that made the claim has stopped
 }
 
 // Endpoint is the claim of one process to the S3 objects at a target.
@@ -50,8 +51,8 @@ type Endpoint struct {
 	t         *Target
 	id, place string
 
-	mu      sync.Mutex
-	claimed bool // this process has made a claim
+	mu   sync.Mutex
+	file string // of the known claim; "" until this process has made a claim
 }
 
 // Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same place, only one
@@ -74,15 +75,15 @@ func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 			return 0, 0, err
 		}
 		switch k := &c.known; {
-		case k.foreign() && (e.claimed || k.Machine != k.Self):
+		case k.foreign() && (e.file != "" || k.Machine != k.Self):
 			return 0, 0, c.other()
 		case c.stored != k.claim && k.Number > 0:
 			err = c.put(ctx)
 		case k.ID != e.id:
-			if k.Number == 0 {
+			if k.Number == 0 || k.Ended {
 				k.Place = e.place
 			}
-			e.claimed, err = true, c.take(ctx, e.id)
+			e.file, err = c.file, c.take(ctx, e.id)
 		case k.Place != e.place:
 			select {
 			case <-time.After(endpointPause):
@@ -99,6 +100,18 @@ func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 		}
 	}
 	return 0, 0, fmt.Errorf("%s does not keep the claim of the S3 endpoint: %w", e.t.Name, upstream.ErrUnavailable)
+}
+
+// End records that this process writes no more objects. Then the next start need not wait, even after a reboot.
+func (e *Endpoint) End() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c := &claims{file: e.file}
+	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id || c.known.Place != e.place {
+		return nil // this process has not had the target
+	}
+	c.known.Ended = true
+	return c.keep()
 }
 
 // UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
@@ -172,7 +185,7 @@ func (c *claims) get(ctx context.Context) error {
 func (c *claims) take(ctx context.Context, id string) error {
 	k := &c.known
 	k.claim = claim{Number: k.Number + 1, ID: id, Machine: k.Self, Host: c.t.m.Settings.Host}
-	k.First = cmp.Or(k.First, k.Number)
+	k.First, k.Ended = cmp.Or(k.First, k.Number), false
 	if err := c.keep(); err != nil {
 		return err
 	}

@@ -94,5 +94,9 @@ func testEndpointTerm(t *testing.T) {
 	expect("after the move", a, "refused")
 	must(lose(t.Context()))
 	expect("restart without a claim", anna.Endpoint("here"), "refused")
-	expect("reboot", ben.Endpoint("later"), "5 7 20s")
+	b = ben.Endpoint("later")
+	expect("power cut", b, "5 7 20s")
+	must(b.End())
+	expect("reboot", ben.Endpoint("still later"), "5 8 0s")
+	expect("second power cut", ben.Endpoint("last"), "5 9 20s")
 }

@@ -21,6 +21,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
 	"coffer/internal/telemetry"
@@ -54,6 +55,7 @@ type endpoint struct {
 	*proxy.Proxy
 	settings config.Gateway // without Keys, which may change while the endpoint runs
 	target   config.Target
+	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
 }
 
@@ -62,7 +64,7 @@ func (g *gateway) problems() (all []daemon.Problem) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	add := func(kind, general string, detail any, do string) {
-		all = append(all, daemon.Problem{Kind: kind, Text: fmt.Sprint(general, ": ", detail), General: general, Hint: do})
+		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)), General: general, Hint: do})
 	}
 	if g.fault != nil {
 		add("gateway", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
@@ -77,7 +79,7 @@ func (g *gateway) problems() (all []daemon.Problem) {
 		if len(lost) > 1 {
 			first += " and others"
 		}
-		add("objects", "objects of the S3 endpoint are lost or damaged", first, "coffer check --quick")
+		add("objects", "objects of the S3 endpoint are lost or damaged", first, "To list them: coffer check --quick")
 	}
 	return all
 }
@@ -165,8 +167,9 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 	if !ok {
 		return errors.New("the S3 gateway needs a folder or an S3 bucket as its target")
 	}
+	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: bucket, Keys: g.repo, Term: g.term(target.Endpoint(place(c.StateDir))), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
+		Bucket: bucket, Keys: g.repo, Term: g.term(e.claim), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
 		Region: e.settings.Region, Log: g.log, Metrics: &g.metrics,
 	})
 	return err
@@ -246,7 +249,11 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 		return s.Run(ctx, l)
 	})
 	parts.Go(func() error { return e.Run(life) })
-	return parts.Wait()
+	err := parts.Wait()
+	if failed := e.claim.End(); failed != nil {
+		g.log.Warn("the next start of the S3 endpoint may wait", zap.Error(failed))
+	}
+	return err
 }
 
 // current returns the endpoint, or an error if it is off.

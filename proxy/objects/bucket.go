@@ -25,25 +25,28 @@ func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { retu
 
 // CreateBucket creates a bucket, or returns ErrBucketExists.
 func (s *Store) CreateBucket(ctx context.Context, name string, b *index.Bucket) error {
-	if err := s.settleKey(ctx, name, ""); err != nil { // an unfinished removal may have succeeded
-		return err
-	}
-	unlock, err := s.lockKey(ctx, name, "")
+	return s.withBucket(ctx, name, func(at location, old *index.Bucket) error {
+		if old != nil {
+			return ErrBucketExists
+		}
+		b.Created = s.now().UnixNano()
+		return s.putBucket(ctx, at, b)
+	})
+}
+
+// withBucket calls do while nobody else changes the settings of a bucket. b is nil if there is no such bucket.
+func (s *Store) withBucket(ctx context.Context, name string, do func(at location, b *index.Bucket) error) error {
+	at, err := s.locate(name, "", "")
 	if err != nil {
 		return err
 	}
-	defer unlock()
-	if _, err := s.ix.Bucket(name); !errors.Is(err, index.ErrNoBucket) {
-		if err == nil {
-			err = ErrBucketExists
+	return s.locked(ctx, at, func() error {
+		b, err := s.ix.Bucket(name)
+		if err != nil && !errors.Is(err, index.ErrNoBucket) {
+			return err
 		}
-		return err
-	}
-	if err := s.checkLock(ctx, b); err != nil {
-		return err
-	}
-	b.Created = s.now().UnixNano()
-	return s.putBucket(ctx, name, b)
+		return do(at, b)
+	})
 }
 
 // checkLock returns ErrCannotLock if b has object lock and the storage cannot enforce it.
@@ -64,28 +67,20 @@ func (s *Store) checkLock(ctx context.Context, b *index.Bucket) error {
 
 // ChangeBucket calls change to alter the settings of a bucket, and stores them.
 func (s *Store) ChangeBucket(ctx context.Context, name string, change func(*index.Bucket) error) error {
-	unlock, err := s.lockKey(ctx, name, "")
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	b, err := s.ix.Bucket(name)
-	if err != nil {
-		return err
-	}
-	if err := change(b); err != nil {
-		return err
-	}
-	if err := s.checkLock(ctx, b); err != nil {
-		return err
-	}
-	return s.putBucket(ctx, name, b)
+	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+		if b == nil {
+			return index.ErrNoBucket
+		}
+		if err := change(b); err != nil {
+			return err
+		}
+		return s.putBucket(ctx, at, b)
+	})
 }
 
 // putBucket stores the settings of a bucket. The caller holds its lock.
-func (s *Store) putBucket(ctx context.Context, name string, b *index.Bucket) error {
-	at, err := s.locate(name, "", "")
-	if err != nil {
+func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
+	if err := s.checkLock(ctx, b); err != nil {
 		return err
 	}
 	if b.Generation, err = s.ix.Next(); err != nil {
@@ -102,7 +97,7 @@ func (s *Store) putBucket(ctx context.Context, name string, b *index.Bucket) err
 	return s.write(ctx, at, false, func(ctx context.Context) error {
 		_, err := s.storage.Put(ctx, at.name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
-	}, func(c *index.Change) { c.PutBucket(name, b) })
+	}, func(c *index.Change) { c.PutBucket(at.bucket, b) })
 }
 
 // readBucket reads the settings of a bucket from the storage.
@@ -129,27 +124,23 @@ func (s *Store) readBucket(ctx context.Context, name string) (*index.Bucket, err
 
 // DeleteBucket deletes an empty bucket and its unfinished uploads.
 func (s *Store) DeleteBucket(ctx context.Context, name string) error {
-	unlock, err := s.lockKey(ctx, name, "")
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	b, err := s.ix.Bucket(name)
-	if err != nil {
-		return err
-	}
-	if err := s.checkEmpty(name); err != nil { // refuse early, without waiting for writers
-		return err
-	}
-	if err := s.removeBucket(ctx, name, b); err != nil {
-		return err
-	}
-	// Do this without the lock of removeBucket: a client that completes an upload holds the lock of the upload while it
-	// waits for the lock of the bucket.
-	if err := s.endUploads(ctx, func(bucket string, _ *index.Upload) bool { return bucket == name }); err != nil {
-		s.log.Warn("uploads of a deleted bucket will be removed later", zap.Error(err))
-	}
-	return nil
+	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+		if b == nil {
+			return index.ErrNoBucket
+		}
+		if err := s.checkEmpty(name); err != nil { // refuse early, without waiting for writers
+			return err
+		}
+		if err := s.removeBucket(ctx, at, b); err != nil {
+			return err
+		}
+		// Do this without the lock of removeBucket: a client that completes an upload holds the lock of the upload while it
+		// waits for the lock of the bucket.
+		if err := s.endUploads(ctx, func(bucket string, _ *index.Upload) bool { return bucket == name }); err != nil {
+			s.log.Warn("uploads of a deleted bucket will be removed later", zap.Error(err))
+		}
+		return nil
+	})
 }
 
 func (s *Store) checkEmpty(bucket string) error {
@@ -161,21 +152,17 @@ func (s *Store) checkEmpty(bucket string) error {
 }
 
 // removeBucket waits until nobody writes into the bucket, and removes it if it is empty.
-func (s *Store) removeBucket(ctx context.Context, name string, b *index.Bucket) error {
-	l := s.bucketLock(name)
+func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) error {
+	l := s.bucketLock(at.bucket)
 	l.Lock()
 	defer l.Unlock()
-	if err := s.checkEmpty(name); err != nil {
-		return err
-	}
-	at, err := s.locate(name, "", "")
-	if err != nil {
+	if err := s.checkEmpty(at.bucket); err != nil {
 		return err
 	}
 	return s.write(ctx, at, true, func(ctx context.Context) error {
 		return s.storage.Delete(ctx, at.name)
 	}, func(c *index.Change) {
-		c.DropBucket(name)
+		c.DropBucket(at.bucket)
 		s.bury(c, at, b.Generation, true)
 	})
 }

@@ -15,8 +15,6 @@ import (
 	"coffer/upstream"
 )
 
-const parallelCompare = 16
-
 // Compare compares the whole index with the storage, as [Store.learn] describes. With read, it also verifies the
 // content of all objects. It writes the settings of a bucket again if the storage has lost them.
 func (s *Store) Compare(ctx context.Context, read bool) error {
@@ -27,7 +25,7 @@ func (s *Store) Compare(ctx context.Context, read bool) error {
 func (s *Store) compare(ctx context.Context, how look) error {
 	start, seed := time.Now(), maphash.MakeSeed()
 	hash := func(name, stamp string) uint64 { return maphash.Comparable(seed, [2]string{name, stamp}) }
-	sound := make(map[uint64]bool) // versions in the index, and whether they are known to be sound
+	sound := make(map[uint64]bool) // versions that the listing has not shown yet; true if they need no request
 	versions := func(fn func(location, *index.Object, uint64) error) error {
 		return s.ix.EachObject(func(bucket, key string, o *index.Object) error {
 			at, err := s.locate(bucket, key, o.Version)
@@ -55,8 +53,7 @@ func (s *Store) compare(ctx context.Context, how look) error {
 			at, err := s.parseName(ctx, info.Name)
 			if IsForeign(err) || errors.Is(err, upstream.ErrNotExist) {
 				return nil // a damaged version with a long name is found below
-			}
-			if err != nil {
+			} else if err != nil {
 				return err
 			}
 			delete(sound, h)
@@ -91,7 +88,7 @@ func (s *Store) parallel(ctx context.Context, failed error, each func(learn func
 		return failed
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(parallelCompare)
+	g.SetLimit(16)
 	err := each(func(at location, how look) error {
 		g.Go(func() error { return s.locked(ctx, at, func() error { return s.learn(ctx, at, how) }) })
 		return context.Cause(ctx)
@@ -108,15 +105,14 @@ func (s *Store) mendBuckets(ctx context.Context, how look) error {
 	var names []string
 	err := s.ix.Buckets(func(name string, _ *index.Bucket) bool { names = append(names, name); return true })
 	for _, name := range names {
-		at, bad := s.locate(name, "", "")
-		err = errors.Join(err, bad, s.locked(ctx, at, func() error {
+		err = errors.Join(err, s.withBucket(ctx, name, func(at location, _ *index.Bucket) error {
 			empty, err := s.ix.Empty(name)
 			if err != nil {
 				return err
 			}
 			lost, err := s.learnBucket(ctx, at, look{takeover: how.takeover && empty})
 			if lost != nil {
-				err = s.putBucket(ctx, name, lost)
+				err = s.putBucket(ctx, at, lost)
 			}
 			return err
 		}))

@@ -47,7 +47,7 @@ func (s *Store) learn(ctx context.Context, at location, how look) (err error) {
 	}
 	stored, parts, err := s.inspect(ctx, at, known, how.size)
 	if err == nil && (known == nil || stored.Newer(known)) {
-		if ok, err := s.newerThanDeletion(at, stored.Generation); err != nil || !ok {
+		if deleted, err := s.ix.Deletion(at.Name()); err != nil || stored.Generation <= deleted {
 			return err
 		}
 		s.ix.Seen(max(stored.Generation, stored.Envelope))
@@ -100,15 +100,11 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 // bury records that the version with this generation is gone. If the deletion is sure, no earlier write may come back,
 // not even a failed one. Otherwise, the storage may only have hidden this version, so it may come back.
 func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool) {
-	if generation--; sure {
-		generation = s.ix.Last()
+	upTo := generation - 1
+	if sure {
+		upTo = s.ix.Last()
 	}
-	c.PutDeletion(at.Name(), generation)
-}
-
-func (s *Store) newerThanDeletion(at location, generation uint64) (bool, error) {
-	deleted, err := s.ix.Deletion(at.Name())
-	return generation > deleted, err
+	c.PutDeletion(at.Name(), upTo)
 }
 
 // learnBucket is like learn, for the settings of a bucket. It returns the settings in the index if they are lost.
@@ -130,7 +126,7 @@ func (s *Store) learnBucket(ctx context.Context, at location, how look) (lost *i
 	case err != nil || known != nil && stored.Generation < known.Generation:
 		return known, nil
 	}
-	if ok, err := s.newerThanDeletion(at, stored.Generation); err != nil || !ok {
+	if deleted, err := s.ix.Deletion(at.Name()); err != nil || stored.Generation <= deleted {
 		return nil, err
 	}
 	s.ix.Seen(stored.Generation)

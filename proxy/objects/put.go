@@ -70,13 +70,6 @@ type Write struct {
 // same if the write is repeated, because the client may already know it.
 func (w *Write) Version() string { return w.version }
 
-func (w *Write) check(newest *index.Object) error {
-	if w.Check == nil {
-		return nil
-	}
-	return w.Check(newest)
-}
-
 // Begin prepares a write. It fails if there is no such bucket.
 func (s *Store) Begin(ctx context.Context, w *Write) error {
 	if err := s.settleKey(ctx, w.Bucket, ""); err != nil { // an unfinished removal of the bucket may have succeeded
@@ -210,12 +203,7 @@ func sealedBy(o *index.Object, w *seal.Writer, size int64) {
 // the previous null version.
 func (s *Store) replace(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
 	defer s.keepBucket(w.Bucket)()
-	unlock, err := s.lockKey(ctx, w.Bucket, w.Key)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	return s.replaceLocked(ctx, w, at, o, parts, do)
+	return s.locked(ctx, at, func() error { return s.replaceLocked(ctx, w, at, o, parts, do) })
 }
 
 func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
@@ -227,10 +215,10 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 		return err
 	}
 	newest, err := s.ix.Newest(w.Bucket, w.Key)
-	if err != nil {
-		return err
+	if err == nil && w.Check != nil {
+		err = w.Check(newest)
 	}
-	if err := w.check(newest); err != nil {
+	if err != nil {
 		return err
 	}
 	old := newest

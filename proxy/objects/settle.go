@@ -78,10 +78,6 @@ func (s *Store) settleKey(ctx context.Context, bucket, key string) error {
 	return s.settleSome(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
 }
 
-func (s *Store) settleAll(ctx context.Context) error {
-	return s.settleSome(ctx, func(index.Intent) bool { return true })
-}
-
 // settleListing settles the unfinished writes of a bucket before it is listed. If the storage does not answer, the
 // listing ignores these writes. This is correct, because no client was told that they succeeded.
 func (s *Store) settleListing(ctx context.Context, bucket string) error {

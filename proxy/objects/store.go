@@ -150,7 +150,7 @@ func (s *Store) Close() error { return s.ix.Close() }
 // Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads. In
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
-	err := errors.Join(s.settleAll(ctx), s.expireUploads(ctx))
+	err := errors.Join(s.settleSome(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
 	if now := s.now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
 		daily := errors.Join(s.Compare(ctx, false), s.sweepUploads(ctx))
 		if err, s.tidied = errors.Join(err, daily), now; daily != nil {
