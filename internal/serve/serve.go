@@ -1,5 +1,5 @@
-// Package serve runs all HTTP servers of coffer. They have the same limits against slow and greedy clients, and wait for
-// running requests when they stop.
+// Package serve runs all HTTP servers of coffer. They have the same limits against slow and greedy clients, and wait
+// for running requests when they stop.
 package serve
 
 import (

@@ -74,7 +74,8 @@ func (s *testStore) in(dir string, first, number uint64) {
 	s.reopen(false)
 }
 
-// A comparison finds objects that are missing, older or damaged. They stay lost until they are back, replaced or given up.
+// A comparison finds objects that are missing, older or damaged. They stay lost until they are back, replaced or
+// given up.
 func TestLost(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")

@@ -17,7 +17,7 @@ const (
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
-// write changes the stored object at a location, or deletes it. It records the intent and calls do. Then it calls keep, which adds the
+// write changes or deletes a stored object. It records the intent and calls do. Then it calls keep, which adds the
 // result to a change of the index, and commits this change. The caller holds the lock of the key and has called settle.
 // Once do has returned nil, the result is committed even if the client is gone.
 func (s *Store) write(ctx context.Context, at location, isDelete bool, do func(context.Context) error, keep func(*index.Change)) error {

@@ -12,8 +12,8 @@ import (
 // termTime is the time after which the store asks again whether another gateway has written to the storage.
 const termTime = 5 * time.Second
 
-// termBits is the number of bits in a generation below the number of its term. So a gateway uses higher generations than
-// all gateways before it, even if it cannot see their objects.
+// termBits is the number of bits in a generation below the number of its term. So a gateway uses higher generations
+// than all gateways before it, even if it cannot see their objects.
 const termBits = 40
 
 // ErrTerm means that another gateway has written to the storage. Open the store again.
