@@ -23,7 +23,8 @@ const commandTime = time.Hour
 // backup.
 func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 	return backup.BackupOptions{
-		Source: f.Name, Paths: []string{f.Path}, Host: m.Settings.Host, Exclude: f.Exclude, Private: m.Settings.Private(f.Path),
+		Source: f.Name, Paths: []string{f.Path}, Host: m.Settings.Host, Exclude: f.Exclude,
+		Private:       append(m.Settings.Private(f.Path), m.withoutDumped(f.Path)...),
 		ExcludeLarger: int64(f.ExcludeLarger), ExcludeCaches: f.ExcludeCaches, OneFileSystem: f.OneFileSystem,
 		AllowUnmounted: f.AllowUnmounted, SkipUnchanged: true,
 	}
@@ -96,6 +97,7 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 	if err := t.m.Settings.Apart(f.Path); err != nil {
 		return nil, r, err
 	}
+	t.m.copyUndumped(ctx, repo, f.Path, &o)
 	return repo.Backup(ctx, o)
 }
 

@@ -24,7 +24,7 @@ const stopTime = 10 * time.Second
 // RunShell runs a command line from the settings in a shell, for at most an hour. If username is empty, the command
 // runs as the current user.
 func RunShell(ctx context.Context, username, line string) error {
-	if err := run(ctx, username, append(slices.Clone(shell), line), io.Discard); err != nil {
+	if err := run(ctx, username, append(slices.Clone(shell), line), nil, io.Discard); err != nil {
 		return fmt.Errorf("%s: %w", line, err)
 	}
 	return nil
@@ -41,7 +41,7 @@ func readOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	defer out.Close()
 	running.Go(func() {
 		var printed database.Output
-		err := run(ctx, f.User, f.Command, io.MultiWriter(in, &printed))
+		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
 		if err = cmp.Or(err, printed.Err()); err != nil {
 			err = fmt.Errorf("nothing was saved, because %s failed: %w", f.Command[0], err)
 		}
@@ -50,7 +50,7 @@ func readOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	return read(out)
 }
 
-func run(ctx context.Context, username string, args []string, out io.Writer) error {
+func run(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTime)
 	defer cancel()
 	cmd, err := prepare(ctx, username, args)
@@ -58,7 +58,7 @@ func run(ctx context.Context, username string, args []string, out io.Writer) err
 		return err
 	}
 	var stderr tail
-	cmd.Stdout, cmd.Stderr = out, &stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w%s", err, stderr.text())
 	}
@@ -80,7 +80,11 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 		if username != "" {
 			run = append(run, "--uid="+username)
 		}
-		args = append(append(run, "--"), args...)
+		run = append(run, "--", args[0])
+		for _, arg := range args[1:] {
+			run = append(run, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
+		}
+		args = run
 	} else if username != "" {
 		args = append([]string{"runuser", "-u", username, "--"}, args...)
 		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment

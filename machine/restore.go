@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -118,8 +119,8 @@ func (h *History) restoreBucket(ctx context.Context, f config.Folder, v Version,
 // spare makes [RestoreOptions.Exact] keep the files that backups leave out.
 func (m *Machine) spare(r *backup.RestoreOptions, top string) {
 	for _, f := range m.Settings.Folders {
-		if at, ok := config.Within(f.Path, top); ok {
-			rules := ignore.Folder(f.Path, f.Exclude)
+		if at, ok := config.Within(f.Path, top); ok && len(f.Command) == 0 {
+			rules := ignore.Folder(f.Path, slices.Concat(f.Exclude, m.withoutDumped(f.Path)))
 			r.SpareCaches = f.ExcludeCaches
 			r.Spare = func(name string, dir bool, size int64) bool {
 				return rules.Match(path.Join(at, name), dir) || f.ExcludeLarger > 0 && size > int64(f.ExcludeLarger)

@@ -24,6 +24,7 @@ func settings(c, running *config.User, repo *repository, log *zap.Logger) daemon
 		s.Targets = append(s.Targets, daemon.Target{Name: t.Name, Kind: kinds[t.Kind()], Address: t.Address(), Disk: t.Disk, Network: t.URL != ""})
 	}
 	u := upkeep.Config{Open: repo.open, Host: c.Host, Dir: filepath.Join(c.CacheDir, "rehearsal"), Log: log.Named("upkeep"), Keep: machine.Keep(c.Keep),
+		Dumps: repo.machine().Rehearsals(),
 		Clean: time.Duration(c.Maintenance.Prune), Check: time.Duration(c.Maintenance.Check), Rehearse: time.Duration(c.Maintenance.Rehearse)}
 	for _, f := range c.Folders {
 		o := repo.machine().BackupOptions(f)

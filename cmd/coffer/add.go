@@ -28,6 +28,9 @@ func (a *app) addCommand() *cobra.Command {
 		Short: "Back up another folder, or a command's output",
 		Long: `Add backs up another folder or file from now on.
 
+It also saves what the apps in the folder store: the volumes of Docker projects, and a dump of
+each running PostgreSQL, MariaDB or MySQL server. Add the folder again to find new ones.
+
 With --as, it backs up what a command prints, such as a database dump. The output appears
 in the backups as the file --as PATH. If the command fails, prints nothing or prints only the
 beginning of a dump, the last version stays, and "coffer status" says why. A command may take
@@ -51,7 +54,8 @@ an hour.`,
 // added is the output of "add" with --json.
 type added struct {
 	Folder string    `json:"folder"`
-	Next   time.Time `json:"next,omitzero"` // absent if backups follow changes
+	Next   time.Time `json:"next,omitzero"`  // absent if backups follow changes
+	Apps   []string  `json:"apps,omitempty"` // dumps and further folders of the apps in Folder
 }
 
 func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *addFlags) error {
@@ -73,16 +77,21 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 			return err
 		}
 	}
-	if slices.ContainsFunc(m.Settings.Folders, func(o config.Folder) bool { return o.Path == absolute(folder.Path) }) {
-		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
-	}
-	next := *m.Settings
-	next.Folders = append(slices.Clone(next.Folders), folder)
-	complete, err := next.Completed("/")
-	if err != nil { // before the command runs, which may take an hour
+	alone := *m.Settings
+	alone.Folders = []config.Folder{folder}
+	complete, err := alone.Completed("/")
+	if err != nil { // before the commands run, which may take an hour
 		return wrongArgument(err)
 	}
-	used := complete.Folders[len(complete.Folders)-1]
+	used := complete.Folders[0]
+	all, done := alone.Folders, []string(nil)
+	if len(folder.Command) == 0 && folder.Before == "" { // otherwise, the user looks after the apps
+		all, done = a.withApps(ctx, m, folder)
+	}
+	all = slices.DeleteFunc(all, func(f config.Folder) bool { _, err := folderAt(m.Settings, f.Path); return err == nil })
+	if len(all) == 0 {
+		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
+	}
 	if len(folder.Command) > 0 {
 		size, took, err := machine.TryCommand(ctx, folder)
 		if err != nil {
@@ -90,15 +99,24 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		}
 		a.printText("✓ Tried it: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
-	if err := config.Add(a.configFile, &config.User{Folders: []config.Folder{folder}}); err != nil {
+	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
 		return err
 	}
-	a.noteOverlap(m.Settings, used)
 	answer := added{Folder: used.Name, Next: machine.NextRun(used, time.Now())}
-	if answer.Next.IsZero() {
-		a.printText("✓ %s is backed up from now on.", answer.Folder)
-	} else {
-		a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(answer.Next), shellPath(used.Path))
+	if all[0].Path == folder.Path {
+		a.noteOverlap(m.Settings, used)
+		if answer.Next.IsZero() {
+			a.printText("✓ %s is backed up from now on.", answer.Folder)
+		} else {
+			a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(answer.Next), shellPath(used.Path))
+		}
+		all = all[1:]
+	}
+	for _, f := range all {
+		answer.Apps = append(answer.Apps, f.Path)
+	}
+	for _, text := range done {
+		a.printText("%s", text)
 	}
 	return errors.Join(a.applied(ctx, m.Settings), a.answer(answer))
 }

@@ -20,6 +20,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/database"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -363,6 +364,10 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 	for _, folder := range m.Settings.Folders {
 		if folder.Bucket != "" { // only the service can restore a bucket
 			a.printText("  The bucket %q is as the S3 endpoint left it. To get missing objects back: coffer restore %s", folder.Bucket, folder.Path)
+			continue
+		}
+		if _, isDump := database.Of(folder); isDump {
+			defer a.noteLoad(ctx, m, h, folder.Path, time.Time{})
 			continue
 		}
 		if len(folder.Command) > 0 { // the file was never on a disk

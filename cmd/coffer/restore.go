@@ -97,6 +97,9 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 		o.Progress = meter.update
 		r, err := h.Restore(ctx, o)
 		meter.stop()
+		if o.To == "" {
+			defer a.noteLoad(ctx, m, h, p, o.At) // also after an error, because the backups may have only the dump
+		}
 		if errors.Is(err, backup.ErrNeverSaved) { // the other paths must come back nevertheless
 			all = append(all, machine.Restored{Path: p, Failed: []backup.FileError{{Path: p, Err: backup.ErrNeverSaved.Error()}}})
 			continue

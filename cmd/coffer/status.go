@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 	} else {
 		s.Findings = append(m.KeyFindings(), m.SameDisk()...)
 	}
+	s.Findings = append(s.Findings, m.Undumped(ctx)...)
 	if forBug {
 		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))
 		return err
@@ -139,7 +141,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 			fmt.Fprintf(t, "  %s\t%s\n", x.Name, x.Kind())
 		}
 	}
-	printFindings(t, append(s.problems(), s.Findings...))
+	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
 	return t.Flush()
 }
 
@@ -155,6 +157,24 @@ func (s *status) problems() (rest []machine.Finding) {
 		}
 	}
 	return rest
+}
+
+// rehearsed returns what the last rehearsals found out about dumps.
+func (s *status) rehearsed() (all []machine.Finding) {
+	for _, t := range cmp.Or(s.Service, new(daemon.Status)).Targets {
+		for _, x := range t.Tasks {
+			for _, line := range strings.Split(x.Result, "\n")[1:] {
+				f := machine.Finding{State: "ok", Text: line}
+				if strings.Contains(line, " was not loaded: ") {
+					f.State = "warning"
+				}
+				if x.Error == "" && !slices.Contains(all, f) {
+					all = append(all, f)
+				}
+			}
+		}
+	}
+	return all
 }
 
 func printFindings(w io.Writer, all []machine.Finding) {

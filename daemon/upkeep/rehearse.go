@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/human"
+	"coffer/machine/database"
 )
 
 // Limits of one rehearsal.
@@ -33,7 +35,8 @@ type sample struct {
 }
 
 // rehearse restores some files of the newest backup of each folder, and compares them with
-// the backup. It also compares them with the files on this machine that have not changed.
+// the backup. It also compares them with the files on this machine that have not changed. Each dump adds a line to
+// the result.
 func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
 	all, err := repo.Snapshots(ctx)
 	if err != nil && len(all) == 0 { // the check reports missing and damaged backups
@@ -49,7 +52,7 @@ func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string
 		return "", fmt.Errorf("deleting the last rehearsal: %w", err)
 	}
 	defer os.RemoveAll(c.Dir)
-	files, bad := 0, 0
+	files, bad, dumps := 0, 0, ""
 	for _, folder := range c.Folders {
 		s := newest[folder]
 		if s == nil || len(s.Paths) != 1 {
@@ -60,11 +63,51 @@ func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string
 			return "", fmt.Errorf("rehearsing a restore of %s: %w", folder, err)
 		}
 		files, bad = files+n, bad+wrong
+		if c.Dumps[folder] != nil && s.File() != "" {
+			result, err := c.rehearseDump(ctx, repo, s)
+			if err != nil {
+				return "", err
+			}
+			dumps += "\n" + result
+		}
 	}
 	if bad > 0 {
 		return "", damage(fmt.Errorf("%d of %d rehearsed files were wrong", bad, files), "Look at everything: coffer check")
 	}
-	return fmt.Sprintf("Restore rehearsed: %d of %s were right", files, human.Count(files, "file")), nil
+	return fmt.Sprintf("Restore rehearsed: %d of %s were right", files, human.Count(files, "file")) + dumps, nil
+}
+
+// rehearseDump loads a dump into an empty server. If no such server can be started, the result says why.
+func (c *Config) rehearseDump(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) (string, error) {
+	file, err := repo.ReadFile(ctx, s, s.File())
+	if err != nil {
+		return "", err
+	}
+	dump := &firstError{r: file}
+	result, err := c.Dumps[s.Source](ctx, dump, file.Size())
+	switch {
+	case dump.err != nil || ctx.Err() != nil:
+		return "", fmt.Errorf("reading %s: %w", s.Source, cmp.Or(ctx.Err(), dump.err))
+	case errors.Is(err, database.ErrRefused):
+		return "", damage(fmt.Errorf("%s: %w", s.Source, err), "Look at it: coffer restore "+human.ShellWord(s.Source)+" --to - | less")
+	case err != nil:
+		return fmt.Sprintf("%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " ")), nil
+	}
+	return result, nil
+}
+
+// firstError remembers why a reader has failed.
+type firstError struct {
+	r   io.Reader
+	err error
+}
+
+func (f *firstError) Read(b []byte) (int, error) {
+	n, err := f.r.Read(b)
+	if err != io.EOF {
+		f.err = cmp.Or(f.err, err)
+	}
+	return n, err
 }
 
 // rehearseFolder restores random files of s. It returns their number, and how many are wrong.

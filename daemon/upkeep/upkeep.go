@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -27,6 +28,10 @@ type Config struct {
 	Folders []string                                                       // names of the folders to maintain
 	Keep    backup.Keep                                                    // the zero value keeps all backups
 	Dir     string                                                         // required: private folder for rehearsals, deleted afterwards
+
+	// Dumps contains, by folder, a function that loads a dump into an empty server. It returns [database.ErrRefused] for
+	// a bad dump.
+	Dumps map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error)
 
 	Clean, Check, Rehearse time.Duration // intervals; 0 or less: never
 

@@ -25,8 +25,13 @@ func (u *User) Own() []string {
 // Private returns patterns for a backup of path. They exclude the folders of [User.Own] and the paths in others,
 // because each backup changes these files, and this would cause the next backup. No pattern of the user can include
 // them again.
-func (u *User) Private(path string, others ...string) (patterns []string) {
-	for _, own := range append(u.Own(), others...) {
+func (u *User) Private(path string, others ...string) []string {
+	return Patterns(path, append(u.Own(), others...)...)
+}
+
+// Patterns returns the patterns that leave other paths out of a backup of path.
+func Patterns(path string, others ...string) (patterns []string) {
+	for _, own := range others {
 		if rel, ok := Within(path, own); ok && rel != "." {
 			patterns = append(patterns, "/"+strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `).Replace(rel))
 		}

@@ -43,9 +43,12 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// program returns the path of a program.
+// program returns the path of one of coffer's programs, or the name of another program.
 func program(t testing.TB, name string) string {
 	t.Helper()
+	if !strings.HasPrefix(name, "coffer") {
+		return name
+	}
 	if err := buildOnce(); err != nil {
 		t.Fatal(err)
 	}
@@ -82,12 +85,7 @@ func (m *machine) run(name string, args ...string) (stdout, stderr string, code 
 // pipe runs a program that reads input.
 func (m *machine) pipe(input, name string, args ...string) (stdout, stderr string, code int) {
 	m.t.Helper()
-	path := name
-	switch name {
-	case "coffer", "cofferd", "coffer-restore", "coffer-vault":
-		path = program(m.t, name)
-	}
-	cmd := exec.CommandContext(m.t.Context(), path, args...)
+	cmd := exec.CommandContext(m.t.Context(), program(m.t, name), args...)
 	cmd.Env = m.env
 	cmd.Dir = m.home
 	var out, errOut bytes.Buffer

@@ -1,0 +1,142 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/ignore"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine/database"
+)
+
+// askTime is how long Docker and database servers may take to say what they store.
+const askTime = time.Minute
+
+// output implements [database.Run].
+func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
+	var out strings.Builder
+	err := run(ctx, username, args, in, &out)
+	return strings.TrimSpace(out.String()), err
+}
+
+// Volume is a folder in which a Docker project stores files.
+type Volume struct{ Project, Path string }
+
+// Apps returns what the apps in a folder store, and what is not backed up yet: the folders of Docker projects outside
+// dir, and running database servers. err says why Docker could not be asked.
+func (m *Machine) Apps(ctx context.Context, dir string) (volumes []Volume, servers []database.Server, err error) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	places := []string{dir}
+	inPlaces := func(p string) bool {
+		return slices.ContainsFunc(places, func(place string) bool { _, in := config.Within(place, p); return in })
+	}
+	containers, err := database.Containers(ctx, output)
+	for _, c := range containers {
+		project, at := c.Project()
+		if _, in := config.Within(dir, at); at == "" || !in {
+			continue
+		}
+		for _, p := range c.Folders() {
+			if !inPlaces(p) && m.copier(p) == nil {
+				volumes = append(volumes, Volume{project, p})
+			}
+			places = append(places, p)
+		}
+	}
+	return volumes, database.Find(ctx, output, func(p string) bool { return inPlaces(p) && !m.hasDump(p) }), err
+}
+
+// copier returns a folder of the settings whose backups contain a directory, or nil.
+func (m *Machine) copier(dir string) *config.Folder {
+	for _, f := range m.Settings.Folders {
+		at, in := config.Within(f.Path, dir)
+		for rules := ignore.Folder(f.Path, f.Exclude); in && at != "."; at = path.Dir(at) {
+			in = !rules.Match(at, true)
+		}
+		if in && len(f.Command) == 0 && f.Bucket == "" {
+			return &f
+		}
+	}
+	return nil
+}
+
+func (m *Machine) hasDump(dir string) bool {
+	return slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
+}
+
+// Undumped warns of running database servers whose files are backed up without a dump. It ignores servers that coffer
+// cannot reach, because many desktop programs run their own as a cache. It also ignores folders with a command that may
+// stop the server.
+func (m *Machine) Undumped(ctx context.Context) (all []Finding) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	for _, s := range database.Find(ctx, output, func(p string) bool { f := m.copier(p); return f != nil && f.Before == "" && !m.hasDump(p) }) {
+		if s.Err == nil {
+			all = append(all, Finding{"database", "warning", fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name),
+				"Save a dump: " + Sudo() + "coffer add " + human.ShellWord(s.Dir)})
+		}
+	}
+	return all
+}
+
+// dumped returns the patterns that leave database servers out of the backup of a folder, by the names of their dumps.
+// They also leave out a file at the path of a dump, because an old restored dump would hide the newer ones.
+func (m *Machine) dumped(folder string) map[string][]string {
+	all := make(map[string][]string)
+	for _, f := range m.Settings.Folders {
+		if s, ok := database.Of(f); ok && s.Exists() {
+			if patterns := config.Patterns(folder, s.Dir, f.Path); len(patterns) > 0 {
+				all[f.Name] = patterns
+			}
+		}
+	}
+	return all
+}
+
+// withoutDumped returns all patterns of [Machine.dumped].
+func (m *Machine) withoutDumped(folder string) []string {
+	return slices.Concat(slices.SortedFunc(maps.Values(m.dumped(folder)), slices.Compare)...)
+}
+
+// copyUndumped lets a backup contain the files of a database server until the repository has a dump of it.
+func (m *Machine) copyUndumped(ctx context.Context, repo *backup.Repo, folder string, o *backup.BackupOptions) {
+	for name, patterns := range m.dumped(folder) {
+		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
+		if !slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == name }) {
+			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
+		}
+	}
+}
+
+// Rehearsals returns the functions that load dumps into empty servers, by the names of the dumps. See
+// [database.Server.Rehearse] for their errors.
+func (m *Machine) Rehearsals() map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error) {
+	all := make(map[string]func(context.Context, io.Reader, int64) (string, error))
+	for _, f := range m.Settings.Folders {
+		if s, ok := database.Of(f); ok {
+			all[f.Name] = func(ctx context.Context, dump io.Reader, size int64) (string, error) {
+				n, err := s.Rehearse(ctx, output, dump, size)
+				return fmt.Sprintf("An empty %s server loaded %s from %s", s.Name, human.Count(n, "table"), f.Name), err
+			}
+		}
+	}
+	return all
+}
+
+// Sudo returns "sudo " if this process was started with it. Commands that coffer suggests then need it, too.
+func Sudo() string {
+	if os.Getenv("SUDO_USER") != "" {
+		return "sudo "
+	}
+	return ""
+}
