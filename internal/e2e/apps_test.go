@@ -59,7 +59,7 @@ func (m *machine) background(as, command string) *daemon {
 
 // rehearse runs the weekly rehearsal in this process, because the service waits some minutes before its first task.
 func (m *machine) rehearse() (string, error) {
-	for _, v := range m.env {
+	for _, v := range append(m.env, "INVOCATION_ID=") {
 		name, value, _ := strings.Cut(v, "=")
 		m.t.Setenv(name, value)
 	}
