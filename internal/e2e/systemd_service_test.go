@@ -119,14 +119,14 @@ func usbBackups(b *booted, device string) {
 }
 
 // commands checks that the commands of a folder run outside the service's sandbox, where
-// NoNewPrivs would be 1, and that the machine stays awake meanwhile.
+// NoNewPrivs would be 1, that systemd leaves their variables alone, and that the machine stays awake meanwhile.
 func commands(b *booted) {
 	b.t.Helper()
 	said := b.desktop("alice", `mkdir wiki
 		coffer add wiki --before '[ -e ~/before ] && exit; grep NoNewPrivs /proc/self/status > ~/before; timeout 60 sh -c "until systemd-inhibit --list | grep coffer; do sleep 1; done" >> ~/before' --after 'echo after >> ~/before'
 		coffer backup wiki
 		cat before
-		coffer add --as /dumps/shop.sql -- bash -c 'id -un; grep NoNewPrivs /proc/self/status'
+		coffer add --as /dumps/shop.sql -- bash -c 'me=$(id -un); echo ${me}; grep NoNewPrivs /proc/self/status'
 		coffer backup /dumps/shop.sql
 		coffer restore /dumps/shop.sql --to -`)
 	for _, want := range []string{"NoNewPrivs:\t0\ncoffer", "sleep:idle A backup is running block", "after\n", "alice\nNoNewPrivs:\t0\n"} {
