@@ -71,6 +71,10 @@ type Target struct {
 	Address string // shown to the user
 	Disk    string // UUID of the file system; "": the target is not on an external disk
 	Network bool   // backups wait while the battery is low or the network is metered
+
+	// Of names another target. If it is set, this is a second entry for that target, which makes its first backups with
+	// a new key. Nobody waits for them, and the status shows them as a part of that target.
+	Of string
 }
 
 // Config describes a service.
@@ -250,7 +254,9 @@ func (d *Daemon) replace(s Settings) {
 			start(name, t.scheduler.run)
 			t.inspect()
 		}
-		t.scheduler.reload(s.Tasks)
+		if c.Of == "" {
+			t.scheduler.reload(s.Tasks)
+		}
 		now.targets = append(now.targets, t)
 	}
 	for _, c := range s.Folders {
@@ -278,6 +284,11 @@ func (d *Daemon) replace(s Settings) {
 	for name, p := range old.running {
 		if now.running[name] != p {
 			p.cancel()
+		}
+	}
+	for _, t := range old.targets {
+		if of := t.first(); of != t && !slices.Contains(now.targets, t) { // the last changes may have only the old key
+			of.catchUp(0)
 		}
 	}
 }
@@ -400,7 +411,7 @@ func (d *Daemon) choose(folders []string) ([]*job, error) {
 	var here, away []*job
 	for _, j := range now.jobs {
 		switch {
-		case len(folders) > 0 && !slices.Contains(folders, j.f.c.Name):
+		case len(folders) > 0 && !slices.Contains(folders, j.f.c.Name), j.t.c.Of != "":
 		case j.t.isHere() || j.t.c.Disk == "": // if a folder is missing, the backup reports it
 			here = append(here, j)
 		default:

@@ -266,7 +266,7 @@ func (j *job) saved() time.Time {
 }
 
 func (j *job) backup(ctx context.Context) {
-	defer j.t.work()()
+	defer j.t.first().work()()
 	j.mu.Lock()
 	long := j.long
 	j.mu.Unlock()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup"
@@ -70,6 +72,8 @@ type TargetStatus struct {
 	Size         int64 `json:"size,omitempty"`
 	Used         int64 `json:"used,omitempty"` // bytes that all backups use
 
+	NewKey string `json:"new_key,omitempty"` // progress of the first backups with a new key, as a text
+
 	Backups []BackupStatus `json:"backups"` // one for each folder
 	Tasks   []TaskStatus   `json:"tasks"`
 }
@@ -119,6 +123,10 @@ func (d *Daemon) Status() Status {
 		for _, j := range t.jobs() {
 			s.Backups = append(s.Backups, j.status(now))
 		}
+		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.c.Of }); i >= 0 {
+			st.Targets[i].NewKey = newKeyProgress(s.Backups, now)
+			continue
+		}
 		newest := time.Time{}
 		for i, b := range s.Backups {
 			if i == 0 || b.Saved.Before(s.Saved) {
@@ -139,6 +147,21 @@ func (d *Daemon) Status() Status {
 	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.c.clocks())
 	st.Headline = headline(&st, now)
 	return st
+}
+
+// newKeyProgress describes the first backups with a new key.
+func newKeyProgress(all []BackupStatus, now time.Time) string {
+	text := "waiting"
+	for _, b := range all {
+		if b.State == "running" {
+			h, _ := progressHeadline(b, now)
+			return strings.ToLower(h.Text[:1]) + strings.TrimSuffix(h.String()[1:], ".")
+		}
+		if b.Error != "" {
+			text = "failed: " + b.Error
+		}
+	}
+	return text
 }
 
 func (f *folder) status(jobs []*job) FolderStatus {

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,11 @@ func (t *target) isHere() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.here
+}
+
+// first returns the target whose second entry t is, or otherwise t.
+func (t *target) first() *target {
+	return cmp.Or(find(t.d.now.Load().targets, func(x *target) bool { return x.c.Name == t.c.Of }), t)
 }
 
 // jobs returns the jobs that back up to the target.

@@ -18,8 +18,11 @@ import (
 	"coffer/upstream"
 )
 
-// profileNames are the objects of a repository that contain its profile. Both have the same content.
-var profileNames = []string{"key.json", "key-2.json"}
+// ProfileName is the object of a repository that contains its profile.
+const ProfileName = "key.json"
+
+// profileNames contain the profile and a copy.
+var profileNames = []string{ProfileName, "key-2.json"}
 
 // maxProfile limits the size of a profile, in bytes.
 const maxProfile = 64 << 10

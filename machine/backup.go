@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,7 +14,6 @@ import (
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -34,7 +35,7 @@ func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 // mounted.
 func (m *Machine) targetIDs() (ids []string) {
 	for _, t := range m.targets {
-		if id := t.state().ID; id != (seal.StoreID{}) {
+		if id := t.state().ID; id != none {
 			ids = append(ids, id.String())
 		}
 	}
@@ -52,15 +53,49 @@ func Keep(k config.Keep) backup.Keep {
 // Backup saves a folder to the target. o comes from [Machine.BackupOptions]. The settings may name a command to run
 // before the backup, and one to run after it. If the first one fails, there is no backup. The second one always runs.
 func (t *Target) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
-	repo, err := t.Open(ctx)
+	return t.backupWith(ctx, f, o, false)
+}
+
+// BackupWithNewKey is like [Target.Backup], but uses the newest key even if the target still uses an older one.
+func (t *Target) BackupWithNewKey(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+	s, r, err := t.backupWith(ctx, f, o, true)
+	if err == nil {
+		err = t.SyncKey(ctx) // this may have been the last folder
+	}
+	return s, r, err
+}
+
+func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.BackupOptions, newKey bool) (s *backup.Snapshot, r backup.Report, err error) {
+	repos, err := t.Writable(ctx)
 	if err != nil {
-		return nil, backup.Report{}, err
+		return nil, r, err
 	}
-	if err := t.SyncKey(ctx); err != nil { // the paper key opens the backup without these files
-		t.m.options.Log.Warn("the files that describe the key are not up to date", zap.String("target", t.Name), zap.Error(err))
+	if err := t.SyncKey(ctx); err != nil && newKey {
+		return nil, r, err
+	} else if err != nil { // the paper key opens the backup without these files
+		t.m.options.Log.Warn("the files that describe the key are not up to date", zap.Error(err))
 	}
-	s, r, err := t.backup(ctx, repo, f, o)
-	if err == nil { // after an error, do not write there: the folder may be the mount point of an unplugged disk
+	state, i := t.state(), 0
+	if newKey && state.NoRoom {
+		return nil, r, fmt.Errorf("%s has no room for backups with the new key: %w", t.Name, upstream.ErrFull)
+	}
+	if !newKey { // if the repository is unknown here, another process has just switched to an even newer key
+		i = max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.id == state.Using }))
+	}
+	if o.SkipUnchanged && len(repos) > i+1 { // the last backup must not have an older key, or a restore doubts it
+		h, err := t.gather(repos[i:], func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(ctx) })
+		if err == nil {
+			h.Backups = h.own()
+			o.SkipUnchanged = !slices.ContainsFunc(setAside(h), func(s *backup.Snapshot) bool { return s.Source == f.Name })
+		}
+	}
+	_, pending := t.m.Ring.Pending()
+	oldKey := i > 0 || pending || t.m.Outdated()
+	if oldKey { // a thief with this key must not get the new access keys
+		o.Private = slices.Concat(o.Private, t.m.Settings.Private(f.Path, filepath.Join(filepath.Dir(t.m.File), secretsFolder)))
+	}
+	o.Settings, o.Targets = t.m.exportSettings(!oldKey), t.m.targetIDs()
+	if s, r, err = t.backup(ctx, repos[i].Repo, f, o); err == nil { // after an error, the folder may be the mount point of an unplugged disk
 		t.explain()
 	}
 	return s, r, err
@@ -80,7 +115,6 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 			return nil, r, fmt.Errorf("the command before the backup failed: %w", err)
 		}
 	}
-	o.Settings, o.Targets = t.m.exportSettings(), t.m.targetIDs()
 	if len(f.Command) > 0 {
 		err = readOutput(ctx, f, func(out io.Reader) error {
 			s, r, err = repo.BackupStream(ctx, o, out)

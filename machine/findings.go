@@ -84,12 +84,14 @@ func (f *findings) key() {
 // Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request: each
 // backup looks for this.
 func (t *Target) Deleted() []Finding {
-	s := t.state()
-	keys, err := t.keyOf(s.ID, s.Using)
-	if err != nil {
-		return nil
+	var ids []string
+	var noticed time.Time
+	own, _ := t.m.Ring.All()
+	for _, key := range own {
+		if more, at := backup.Deleted(t.m.Settings.StateDir, key.Repository(t.state().ID).Store()); len(more) > 0 {
+			ids, noticed = append(ids, more...), at
+		}
 	}
-	ids, noticed := backup.Deleted(t.m.Settings.StateDir, keys.Store())
 	if len(ids) == 0 {
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -36,19 +37,24 @@ var (
 	ErrNotBackedUp = errors.New("no backup contains it")
 )
 
-// History contains the backups of one machine at a target.
+// History contains the backups of one machine at a target, with all keys.
 type History struct {
 	Target  *Target
-	Host    string   // the name of the machine
-	Name    string   // Host, followed by an ID if several machines have this name
-	Hosts   []string // the names of all machines with backups at the target, the last used first
-	Repo    *backup.Repo
+	Host    string             // the name of the machine
+	Name    string             // Host, followed by an ID if several machines have this name
+	Hosts   []string           // the names of all machines with backups at the target, the last used first
 	Backups []*backup.Snapshot // oldest first
 	Problem error              // if not nil, backups are missing or damaged, perhaps the newest one
 	Silent  []string           // targets that did not answer, and may have newer backups
 	Away    bool               // the target does not answer; names, sizes and times come from this machine's cache
 
-	all []*History // one for each target that has backups of the machine; this one is the first
+	// Doubtful are later backups with an older key, oldest first. Only [From.Until] selects one of them.
+	Doubtful []*backup.Snapshot
+
+	all   []*History // one for each target that has backups of the machine; this one is the first
+	repos []*Repository
+	in    map[*backup.Snapshot]*Repository
+	using seal.StoreID // the repository that this machine is known to use
 }
 
 // From selects backups. The zero value selects the backups of this machine at all targets.
@@ -77,11 +83,16 @@ func (m *Machine) History(ctx context.Context, f From) (*History, error) {
 		targets = []*Target{t}
 	}
 	found, errs := histories(ctx, targets, f)
+	var doubtful []*backup.Snapshot
+	if f.Until == "" {
+		doubtful = setAside(slices.DeleteFunc(slices.Clone(found), func(h *History) bool { return h == nil })...)
+	}
 	var newest *History
 	var all []*History
 	var silent []string
 	for i, h := range found {
 		switch {
+		case h != nil && len(h.Backups) == 0:
 		case h != nil:
 			all = append(all, h)
 			if newest == nil || newer(h.last(), newest.last()) {
@@ -98,7 +109,7 @@ func (m *Machine) History(ctx context.Context, f From) (*History, error) {
 	}
 	i := slices.Index(all, newest)
 	all[0], all[i] = newest, all[0]
-	newest.all, newest.Silent = all, silent
+	newest.all, newest.Silent, newest.Doubtful = all, silent, doubtful
 	return newest, nil
 }
 
@@ -150,29 +161,17 @@ func histories(ctx context.Context, targets []*Target, f From) ([]*History, []er
 }
 
 func (t *Target) history(ctx context.Context, host string) (*History, error) {
-	repo, err := t.Open(ctx)
+	all, err := t.All(ctx, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	all, err := repo.Snapshots(ctx)
-	if err != nil {
-		err = fmt.Errorf("%s: %w", t.Name, err)
-	}
-	if len(all) == 0 && err != nil {
-		return nil, err
-	}
-	h, none := t.selected(repo, all, host)
-	if none != nil {
-		return nil, none
-	}
-	h.Problem = err
-	return h, nil
+	return all.selected(host)
 }
 
 // selected returns the backups of the machine with the name host. If host is "", it returns those of this machine.
-func (t *Target) selected(repo *backup.Repo, all []*backup.Snapshot, host string) (*History, error) {
-	h := &History{Target: t, Host: cmp.Or(host, t.m.Settings.Host), Repo: repo, Backups: repo.Own(all)}
-	machines := t.machines(repo, all)
+func (h History) selected(host string) (*History, error) {
+	t, all, machines := h.Target, h.Backups, h.machines()
+	h.Host, h.Backups, h.using = cmp.Or(host, t.m.Settings.Host), h.own(), t.state().Using
 	for _, x := range machines {
 		h.Hosts = append(h.Hosts, x.Name)
 	}
@@ -192,7 +191,7 @@ func (t *Target) selected(repo *backup.Repo, all []*backup.Snapshot, host string
 	}
 	switch {
 	case len(h.Backups) > 0:
-		return h, nil
+		return &h, nil
 	case len(named) > 0:
 		return nil, upstream.WithHint(fmt.Errorf("%s: %w", t.Name, ErrNamesake), "If those backups are yours, add --from "+human.ShellWord(h.Host))
 	case host != "" && len(all) > 0:
@@ -308,7 +307,7 @@ func (h *History) at(ctx context.Context, path string, until time.Time) (Version
 		if !ok || depth <= lacking || !until.IsZero() && s.Time.After(until) {
 			continue
 		}
-		e, err := h.Repo.Stat(ctx, s, inside)
+		e, err := h.Repo(s).Stat(ctx, s, inside)
 		if errors.Is(err, backup.ErrNoPath) { // without until, any older backup may contain the deleted path
 			if !until.IsZero() {
 				lacking = depth // it did not exist at that time, except in a source inside this one, such as a dump
@@ -342,7 +341,7 @@ func (h *History) versions(ctx context.Context, path string) (all []Version, err
 		if !ok {
 			continue
 		}
-		e, err := h.Repo.Stat(ctx, s, inside)
+		e, err := h.Repo(s).Stat(ctx, s, inside)
 		if errors.Is(err, backup.ErrNoPath) || h.forgot(err) {
 			continue
 		}
@@ -410,24 +409,31 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 		}
 		return found[path]
 	}
-	folders := make(map[[2]string][]*backup.Snapshot)
+	var folders [][]*backup.Snapshot // the backups of one folder in one repository; the older ones first
 	for _, s := range h.Backups {
 		if until.IsZero() || !s.Time.After(until) {
-			top := [2]string{s.Source, s.File()}
-			folders[top] = append(folders[top], s)
+			i := slices.IndexFunc(folders, func(all []*backup.Snapshot) bool { return h.comparable(all[0], s) })
+			if i < 0 {
+				i, folders = len(folders), append(folders, nil)
+			}
+			folders[i] = append(folders[i], s)
 		}
 	}
 	var err error
-	for top, backups := range folders {
+	known := make(map[[3]any]*Repository) // versions, because the first backup with a new key contains them again
+	for _, backups := range folders {
 		last := backups[len(backups)-1]
-		if path := h.Top(last); top[1] == "" && match(filepath.Base(path)) { // no backup contains the name of its top folder
+		if path := h.Top(last); last.File() == "" && match(filepath.Base(path)) { // no backup contains the name of its top folder
 			at(path).add(len(backups), last.Time, true)
 		}
-		err = errors.Join(err, h.Repo.Search(ctx, backups, match, func(s *backup.Snapshot, c backup.Change) {
+		err = errors.Join(err, h.Repo(last).Search(ctx, backups, match, func(s *backup.Snapshot, c backup.Change) {
 			f := at(filepath.Join(h.Top(s), c.Path))
 			switch {
 			case c.New != nil && !c.New.Missing:
-				f.add(1, s.Time, c.New.Dir())
+				if v := [3]any{f, c.New.Size, c.New.ModTime.UnixNano()}; cmp.Or(known[v], h.in[s]) == h.in[s] {
+					known[v] = h.in[s]
+					f.add(1, s.Time, c.New.Dir())
+				}
 			case c.New == nil && !c.Old.Missing && s.Time.After(f.Last):
 				f.Deleted = s.Time
 			}
@@ -507,7 +513,10 @@ func (h *History) Changes(ctx context.Context, path string, until time.Time) (al
 			continue
 		}
 		c, before, top := Describe(s), h.before(i), h.Top(s)
-		err := h.Repo.Diff(ctx, before, s, inside, func(x backup.Change) error {
+		if before == nil && slices.ContainsFunc(h.Backups[:i], func(b *backup.Snapshot) bool { return b.Source == s.Source && h.in[b] != h.in[s] }) {
+			continue // the first backup with a new key repeats the files
+		}
+		err := h.Repo(s).Diff(ctx, before, s, inside, func(x backup.Change) error {
 			whole := filepath.Join(top, x.Path)
 			if x.Old == nil {
 				back[whole] = true
@@ -582,21 +591,26 @@ func (h *History) changed(ctx context.Context, i int, name func(string) string) 
 		return c, nil
 	}
 	c.Since = before.Time
-	return c, h.Repo.Diff(ctx, before, s, "/", func(x backup.Change) error {
+	return c, h.Repo(s).Diff(ctx, before, s, "/", func(x backup.Change) error {
 		c.note(name(x.Path), x)
 		return nil
 	})
 }
 
-// before returns the backup of the same folder before h.Backups[i]; nil if there is none. If a file has replaced the
-// folder, or a folder the file, the older backups cannot be compared.
+// before returns the last backup before h.Backups[i] that can be compared with it; nil if there is none.
 func (h *History) before(i int) *backup.Snapshot {
 	for _, b := range slices.Backward(h.Backups[:i]) {
-		if b.Source == h.Backups[i].Source && b.File() == h.Backups[i].File() {
+		if h.comparable(b, h.Backups[i]) {
 			return b
 		}
 	}
 	return nil
+}
+
+// comparable reports whether a and b are backups of one folder, with one key. If a file has replaced the folder, or a
+// folder the file, they are not.
+func (h *History) comparable(a, b *backup.Snapshot) bool {
+	return a.Source == b.Source && a.File() == b.File() && h.in[a] == h.in[b]
 }
 
 // Describe returns the numbers of a backup, without the names of changed files.

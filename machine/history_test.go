@@ -34,8 +34,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 	must(os.RemoveAll(filepath.Join(target, "packs")))
 	r, err = backup.Open(conf)
 	must(err)
-	h := History{Repo: r}
-	h.Backups, err = r.Snapshots(t.Context())
+	h, err := new(Target).gather([]*Repository{{Repo: r}}, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(t.Context()) })
 	must(err)
 	all, err := h.Summary(t.Context())
 	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, backup.ErrNotExist) {

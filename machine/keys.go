@@ -5,38 +5,218 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"coffer/backup"
+	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/open"
 )
 
-// SyncKey writes the small files that describe the keys at the target, if they are missing or out of date. Each backup
-// does this first.
+// A repository keeps its key for good. A new key begins a second repository at each target. Backups go to both, until
+// the new one has every folder. Then they go only to the new one, and never to the old one again: otherwise, a thief
+// who deletes new backups could read the next ones.
+
+// UseKey switches to key, which [keyring.Ring.Next] has returned. ways say how the user can get it back.
+func (m *Machine) UseKey(key seal.Key, ways []keyring.Method) error {
+	created := time.Now()
+	if old := m.Ring.Profile().Created; !created.After(old.Add(time.Second)) { // a recovery tries the newest card first
+		created = old.Add(time.Second)
+	}
+	return m.Ring.UseNext(key, keyring.NewProfile(key.Repository(m.targets[0].state().ID), m.Settings.Host, created, ways...))
+}
+
+// EnterKey adds a key that the user has entered, as [keyring.Ring.Enter] says. It returns the profile of the key.
+func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
+	keys, found := []seal.Key{key}, m.Ring.Profile().Describes(key)
+	for _, t := range slices.Backward(m.targets) { // the profile of the first target counts, because it has the passkeys
+		id, e := keyring.Find(ctx, t.bucket, key)
+		if e == nil {
+			keys, e = keyring.Reach(ctx, t.bucket, id, keys...)
+		}
+		if e == nil {
+			p, e = keyring.LoadProfile(ctx, t.bucket, key.Repository(id), m.Settings.Host)
+		}
+		if found = found || e == nil; e != nil {
+			err = fmt.Errorf("%s: %w", t.Name, e)
+		}
+	}
+	if !found {
+		return p, err
+	}
+	return p, m.Ring.Enter(p, keys)
+}
+
+// SyncKey writes the small files that describe and link the keys at the target, if they are missing or out of date.
+// Then it decides which key the backups use. Each backup does this first.
 func (t *Target) SyncKey(ctx context.Context) error {
 	id, err := t.identify(ctx, true)
 	if err != nil {
 		return err
 	}
-	key, err := t.m.Ring.Key()
-	if err != nil {
-		return err
+	if err := t.syncKey(ctx, id); err != nil {
+		return fmt.Errorf("%s: %w", t.Name, err)
 	}
-	keys := key.Repository(id)
-	if _, err := t.bucket.Head(ctx, keyring.Folder(keys.Store())+"key.json"); errors.Is(err, upstream.ErrNotExist) {
-		if err := t.bucket.CreateFolders(ctx, open.Folders(keyring.Folder(keys.Store()))); err != nil {
+	return nil
+}
+
+func (t *Target) syncKey(ctx context.Context, id seal.StoreID) error {
+	p := t.m.Ring.Profile()
+	own, _ := t.m.Ring.All()
+	if len(own) == 0 || !p.Describes(own[0]) { // the key was locked or replaced a moment ago
+		return keyring.ErrLocked
+	}
+	newest := own[0].Repository(id)
+	if _, err := t.bucket.Head(ctx, keyring.Folder(newest.Store())+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
+		if err := t.bucket.CreateFolders(ctx, open.Folders(keyring.Folder(newest.Store()))); err != nil {
 			return err
 		}
 	}
-	p := t.m.Ring.Profile()
-	if !p.Describes(key) {
-		return errors.New("the key was replaced a moment ago")
-	}
-	if p, err = keyring.SyncProfile(ctx, t.bucket, keys, p); err != nil {
+	p, err := keyring.SyncProfile(ctx, t.bucket, newest, p)
+	if err != nil {
 		return err
 	}
-	return t.m.Ring.Merge(key, p)
+	if err := keyring.Link(ctx, t.bucket, id, own, keyring.Newer{Host: p.Host, Since: p.Created}); err != nil {
+		return err
+	}
+	newer, err := keyring.FindNewer(ctx, t.bucket, newest)
+	if err == nil && !newer.Since.IsZero() {
+		err = t.update(func(s *targetState) { s.Newer, s.Replaced = newer, newest.Store() })
+	}
+	return errors.Join(err, t.m.Ring.Merge(own[0], p), t.chooseKey(ctx, newest.Store()))
+}
+
+// chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
+// this machine has given up, because the repository in use has the same files.
+func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
+	before := t.state().Using
+	if before == newest {
+		return nil
+	}
+	repos, err := t.Writable(ctx)
+	if err != nil {
+		return err
+	}
+	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.id == before })
+	if before == none {
+		using = len(repos) - 1
+	}
+	if using < 0 { // another process has a newer key
+		return nil
+	}
+	own := make([][]*backup.Snapshot, using+1)
+	for i := 0; using > 0 && i < len(own); i++ {
+		all, err := repos[i].Snapshots(ctx)
+		if err != nil && !errors.Is(err, backup.ErrRollback) && !errors.Is(err, backup.ErrBadSnapshot) {
+			return err
+		}
+		own[i] = repos[i].Own(all)
+	}
+	for i := using - 1; i >= 0; i-- {
+		if _, complete := t.m.missing(own[using], own[i]); complete {
+			using = i
+		}
+	}
+	room := true
+	if using > 0 {
+		size, _ := t.m.missing(own[using], own[0])
+		if room, err = t.HasRoom(ctx, size); err != nil {
+			return err
+		}
+	}
+	err = t.update(func(s *targetState) {
+		if s.Using == before { // otherwise, another process has decided meanwhile
+			s.Using, s.NoRoom = repos[using].id, !room
+		}
+	})
+	for i := range using {
+		if i > 0 || !room {
+			err = errors.Join(err, repos[i].forget(ctx, own[i], func(s *backup.Snapshot) bool { return s.Incomplete }))
+		}
+	}
+	return err
+}
+
+// missing compares this machine's backups in two repositories. complete means that next has a complete backup of each
+// folder in the settings that old has one of. size is about the number of bytes that next still needs.
+func (m *Machine) missing(old, next []*backup.Snapshot) (size int64, complete bool) {
+	complete = true
+	for _, f := range m.Settings.Folders {
+		var need, have int64
+		saved, done := false, false
+		for _, s := range old {
+			if s.Source == f.Name && !s.Incomplete {
+				need, saved = s.Stats.Bytes, true
+			}
+		}
+		for _, s := range next {
+			if s.Source == f.Name {
+				have, done = s.Stats.Bytes, done || !s.Incomplete
+			}
+		}
+		if saved && !done {
+			size, complete = size+max(need-have, 0), false
+		}
+	}
+	return size, complete
+}
+
+// HasRoom reports whether size more bytes fit on the target, and leave room for the next backups.
+func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
+	const spare = 32 << 20
+	free, err := t.bucket.Free(ctx)
+	return free >= size+size/20+spare, err
+}
+
+// HasNewestKey reports whether backups to the target use only the newest key of this machine.
+func (t *Target) HasNewestKey() bool {
+	own, _ := t.m.Ring.All()
+	s := t.state()
+	return len(own) == 0 || len(own) == 1 && s.Using == none || s.Using == own[0].Repository(s.ID).Store()
+}
+
+// NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].
+func (t *Target) NeedsNewBackups() bool {
+	s := t.state()
+	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
+}
+
+// newerKey returns what the targets have said about a replacement of this machine's newest key, or the zero value.
+func (m *Machine) newerKey() (n keyring.Newer) {
+	for _, t := range m.targets {
+		s := t.state()
+		if keys, err := t.keyOf(s.ID, none); err == nil && keys.Store() == s.Replaced && s.Newer.Since.After(n.Since) {
+			n = s.Newer
+		}
+	}
+	return n
+}
+
+// Outdated reports whether a newer key than this machine's is known to exist.
+func (m *Machine) Outdated() bool { return !m.newerKey().Since.IsZero() }
+
+// KeyFindings says what remains to be done about keys. It sends no request to a target.
+func (m *Machine) KeyFindings() []Finding {
+	f := &findings{Machine: m}
+	if _, ok := m.Ring.Pending(); ok {
+		f.warn("next key", "To finish: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
+	}
+	if n := m.newerKey(); m.Outdated() {
+		f.warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
+			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
+	}
+	for _, t := range m.targets {
+		switch {
+		case t.HasNewestKey():
+		case t.state().NoRoom:
+			f.warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
+		default:
+			f.warn("old key", "They run while it is connected. Without the service: coffer backup", "the old key opens new backups at %q until those with the new key are complete", t.Name)
+		}
+	}
+	return f.all
 }
 
 // keyOf returns the keys of a repository at the target. id may be zero, and then means the newest key.
@@ -46,7 +226,7 @@ func (t *Target) keyOf(target, id seal.StoreID) (*seal.Keys, error) {
 		return nil, keyring.ErrLocked
 	}
 	for _, key := range slices.Concat(own, read) {
-		if keys := key.Repository(target); id == keys.Store() || id == (seal.StoreID{}) {
+		if keys := key.Repository(target); id == keys.Store() || id == none {
 			return keys, nil
 		}
 	}
@@ -58,6 +238,9 @@ func (t *Target) keyOf(target, id seal.StoreID) (*seal.Keys, error) {
 func (t *Target) reach(ctx context.Context, target, id seal.StoreID) (*seal.Keys, error) {
 	if keys, err := t.keyOf(target, id); !errors.Is(err, upstream.ErrUnavailable) {
 		return keys, err
+	}
+	if err := t.m.Ring.Reload(); err != nil { // another process may have switched to a new key
+		return nil, err
 	}
 	if _, err := t.ownKeys(ctx, target); err != nil {
 		return nil, err
@@ -83,7 +266,7 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	if used := t.state().Endpoint; used != (seal.StoreID{}) {
+	if used := t.state().Endpoint; used != none {
 		return t.reach(ctx, id, used)
 	}
 	own, err := t.ownKeys(ctx, id)
@@ -118,7 +301,7 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	if keys != nil {
 		return keys, nil
 	}
-	s, none := t.state(), seal.StoreID{}
+	s := t.state()
 	if s.ID == none || s.Endpoint == none && len(own) > 1 {
 		return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
 	}
@@ -141,16 +324,13 @@ func (m *Machine) Passkeys() keyring.Passkeys {
 	return keyring.Passkeys{Dir: m.Settings.StateDir, Profile: p, In: keyring.Repository(m.targets[0].bucket, p.Store)}
 }
 
-// KeyFindings says what remains to be done about keys. It sends no request to a target.
-func (m *Machine) KeyFindings() []Finding { return nil }
-
 // newestFolder returns the folder of the target that belongs to the newest key.
 func (t *Target) newestFolder(ctx context.Context) (upstream.Bucket, error) {
 	id, err := t.identify(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := t.keyOf(id, seal.StoreID{})
+	keys, err := t.keyOf(id, none)
 	if err != nil {
 		return nil, err
 	}

@@ -126,28 +126,30 @@ func (m *Machine) Lock() {
 // Locked reports whether the key is missing.
 func (m *Machine) Locked() bool { return m.Ring.Locked() }
 
-// Others opens all targets that answer, except t. Their backups can repair t.
+// Others opens the repositories of all targets that answer, except t. Their backups can repair t.
 func (m *Machine) Others(ctx context.Context, t *Target) (all []*backup.Repo) {
 	for _, other := range m.targets {
 		if other == t {
 			continue
 		}
-		if repo, err := other.Open(ctx); err == nil {
-			all = append(all, repo)
+		repos, _ := other.Repositories(ctx)
+		for _, r := range repos {
+			all = append(all, r.Repo)
 		}
 	}
 	return all
 }
 
 // CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(backup.Progress)) (backup.BringReport, error) {
+func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(backup.Progress)) (all backup.BringReport, err error) {
 	to, err := t.Open(ctx)
 	if err != nil {
-		return backup.BringReport{}, err
+		return all, err
 	}
-	others := m.Others(ctx, t)
-	if len(others) == 0 {
-		return backup.BringReport{}, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)
+	for _, other := range m.targets {
+		if repos, away := other.Writable(ctx); other != t && away == nil {
+			return Copy(ctx, repos, to, backup.CopyOptions{Progress: progress})
+		}
 	}
-	return others[0].CopyInto(ctx, to, backup.CopyOptions{Progress: progress})
+	return all, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)
 }

@@ -52,84 +52,157 @@ type Recovery struct {
 	Machines []*History // all machines with backups at the target, the last used first
 	Lost     error      // after Replace: why a backup that a thief has deleted could not be brought back
 
+	// Newer says that the key was replaced, so that a newer paper key may open more backups. It may be zero.
+	Newer keyring.Newer
+	// ChooseLater asks whether to use later, which has an older key than last.
+	ChooseLater func(last, later *backup.Snapshot) (bool, error)
+
 	stolen   time.Time
 	file     string
 	settings *config.User
-	key      seal.Key
+	keys     []seal.Key // the newest first
 	target   seal.StoreID
 	secrets  map[string]bool // names of the secret files that importSettings has written
 }
 
-// OpenRecovery opens the backups at the first target of the settings. It writes nothing to this machine. If
-// stolen is not zero, the recovery ignores all backups that a target has received after this time.
-func OpenRecovery(ctx context.Context, file string, settings *config.User, key seal.Key, stolen time.Time) (*Recovery, error) {
+// OpenRecovery opens the backups at the first target of the settings. It writes nothing to this machine. keys
+// begins with the newest key. If stolen is not zero, the recovery ignores all backups that a target has received after
+// this time.
+func OpenRecovery(ctx context.Context, file string, settings *config.User, keys []seal.Key, stolen time.Time) (*Recovery, error) {
 	whole, err := settings.Completed(filepath.Dir(file))
 	if err != nil {
 		return nil, err
 	}
 	t := &Target{Target: whole.Targets[0]}
-	repo, id, err := OpenBackups(ctx, t.Target, key)
+	r := &Recovery{stolen: stolen, file: file, settings: settings, secrets: make(map[string]bool)}
+	repos, err := r.open(ctx, t.Target, keys)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	all, err := repo.Rewind(ctx, stolen)
-	if len(all) == 0 && err == nil && !stolen.IsZero() {
+	all, err := t.gather(repos, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Rewind(ctx, stolen) })
+	switch { // if some backups can be read, the damaged ones do not matter
+	case err != nil:
+		return nil, err
+	case len(all.Backups) == 0 && !stolen.IsZero():
 		return nil, upstream.WithHint(fmt.Errorf("%s: %w that were stored by %s", t.Name, ErrNoBackups, human.When(stolen, time.Now())),
 			"Check the time. If this is a copy of your backups, use the original: a copy has the time when it was made.")
+	case len(all.Backups) == 0:
+		return nil, fmt.Errorf("%s: %w", t.Name, ErrNoBackups)
 	}
-	if len(all) == 0 { // if some backups can be read, ignore the damaged ones
-		return nil, cmp.Or(err, fmt.Errorf("%s: %w", t.Name, ErrNoBackups))
+	r.Machines = all.machines()
+	return r, nil
+}
+
+// open opens the repositories that keys open at a target, the newest key first.
+func (r *Recovery) open(ctx context.Context, t config.Target, keys []seal.Key) (all []*Repository, err error) {
+	b, err := OpenStorage(ctx, t)
+	if err != nil {
+		return nil, err
 	}
-	return &Recovery{Machines: t.machines(repo, all), stolen: stolen, file: file, settings: settings, key: key, target: id, secrets: make(map[string]bool)}, nil
+	if r.target, err = keyring.Find(ctx, b, keys...); err == nil {
+		r.keys, err = keyring.Reach(ctx, b, r.target, keys...)
+	}
+	if err == nil {
+		r.Newer, err = keyring.FindNewer(ctx, b, keys[0].Repository(r.target))
+	}
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	for age, key := range r.keys {
+		keys := key.Repository(r.target)
+		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, &Repository{Repo: repo, Name: t.Name, id: keys.Store(), age: age})
+	}
+	return all, nil
 }
 
 // Replace lets this machine continue the backups of h, which is one of r.Machines. The settings come from the newest
 // backup at any target that answers. It returns the targets whose access keys are not known. Until [Recovery.Finish],
 // this machine is not set up, so an interrupted recovery can begin again.
 func (r *Recovery) Replace(ctx context.Context, h *History) (m *Machine, missing []config.Target, err error) {
-	for {
-		if m, missing, err = r.replace(ctx, h); err != nil {
+	var used *backup.Snapshot // its settings are in force
+	var found []*History      // at the targets of these settings
+	asked, later := false, false
+	for mine := []*History{h}; ; {
+		last, doubtful := lastOf(mine)
+		if doubtful != nil && !asked {
+			if later, err = r.ChooseLater(last, doubtful); err != nil {
+				return nil, nil, err
+			}
+			asked = true
+		}
+		if later && doubtful != nil {
+			last = doubtful
+		}
+		if used != nil && last.ID == used.ID {
+			for _, at := range found {
+				if i := slices.IndexFunc(at.Backups, func(s *backup.Snapshot) bool { return s.ID == last.ID }); later && i >= 0 {
+					err = at.Target.update(func(s *targetState) { s.Using = at.in[at.Backups[i]].id }) // so the restore does not doubt it
+				}
+			}
+			return m, missing, errors.Join(err, r.takeOver(ctx, m, last, found), ctx.Err())
+		}
+		if m, missing, err = r.replace(ctx, h, last); err != nil { // newer settings may contain more folders and targets
 			return nil, nil, err
 		}
-		last := h.newest()
-		found := make(map[*backup.Repo][]*backup.Snapshot)
+		used, found = last, nil
 		for i, t := range m.targets {
-			repo, err := t.Open(ctx)
+			all, err := t.All(ctx, r.stolen)
 			if err != nil && i == 0 {
 				return nil, nil, err
 			} else if err != nil {
 				continue // the restore names the targets that do not answer
 			}
-			found[repo], _ = repo.Rewind(ctx, r.stolen)
-			for _, s := range found[repo] {
-				if newest := h.newest(); backup.OldestFirst(s, newest) > 0 && s.Continues(newest) {
-					h.Backups = append(h.Backups, s)
-				}
-			}
-		}
-		if h.newest() == last { // otherwise, the newer settings may contain more folders and targets
-			return m, missing, errors.Join(r.takeOver(ctx, m, last, found), ctx.Err())
+			own := *all
+			own.Backups = slices.DeleteFunc(slices.Clone(all.Backups), func(s *backup.Snapshot) bool { return !s.Continues(last) && !last.Continues(s) })
+			found, mine = append(found, all), append([]*History{&own}, mine...)
 		}
 	}
+}
+
+// lastOf returns the last backup in all that is not doubtful, and the last doubtful one, if any.
+func lastOf(all []*History) (last, doubtful *backup.Snapshot) {
+	var copies []*History
+	for _, h := range all {
+		copies = append(copies, &History{Backups: slices.Clone(h.Backups), in: h.in})
+	}
+	if aside := setAside(copies...); len(aside) > 0 {
+		doubtful = aside[len(aside)-1]
+	}
+	var rest []*backup.Snapshot
+	for _, h := range copies {
+		rest = append(rest, h.Backups...)
+	}
+	return slices.MaxFunc(rest, backup.OldestFirst), doubtful
 }
 
 // takeOver makes m continue the history of last. After a theft, it brings back those of the found backups that were
-// deleted.
-func (r *Recovery) takeOver(ctx context.Context, m *Machine, last *backup.Snapshot, found map[*backup.Repo][]*backup.Snapshot) error {
+// deleted, and begins a new key.
+func (r *Recovery) takeOver(ctx context.Context, m *Machine, last *backup.Snapshot, found []*History) error {
 	if err := backup.Continue(m.Settings.StateDir, last, r.stolen); err != nil || r.stolen.IsZero() {
 		return err
 	}
-	for repo, all := range found {
-		if _, err := repo.Revive(ctx, repo.Own(all)); err != nil {
-			r.Lost = err
+	for _, h := range found {
+		for _, repo := range h.repos {
+			own := slices.DeleteFunc(h.own(), func(s *backup.Snapshot) bool { return h.in[s] != repo })
+			if len(own) == 0 {
+				continue
+			}
+			if _, err := repo.Revive(ctx, own); err != nil {
+				r.Lost = err
+			}
 		}
 	}
-	return nil
+	_, err := m.Ring.Next()
+	return err
 }
 
-// replace opens this machine with the settings of the newest backup of h.
-func (r *Recovery) replace(ctx context.Context, h *History) (m *Machine, missing []config.Target, err error) {
-	settings, missing, err := r.importSettings(h.newest().Settings)
+// replace opens this machine with the settings in last, a backup of h.
+func (r *Recovery) replace(ctx context.Context, h *History, last *backup.Snapshot) (m *Machine, missing []config.Target, err error) {
+	settings, missing, err := r.importSettings(last.Settings)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -152,11 +225,11 @@ func (r *Recovery) Finish() error { return config.WriteUser(r.file, r.settings) 
 // establish prepares this machine for backups that exist. The first target must answer.
 func (r *Recovery) establish(ctx context.Context, settings *config.User) (*Machine, error) {
 	first := settings.Targets[0].Name
-	return establish(r.file, settings, []seal.Key{r.key}, func(t *Target) (p keyring.Profile, err error) {
+	return establish(r.file, settings, r.keys, func(t *Target) (p keyring.Profile, err error) {
 		if err := os.RemoveAll(t.stateDir()); err != nil || t.Name != first { // an earlier, interrupted recovery may have had another target of this name
 			return p, err
 		}
-		if p, err = keyring.LoadProfile(ctx, t.bucket, r.key.Repository(r.target), t.m.Settings.Host); err != nil {
+		if p, err = keyring.LoadProfile(ctx, t.bucket, r.keys[0].Repository(r.target), t.m.Settings.Host); err != nil {
 			return p, err
 		}
 		return p, t.remember(r.target)
@@ -179,14 +252,16 @@ func (h *History) folders() (all []config.Folder) {
 	return all
 }
 
-// machines lists the machines that have backups here, the last used first. The backups of a machine include those
-// of the machines that it replaced. A replaced machine is listed only if it has made new backups since.
-func (t *Target) machines(repo *backup.Repo, all []*backup.Snapshot) (found []*History) {
+// machines lists the machines that have backups in h: those with the newest key first, and then the last used first. The
+// backups of a machine include those of the machines that it replaced.
+// A replaced machine is listed only if it has made new backups since.
+func (h *History) machines() (found []*History) {
+	all := h.Backups
 	for _, last := range slices.Backward(all) {
 		if slices.ContainsFunc(found, func(h *History) bool { return slices.Contains(h.Backups, last) }) {
 			continue
 		}
-		h := &History{Target: t, Host: last.Host, Repo: repo}
+		h := &History{Target: h.Target, Host: last.Host, in: h.in}
 		for _, s := range all {
 			if s.Host == last.Host && last.Continues(s) {
 				h.Backups = append(h.Backups, s)
@@ -194,8 +269,11 @@ func (t *Target) machines(repo *backup.Repo, all []*backup.Snapshot) (found []*H
 		}
 		found = append(found, h)
 	}
-	slices.SortStableFunc(found, func(a, b *History) int { return b.newest().Time.Compare(a.newest().Time) })
-	own := repo.Own(all)
+	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
+		return h.in[slices.MinFunc(x.Backups, func(a, b *backup.Snapshot) int { return h.in[a].age - h.in[b].age })].age
+	}
+	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
+	own := h.own()
 	for _, h := range found {
 		h.Name = h.Host
 		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
@@ -241,17 +319,7 @@ func (h *History) Sources() (all []string) {
 	return all
 }
 
-// OpenBackups opens the backups of a key at a target that is not set up on this machine. It also returns the id of the
-// target.
-func OpenBackups(ctx context.Context, t config.Target, key seal.Key) (_ *backup.Repo, id seal.StoreID, err error) {
-	b, err := OpenStorage(ctx, t)
-	if err != nil {
-		return nil, id, err
-	}
-	if id, err = keyring.Find(ctx, b, key); err != nil {
-		return nil, id, errors.Join(err, b.Close())
-	}
-	keys := key.Repository(id)
-	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys})
-	return repo, id, err
+// OpenBackups opens the repositories that a key opens at a target that is not set up on this machine, the newest first.
+func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*Repository, error) {
+	return new(Recovery).open(ctx, t, []seal.Key{key})
 }

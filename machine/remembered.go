@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -25,22 +26,20 @@ func remember(ctx context.Context, targets []*Target, host string, found []*Hist
 
 // remembered returns the backups of a target from the cache of this machine, without a request.
 func (t *Target) remembered(ctx context.Context, host string) (*History, error) {
-	s := t.state()
-	keys, err := t.keyOf(s.ID, s.Using)
+	repos, err := t.repositories(func(keys *seal.Keys) (*backup.Repo, error) {
+		c := t.config(keys)
+		c.Bucket = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
+		return backup.Open(c)
+	})
 	if err != nil {
 		return nil, err
 	}
-	c := t.config(keys)
-	c.Bucket = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
-	repo, err := backup.Open(c)
+	h, err := t.gather(repos, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Remembered(ctx), nil })
 	if err != nil {
 		return nil, err
 	}
-	h, err := t.selected(repo, repo.Remembered(ctx), host)
-	if err == nil {
-		h.Away = true
-	}
-	return h, err
+	h.Away = true
+	return h.selected(host)
 }
 
 // forgot reports whether a read from the cache failed with err because the cache lacks the folder.

@@ -94,7 +94,7 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 	if v.Inside == "/" {
 		r.Paths, r.Strip = nil, false
 	}
-	report, err := h.Repo.Restore(ctx, v.Backup, r)
+	report, err := v.Repo().Restore(ctx, v.Backup, r)
 	done.Files, done.Bytes, done.Same, done.Failed = report.Files, report.Bytes, report.Unchanged, report.Failed
 	done.Replaced, done.KeptIn, done.Renamed, done.Unowned = report.Replaced, report.KeptIn, report.Renamed, report.Unowned
 	if done.KeptIn != "" || o.Discard && done.Same < done.Files {

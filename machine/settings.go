@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"coffer/internal/config"
-	"coffer/seal"
 )
 
 // secretsFolder is next to the settings file. It contains a file for each secret that the settings need.
@@ -21,23 +20,23 @@ type savedSettings struct {
 	Stores   map[string]string `json:"stores"`   // IDs of the targets, by name
 }
 
-// exportSettings returns the settings for a backup. It returns nil and no error if it cannot read them, because a
-// backup without settings is better than none.
-func (m *Machine) exportSettings() []byte {
+// exportSettings returns the settings for a backup, with or without secrets. It returns nil if it cannot read them,
+// because a backup without settings is better than none.
+func (m *Machine) exportSettings(secrets bool) []byte {
 	text, err := os.ReadFile(m.File)
 	if err != nil {
 		return nil
 	}
 	saved := savedSettings{Settings: string(text), Secrets: make(map[string]string), Stores: make(map[string]string)}
 	for _, t := range m.targets {
-		if id := t.state().ID; id != (seal.StoreID{}) {
+		if id := t.state().ID; id != none {
 			saved.Stores[t.Name] = id.String()
 		}
 	}
 	dir := filepath.Join(filepath.Dir(m.File), secretsFolder)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if secret, err := os.ReadFile(filepath.Join(dir, e.Name())); err == nil {
+		if secret, err := os.ReadFile(filepath.Join(dir, e.Name())); err == nil && secrets {
 			saved.Secrets[e.Name()] = string(secret)
 		}
 	}

@@ -34,16 +34,13 @@ type Target struct {
 	bucket  open.Storage
 	metrics telemetry.Lease
 
-	opening sync.Mutex // held by Open, also during requests; lock it before mu
-
 	mu           sync.Mutex // never held during a request; protects the fields below
-	repo         *backup.Repo
-	repoID       seal.StoreID
+	repos        map[seal.StoreID]*backup.Repo
 	endpointKeys *seal.Keys // cached by EndpointKeys
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
-	t := &Target{Target: c, m: m}
+	t := &Target{Target: c, m: m, repos: make(map[seal.StoreID]*backup.Repo)}
 	labels := prometheus.WrapRegistererWith(prometheus.Labels{"target": c.Name}, m.options.Metrics)
 	t.metrics.Registerer = telemetry.Prefix(labels, "backup")
 	u, err := open.FromConfig(c, m.limits)
@@ -72,7 +69,14 @@ type targetState struct {
 	ID       seal.StoreID `json:"id"`
 	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
 	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
+	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
+
+	Newer    keyring.Newer `json:"newer,omitzero"`    // another machine has replaced a key
+	Replaced seal.StoreID  `json:"replaced,omitzero"` // the repository of that key
 }
+
+// none is an ID that is unknown.
+var none seal.StoreID
 
 // stateFile is in the state folder of a target, and contains its targetState.
 const stateFile = "target.json"
@@ -114,12 +118,12 @@ func (t *Target) update(change func(*targetState)) error {
 // id returns the id of the target. It sends requests only the first time. [keyring.ErrNoStore] means that the target
 // was never set up.
 func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
-	if id := t.state().ID; id != (seal.StoreID{}) {
+	if id := t.state().ID; id != none {
 		return id, nil
 	}
 	own, read := t.m.Ring.All()
 	if len(own) == 0 {
-		return seal.StoreID{}, keyring.ErrLocked
+		return none, keyring.ErrLocked
 	}
 	id, err := findTarget(ctx, t.bucket, slices.Concat(own, read))
 	if err != nil {
@@ -153,41 +157,6 @@ func (t *Target) remember(id seal.StoreID) error {
 	return t.update(func(s *targetState) { s.ID = id })
 }
 
-// Open returns the repository that backups go to. It stays open until [Machine.Lock].
-func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
-	if t.m.Locked() {
-		return nil, keyring.ErrLocked
-	}
-	t.opening.Lock()
-	defer t.opening.Unlock()
-	id, err := t.identify(ctx, false)
-	if err != nil {
-		return nil, err
-	}
-	keys, err := t.reach(ctx, id, t.state().Using)
-	if err != nil {
-		return nil, err
-	}
-	if repo := t.opened(keys.Store()); repo != nil {
-		return repo, nil
-	}
-	t.metrics.End()
-	c := t.config(keys)
-	c.Metrics = &t.metrics
-	repo, err := backup.Open(c)
-	if err != nil {
-		t.metrics.End() // remove the metrics that Open registered before the error
-		return nil, fmt.Errorf("%s: %w", t.Name, err)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.m.Locked() {
-		return nil, keyring.ErrLocked
-	}
-	t.repo, t.repoID = repo, keys.Store()
-	return repo, nil
-}
-
 func (t *Target) config(keys *seal.Keys) backup.Config {
 	return backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, CacheDir: t.cacheDir(keys.Store()), StateDir: t.m.Settings.StateDir,
 		Log: t.m.options.Log.Named("backup")}
@@ -199,6 +168,9 @@ var ErrOtherTarget = errors.New("this folder or bucket contains another target")
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error) {
+	if t.m.Locked() {
+		return none, keyring.ErrLocked
+	}
 	id, err := t.id(ctx)
 	if err != nil {
 		return id, err
@@ -245,21 +217,12 @@ func (t *Target) cacheDir(id seal.StoreID) string {
 	return filepath.Join(t.m.Settings.CacheDir, id.String())
 }
 
-// opened returns the repository with this id if it is open, or nil.
-func (t *Target) opened(id seal.StoreID) *backup.Repo {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.repoID != id {
-		return nil
-	}
-	return t.repo
-}
-
-// forget closes the repository and removes its keys from memory.
+// forget closes the repositories and removes their keys from memory.
 func (t *Target) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.repo, t.endpointKeys = nil, nil
+	clear(t.repos)
+	t.endpointKeys = nil
 }
 
 // Kind returns "disk", "folder", "bucket" or "server".

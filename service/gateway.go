@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup"
 	"coffer/backup/osfs"
 	"coffer/backup/scan"
 	"coffer/daemon"
@@ -281,15 +283,19 @@ func (g *gateway) restoreBucket(ctx context.Context, bucket, target, id string) 
 	if err != nil {
 		return 0, fmt.Errorf("restoring bucket %q: %w", bucket, err)
 	}
-	backups, err := g.repo.open(ctx, target)
+	t, err := g.repo.machine().Target(target)
 	if err != nil {
 		return 0, err
 	}
-	s, err := backups.Find(ctx, id, "")
+	h, err := t.All(ctx, time.Time{})
 	if err != nil {
-		return 0, err
+		return 0, explain(err, t)
 	}
-	r, err := source.Restore(ctx, e.Proxy, bucket, backups, s)
+	i := slices.IndexFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == id })
+	if i < 0 {
+		return 0, fmt.Errorf("%q: %w", id, backup.ErrNoSnapshot)
+	}
+	r, err := source.Restore(ctx, e.Proxy, bucket, h.Repo(h.Backups[i]), h.Backups[i])
 	return int64(r.Restored), err
 }
 

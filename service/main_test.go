@@ -28,6 +28,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/keyring"
+	"coffer/machine"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -797,4 +798,37 @@ func TestExit(t *testing.T) {
 		}
 	}
 	p.stop()
+}
+
+// The service notices a new key by itself. It backs up with both keys, and then only with the new one. Its S3 endpoint
+// keeps the old key.
+func TestNewKey(t *testing.T) {
+	c := newMachine(t)
+	c.write("docs/letter", "dear")
+	p := c.start()
+	p.saved(time.Time{})
+	m, err := machine.Open(c.path("coffer.toml"), machine.Options{})
+	must(t, err)
+	endpoint, err := m.Targets()[0].MeetEndpoint(t.Context())
+	must(t, err)
+	next, err := m.Ring.Next()
+	must(t, errors.Join(err, m.UseKey(next, nil)))
+	p.until("the new key", func(st daemonStatus) bool { return m.Targets()[0].HasNewestKey() && st.Targets[0].NewKey == "" })
+	since := time.Now()
+	c.write("docs/letter", "only for the new key")
+	if st := p.saved(since); len(st.Targets) != 1 || len(st.Problems) > 0 {
+		t.Errorf("%+v", st)
+	}
+	repo, err := backup.Open(c.repoConfig(keyring.Profile{Store: endpoint.Store()}))
+	must(t, err)
+	old, err := repo.Snapshots(t.Context())
+	if err != nil || len(old) != 1 {
+		t.Errorf("the old key opens %d backups, %v", len(old), err)
+	}
+	if m, err = machine.Open(c.path("coffer.toml"), machine.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	if keys, err := m.Targets()[0].EndpointKeys(); err != nil || keys.ID() != endpoint.ID() {
+		t.Errorf("the endpoint has another key: %v", err)
+	}
 }

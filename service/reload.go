@@ -48,7 +48,7 @@ func certificateState(u *config.User) string { return stateOf(u.Gateway.TLSCert,
 // lookEvery is the interval at which the files are checked for changes.
 const lookEvery = 5 * time.Second
 
-// run reloads on each SIGHUP, and when the settings file or the gateway's certificate has changed.
+// run reloads on each SIGHUP, and when the settings file, the keys or the gateway's certificate have changed.
 func (r *reloader) run(ctx context.Context, hup <-chan os.Signal) error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -59,6 +59,9 @@ func (r *reloader) run(ctx context.Context, hup <-chan os.Signal) error {
 			return nil
 		case <-hup:
 		case <-tick.C:
+			if now := r.repo.keyState(); !r.repo.Locked() && r.repo.keys.Swap(now) != now {
+				break
+			}
 			before := state
 			if state = stateOf(r.file) + certificateState(r.repo.machine().Settings); state == r.seen.Load() || state != before { // an editor may still write, so wait until two checks find the same state
 				continue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +21,8 @@ import (
 
 // repository opens the targets for the daemon, the page and the gateway.
 type repository struct {
-	now atomic.Pointer[machine.Machine]
+	now  atomic.Pointer[machine.Machine]
+	keys atomic.Value // the keyState that the daemon knows
 }
 
 func newRepository(m *machine.Machine) *repository {
@@ -90,23 +92,44 @@ func (r *repository) meetGateway(ctx context.Context) {
 	}()
 }
 
-// open returns the backups at a target. It implements [upkeep.Config.Open].
-func (r *repository) open(ctx context.Context, target string) (*backup.Repo, error) {
+// open implements [upkeep.Config.Open].
+func (r *repository) open(ctx context.Context, target string) (all []*backup.Repo, err error) {
 	t, err := r.machine().Target(target)
 	if err != nil {
 		return nil, err
 	}
-	repo, err := t.Open(ctx)
-	return repo, explain(err, t)
+	repos, err := t.Writable(ctx)
+	for _, repo := range repos {
+		if all = append(all, repo.Repo); repo.InUse {
+			all[0], all[len(all)-1] = repo.Repo, all[0]
+		}
+	}
+	return all, explain(err, t)
 }
 
 // openToBackUp implements [daemon.Config.Open].
-func (r *repository) openToBackUp(ctx context.Context, target string) (daemon.Repo, error) {
-	if _, err := r.open(ctx, target); err != nil {
+func (r *repository) openToBackUp(ctx context.Context, name string) (daemon.Repo, error) {
+	m := r.machine()
+	t, err := m.Target(name)
+	if i := slices.IndexFunc(m.Targets(), func(t *machine.Target) bool { return machine.NewKeyName(t.Name) == name }); err != nil && i >= 0 {
+		t = m.Targets()[i]
+	} else if err != nil {
 		return nil, err
 	}
-	t, err := r.machine().Target(target)
-	return targetRepo{t}, err
+	_, err = t.Open(ctx)
+	return targetRepo{t, t.Name != name}, explain(err, t)
+}
+
+// keyState identifies the key in the state folder, and the targets that need a second entry.
+func (r *repository) keyState() string {
+	p, _ := keyring.ReadProfile(r.machine().Settings.StateDir)
+	state := p.KeyID
+	for _, t := range r.machine().Targets() {
+		if t.NeedsNewBackups() {
+			state += "\n" + t.Name
+		}
+	}
+	return state
 }
 
 // problems implements [daemon.Config.Problems].
@@ -116,9 +139,13 @@ func (r *repository) problems() (all []daemon.Problem) {
 			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "somebody has deleted backups", Hint: f.Fix})
 		}
 	}
-	for _, f := range r.machine().KeyFindings() {
-		all = append(all, daemon.Problem{Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
-			Hint: f.Fix, Cause: "key", After: keyTold})
+	for _, f := range slices.CompactFunc(r.machine().KeyFindings(), func(a, b machine.Finding) bool { return a.Check == b.Check }) {
+		p := daemon.Problem{ID: f.Check, Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
+			Hint: f.Fix, Cause: "key", After: keyTold}
+		if f.Check == "newer key" { // a thief may have replaced it
+			p.After = 0
+		}
+		all = append(all, p)
 	}
 	return all
 }
@@ -136,12 +163,19 @@ func (r *repository) checkPrograms(target string) string {
 }
 
 // targetRepo implements [daemon.Repo].
-type targetRepo struct{ *machine.Target }
+type targetRepo struct {
+	*machine.Target
+	newKey bool // this is the second entry of the target
+}
 
 // Backup saves a folder, the output of a command, or a bucket.
 func (r targetRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
 	f.Before, f.After = "", "" // the daemon runs these commands once for all targets
-	s, report, err := r.Target.Backup(ctx, f, o)
+	save := r.Target.Backup
+	if r.newKey {
+		save = r.BackupWithNewKey
+	}
+	s, report, err := save(ctx, f, o)
 	return s, report, explain(err, r.Target)
 }
 

@@ -20,8 +20,14 @@ import (
 // Until a restart, the process writes its state to the folders in running, so backups leave out these folders, too.
 func settings(c, running *config.User, repo *repository, log *zap.Logger) daemon.Settings {
 	s := daemon.Settings{Notify: c.Notify}
+	repo.keys.Store(repo.keyState())
 	for _, t := range repo.machine().Targets() {
-		s.Targets = append(s.Targets, daemon.Target{Name: t.Name, Kind: kinds[t.Kind()], Address: t.Address(), Disk: t.Disk, Network: t.URL != ""})
+		entry := daemon.Target{Name: t.Name, Kind: kinds[t.Kind()], Address: t.Address(), Disk: t.Disk, Network: t.URL != ""}
+		if s.Targets = append(s.Targets, entry); t.NeedsNewBackups() {
+			entry.Name, entry.Of = machine.NewKeyName(t.Name), t.Name
+			entry.Address += " " + repo.machine().Ring.Profile().KeyID // so another key does not inherit the records
+			s.Targets = append(s.Targets, entry)
+		}
 	}
 	u := upkeep.Config{Open: repo.open, Host: c.Host, Dir: filepath.Join(c.CacheDir, "rehearsal"), Log: log.Named("upkeep"), Keep: machine.Keep(c.Keep),
 		Dumps: repo.machine().Rehearsals(),

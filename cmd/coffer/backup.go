@@ -168,22 +168,22 @@ func (a *app) backupByService(ctx context.Context, u *config.User, folders []con
 // backupHere backs up to each target, without the service.
 func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []config.Folder, q daemon.BackupRequest) ([]saved, error) {
 	var all []saved
-	for _, t := range m.Targets() {
+	run := func(name string, save func(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)) {
 		for _, f := range folders {
 			o := m.BackupOptions(f)
 			q.Apply(f, &o)
 			began := time.Now()
 			meter := a.meter(f.Name)
 			o.Progress = meter.update
-			s, report, err := t.Backup(ctx, f, o)
+			s, report, err := save(ctx, f, o)
 			meter.stop()
 			if ctx.Err() != nil {
-				return nil, ctx.Err()
+				return
 			}
 			if errors.Is(err, disk.ErrAway) {
-				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, t.Name, disk.ErrAway)
+				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, disk.ErrAway)
 			}
-			result := saved{Folder: f.Name, Target: t.Name, Took: time.Since(began), err: err}
+			result := saved{Folder: f.Name, Target: name, Took: time.Since(began), err: err}
 			if err != nil {
 				result.Error = err.Error()
 			} else {
@@ -191,11 +191,22 @@ func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []conf
 			}
 			all = append(all, result)
 		}
+	}
+	for _, t := range m.Targets() {
+		run(t.Name, t.Backup)
+	}
+	for _, t := range m.Targets() { // afterwards, because this may take days
+		if t.NeedsNewBackups() {
+			run(machine.NewKeyName(t.Name), t.BackupWithNewKey)
+		}
 		if !a.json {
 			printFindings(a.err, t.Deleted())
 		}
 	}
-	return all, nil
+	if !a.json {
+		printFindings(a.err, m.KeyFindings())
+	}
+	return all, ctx.Err()
 }
 
 // reportBackups prints the results. It returns the first error.

@@ -66,17 +66,25 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 	all := []checked{}
 	var failed error
 	for _, t := range targets {
-		c, err := a.checkTarget(ctx, m, t, f)
-		if g := m.Settings.Gateway; g.Listen != "" && g.Target == t.Name {
-			var lost error
-			c.LostObjects, lost = a.checkObjects(ctx, m, f)
-			err = errors.Join(err, lost)
+		if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) { // a disk may be read-only
+			a.note("! %s", human.Sentence(err.Error()))
 		}
+		repos, err := t.Writable(ctx)
 		if err != nil {
-			c.Error = err.Error()
-			failed = errors.Join(failed, err)
+			all, failed = append(all, checked{Target: t.Name, Error: err.Error()}), errors.Join(failed, err)
 		}
-		all = append(all, c)
+		for _, repo := range repos {
+			c, err := a.checkRepository(ctx, m, t, repo, f)
+			if g := m.Settings.Gateway; g.Listen != "" && g.Target == t.Name && repo.InUse {
+				var lost error
+				c.LostObjects, lost = a.checkObjects(ctx, m, f)
+				err = errors.Join(err, lost)
+			}
+			if err != nil {
+				c.Error, failed = err.Error(), errors.Join(failed, err)
+			}
+			all = append(all, c)
+		}
 	}
 	return errors.Join(a.answer(all), failed)
 }
@@ -90,19 +98,12 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 	return []*machine.Target{t}, err
 }
 
-func (a *app) checkTarget(ctx context.Context, m *machine.Machine, t *machine.Target, f *checkFlags) (c checked, err error) {
-	c.Target = t.Name
-	if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) { // a disk may be read-only
-		a.note("! %s", human.Sentence(err.Error()))
-	}
-	repo, err := t.Open(ctx)
-	if err != nil {
-		return c, err
-	}
+func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags) (c checked, err error) {
+	c.Target = repo.Name
 	if f.accept {
 		repo.Accept()
 	}
-	meter := a.meter(t.Name)
+	meter := a.meter(repo.Name)
 	if f.repair {
 		var repaired backup.RepairReport
 		repaired, err = repo.Repair(ctx, backup.RepairOptions{ReadData: !f.quick, GiveUp: f.giveUp, Others: m.Others(ctx, t), Progress: meter.update})
@@ -114,24 +115,24 @@ func (a *app) checkTarget(ctx context.Context, m *machine.Machine, t *machine.Ta
 	}
 	meter.stop() // first, because the bar would overwrite the result
 	if err != nil {
-		return c, fmt.Errorf("%s: %w", t.Name, err)
+		return c, fmt.Errorf("%s: %w", repo.Name, err)
 	}
 	c.Report = &report
 	for _, gone := range report.Rollbacks {
 		a.note("! %s", gone)
 	}
 	if len(report.Rollbacks) > 0 && len(report.Problems) == 0 {
-		return c, fmt.Errorf("%s: %w", t.Name, backup.ErrRollback)
+		return c, fmt.Errorf("%s: %w", repo.Name, backup.ErrRollback)
 	}
 	if len(report.Problems) == 0 {
 		if r := c.Repaired; r != nil {
 			a.printText("✓ Repaired %s.", human.Count(len(r.Indexes)+len(r.Again)+len(r.Cached), "damaged file"))
 		}
-		a.printText("✓ %q is sound: %s, %s read.", t.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
+		a.printText("✓ %q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		return c, nil
 	}
 	a.printDamage(report.Problems)
-	err = fmt.Errorf("%s: %w", t.Name, errDamaged)
+	err = fmt.Errorf("%s: %w", repo.Name, errDamaged)
 	if f.repair && !f.giveUp {
 		err = hint(err, "To store again what your files still contain: coffer backup\nThen connect your other targets and repair again. To give up what no target has: coffer check --repair --give-up")
 	}

@@ -133,7 +133,7 @@ const neverSaved = "never saved: it could not be read"
 
 // listFolder prints what a folder contained, and how it has changed.
 func (a *app) listFolder(ctx context.Context, path string, v machine.Version, until time.Time, f *fromFlags) error {
-	entries, err := v.In.Repo.List(ctx, v.Backup, v.Inside)
+	entries, err := v.Repo().List(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
 	}

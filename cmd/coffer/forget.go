@@ -18,6 +18,8 @@ type forgetFlags struct {
 	free   bool
 	dryRun bool
 	undo   bool
+	oldKey bool
+	yes    bool
 }
 
 func (a *app) forgetCommand() *cobra.Command {
@@ -30,6 +32,9 @@ ID, it deletes old backups, as [keep] in the settings says. The service does thi
 [keep] applies to the backups that this machine has made. For other machines, also for one
 that this machine has replaced, use --from. The last backup of each folder always stays.
 
+--old-key deletes a backup with an older key if its machine has a newer backup of the folder
+with the new key. With --from, it deletes all such backups of that machine.
+
 --undo without an ID brings back what another machine has deleted.
 
 The service frees the space within three days. --now frees it at once, except on cloud drives.`,
@@ -41,6 +46,9 @@ The service frees the space within three days. --now frees it at once, except on
 	cmd.Flags().BoolVar(&f.free, "now", false, "free the space at once")
 	cmd.Flags().BoolVar(&f.undo, "undo", false, "bring deleted backups back, as long as their data is still there")
 	cmd.Flags().BoolVarP(&f.dryRun, "dry-run", "n", false, "delete nothing; show what would be deleted")
+	cmd.Flags().BoolVar(&f.oldKey, "old-key", false, "delete the backups that the new key has replaced")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --old-key: ask nothing")
+	cmd.MarkFlagsMutuallyExclusive("old-key", "undo")
 	return cmd
 }
 
@@ -56,6 +64,12 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 	targets, err := chosenTargets(m, f.from.Target)
 	if err != nil {
 		return err
+	}
+	switch {
+	case f.oldKey && len(ids) > 0:
+		return usagef("--old-key takes no IDs")
+	case f.oldKey && !f.yes && !f.dryRun && !a.interactive():
+		return usagef("missing --yes")
 	}
 	if f.undo && len(ids) == 0 {
 		if targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(t.Deleted()) == 0 }); len(targets) == 0 {
@@ -92,37 +106,26 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 }
 
 func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *forgetFlags) (r forgotten, err error) {
-	r.Target = t.Name
-	repo, err := t.Open(ctx)
+	repos, err := t.Writable(ctx)
 	if err != nil {
 		return r, err
 	}
-	if f.undo {
-		back, err := repo.Unforget(ctx, ids)
-		if len(back) > 0 {
-			a.printText("✓ %s at %q again.", isOrAre(len(back), "backup"), t.Name)
+	switch {
+	case f.oldKey:
+		r, err = a.forgetOldKey(ctx, t, f)
+	case len(ids) > 0: // they belong to one repository
+		for _, repo := range repos {
+			if err = a.forgetIn(ctx, m, repo, ids, f, &r); !errors.Is(err, backup.ErrNoSnapshot) {
+				break
+			}
 		}
-		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
-			err = hint(errors.Join(fmt.Errorf("%s: %s cannot be brought back", t.Name, human.Count(len(lost), "backup")), err), "To accept the loss: coffer check --quick --accept")
+	default:
+		for _, repo := range repos {
+			err = errors.Join(err, a.forgetIn(ctx, m, repo, nil, f, &r))
 		}
+	}
+	if r.Target = t.Name; err != nil || f.undo {
 		return r, err
-	}
-	o := backup.ForgetOptions{IDs: ids, DryRun: f.dryRun}
-	if len(ids) == 0 {
-		o.Keep, o.Host = machine.Keep(m.Settings.Keep), f.from.Host
-	}
-	if len(ids) > 0 || !o.Keep.Empty() {
-		report, err := repo.Forget(ctx, o)
-		if err != nil {
-			return r, fmt.Errorf("%s: %w", t.Name, err)
-		}
-		r.Kept = len(report.Kept)
-		if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.dryRun && f.from.Host != "" {
-			a.note("  %s will report this. To end the report there: coffer check --quick --accept", f.from.Host)
-		}
-		for _, s := range report.Removed {
-			r.Deleted = append(r.Deleted, machine.Describe(s))
-		}
 	}
 	verb := "deleted"
 	if f.dryRun {
@@ -131,17 +134,52 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 			a.printText("%s  %s", shownTime(d.Time), d.Folder)
 		}
 	}
-	if f.free && !f.dryRun {
-		meter := a.meter(t.Name)
-		report, err := repo.Prune(ctx, backup.PruneOptions{Now: true, Progress: meter.update})
+	for i := 0; f.free && !f.dryRun && i < len(repos); i++ {
+		meter := a.meter(repos[i].Name)
+		report, err := repos[i].Prune(ctx, backup.PruneOptions{Now: true, Progress: meter.update})
 		meter.stop()
 		if errors.Is(err, backup.ErrListsLate) {
 			a.printText("%s: %v.", t.Name, err)
+			break
 		} else if err != nil {
-			return r, fmt.Errorf("%s: %w", t.Name, err)
+			return r, fmt.Errorf("%s: %w", repos[i].Name, err)
 		}
-		r.Freed = report.RemovedBytes
+		r.Freed += report.RemovedBytes
 	}
-	a.printText("%s: %s %s, %s kept, %s freed.", t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
+	if !f.oldKey || f.free {
+		a.printText("%s: %s %s, %s kept, %s freed.", t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
+	}
 	return r, nil
+}
+
+// forgetIn deletes backups in one repository, or brings them back. It adds the result to r.
+func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Repository, ids []string, f *forgetFlags, r *forgotten) error {
+	if f.undo {
+		back, err := repo.Unforget(ctx, ids)
+		if len(back) > 0 {
+			a.printText("✓ %s at %q again.", isOrAre(len(back), "backup"), repo.Name)
+		}
+		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
+			err = hint(errors.Join(fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup")), err), "To accept the loss: coffer check --quick --accept")
+		}
+		return err
+	}
+	o := backup.ForgetOptions{IDs: ids, DryRun: f.dryRun}
+	if len(ids) == 0 {
+		if o.Keep, o.Host = machine.Keep(m.Settings.Keep), f.from.Host; o.Keep.Empty() {
+			return nil
+		}
+	}
+	report, err := repo.Forget(ctx, o)
+	if err != nil {
+		return fmt.Errorf("%s: %w", repo.Name, err)
+	}
+	r.Kept += len(report.Kept)
+	if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.dryRun && f.from.Host != "" {
+		a.note("  %s will report this. To end the report there: coffer check --quick --accept", f.from.Host)
+	}
+	for _, s := range report.Removed {
+		r.Deleted = append(r.Deleted, machine.Describe(s))
+	}
+	return nil
 }

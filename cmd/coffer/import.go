@@ -54,12 +54,12 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
-	old, _, err := machine.OpenBackups(ctx, from, key)
+	repos, err := machine.OpenBackups(ctx, from, key)
 	if err != nil {
 		return err
 	}
 	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (backup.BringReport, error) {
-		return old.CopyInto(ctx, to, backup.CopyOptions{Forgotten: forgotten, Progress: progress})
+		return machine.Copy(ctx, repos, to, backup.CopyOptions{Forgotten: forgotten, Progress: progress})
 	})
 }
 
@@ -74,7 +74,7 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 	all := []imported{}
 	var failed error
 	for _, t := range m.Targets() {
-		repo, err := t.Open(ctx)
+		repo, err := t.OpenNewest(ctx)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("nothing was imported to %q: %w", t.Name, err))
 			continue

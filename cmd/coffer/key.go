@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,7 +41,7 @@ func (a *app) keyCommand() *cobra.Command {
 		&cobra.Command{
 			Use: "list", Short: "List everything that opens the backups",
 			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) }),
-		}, printCommand, try)
+		}, printCommand, try, a.keyReplaceCommand())
 	cmd.RunE = a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
 	return cmd
 }
@@ -108,6 +109,9 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error
 	}
 	if err != nil {
 		return err
+	}
+	if own, _ := m.Ring.All(); !typed.Equal(key) && slices.ContainsFunc(own, typed.Equal) {
+		return hint(errors.New("this is an old paper key"), "Keep it, because it opens your older backups. Print the new one: coffer key print")
 	}
 	if !typed.Equal(key) {
 		return hint(errors.New("this is another paper key"), "Print the right one: coffer key print\nKeep this one if it still opens other backups.")

@@ -13,7 +13,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"coffer/backup"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -26,7 +25,7 @@ func (a *app) mount(ctx context.Context, m *machine.Machine, dir string) error {
 	if err != nil {
 		return err
 	}
-	server, err := a.serveFUSE(ctx, h.Repo, dir)
+	server, err := a.serveFUSE(ctx, h.Target, dir)
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
@@ -84,8 +83,8 @@ const (
 )
 
 // serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
-func (a *app) serveFUSE(ctx context.Context, repo *backup.Repo, dir string) (*fuse.Server, error) {
-	c := &catalog{repo: repo, failed: func(err error) { a.note("coffer: error: %s", human.Printable(err.Error())) }}
+func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fuse.Server, error) {
+	c := &catalog{target: t, failed: func(err error) { a.note("coffer: error: %s", human.Printable(err.Error())) }}
 	if _, err := c.list(ctx); err != nil {
 		return nil, err
 	}

@@ -20,43 +20,49 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
+	"coffer/machine"
 )
+
+type mountedBackup struct {
+	*backup.Snapshot
+	repo *backup.Repo
+}
 
 // catalog is the list of snapshots in a mount, by source and time.
 type catalog struct {
-	repo   *backup.Repo
+	target *machine.Target
 	failed func(error) // reports errors, because programs only see "input/output error"
 
 	mu     sync.Mutex
 	read   time.Time
-	tree   map[string]map[string]*backup.Snapshot
+	tree   map[string]map[string]mountedBackup
 	newest map[string]string // where the links "latest" point, by source; "" is the top folder
 }
 
 // list returns the snapshots of each source, at most catalogTime old.
-func (c *catalog) list(ctx context.Context) (map[string]map[string]*backup.Snapshot, error) {
+func (c *catalog) list(ctx context.Context) (map[string]map[string]mountedBackup, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tree != nil && time.Since(c.read) < catalogTime {
 		return c.tree, nil
 	}
-	all, err := c.repo.Snapshots(ctx)
-	if err != nil && len(all) == 0 {
+	h, err := c.target.All(ctx, time.Time{})
+	if err != nil {
 		return nil, err
 	}
-	if err != nil {
-		c.failed(err) // show the snapshots that can be read
+	if h.Problem != nil {
+		c.failed(h.Problem) // show the snapshots that can be read
 	}
-	c.tree, c.newest, c.read = make(map[string]map[string]*backup.Snapshot), make(map[string]string), time.Now()
-	for _, s := range all {
+	c.tree, c.newest, c.read = make(map[string]map[string]mountedBackup), make(map[string]string), time.Now()
+	for _, s := range h.Backups {
 		source, at := folderName(s.Source), s.Time.Local().Format("2006-01-02T15.04.05")
 		if c.tree[source] == nil {
-			c.tree[source] = make(map[string]*backup.Snapshot)
+			c.tree[source] = make(map[string]mountedBackup)
 		}
 		if _, taken := c.tree[source][at]; taken {
 			at += "-" + s.ID[:8]
 		}
-		c.tree[source][at] = s
+		c.tree[source][at] = mountedBackup{s, h.Repo(s)}
 		c.newest[source], c.newest[""] = at, source+"/"+at
 	}
 	return c.tree, nil
@@ -116,8 +122,8 @@ func (n *folderNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut
 	if to := n.c.latest(n.source); name == latestName && to != "" {
 		return newLink(ctx, &n.Inode, to, out), 0
 	}
-	if s := all[n.source][name]; s != nil {
-		child := &entryNode{c: n.c, e: n.c.repo.Top(s), snapshot: s.ID}
+	if s := all[n.source][name]; s.repo != nil {
+		child := &entryNode{c: n.c, e: s.repo.Top(s.Snapshot), snapshot: s.ID}
 		return child.add(ctx, &n.Inode, out), 0
 	}
 	if n.source != "" || all[name] == nil {

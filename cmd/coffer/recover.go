@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -47,7 +48,8 @@ already and differ move to the folder "Replaced". Then it backs this machine up,
 If the old machine was stolen, say when you last had it. Recover then ignores all backups
 that were stored later, because the thief may have changed their files and settings.
 
-On a machine that has lost only its key, recover gets the key back.`,
+On a machine that is set up, recover takes a key: one that it has lost, or a new one from
+another machine.`,
 		Example: `  coffer recover
   coffer recover --card card --password-file password
   coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
@@ -87,10 +89,14 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 			return err
 		}
 	}
-	r, err := machine.OpenRecovery(ctx, a.configFile, settings, key, stolen)
+	r, err := machine.OpenRecovery(ctx, a.configFile, settings, []seal.Key{key}, stolen)
 	if err != nil {
 		return err
 	}
+	if n := r.Newer; !n.Since.IsZero() {
+		a.note("! This key was replaced %s, on %q. The paper key from that day also opens the later backups.", shownTime(n.Since), n.Host)
+	}
+	r.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, last, later) }
 	replaced, err := a.chooseMachine(ctx, r.Machines, f)
 	if err != nil {
 		return err
@@ -121,14 +127,20 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 	for _, t := range missing {
 		a.note("! Enter the access key of %q again: coffer target add %s", t.Name, t.URL)
 	}
-	err = errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.begin(ctx, m, &f.password))
+	err = errors.Join(incomplete, a.keepPassword(ctx, &f.password, m))
+	if !stolen.IsZero() && !f.yes && a.interactive() {
+		a.printText("\nThe thief has your key, so you need a new one.")
+		a.explainNewKey(ctx, m)
+		err = errors.Join(err, a.newKey(ctx, m, new(replaceFlags)))
+	}
+	err = errors.Join(err, a.begin(ctx, m, &f.password))
 	if m.Settings.Gateway.Listen != "" {
 		a.printText("  To continue with the objects of its S3 endpoint: coffer s3 on")
 	}
-	switch {
-	case !stolen.IsZero():
+	switch _, pending := m.Ring.Pending(); {
+	case pending:
 		a.printText("! The thief has your key. Shut him out now: coffer key replace")
-	case f.yes || !a.interactive():
+	case stolen.IsZero() && (f.yes || !a.interactive()):
 		a.printText("  Was the old machine stolen? Then these settings may be the thief's: coffer off; coffer recover --rewind TIME")
 	}
 	return err
@@ -339,6 +351,20 @@ func (a *app) chooseMachine(ctx context.Context, all []*machine.History, f *reco
 	return named[n], err
 }
 
+// chooseLater asks whether to use the backup later, which has an older key than last. The owner may have continued with
+// an old paper key, or a thief may have forged it.
+func (a *app) chooseLater(ctx context.Context, f *recoverFlags, last, later *backup.Snapshot) (bool, error) {
+	if f.yes || !a.interactive() {
+		a.note("! A backup of %s from %s has an older key, and is not used.\n  If it is yours: coffer restore %s --at %.8s",
+			later.Source, shownTime(later.Time), human.ShellWord(later.Source), later.ID)
+		return false, nil
+	}
+	n, err := a.choose(ctx, fmt.Sprintf("There are two newest backups of %q:", last.Host),
+		fmt.Sprintf("%s, %s in %s", shownTime(last.Time), human.Size(last.Stats.Bytes), last.Source),
+		fmt.Sprintf("%s, %s in %s, with an older key. Choose it only if you still used this machine at that time.", shownTime(later.Time), human.Size(later.Stats.Bytes), later.Source))
+	return n == 1, err
+}
+
 // putBack restores all folders to their old places.
 func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) error {
 	if f.noFiles {
@@ -413,7 +439,7 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 	return failed
 }
 
-// recoverKey gets the key back on a machine that still has its settings.
+// recoverKey takes a key on a machine that still has its settings.
 func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 	m, err := a.open()
 	if errors.Is(err, keyring.ErrNoStore) {
@@ -427,20 +453,15 @@ func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 		if st, err := daemon.NewClient(m.Settings.Control).Status(ctx); err == nil && st.Locked { // an earlier run was interrupted
 			return a.continueBackups(ctx, m, key)
 		}
-		do := "To get files back: coffer restore PATH"
-		for _, f := range m.KeyFindings() { // for example, an earlier run took the new key, and was interrupted
-			do = human.Sentence(f.Text) + "\n" + f.Fix
+		if f.paperKey == "" && f.password.card == "" && f.password.file == "" && !m.Outdated() {
+			return hint(errors.New("this machine is set up, and has its key"), "To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
 		}
-		return hint(errors.New("this machine is set up, and has its key"), do)
 	}
 	key, err := a.getKey(ctx, f, m.Settings.Targets[0])
 	if err != nil {
 		return err
 	}
-	if err := keyring.Save(m.Settings.StateDir, m.Ring.Profile(), key); err != nil {
-		return err
-	}
-	return a.continueBackups(ctx, m, key)
+	return a.enterKey(ctx, m, f, key)
 }
 
 func (a *app) continueBackups(ctx context.Context, m *machine.Machine, key seal.Key) error {
@@ -462,6 +483,8 @@ func unlockService(ctx context.Context, m *machine.Machine, key seal.Key) error 
 func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key seal.Key, err error) {
 	card, noCard := machine.FindCard(ctx, t)
 	switch {
+	case f.paperKey == "-" && a.interactive():
+		key, err = a.askPaperKey(ctx, "")
 	case f.paperKey != "":
 		key, err = a.readPaperKey(f.paperKey)
 	case f.password.card != "":

@@ -227,7 +227,7 @@ func (a *app) printFile(ctx context.Context, h *machine.History, path string, f 
 	if v.Entry.Type != "file" {
 		return usagef("%s is a folder; only a file can be printed", config.FolderName(path))
 	}
-	r, err := v.In.Repo.ReadFile(ctx, v.Backup, v.Inside)
+	r, err := v.Repo().ReadFile(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
 	}

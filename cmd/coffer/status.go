@@ -135,6 +135,9 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 		fmt.Fprintln(t)
 		for _, x := range s.Service.Targets {
 			fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Printable(x.Name), x.Kind, x.Last(now), x.Room())
+			if x.NewKey != "" {
+				fmt.Fprintf(t, "  %s\t\t%s\n", human.Printable(machine.NewKeyName(x.Name)), human.Printable(x.NewKey))
+			}
 		}
 	} else {
 		for _, x := range m.Targets() {

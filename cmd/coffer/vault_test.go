@@ -185,6 +185,7 @@ func TestOwnServer(t *testing.T) {
 	c.coffer(exitOK, "backup")
 	found := newComputer(t)
 	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", vaultPassword))
+	c.coffer(exitOK, "key", "replace", "--password-file", c.write("password", "another-horse-and-a-stapler")) // the owner needs no invitation
 }
 
 // TestTypingErrors enters wrong passwords until the vault demands a pause. The program says how long to wait, and asks

@@ -6,6 +6,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,11 +24,13 @@ import (
 
 // Config describes the tasks.
 type Config struct {
-	Open    func(ctx context.Context, target string) (*backup.Repo, error) // required
-	Host    string                                                         // required: only this machine's backups are rehearsed
-	Folders []string                                                       // names of the folders to maintain
-	Keep    backup.Keep                                                    // the zero value keeps all backups
-	Dir     string                                                         // required: private folder for rehearsals, deleted afterwards
+	// Open returns the repositories of a target, one for each key. Backups go to the first. It is required.
+	Open func(ctx context.Context, target string) ([]*backup.Repo, error)
+
+	Host    string      // required: only this machine's backups are rehearsed
+	Folders []string    // names of the folders to maintain
+	Keep    backup.Keep // the zero value keeps all backups
+	Dir     string      // required: private folder for rehearsals, deleted afterwards
 
 	// Dumps contains, by folder, a function that loads a dump into an empty server. It returns [database.ErrRefused] for
 	// a bad dump.
@@ -45,11 +48,16 @@ const readParts = 26
 func Tasks(c Config) []daemon.Task {
 	task := func(name string, every time.Duration, parts int, fn func(context.Context, *backup.Repo, int) (string, error)) daemon.Task {
 		return daemon.Task{Name: name, Every: every, Parts: parts, Run: func(ctx context.Context, target string, round int) (string, error) {
-			repo, err := c.Open(ctx, target)
+			repos, err := c.Open(ctx, target)
 			if err != nil {
 				return "", err
 			}
-			return fn(ctx, repo, round)
+			result, err := fn(ctx, repos[0], round)
+			for i := 1; i < len(repos) && name != "rehearse"; i++ { // old backups need their checks and object locks, too
+				_, e := fn(ctx, repos[i], round)
+				err = cmp.Or(err, e)
+			}
+			return result, err
 		}}
 	}
 	all := []daemon.Task{task("clean", c.Clean, 0, c.clean), task("check", c.Check, readParts, c.check), task("rehearse", c.Rehearse, 0, c.rehearse)}

@@ -52,7 +52,7 @@ func newHome(t *testing.T) *home {
 		t.Fatal(err)
 	}
 	h.c = Config{Host: "laptop", Dir: filepath.Join(dir, "rehearsal"), Folders: []string{"docs"}, Clean: time.Hour, Check: time.Hour, Rehearse: time.Hour,
-		Open: func(context.Context, string) (*backup.Repo, error) { return h.repo, nil }, Log: zap.NewNop()}
+		Open: func(context.Context, string) ([]*backup.Repo, error) { return []*backup.Repo{h.repo}, nil }, Log: zap.NewNop()}
 	return h
 }
 
@@ -284,7 +284,7 @@ func TestRehearseSingleFile(t *testing.T) {
 
 func TestOpenFails(t *testing.T) {
 	h := newHome(t)
-	h.c.Open = func(context.Context, string) (*backup.Repo, error) { return nil, daemon.ErrLocked }
+	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return nil, daemon.ErrLocked }
 	for _, task := range Tasks(h.c) {
 		if _, err := task.Run(t.Context(), "usb", 0); !errors.Is(err, daemon.ErrLocked) {
 			t.Errorf("%s: got %v, want %v", task.Name, err, daemon.ErrLocked)

@@ -114,7 +114,7 @@ func (w *Web) downloadFolder(rw http.ResponseWriter, r *http.Request, name strin
 func writeZip(ctx context.Context, out io.Writer, v machine.Version) error {
 	z := zip.NewWriter(out)
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
-	err := v.In.Repo.Walk(ctx, v.Backup, v.Inside, func(p string, e backup.Entry) error {
+	err := v.Repo().Walk(ctx, v.Backup, v.Inside, func(p string, e backup.Entry) error {
 		name := strings.TrimPrefix(strings.TrimPrefix(p, strings.TrimSuffix(v.Inside, "/")), "/")
 		if name == "" || e.Missing || e.Type != "file" && e.Type != "symlink" && !e.Dir() {
 			return nil
@@ -133,7 +133,7 @@ func writeZip(ctx context.Context, out io.Writer, v machine.Version) error {
 			_, err = io.WriteString(f, e.Target)
 			return err
 		}
-		content, err := v.In.Repo.ReadFile(ctx, v.Backup, p)
+		content, err := v.Repo().ReadFile(ctx, v.Backup, p)
 		if err != nil {
 			return err
 		}

@@ -81,6 +81,9 @@ func (o overviewBody) Scheduled(folder string) (next time.Time) {
 
 func describeTarget(t daemon.TargetStatus, now time.Time) targetRow {
 	row := targetRow{Name: t.Name, Kind: t.Kind, Icon: "cloud", Fill: -1}
+	if t.NewKey != "" {
+		row.Kind += "; new key: " + t.NewKey
+	}
 	if t.Size > 0 {
 		row.Icon, row.Room = "disk", human.Of(t.Free, t.Size)+" free"
 		row.Fill = int(100 * (t.Size - t.Free) / t.Size)

@@ -96,7 +96,7 @@ func (w *Web) open(ctx context.Context, v machine.Version) (*io.SectionReader, e
 	if err := w.away(v.In); err != nil {
 		return nil, err
 	}
-	return v.In.Repo.ReadFile(ctx, v.Backup, v.Inside)
+	return v.Repo().ReadFile(ctx, v.Backup, v.Inside)
 }
 
 type restoreBody struct {
@@ -209,7 +209,7 @@ func (w *Web) list(ctx context.Context, v machine.Version) (f folder, err error)
 			f.Later = s.Time
 		}
 	}
-	all, err := v.In.Repo.List(ctx, v.Backup, v.Inside)
+	all, err := v.Repo().List(ctx, v.Backup, v.Inside)
 	if err != nil && v.In.Away { // this machine has never seen the folder
 		err = w.away(v.In)
 	}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"syscall"
+	"testing"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// killAtWrite runs cmd, and kills it when it is about to rename, link or delete a file for the nth time. It reports
+// whether cmd got that far.
+func killAtWrite(t *testing.T, cmd *exec.Cmd, n int) (killed bool) {
+	t.Helper()
+	runtime.LockOSThread() // only this thread may trace cmd
+	defer runtime.UnlockOSThread()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Setpgid: true}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	for pid := cmd.Process.Pid; ; {
+		var status unix.WaitStatus
+		thread, err := unix.Wait4(-pid, &status, unix.WALL, nil)
+		signal := 0
+		switch stop := status.StopSignal(); {
+		case err == unix.EINTR:
+			continue
+		case err != nil:
+			t.Fatal(err)
+		case !status.Stopped() && thread == pid:
+			if !killed && status.ExitStatus() != 0 {
+				t.Fatalf("%s: exit status %d", cmd, status.ExitStatus())
+			}
+			return killed
+		case stop == unix.SIGTRAP|0x80:
+			var call [88]byte // struct ptrace_syscall_info
+			unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_GET_SYSCALL_INFO, uintptr(thread), uintptr(len(call)), uintptr(unsafe.Pointer(&call)), 0, 0)
+			writes := []uint64{unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2, unix.SYS_LINKAT, unix.SYS_UNLINKAT}
+			if call[0] == unix.PTRACE_SYSCALL_INFO_ENTRY && slices.Contains(writes, binary.NativeEndian.Uint64(call[24:])) {
+				if n--; n == 0 {
+					killed = cmd.Process.Kill() == nil
+				}
+			}
+		case stop == unix.SIGTRAP:
+			_ = unix.PtraceSetOptions(thread, unix.PTRACE_O_TRACECLONE|unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_EXITKILL)
+		case stop != unix.SIGSTOP: // a new thread begins with SIGSTOP
+			signal = int(stop)
+		}
+		_ = unix.PtraceSyscall(thread, signal) // the thread may have ended
+	}
+}
+
+// TestKillReplaceKey kills "key replace" at each write, while a backup runs.
+func TestKillReplaceKey(t *testing.T) {
+	for n, killed := 1, true; killed; n++ {
+		p, next := ready(t), filepath.Join(t.TempDir(), "next")
+		target, old, text := p.path("target"), p.home+".key", fmt.Sprint("write ", n)
+		p.saves("dear")
+		p.write("letter", text)
+		backup := p.command("backup")
+		if err := backup.Start(); err != nil {
+			t.Fatal(err)
+		}
+		killed = killAtWrite(t, p.command("key", "replace", "--paper-key", next), n)
+		if err := backup.Wait(); err != nil {
+			t.Fatalf("%s: the backup: %v", text, err)
+		}
+		p.recovers(text, target, old)
+		if _, err := os.Stat(next); err != nil { // the key in use is always on paper
+			p.run(exitOK, "key", "try", "--paper-key", old)
+		}
+		p.run(exitOK, "key", "replace", "--paper-key", next)
+		p.recovers(text, target, next)
+		p.run(exitOK, "backup")
+		p.saves("only the new key")
+		p.recovers("only the new key", target, next)
+		p.recovers(text, target, old)
+		if !killed && n < 8 {
+			t.Errorf("only %d writes were found", n-1)
+		}
+	}
+}

@@ -1,0 +1,264 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+// replaceFlags answer the questions that "key replace" would ask.
+type replaceFlags struct {
+	paperKey string
+	password passwordFlags
+}
+
+func (a *app) keyReplaceCommand() *cobra.Command {
+	var f replaceFlags
+	cmd := &cobra.Command{
+		Use:   "replace",
+		Short: "Replace the key, for example after a theft",
+		Long: `Replace makes a new key, which begins new backups at each target. The old backups continue
+until the new ones are complete. Then they stay, and both keys open them. To delete them, use
+"coffer forget --old-key".
+
+A disk without room for a second backup keeps the old key. So does the S3 endpoint.`,
+		Example: `  coffer key replace
+  coffer key replace --paper-key /media/anna/Stick/new.key
+  coffer key replace --password-file new.password`,
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.keyReplace(ctx, m, &f) }),
+	}
+	cmd.Flags().StringVar(&f.paperKey, "paper-key", "", "write the new paper key to this new `FILE`")
+	f.password.addFile(cmd)
+	f.password.addVault(cmd)
+	return cmd
+}
+
+// keyReplaced is the output of "key replace" with --json.
+type keyReplaced struct {
+	Card     string            `json:"card,omitempty"`     // the line on the new card, if there is a new password
+	Findings []machine.Finding `json:"findings,omitempty"` // the targets that still have the old key
+}
+
+func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
+	key, err := m.Ring.Key()
+	if err != nil {
+		return err
+	}
+	asks := f.paperKey == "" && f.password.file == ""
+	switch {
+	case asks && !a.interactive():
+		return hint(usagef("what should open the backups if this machine is lost?"), "coffer key replace --paper-key FILE")
+	case f.paperKey != "" && a.hasPaperKey(f.paperKey, key): // an earlier run was interrupted after the switch
+		a.printText("✓ %s contains the key that is in use. For another new key, choose a new file.", f.paperKey)
+		a.spreadKey(ctx, m)
+		return errors.Join(a.applied(ctx, m.Settings), a.answer(keyReplaced{Findings: m.KeyFindings()}))
+	}
+	if f.paperKey != "" {
+		if _, err := placeForKey(m.Settings, f.paperKey); err != nil {
+			return err
+		}
+	}
+	a.explainNewKey(ctx, m)
+	if asks {
+		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
+		if m.Ring.Profile().Has(keyring.MethodPassword) {
+			a.printText("  But with it, he could also act as you in the vault that protects your password.")
+		}
+		if sure, err := a.sure(ctx, "Make a new key?"); err != nil || !sure {
+			return err
+		}
+	}
+	if err := a.newKey(ctx, m, f); err != nil {
+		return err
+	}
+	answer := keyReplaced{Findings: m.KeyFindings()}
+	if f.password.set != nil {
+		answer.Card = f.password.set.Card.String()
+	}
+	return errors.Join(a.applied(ctx, m.Settings), a.answer(answer))
+}
+
+// explainNewKey says what a new key costs, and what it does not protect.
+func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
+	var size int64
+	if h, err := m.History(ctx, machine.From{Wait: serviceTimeout}); err == nil {
+		_, size, _ = h.Newest()
+	}
+	a.printText("A new key needs a complete new backup of %s at each target.", human.Size(size))
+	const usualRate = 10e6 / 8 // bytes per second
+	for _, t := range m.Targets() {
+		if took := time.Duration(size/usualRate) * time.Second; t.URL != "" && took > time.Hour {
+			a.printText("  To %q, this takes %s at 10 Mbit/s.", t.Name, human.Roughly(took))
+		}
+		switch t.Kind() {
+		case "server":
+			a.printText("! Was a machine stolen? First end its access to %q. Otherwise, the thief can delete your backups.", t.Name)
+		case "bucket":
+			a.printText("! Was a machine stolen? First change the access keys of %q at your provider.\n  Then enter them here: coffer target edit %s", t.Name, human.ShellWord(t.Name))
+		default:
+			if room, err := t.HasRoom(ctx, size); err == nil && !room {
+				a.printText("! %q has no room, and keeps the old key.", t.Name)
+			}
+		}
+	}
+	if m.Settings.Gateway.Listen != "" {
+		a.printText("! The S3 endpoint keeps the old key, also for new objects.")
+	}
+}
+
+// newKey makes a key, lets the user print it or protect it with a password, and then switches to it.
+func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
+	next, err := m.Ring.Next()
+	if err != nil {
+		return err
+	}
+	ways, err := a.keepNextKey(ctx, f, m, next)
+	if err != nil {
+		return err
+	}
+	hadPaper := m.Ring.Profile().Has(keyring.MethodPaper)
+	if err := m.UseKey(next, ways); err != nil {
+		return err
+	}
+	a.printText("✓ Your new key is ready.")
+	if hadPaper {
+		a.printText(`  Write "old" on the old paper, and keep both: the old one opens your older backups.`)
+	}
+	a.spreadKey(ctx, m)
+	return a.keepPassword(ctx, &f.password, m)
+}
+
+// spreadKey tells the targets about the newest key, and says which of them still have the old one. The next backup
+// tells a target that does not answer.
+func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
+	for _, t := range m.Targets() {
+		if err := t.SyncKey(ctx); errors.Is(err, upstream.ErrUnavailable) {
+			a.printText("○ %q does not answer. Until its next backup, only the old key opens it.", t.Name)
+		} else if err != nil {
+			a.printError(err)
+		}
+	}
+	if !a.json {
+		printFindings(a.out, m.KeyFindings())
+	}
+}
+
+// keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
+// has chosen for the old key.
+func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key) (ways []keyring.Method, err error) {
+	asks, before := f.paperKey == "" && f.password.file == "", m.Ring.Profile()
+	v, noVault := m.Vault()
+	if f.password.file != "" || asks && before.Has(keyring.MethodPassword) && noVault == nil {
+		if old, err := m.Ring.Key(); err == nil && noVault == nil {
+			_ = v.AdmitKey(ctx, old.Bytes()) // otherwise, the vault asks for an invitation
+		}
+		if asks {
+			a.printText("The new key needs a different password, because each card has its own ten tries.")
+		}
+		way, err := a.protect(ctx, &f.password, m.Settings, next)
+		if refusal := new(protocol.Refusal); errors.As(err, &refusal) {
+			return nil, hint(err, `Ask for a new invitation, and save it in a file: coffer key replace --vault FILE`)
+		}
+		if away := new(client.Unreachable); errors.As(err, &away) {
+			return nil, hint(err, "Try later, or use a paper key now: coffer key replace --paper-key FILE")
+		}
+		if err != nil {
+			return nil, err
+		}
+		ways = append(ways, way)
+	}
+	switch {
+	case f.paperKey != "":
+		if err = a.writePaperKey(f.paperKey, m.Settings, next); err == nil {
+			a.printText("! %s opens everything. Move it off this machine.", f.paperKey)
+		}
+	case asks && (before.Has(keyring.MethodPaper) || len(ways) == 0):
+		a.printText("Keep no file or photo of the new paper on this machine: for now, the old key opens its backups.")
+		err = a.givePaperKey(ctx, m.Settings, next)
+	default:
+		return ways, nil
+	}
+	return append(ways, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), err
+}
+
+// enterKey adds a key that the user has entered on a machine that is set up.
+func (a *app) enterKey(ctx context.Context, m *machine.Machine, f *recoverFlags, key seal.Key) error {
+	locked := m.Locked()
+	if own, _ := m.Ring.All(); slices.ContainsFunc(own, key.Equal) {
+		return hint(errors.New("this machine is set up, and has this key already"), "To get files back: coffer restore PATH")
+	}
+	p, err := m.EnterKey(ctx, key)
+	if err != nil {
+		return err
+	}
+	if !m.Ring.Profile().Describes(key) {
+		a.printText("✓ This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
+		return a.applied(ctx, m.Settings)
+	}
+	if locked {
+		return a.continueBackups(ctx, m, key)
+	}
+	a.printText("✓ This machine has the new key, too.")
+	a.spreadKey(ctx, m)
+	return errors.Join(a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
+}
+
+// forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.
+func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlags) (r forgotten, err error) {
+	old, err := t.OldBackups(ctx, f.from.Host)
+	if err != nil {
+		return r, err
+	}
+	count := human.Count(len(old.Replaced), "backup")
+	switch {
+	case len(old.Replaced) == 0:
+		a.printText("%q has no backups with an old key that newer ones replace.", t.Name)
+	case f.dryRun:
+		a.printText("%s with an old key would be deleted from %q.", count, t.Name)
+	default:
+		if !f.yes {
+			question := fmt.Sprintf("Delete %s with an old key from %q? Their older versions and deleted files are lost.", count, t.Name)
+			if sure, err := a.sure(ctx, question); err != nil || !sure {
+				return r, err
+			}
+		}
+		if err := old.Forget(ctx); err != nil {
+			return r, fmt.Errorf("%s: %w", t.Name, err)
+		}
+		a.printText("✓ %s deleted from %q. Their space is free within three days.", count, t.Name)
+	}
+	for _, s := range old.Replaced {
+		r.Deleted = append(r.Deleted, machine.Describe(s))
+	}
+	for host, n := range old.Only {
+		r.Kept += n
+		if !t.HasNewestKey() {
+			a.printText("○ Kept: %s of %q, because %q does not have the new key yet.", human.Count(n, "backup"), host, t.Name)
+			continue
+		}
+		a.printText("○ Kept: %s of %q that no backup with the new key replaces.\n  To delete them: coffer forget --old-key --from %s", human.Count(n, "backup"), host, human.ShellWord(host))
+	}
+	if r.Kept += old.Named; old.Named > 0 {
+		a.printText("○ Kept: %s that you have given a name.", human.Count(old.Named, "backup"))
+	}
+	return r, nil
+}
+
+// sure asks a question whose default answer is no.
+func (a *app) sure(ctx context.Context, question string) (bool, error) {
+	line, err := a.ask(ctx, question+" [y/N] ")
+	return strings.HasPrefix(strings.ToLower(line), "y"), err
+}

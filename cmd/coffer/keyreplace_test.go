@@ -1,0 +1,180 @@
+package main
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/backup"
+	"coffer/internal/testuser"
+	"coffer/machine"
+)
+
+// recovers checks that a new machine restores the file "letter", and returns this machine.
+func (p *person) recovers(want, target, paperKey string) *person {
+	p.t.Helper()
+	n := newPerson(p.t)
+	n.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", paperKey)
+	if got, err := os.ReadFile(n.path("letter")); err != nil || string(got) != want {
+		p.t.Errorf("recovered %q, %v, want %q", got, err, want)
+	}
+	return n
+}
+
+// saves writes the file "letter", and backs it up.
+func (p *person) saves(text string) string {
+	p.t.Helper()
+	p.write("letter", text)
+	return p.run(exitOK, "backup")
+}
+
+// replacesKey replaces the key, and returns the file with the new paper key.
+func (p *person) replacesKey() string {
+	p.t.Helper()
+	file := filepath.Join(p.t.TempDir(), "new.key")
+	p.run(exitOK, "key", "replace", "--paper-key", file)
+	return file
+}
+
+// says checks that a command prints a text.
+func (p *person) says(want string, status int, args ...string) {
+	p.t.Helper()
+	if got := p.run(status, args...); !strings.Contains(got, want) {
+		p.t.Errorf("coffer %s prints\n%swant %q", strings.Join(args, " "), got, want)
+	}
+}
+
+// open opens the machine of p in this process.
+func (p *person) open() *machine.Machine {
+	p.t.Helper()
+	for _, name := range []string{"XDG_STATE_HOME", "XDG_CACHE_HOME", "STATE_DIRECTORY", "CACHE_DIRECTORY"} {
+		p.t.Setenv(name, "")
+	}
+	p.t.Setenv("HOME", p.home)
+	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return m
+}
+
+func TestReplaceKey(t *testing.T) {
+	p := ready(t)
+	target, old := p.path("target"), p.home+".key"
+	p.write("photo", "smile")
+	p.write("letter", "dear")
+	p.run(exitOK, "backup", "--keep", "first")
+	testuser.Shell(t, p.home, "rm photo")
+	p.saves("hello")
+	other := p.recovers("hello", target, old)
+	other.saves("hi")
+
+	p.run(exitUsage, "key", "replace")
+	p.says("must not be in a backup", exitUsage, "key", "replace", "--paper-key", p.path("new.key"))
+	p.says("exists", exitFailed, "key", "replace", "--paper-key", t.TempDir()) // makes a key
+	p.says("not in use yet", exitOK, "key")
+	x := p.types("key", "replace")
+	x.Reads(`Make a new key\? \[y/N\] `)
+	x.Types("")
+	x.Ends(exitOK)
+	next := p.replacesKey()
+	p.says("the key that is in use", exitOK, "key", "replace", "--paper-key", next)
+	p.says("is an old paper key", exitFailed, "key", "try", "--paper-key", old)
+	p.says("does not have the new key yet", exitOK, "forget", "--old-key", "--yes")
+	p.says(`backed up to "target, new key"`, exitOK, "backup")
+	if got := p.saves("goodbye"); strings.Contains(got, "key") {
+		t.Errorf("after the first backup with the new key: %s", got)
+	}
+	p.sees("today … 7 B\ntoday … 5 B\ntoday … 4 B", "find", p.path("letter"))
+	p.sees("~/photo deleted today …", "find", "phot")
+	p.run(exitOK, "check")
+
+	heir := p.recovers("goodbye", target, next)
+	heir.run(exitOK, "restore", heir.path("photo"))
+	newPerson(t).says("This key was replaced today", exitOK, "recover", "--yes", "--no-files", "--target", target, "--paper-key", old)
+
+	other.says("Your backups have a new key since today", exitOK, "backup")
+	p.run(exitUsage, "forget", "--old-key")
+	p.sees(`✓ 1 backup deleted from "target". …`+"\n○ Kept: … that no backup with the new key replaces.\nTo delete them: …\n○ Kept: 1 backup that you have given a name.", "forget", "--old-key", "--yes")
+	other.says("has the new key, too", exitOK, "recover", "--paper-key", next)
+	other.says(`"target, new key"`, exitOK, "backup")
+	other.says("has this key already", exitFailed, "recover", "--paper-key", old)
+}
+
+// A machine is lost in the middle of the first backup with a new key. Both keys return the files of the last minute.
+// Backups with the old key contain no access keys.
+func TestLostWithNewKey(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	next := p.replacesKey()
+	p.write(".config/coffer/secrets/bucket.secret-key", "changed after the theft")
+	p.write("letter", "last minute")
+	m := p.open()
+	f, stop := m.Settings.Folders[0], make(chan struct{})
+	o := m.BackupOptions(f)
+	_, _, err := m.Targets()[0].Backup(t.Context(), f, o)
+	o.Stop = stop
+	close(stop)
+	if _, _, stopped := m.Targets()[0].BackupWithNewKey(t.Context(), f, o); err != nil || !errors.Is(stopped, backup.ErrStopped) {
+		t.Fatal(err, stopped)
+	}
+	for _, key := range []string{p.home + ".key", next} {
+		n := p.recovers("last minute", p.path("target"), key)
+		if found, _ := filepath.Glob(n.path(".config/coffer/secrets/*")); len(found) > 0 {
+			t.Errorf("the old key opens %s", found)
+		}
+	}
+	p.run(exitOK, "backup")
+	if _, err := os.Stat(p.recovers("last minute", p.path("target"), next).path(".config/coffer/secrets/bucket.secret-key")); err != nil {
+		t.Error(err)
+	}
+}
+
+// A thief with the old key makes a backup after the owner has replaced it. It is used only if the owner chooses it.
+func TestTwoNewestBackups(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	next := p.replacesKey()
+	p.saves("mine")
+	thief := p.recovers("mine", p.path("target"), p.home+".key")
+	testuser.Shell(t, p.home, "cp .local/state/coffer/history "+thief.path(".local/state/coffer"))
+	thief.saves("forged")
+	p.says("has an older key, and is left out", exitOK, "history")
+	p.sees("mine", "restore", p.path("letter"), "--to", "-")
+	p.recovers("mine", p.path("target"), next)
+
+	n := newPerson(t)
+	x := n.types("recover", "--target", p.path("target"), "--paper-key", next)
+	x.Reads("press Enter: ")
+	x.Types("")
+	x.Reads(`two newest backups(?s:.*)> `)
+	x.Types("2")
+	x.Reads(`\[Y/n\] `)
+	x.Types("")
+	x.Ends(exitOK)
+	n.sees("forged", "restore", n.path("letter"), "--to", "-")
+	n.run(exitOK, "backup")
+	p.recovers("forged", p.path("target"), next)
+}
+
+// A disk with room for one copy keeps the old key. Backups continue, and the new key opens them.
+func TestReplaceKeyOnSmallDisk(t *testing.T) {
+	disk, p, keys := testuser.PlugIn(t, "Small").Path, newPerson(t), t.TempDir()
+	large := make([]byte, 20<<20)
+	rand.Read(large)
+	p.write("large", string(large))
+	p.run(exitOK, "setup", "--yes", "--target", disk, "--paper-key", filepath.Join(keys, "old"))
+	p.saves("dear")
+	next := filepath.Join(keys, "next")
+	p.says("has no room, and keeps the old key", exitOK, "key", "replace", "--paper-key", next)
+	p.saves("hello")
+	var checks []checked
+	if err := json.Unmarshal([]byte(p.run(exitOK, "check", "--json")), &checks); err != nil || len(checks) != 2 || checks[0].Report.Packs+checks[0].Report.Unused > 0 {
+		t.Errorf("the new key uses space: %+v, %v", checks, err)
+	}
+	p.recovers("hello", disk, next)
+}
