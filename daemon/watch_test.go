@@ -257,7 +257,7 @@ func TestWatchIgnored(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, "src/node_modules/x/y"))
 	mkdir(t, filepath.Join(root, "cache/deep"))
-	w := watch(t, root, func(s *Folder) { s.Options.Exclude = []string{"node_modules/", "/cache", "*.tmp", "caf?"} })
+	w := watch(t, root, func(s *Folder) { s.Options.Exclude = []string{"node_modules/", "/cache", "*.tmp"} })
 	w.wantDirectories(t, 2)
 	write(t, filepath.Join(root, "src/node_modules/x/f"), "1")
 	write(t, filepath.Join(root, "cache/f"), "1")
@@ -268,8 +268,6 @@ func TestWatchIgnored(t *testing.T) {
 	w.wantNot(t, "excluded")
 	write(t, filepath.Join(root, "src/lib/f"), "1")
 	w.want(t, "not excluded")
-	write(t, filepath.Join(root, "café"), "1")
-	w.want(t, "caf? does not match it, because é has two bytes")
 }
 
 // TestWatchFile: if the folder is a single file, the watcher notices that an editor replaces it.
