@@ -15,6 +15,7 @@ import (
 	"coffer/backup"
 	service "coffer/daemon"
 	"coffer/daemon/upkeep"
+	"coffer/internal/exhaustive"
 	computer "coffer/machine"
 )
 
@@ -68,7 +69,10 @@ func (m *machine) rehearse() (string, error) {
 		m.t.Fatal(err)
 	}
 	u := upkeep.Config{Host: c.Settings.Host, Dir: m.path("rehearsal"), Dumps: c.Rehearsals(), Rehearse: 1, Log: zap.NewNop(),
-		Open: func(ctx context.Context, _ string) (*backup.Repo, error) { return c.Targets()[0].Open(ctx) }}
+		Open: func(ctx context.Context, _ string) ([]*backup.Repo, error) {
+			repo, err := c.Targets()[0].Open(ctx)
+			return []*backup.Repo{repo}, err
+		}}
 	for _, f := range c.Settings.Folders {
 		u.Folders = append(u.Folders, f.Name)
 	}
@@ -77,7 +81,7 @@ func (m *machine) rehearse() (string, error) {
 
 // loadLine returns the command that a restore prints for a dump.
 func loadLine(restore string) string {
-	return regexp.MustCompile(`coffer restore \S+\.sql .*`).FindString(restore)
+	return regexp.MustCompile(`coffer restore \S+(db|postgres)\.sql .*`).FindString(restore)
 }
 
 const (
@@ -186,8 +190,15 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 	if strings.Count(got, "✓") != 4 || strings.Contains(got, "!") {
 		t.Errorf("coffer add prints\n%s", got)
 	}
+	if exhaustive.On { // MariaDB needs the password in the environment of its container
+		m.sh(start + `--name shop_maria --user mysql -e MARIADB_ROOT_PASSWORD=secret -v $(install -d -o mysql shop/maria; echo $HOME/shop/maria):/data app \
+			sh -c 'mariadb-install-db --datadir=/data --auth-root-authentication-method=normal && exec mariadbd --datadir=/data --skip-networking'`)
+		m.waitFor(`docker exec shop_maria mariadb -u root -e "` + mariadbShop + ` set password = password('secret')"`)
+		m.outputs("coffer add shop", "~/shop/maria is a MariaDB server. Copies of its files may not work, so coffer saves a dump")
+		m.sh("coffer backup shop/maria.sql")
+	}
 	m.sh("coffer backup shop/postgres.sql; coffer backup")
-	if got, err := m.rehearse(); err != nil || !strings.Contains(got, "An empty PostgreSQL server loaded 2 tables") {
+	if got, err := m.rehearse(); err != nil || !strings.Contains(got, "An empty PostgreSQL server loaded 2 tables") || strings.Contains(got, "not loaded") {
 		t.Errorf("rehearsal: %s, %v", got, err)
 	}
 

@@ -44,7 +44,8 @@ for u in systemd-udevd.service systemd-sysctl.service systemd-modules-load.servi
 	systemd-networkd.service systemd-resolved.service systemd-hwdb-update.service console-getty.service \
 	getty@.service systemd-remount-fs.service systemd-binfmt.service systemd-random-seed.service \
 	systemd-firstboot.service systemd-update-utmp.service ldconfig.service sys-kernel-debug.mount \
-	sys-kernel-tracing.mount sys-fs-fuse-connections.mount dev-hugepages.mount dev-mqueue.mount; do
+	sys-kernel-tracing.mount sys-fs-fuse-connections.mount dev-hugepages.mount dev-mqueue.mount \
+	docker.socket docker.service containerd.service podman.socket mariadb.service postgresql.service; do
 	ln -sf /dev/null "$r/run/systemd/system/$u"
 done
 cp -a --no-preserve=ownership "$copy/." "$r/"
