@@ -1,9 +1,11 @@
 package machine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"path/filepath"
 	"slices"
@@ -137,4 +139,19 @@ func (m *Machine) Undo() (back []string, stay []backup.FileError, err error) {
 		back = append(back, moved.To)
 	}
 	return back, r.Failed, err
+}
+
+// Whole returns an error if v is an SQLite database that is incomplete without its log. Only a restore into a folder
+// writes both files.
+func (v Version) Whole(ctx context.Context) error {
+	for _, suffix := range []string{osfs.WAL, osfs.Journal} {
+		log, err := v.Repo().ReadFile(ctx, v.Backup, v.Inside+suffix)
+		if err != nil {
+			continue
+		}
+		if head, _ := io.ReadAll(io.LimitReader(log, 8)); bytes.HasPrefix(head, osfs.Magic[suffix]) {
+			return fmt.Errorf("%s is incomplete without %[1]s%s, so restore it into a folder", v.Entry.Name, suffix)
+		}
+	}
+	return nil
 }

@@ -680,7 +680,7 @@ func TestRecoverMovedTarget(t *testing.T) {
 	other.sees("target  folder  "+p.path("moved"), "target")
 }
 
-// A restore names a program that still has the replaced file open.
+// A restore names a program that still has the replaced file open. It never prints a database without its log.
 func TestRestoreInUse(t *testing.T) {
 	p := ready(t)
 	testsqlite.Query(t, p.path("app.db"), "pragma journal_mode=wal;"+testsqlite.Create)
@@ -691,6 +691,11 @@ func TestRestoreInUse(t *testing.T) {
 			t.Errorf("got %s", got)
 		}
 		app.Close()
+	}
+	testsqlite.Open(t, p.path("app.db"), testsqlite.Update)
+	p.run(exitOK, "backup")
+	if got := p.run(exitFailed, "restore", p.path("app.db"), "--to", "-"); !strings.Contains(got, "is incomplete without app.db-wal") {
+		t.Errorf("got %.100q", got)
 	}
 }
 

@@ -227,6 +227,9 @@ func (a *app) printFile(ctx context.Context, h *machine.History, path string, f 
 	if v.Entry.Type != "file" {
 		return usagef("%s is a folder; only a file can be printed", config.FolderName(path))
 	}
+	if err := v.Whole(ctx); err != nil {
+		return err
+	}
 	r, err := v.Repo().ReadFile(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err

@@ -43,6 +43,9 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if err := v.Whole(r.Context()); err != nil {
+		return &problem{http.StatusConflict, human.Sentence(err.Error()), ""}
+	}
 	return w.send(rw, r, f, v, "application/octet-stream")
 }
 

@@ -1,6 +1,7 @@
 package database
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -152,7 +153,7 @@ func reach(ctx context.Context, run Run, process string, ways []Server) (first S
 			} else if pid, _ := os.ReadFile(filepath.Join(s.Dir, "postmaster.pid")); strings.Count(string(pid), "\n") > 4 {
 				lines := strings.Split(string(pid), "\n")
 				owner, _ := osfs.Stat(filepath.Join(s.Dir, "postmaster.pid"))
-				s.runAs, s.variables = osfs.UserName(owner.UID), "PGHOST="+human.ShellWord(lines[4])+" PGPORT="+human.ShellWord(lines[3])+" "
+				s.runAs, s.variables = cmp.Or(osfs.UserName(owner.UID), "nobody"), "PGHOST="+human.ShellWord(lines[4])+" PGPORT="+human.ShellWord(lines[3])+" "
 			}
 			var dir string
 			if dir, s.Err = s.query(ctx, run, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
