@@ -1,9 +1,11 @@
 package machine
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -37,8 +39,8 @@ type keyWorld struct {
 
 // kept is a backup that was reported as saved.
 type kept struct {
-	id  string
-	key seal.Key
+	id, history string
+	key         seal.Key
 }
 
 func (w *keyWorld) must(err error) {
@@ -102,10 +104,7 @@ func (w *keyWorld) step(text string) {
 			info, err := d.Info()
 			return cmp.Or(err, os.Chtimes(strings.Replace(path, w.path("disk"), w.path("spare"), 1), info.ModTime(), info.ModTime()))
 		}))
-		w.last["spare"] = make(map[string]*kept)
-		for name, k := range w.last["disk"] {
-			w.last["spare"][name] = k
-		}
+		w.last["spare"] = maps.Clone(w.last["disk"])
 	case name == "swap" && w.last["spare"] != nil:
 		w.must(errors.Join(os.Rename(w.path("disk"), w.path("x")), os.Rename(w.path("spare"), w.path("disk")), os.Rename(w.path("x"), w.path("spare"))))
 		w.last["disk"], w.last["spare"] = w.last["spare"], w.last["disk"]
@@ -127,21 +126,21 @@ func (w *keyWorld) step(text string) {
 	t := m.targets[0]
 	next, pending := m.Ring.Pending()
 	switch verb {
-	case "saves", "completes":
-		if verb == "completes" && !t.NeedsNewBackups() {
+	case "saves", "begins", "completes": // the last two make the first backup with a new key
+		if verb != "saves" && !t.NeedsNewBackups() {
 			return
 		}
-		s, err := w.save(m, verb == "completes", nil)
+		stop := make(chan struct{})
+		if verb == "begins" {
+			close(stop)
+		}
+		s, err := w.save(m, verb != "saves", stop)
+		if err != nil && verb == "begins" {
+			return
+		}
 		w.must(err)
 		own, _ := m.Ring.All()
-		w.last["disk"][name] = &kept{s.ID, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.state().ID).Store() == t.state().Using })]}
-	case "begins": // the first backup with a new key
-		if stop := make(chan struct{}); t.NeedsNewBackups() {
-			close(stop)
-			if _, err := w.save(m, true, stop); !errors.Is(err, backup.ErrStopped) {
-				w.Fatal(err)
-			}
-		}
+		w.last["disk"][name] = &kept{s.ID, s.History, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.state().ID).Store() == t.state().Using })]}
 	case "prints":
 		next, err := m.Ring.Next()
 		w.must(err)
@@ -211,7 +210,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	if w.on[name] = true; lost == w.thief && m.Settings.Keep.Daily == 666 {
 		w.Fatal("the new machine has the settings of the thief")
 	}
-	if v.Backup.ID != want.id && (w.thief == "" || lost == w.thief) && v.Backup.History == h.Backups[slices.IndexFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == want.id })].History {
+	if v.Backup.ID != want.id && (w.thief == "" || lost == w.thief) && v.Backup.History == want.history {
 		w.Fatalf("the last backup of %s is hidden", lost)
 	}
 }
@@ -304,5 +303,38 @@ func TestKeySchedules(t *testing.T) {
 				w.check()
 			}
 		})
+	}
+}
+
+// A part of the first backup with a new key is not restored, and the next key deletes it.
+func TestUnfinishedFirstBackup(t *testing.T) {
+	w := newKeyWorld(t)
+	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	target := w.open("A").targets[0]
+	repos, err := target.Writable(t.Context())
+	w.must(err)
+	parts := func() (all []*backup.Snapshot) {
+		all, err := repos[0].Snapshots(t.Context())
+		w.must(err)
+		return all
+	}
+	w.must(os.WriteFile(w.path("files", "large"), bytes.Repeat([]byte("coffer"), 1<<20), 0o600))
+	for len(parts()) == 0 || !parts()[0].Incomplete { // the backup may fail before its first checkpoint, or complete
+		w.must(repos[0].forget(t.Context(), parts(), func(*backup.Snapshot) bool { return true }))
+		o, stop := target.m.BackupOptions(target.m.Settings.Folders[0]), make(chan struct{})
+		o.Stop = stop
+		time.AfterFunc(rand.N(10*time.Millisecond), func() { close(stop) })
+		_, _, _ = repos[0].Backup(t.Context(), o)
+	}
+	if h, err := target.m.History(t.Context(), From{}); err != nil || len(h.Backups) != 1 || h.Backups[0].Incomplete {
+		t.Errorf("got %+v, %v", h, err)
+	}
+	for _, step := range []string{"A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	if left := parts(); len(left) > 0 {
+		t.Errorf("the key in between still has %v", left)
 	}
 }

@@ -3,13 +3,12 @@ package main
 import (
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"coffer/backup"
+	"coffer/internal/config"
 	"coffer/internal/testuser"
 	"coffer/machine"
 )
@@ -105,7 +104,7 @@ func TestReplaceKey(t *testing.T) {
 	other.says("has this key already", exitFailed, "recover", "--paper-key", old)
 }
 
-// A machine is lost in the middle of the first backup with a new key. Both keys return the files of the last minute.
+// A machine is lost when only one of its folders has a backup with the new key. Both keys return the files of the last minute.
 // Backups with the old key contain no access keys.
 func TestLostWithNewKey(t *testing.T) {
 	p := ready(t)
@@ -114,20 +113,16 @@ func TestLostWithNewKey(t *testing.T) {
 	p.write(".config/coffer/secrets/bucket.secret-key", "changed after the theft")
 	p.write("letter", "last minute")
 	m := p.open()
-	f, stop := m.Settings.Folders[0], make(chan struct{})
-	o := m.BackupOptions(f)
-	_, _, err := m.Targets()[0].Backup(t.Context(), f, o)
-	o.Stop = stop
-	close(stop)
-	if _, _, stopped := m.Targets()[0].BackupWithNewKey(t.Context(), f, o); err != nil || !errors.Is(stopped, backup.ErrStopped) {
-		t.Fatal(err, stopped)
+	home, small := m.Settings.Folders[0], config.Folder{Name: "small", Path: t.TempDir()}
+	_, _, err := m.Targets()[0].Backup(t.Context(), home, m.BackupOptions(home))
+	if _, _, e := m.Targets()[0].BackupWithNewKey(t.Context(), small, m.BackupOptions(small)); err != nil || e != nil {
+		t.Fatal(err, e)
 	}
-	for _, key := range []string{p.home + ".key", next} {
-		n := p.recovers("last minute", p.path("target"), key)
-		if found, _ := filepath.Glob(n.path(".config/coffer/secrets/*")); len(found) > 0 {
-			t.Errorf("the old key opens %s", found)
-		}
+	n := p.recovers("last minute", p.path("target"), p.home+".key")
+	if found, _ := filepath.Glob(n.path(".config/coffer/secrets/*")); len(found) > 0 {
+		t.Errorf("the old key opens %s", found)
 	}
+	p.recovers("last minute", p.path("target"), next)
 	p.run(exitOK, "backup")
 	if _, err := os.Stat(p.recovers("last minute", p.path("target"), next).path(".config/coffer/secrets/bucket.secret-key")); err != nil {
 		t.Error(err)
