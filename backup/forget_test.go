@@ -78,6 +78,20 @@ func TestOthersDisplaceNothing(t *testing.T) {
 	heir.keeps(ForgetOptions{Keep: Keep{Last: 1}}, slices.Delete(want, 1, 2)...)
 }
 
+// A repair that leaves out the lost files of a forged snapshot does not make it one that this machine wrote.
+func TestRepairAdoptsNothing(t *testing.T) {
+	s := newScene(t)
+	owner, thief := s.machine(), s.machine()
+	good, lost := owner.save(1), thief.orphan(2)
+	forged := *good
+	forged.root, forged.Time, forged.unrecorded = thief.store(2, 3).root, time.Now().Add(day), true
+	must(t, (&publishing{r: thief.Repo}).write(t.Context(), &forged))
+	delete(s.bucket.objects, store.PackName(lost))
+	rep, err := owner.Repair(t.Context(), RepairOptions{GiveUp: true})
+	must(t, err)
+	owner.keeps(ForgetOptions{Keep: Keep{Last: 1}}, good, rep.GivenUp[0])
+}
+
 // A thief cannot hide a backup from the recovery behind a newer version.
 func TestVersionAfterTheft(t *testing.T) {
 	s := newScene(t)
@@ -196,4 +210,38 @@ func TestHostileMachine(t *testing.T) {
 		readAll(t, f.repo, s, "file0", 0, -1)
 	}
 	t.Logf("%d rounds: %v", *rounds*2, did)
+}
+
+// A backup that begins while old backups are forgotten does not mistake them for those of a clone.
+func TestForgottenIsNoStranger(t *testing.T) {
+	s := newScene(t)
+	m, command := s.machine(), s.machine()
+	m.memory.dir = t.TempDir()
+	command.memory.dir = m.memory.dir
+	m.save(1)
+	kept := m.save(2)
+	m.before("list "+store.IndexDir, func() {
+		for range 2 {
+			command.keeps(ForgetOptions{Keep: Keep{Last: 1}}, kept)
+		}
+	})
+	m.keeps(ForgetOptions{Keep: Keep{Last: 1}}, m.save(3))
+}
+
+// After a theft, the new machine reports if the backups of the stolen one are deleted. Otherwise, the old machine may
+// still apply its rules.
+func TestDeletedAfterRecovery(t *testing.T) {
+	for want, stolen := range []time.Time{{}, time.Now().Add(day)} {
+		s := newScene(t)
+		old, heir := s.machine(), s.machine()
+		last := old.save(1)
+		heir.memory.dir = t.TempDir()
+		must(t, Continue(heir.memory.dir, last, stolen))
+		mine := heir.save(2)
+		old.keeps(ForgetOptions{IDs: []string{last.ID}}, mine)
+		heir.save(3)
+		if ids, _ := heir.Deleted(); len(ids) != want {
+			t.Errorf("stolen at %v: %d backups are reported as deleted", stolen, len(ids))
+		}
+	}
 }

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,19 +23,28 @@ type pastline struct {
 // join chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
 // a clone or a thief, or this machine was restored from an old image. Then join begins a new history that continues the
 // old one.
-func (p *publishing) join() {
+func (p *publishing) join(ctx context.Context) error {
+	var strangers []*Snapshot
+	p.r.memory.view(func(m *machineState) {
+		strangers = slices.DeleteFunc(slices.Clone(p.all), func(s *Snapshot) bool {
+			return s.history != m.History || s.unrecorded || s.Origin != "" || m.wrote(s)
+		})
+	})
+	if len(strangers) > 0 { // another process of this machine may have forgotten them just now
+		if _, err := p.r.readRemovals(ctx); err != nil && !errors.Is(err, errBadRemoval) {
+			return err
+		}
+	}
 	_ = p.r.memory.with(func(m *machineState) {
 		m.Replaced = slices.DeleteFunc(m.Replaced, func(n [16]byte) bool { return p.r.st.Removed(n) })
-		stranger := func(s *Snapshot) bool {
-			return s.history == m.History && !s.unrecorded && s.Origin == "" && !m.wrote(s)
-		}
-		if slices.ContainsFunc(p.all, stranger) {
+		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.r.st.Removed(s.name) }) {
 			p.r.log.Warn("another machine writes to the history of this one, so this one begins a new history")
 			m.tick(calendar.Now())
 			m.Earlier, m.History = append(m.Earlier, pastline{ID: m.History, Until: m.Last}), pack.Name{}
 		}
 		p.history, p.earlier = m.id(), m.Earlier
 	})
+	return nil
 }
 
 func (m *machineState) id() pack.Name {
@@ -85,6 +96,11 @@ func (m *machineState) owns(s *Snapshot) bool {
 // wrote reports whether this machine wrote s into its present history.
 func (m *machineState) wrote(s *Snapshot) bool {
 	return s.history == m.History && slices.Contains(m.Wrote, s.version())
+}
+
+// guards reports whether only this machine may delete s: it wrote s, or took it over from a stolen machine.
+func (m *machineState) guards(s *Snapshot) bool {
+	return m.wrote(s) || m.owns(s) && slices.ContainsFunc(m.Earlier, func(p pastline) bool { return p.ID == s.history && !p.Stolen.IsZero() })
 }
 
 // Continues reports whether old also belongs to the machine that wrote s.

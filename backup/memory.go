@@ -123,7 +123,7 @@ func (x *stateFile) saw(found []*Snapshot, missing []seenObject, removed func(pa
 		for _, s := range found {
 			if i, ok := index[s.name]; !ok {
 				v := s.version()
-				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: v, Needed: needed[v] || !s.Incomplete && m.wrote(s)})
+				m.Seen = append(m.Seen, seenObject{Name: s.name, Time: s.Time.Unix(), Version: v, Needed: needed[v] || !s.Incomplete && m.guards(s)})
 			} else if !removed(s.name) {
 				m.Seen[i].Deleted = 0
 			}

@@ -8,9 +8,16 @@ import (
 	"coffer/backup/store"
 )
 
-// merge replaces many small removals by one, and many small index objects by few. A later pass
-// deletes the originals.
+// merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
+// is stuck, it then merges small removals and small index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
+	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
+		n, _ := p.table.Number(rec.Name)
+		return p.needed[n].chunks == 0
+	})
+	if _, err := p.describe(ctx, needed); err != nil || p.stuck {
+		return err
+	}
 	if err := p.mergeRemovals(ctx); err != nil {
 		return err
 	}
@@ -40,16 +47,8 @@ func (p *pruner) mergeRemovals(ctx context.Context) error {
 	return p.r.remove(ctx, names, merged)
 }
 
-// mergeIndexes describes the needed packs that no index object describes, and replaces damaged index objects. Then it
-// replaces small index objects by larger ones, without the deleted packs.
+// mergeIndexes replaces small index objects by larger ones, without the deleted packs.
 func (p *pruner) mergeIndexes(ctx context.Context) error {
-	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
-		n, _ := p.table.Number(rec.Name)
-		return p.needed[n].chunks == 0
-	})
-	if _, err := p.describe(ctx, needed); err != nil {
-		return err
-	}
 	var small []pack.Name
 	for n, x := range p.indexes {
 		if !x.replaced && x.err == nil && x.Size < store.IndexSize/2 {

@@ -127,12 +127,10 @@ func (p *pruner) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if !p.stuck { // see step 6 of pruning in FORMAT.md
-		if err := p.merge(ctx); errors.Is(err, upstream.ErrFull) {
-			p.full = err
-		} else if err != nil {
-			return err
-		}
+	if err := p.merge(ctx); errors.Is(err, upstream.ErrFull) {
+		p.full = err
+	} else if err != nil {
+		return err
 	}
 	return p.replace(ctx)
 }

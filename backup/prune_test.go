@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"coffer/backup/chunk"
+	"coffer/backup/pack"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -624,5 +626,40 @@ func TestRestoreDuringPrunes(t *testing.T) {
 	rep, err := m.Restore(t.Context(), saved, RestoreOptions{To: t.TempDir()})
 	if err != nil || len(rep.Failed) > 0 || rep.Files != files || m.port.do != nil || m.port.reads.Load() > files {
 		t.Errorf("%d files with %d requests, %v, %v", rep.Files, m.port.reads.Load(), rep.Failed, err)
+	}
+}
+
+// Of two packs with the same chunks, a prune removes one only if readers can use the other.
+func TestPruneKeepsReadableCopy(t *testing.T) {
+	for _, fault := range []string{"damaged", "damaged and not preferred", "in no index"} {
+		s := newScene(t)
+		m, twin := s.machine(), s.machine()
+		first, second := m.orphan(1), twin.orphan(1)
+		saved, preferred := m.save(1), slices.MinFunc([]pack.Name{first, second}, pack.Name.Compare)
+		switch fault {
+		case "damaged":
+			s.bucket.objects[store.PackName(preferred)][100] ^= 1
+		case "damaged and not preferred":
+			s.bucket.objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
+			x := s.machine()
+			p := x.pass()
+			x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
+			must(t, x.remove(t.Context(), []pack.Name{preferred}, nil))
+		default: // as after a killed backup
+			for name := range s.bucket.state() {
+				if index, _, _ := m.st.GetDoc(t.Context(), name); folderOf(name) == "index" && bytes.Contains(index, preferred[:]) {
+					delete(s.bucket.objects, name)
+				}
+			}
+			lost := m.orphan(2) // so that each pass is stuck
+			m.save(2, 3)
+			delete(s.bucket.objects, store.PackName(lost))
+		}
+		s.machine().prunes()
+		s.machine().prunes()
+		if !s.intact(saved) {
+			t.Errorf("one copy is %s, and the prune deleted the other", fault)
+		}
 	}
 }

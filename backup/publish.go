@@ -35,6 +35,7 @@ type publishing struct {
 	history    pack.Name
 	earlier    []pastline
 	unrecorded bool          // see [Snapshot]
+	foreign    bool          // do not record that this machine wrote the next snapshot
 	later      time.Duration // for the next snapshot; see [Snapshot.order]
 }
 
@@ -52,8 +53,7 @@ func (r *Repo) begin(ctx context.Context) (*publishing, error) {
 		return nil, err
 	}
 	p.losses, p.all = r.st.Losses(), l.counted
-	p.join()
-	return p, nil
+	return p, p.join(ctx)
 }
 
 // publish writes s, and then checks that valid packs contain all its data. Afterwards, the data is safe: a prune first
@@ -109,7 +109,7 @@ func (p *publishing) write(ctx context.Context, s *Snapshot) error {
 		s.first = n
 	}
 	_ = r.memory.with(func(m *machineState) { // first, because even a failed request may store the snapshot
-		if v := s.version(); !slices.Contains(m.Wrote, v) {
+		if v := s.version(); !p.foreign && !slices.Contains(m.Wrote, v) {
 			m.Wrote = append(m.Wrote, v)
 		}
 	})

@@ -17,16 +17,19 @@ import (
 // copy copies the needed chunks of packs that are going to be deleted. If a chunk is in no other valid pack afterwards,
 // copy adds all packs that contain it to p.held.
 func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
-	from := make(map[int]bool)
-	for name := range going {
-		if n, _ := p.table.Number(name); p.needed[n].chunks > 0 {
-			from[n] = true
-		}
-	}
-	if len(from) == 0 {
+	if len(going) == 0 {
 		return nil
 	}
-	err := p.copyPacks(ctx, from, going)
+	from := make(map[int]bool)
+	err := p.table.Visit(func(id chunk.ID, l table.Loc) {
+		if !from[l.Pack] && going[p.table.Name(l.Pack)] && p.needs(id) {
+			from[l.Pack] = true
+		}
+	})
+	if err != nil || len(from) == 0 {
+		return err
+	}
+	err = p.copyPacks(ctx, from, going)
 	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
 		err = p.r.st.NewWriter(ctx).Finish() // describes the packs that were written until then
@@ -39,13 +42,19 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 		return err
 	}
 	return p.table.Visit(func(id chunk.ID, l table.Loc) {
-		if from[l.Pack] && p.used.has(l) && !(described && p.r.st.Has(id, going)) {
+		if from[l.Pack] && p.needs(id) && !(described && p.r.st.Has(id, going)) {
 			p.stuck = true
 			for _, at := range p.table.All(id) {
 				p.held[p.table.Name(at.Pack)] = true
 			}
 		}
 	})
+}
+
+// needs reports whether a snapshot needs a chunk.
+func (p *pruner) needs(id chunk.ID) bool {
+	l, ok := p.table.Lookup(id)
+	return ok && p.used.has(l)
 }
 
 // affordable chooses the packs that need the least space. The copies of a pass take at most half of the free space,
@@ -75,7 +84,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	w := p.r.st.NewRewriter(ctx, going)
 	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) (err error) {
 		for i := 0; some[n] && err == nil && i < len(rec.Segments); i++ {
-			err = p.copySegment(w, n, &rec.Segments[i])
+			err = p.copySegment(w, &rec.Segments[i], going)
 		}
 		return err
 	}))
@@ -85,11 +94,17 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	return err
 }
 
-// copySegment copies the needed chunks of a segment of pack n, except those that are lost.
-func (p *pruner) copySegment(w *store.Writer, n int, s *pack.Segment) error {
+// copySegment copies the needed chunks of a segment, unless they are lost or readable in a pack that stays.
+func (p *pruner) copySegment(w *store.Writer, s *pack.Segment, going map[pack.Name]bool) error {
 	job := &store.Job{Flat: !s.Compressed}
 	for _, c := range s.Chunks {
-		if l, _ := p.table.Lookup(c.ID); l.Pack != n || !p.used.has(l) {
+		if !p.needs(c.ID) {
+			continue
+		}
+		if err := p.r.st.Verify(w.Context(), c.ID, going); err != nil {
+			return err
+		}
+		if p.r.st.Has(c.ID, going) {
 			continue
 		}
 		data, err := p.r.st.Chunk(w.Context(), c.ID, true)

@@ -50,9 +50,11 @@ func (p *publishing) rewrite(ctx context.Context, s *Snapshot) error {
 	return err
 }
 
-// replace publishes next, another version of s, and then removes s.
+// replace publishes next, another version of s, and then removes s. If s may be forged, next does not count as
+// written by this machine.
 func (p *publishing) replace(ctx context.Context, s, next *Snapshot) error {
 	next.replaced = nil
+	p.r.memory.view(func(m *machineState) { p.foreign = !m.guards(s) })
 	if err := p.rewrite(ctx, next); err != nil {
 		return err
 	}

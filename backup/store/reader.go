@@ -180,14 +180,14 @@ func (s *Store) segment(ctx context.Context, l Place, ahead bool) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	end := seg + 1
-	if ahead {
-		for end < len(p.Segments) && p.Segments[end].Tree == p.Segments[seg].Tree &&
-			p.Segments[end].Off+p.Segments[end].Stored-p.Segments[seg].Off <= aheadBytes && !s.reads.has(segmentKey{l.Name, end}) {
-			end++
+	from, end := p.Segments[seg].Off, seg+1
+	for plain := 0; ahead && end < len(p.Segments); end++ {
+		next := p.Segments[end]
+		plain += int(next.Plain) // the segments must stay in the cache until they are used
+		if next.Tree != p.Segments[seg].Tree || next.Off+next.Stored-from > aheadBytes || plain > cacheBytes/3 || s.reads.has(segmentKey{l.Name, end}) {
+			break
 		}
 	}
-	from := p.Segments[seg].Off
 	raw := make([]byte, p.Segments[end-1].Off+p.Segments[end-1].Stored-from)
 	if err := s.readPack(ctx, p, int64(from), raw); err != nil {
 		return nil, err
@@ -278,7 +278,7 @@ func (s *Store) Elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
 			return nil, rerr
 		}
-		at, ok := s.untried(id, tried)
+		at, ok := s.best(id, func(at Place) bool { return !slices.Contains(tried, at.Name) })
 		if !ok {
 			return nil, err
 		}
@@ -307,13 +307,13 @@ func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	return nil
 }
 
-// untried returns the best place of a chunk outside some packs.
-func (s *Store) untried(id chunk.ID, tried []pack.Name) (Place, bool) {
+// best returns the best of those places of a chunk that ok accepts. It calls ok with s.mu held.
+func (s *Store) best(id chunk.ID, ok func(Place) bool) (Place, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, l := range s.table.All(id) {
-		if name := s.table.Name(l.Pack); !slices.Contains(tried, name) {
-			return Place{l, name}, true
+		if at := (Place{l, s.table.Name(l.Pack)}); ok(at) {
+			return at, true
 		}
 	}
 	return Place{}, false
@@ -349,6 +349,20 @@ func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.table.Has(id, except)
+}
+
+// Verify reads a chunk from the packs that count for Has, until one has it undamaged. It calls Lose for the others.
+func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
+	for {
+		at, ok := s.best(id, func(at Place) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] })
+		if !ok {
+			return nil
+		}
+		if _, err := s.chunkAt(ctx, at, id, true); !IsLost(err) {
+			return err
+		}
+		s.Lose(at.Name)
+	}
 }
 
 // HasAll reports whether valid packs contain all these chunks.

@@ -199,3 +199,22 @@ func TestConfirmTwiceAtOnce(t *testing.T) {
 		both.Wait()
 	}
 }
+
+// Reading ahead stops before it pushes the next segment out of the cache, however well the data is compressed.
+func TestReadAheadFitsCache(t *testing.T) {
+	s := newStoreIn(t, t.TempDir())
+	w, data := s.NewWriter(t.Context()), make([]byte, cacheBytes/12)
+	for i := range 15 {
+		j := &Job{}
+		data[0] = byte(i)
+		j.Add(data, nil, nil)
+		w.Fail(w.Submit(j))
+	}
+	if err := w.Finish(); err != nil {
+		t.Fatal(err)
+	}
+	rec := onlyPack(t, s)
+	if _, err := s.Chunk(t.Context(), rec.Segments[0].Chunks[0].ID, true); err != nil || !s.reads.has(segmentKey{rec.Name, 1}) {
+		t.Errorf("the second segment is not in the cache: %v", err)
+	}
+}
