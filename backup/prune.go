@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,21 +64,23 @@ func (r *Repo) Prune(ctx context.Context, o PruneOptions) (rep PruneReport, err 
 	}
 	started := time.Now()
 	defer report.Every(o.Progress, func() Progress { return Progress{Phase: "prune", Started: started} })()
+	defer func() { // also if the prune fails, because a thief can make it fail
+		if err = cmp.Or(err, r.Relock(ctx)); err != nil {
+			err = fmt.Errorf("pruning: %w", err)
+		}
+	}()
 	var full error
 	for n := 1; n <= passes; n++ {
 		p, before := r.newPass(wait, &rep), rep.Marked+rep.Removed
 		if err = p.run(retry.Long(ctx)); err != nil {
-			return rep, fmt.Errorf("pruning: %w", err)
+			return rep, err
 		}
 		if full = p.full; o.Now && full != nil && rep.Marked+rep.Removed > before {
 			passes = min(n+2, maxPasses) // one pass copies more, and another one deletes the originals
 		}
 	}
 	if full != nil && rep.Marked+rep.Removed == 0 {
-		return rep, fmt.Errorf("pruning: %w", full)
-	}
-	if err = r.relock(ctx); err != nil {
-		return rep, fmt.Errorf("pruning: %w", err)
+		return rep, full
 	}
 	return rep, nil
 }

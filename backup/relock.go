@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -14,15 +15,15 @@ import (
 // relockers is how many objects are locked at the same time.
 const relockers = 8
 
-// relock extends the locks of all objects except removed packs and snapshots, if the storage locks objects (see
+// Relock extends the locks of all objects except removed packs and snapshots, if the storage locks objects (see
 // [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Removals are locked as well:
 // without them, the packs that they name would count again.
-func (r *Repo) relock(ctx context.Context) error {
+func (r *Repo) Relock(ctx context.Context) error {
 	l := r.bucket.Locker()
 	if l == nil {
 		return nil
 	}
-	if _, err := r.readRemovals(ctx); err != nil {
+	if _, err := r.readRemovals(ctx); err != nil && !errors.Is(err, errBadRemoval) {
 		return err
 	}
 	g, gctx := errgroup.WithContext(ctx)

@@ -70,4 +70,10 @@ func TestRelock(t *testing.T) {
 	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); !errors.Is(err, b.err) {
 		t.Errorf("the prune does not report a failed lock: %v", err)
 	}
+	b.err = nil
+	clear(b.extended)
+	f.put(store.RemovalDir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
+	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); err == nil || len(b.extended) == 0 {
+		t.Errorf("a prune that must fail extends %d locks: %v", len(b.extended), err)
+	}
 }

@@ -79,7 +79,7 @@ func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, e
 	}
 	if _, err := repo.Snapshots(ctx); err == nil {
 		if deleted, _ := repo.Deleted(); len(deleted) > 0 { // a prune would end the chance to bring them back
-			return "no space was freed, because another machine has deleted backups", nil
+			return "no space was freed, because another machine has deleted backups", repo.Relock(ctx)
 		}
 	}
 	r, err := repo.Prune(ctx, backup.PruneOptions{})
