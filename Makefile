@@ -24,6 +24,10 @@ build: ## the programs, into bin/
 	ln -sf coffer $(BIN)/cofferd
 	CGO_ENABLED=1 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer-vault
 
+.PHONY: restore
+restore: ## recover.html and the restore program for this system, into bin/restore/; "coffer heirs" copies them to disks
+	VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
+
 .PHONY: demo
 demo: need-demo ## the story: back up, lose the laptop, recover by password, ten wrong guesses
 	go test -count=1 -timeout 1h -v -run '^TestDemo$$' ./internal/e2e

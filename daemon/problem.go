@@ -18,7 +18,7 @@ import (
 // Problem is something that needs the user's attention.
 type Problem struct {
 	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
-	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault" or "key"
+	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault", "key" or "heirs"
 	Folder  string    `json:"folder,omitempty"`
 	Target  string    `json:"target,omitempty"`
 	Since   time.Time `json:"since"`
@@ -28,7 +28,8 @@ type Problem struct {
 	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "key", or "" for any other cause
 	Minor   bool      `json:"minor"`           // backups continue
 
-	After time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
+	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
+	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
 }
 
 // Change says what happened to problems.
@@ -321,7 +322,7 @@ func (s *state) note(found []Problem, now clockReading, policy config.Notify) (n
 		case !told && now.since(k.Since) >= max(p.After, after):
 			news[Began] = append(news[Began], p)
 			k.NotifiedAt = now
-		case told && remind > 0 && now.since(k.NotifiedAt) >= max(p.After, remind):
+		case told && remind > 0 && now.since(k.NotifiedAt) >= max(p.After, p.Rarely, remind):
 			news[Reminder] = append(news[Reminder], p)
 			k.NotifiedAt = now
 		}

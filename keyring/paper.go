@@ -76,15 +76,15 @@ func ParsePaperLine(n int, text string) ([]byte, error) {
 	return raw[:lineKey], nil
 }
 
-// IsPaperLine reports whether a text is a line of a paper key. Some people type such a line where a password is
-// expected. This must not use up a try.
+// IsPaperLine reports whether a text is a line of a paper key, or number 1 of a sheet. Some people type it where a
+// password is expected. This must not use up a try.
 func IsPaperLine(text string) bool {
 	for n := range PaperLines {
 		if _, err := ParsePaperLine(n+1, text); err == nil {
 			return true
 		}
 	}
-	return false
+	return BeginsSheet(text)
 }
 
 // ParsePaper reads a paper key from a file, a QR code or one long line. Lines that begin

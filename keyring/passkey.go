@@ -79,15 +79,20 @@ func (p Passkey) aead(prf [32]byte) cipher.AEAD {
 	if err != nil {
 		panic("keyring: internal error: " + err.Error())
 	}
+	return gcm(key)
+}
+
+// gcm returns AES-256-GCM with a key of 32 bytes.
+func gcm(key []byte) cipher.AEAD {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		panic("keyring: internal error: " + err.Error())
 	}
-	gcm, err := cipher.NewGCM(block)
+	c, err := cipher.NewGCM(block)
 	if err != nil {
 		panic("keyring: internal error: " + err.Error())
 	}
-	return gcm
+	return c
 }
 
 // public returns the JSON of all fields except the encrypted key.

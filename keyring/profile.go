@@ -52,8 +52,9 @@ type Profile struct {
 
 // Method is one way to keep the backup key.
 type Method struct {
-	Kind  string    `json:"kind"` // "paper" or "password"
+	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
 	Since time.Time `json:"since"`
+	Kit   *Kit      `json:"kit,omitempty"`   // heirs: nil if the sheets were removed
 	Fleet string    `json:"fleet,omitempty"` // password: name of the vault
 }
 
@@ -61,6 +62,7 @@ type Method struct {
 const (
 	MethodPaper    = "paper"
 	MethodPassword = "password"
+	MethodHeirs    = "heirs"
 )
 
 // NewProfile describes the repository of keys.

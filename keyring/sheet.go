@@ -27,17 +27,23 @@ const (
 	sheetWidth  = 210 - 2*sheetMargin
 )
 
-// PDF returns one page of A4. It contains the backup key.
-func (s Sheet) PDF(key seal.Key) ([]byte, error) {
+// newPage begins a document of A4.
+func newPage(title string, made time.Time) *fpdf.Fpdf {
 	f := fpdf.New("P", "mm", "A4", "")
 	f.SetCompression(false)
 	f.SetCatalogSort(true) // makes the result reproducible
-	f.SetCreationDate(s.Made)
-	f.SetModificationDate(s.Made)
-	f.SetTitle("coffer paper key", false)
+	f.SetCreationDate(made)
+	f.SetModificationDate(made)
+	f.SetTitle(title, false)
 	f.SetMargins(sheetMargin, sheetMargin, sheetMargin)
 	f.SetAutoPageBreak(true, 12)
 	f.AddPage()
+	return f
+}
+
+// PDF returns one page of A4. It contains the backup key.
+func (s Sheet) PDF(key seal.Key) ([]byte, error) {
+	f := newPage("coffer paper key", s.Made)
 	f.SetFont(sheetFont, "B", 20)
 	f.CellFormat(0, 10, "coffer paper key", "", 1, "", false, 0, "")
 	paragraph(f, 10, fmt.Sprintf("Opens the backups of %s. Printed on %s.", s.Host, s.Made.Format("2 January 2006")))

@@ -85,7 +85,7 @@ func (t *Target) syncKey(ctx context.Context, id seal.StoreID) error {
 	if err == nil && !newer.Since.IsZero() {
 		err = t.update(func(s *targetState) { s.Newer, s.Replaced = newer, newest.Store() })
 	}
-	return errors.Join(err, t.m.Ring.Merge(own[0], p), t.chooseKey(ctx, newest.Store()))
+	return errors.Join(err, t.m.Ring.Merge(own[0], p), t.syncHeirs(ctx, id, own, p), t.chooseKey(ctx, newest.Store()))
 }
 
 // chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
@@ -216,7 +216,7 @@ func (m *Machine) KeyFindings() []Finding {
 			f.warn("old key", "They run while it is connected. Without the service: coffer backup", "the old key opens new backups at %q until those with the new key are complete", t.Name)
 		}
 	}
-	return f.all
+	return append(f.all, m.heirsFindings(time.Now())...)
 }
 
 // keyOf returns the keys of a repository at the target. id may be zero, and then means the newest key.

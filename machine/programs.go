@@ -46,45 +46,50 @@ func (t *Target) explain() {
 	}
 }
 
-// programs returns the folder of the installed package that contains the restore programs.
-func programs() (string, error) {
+// programs returns the folder of this installation that contains the restore programs, or "". It is next to the
+// program, or where a package puts it.
+func programs() string {
 	program, err := os.Executable()
 	if err == nil {
 		program, err = filepath.EvalSymlinks(program)
 	}
-	return filepath.Join(filepath.Dir(program), "../lib/coffer/restore"), err
+	for _, dir := range []string{"../lib/coffer/restore", "restore"} {
+		if dir = filepath.Join(filepath.Dir(program), dir); err == nil && exists(filepath.Join(dir, programsNote)) {
+			return dir
+		}
+	}
+	return ""
 }
 
 // TakesPrograms reports whether [Target.AddPrograms] is useful: other systems can read the disk of the target, and this
 // machine has the restore programs.
 func (t *Target) TakesPrograms() bool {
-	from, err := programs()
-	return err == nil && t.Dir() != "" && exists(filepath.Join(from, programsNote)) && disk.Portable(t.Dir())
+	return programs() != "" && exists(t.Dir()) && disk.Unportable(t.Dir()) == ""
 }
 
-// AddPrograms copies the restore programs next to the backups.
+// AddPrograms copies the restore programs next to the backups. [Target.TakesPrograms] must be true.
 func (t *Target) AddPrograms() error {
-	from, err := programs()
-	if err == nil {
-		_, err = copyPrograms(from, t.Dir())
-	}
+	_, err := copyPrograms(programs(), t.Dir())
 	return err
 }
 
 // CheckPrograms compares the restore programs at the target with those of this machine, and replaces those that differ.
 // Someone who had the disk could have changed them to steal the next key that is typed, and an old program might not
-// read new backups. It returns a message for the user, or "" if nothing differed. Without programs at the target or on
-// this machine, it does nothing.
+// read new backups. It returns a message for the user, or "" if nothing differed. A disk without programs gets them
+// only if it accepts the heirs' sheets.
 func (t *Target) CheckPrograms() string {
-	from, err := programs()
-	dir := t.Dir()
-	if err != nil || dir == "" || !exists(filepath.Join(from, programsNote)) || len(programsIn(dir)) == 0 {
+	from, dir := programs(), t.Dir()
+	if from == "" || dir == "" {
+		return ""
+	}
+	had := len(programsIn(dir)) > 0
+	if !had && (t.m.Ring.Profile().Heirs().Kit == nil || !t.TakesPrograms() || !exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {
 	case err != nil:
 		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. coffer cannot replace them: %v.", t.Name, err)
-	case changed:
+	case changed && had:
 		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. This is normal after an update of coffer.", t.Name)
 	}
 	return ""
@@ -93,7 +98,7 @@ func (t *Target) CheckPrograms() string {
 // programsFolder contains a program for each system. restore.sh runs the one that "uname" names.
 const programsFolder = "restore"
 
-var programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+var programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|recover\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
 
 // programsIn lists the files in dir that a person would run to restore, with relative paths. Other files may belong to
 // the user.

@@ -70,6 +70,7 @@ type targetState struct {
 	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
 	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
+	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see sheetsOf
 
 	Newer    keyring.Newer `json:"newer,omitzero"`    // another machine has replaced a key
 	Replaced seal.StoreID  `json:"replaced,omitzero"` // the repository of that key

@@ -145,6 +145,12 @@ func (r *repository) problems() (all []daemon.Problem) {
 		if f.Check == "newer key" { // a thief may have replaced it
 			p.After = 0
 		}
+		if f.Check == "old sheets" || f.Check == "heirs" {
+			p.Kind, p.General = "heirs", "the sheets for your family need attention"
+		}
+		if f.Check == "heirs" {
+			p.After, p.Rarely = 0, 365*24*time.Hour
+		}
 		all = append(all, p)
 	}
 	return all

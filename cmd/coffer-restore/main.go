@@ -1,5 +1,5 @@
-// Coffer-restore restores all files from the disk that it is on. It needs only the paper key, or the password if the
-// disk also contains the card.
+// Coffer-restore restores all files from the disk that it is on. It needs only the paper key, two sheets of the heirs,
+// or the password if the disk also contains the card.
 //
 //	restore [-paper-key FILE] [-from FOLDER] [DESTINATION]
 //
@@ -17,7 +17,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -37,7 +36,7 @@ func main() {
 	r := restorer{in: bufio.NewScanner(os.Stdin), asks: term.IsTerminal(int(os.Stdin.Fd()))}
 	err := r.run(context.Background())
 	if err != nil {
-		say("✗ %s", human.Sentence(err.Error()))
+		say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+upstream.Hint(err)))
 	}
 	if r.asks { // otherwise, the window may close before the user has read the result
 		_, _ = r.ask("Press Enter to close. ")
@@ -82,22 +81,17 @@ func (r *restorer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	target, err := keyring.Find(ctx, bucket, key)
-	if errors.Is(err, seal.ErrKey) {
-		return errors.New(strings.TrimSuffix(strings.ReplaceAll(upstream.Hint(err), "\n", " "), "."))
-	}
-	if err != nil {
+	all, err := openBackups(ctx, bucket, key)
+	if len(all) == 0 {
 		return err
 	}
-	keys := key.Repository(target)
-	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys})
 	if err != nil {
-		return err
+		say("! Some backups cannot be read: %v", err)
 	}
-	return r.restore(ctx, repo, flag.Arg(0))
+	return r.restore(ctx, all, flag.Arg(0))
 }
 
-// key gets the key from a file, from the paper, or from the vault for a password.
+// key gets the key from a file, from paper, or from the vault for a password.
 func (r *restorer) key(ctx context.Context, bucket *folder.Bucket, file string) (key seal.Key, err error) {
 	if file != "" {
 		text, err := os.ReadFile(file)
@@ -106,20 +100,21 @@ func (r *restorer) key(ctx context.Context, bucket *folder.Bucket, file string) 
 		}
 		return keyring.ParsePaper(string(text))
 	}
+	kits := keyring.FindKits(ctx, bucket)
 	card, err := keyring.FindCard(ctx, bucket)
 	if err != nil { // the paper key works without a card
-		return keyring.AskPaper("", r.ask)
+		return keyring.AskPaper("", r.ask, kits...)
 	}
 	for {
-		line, err := r.ask("Line 1 of your paper key, or Enter to use your password: ")
+		line, err := r.ask("Line 1 of your paper key" + kits.Or() + ", or Enter to use your password: ")
 		if err != nil {
 			return key, err
 		}
 		if line == "" {
 			break
 		}
-		if _, err = keyring.ParsePaperLine(1, line); err == nil {
-			return keyring.AskPaper(line, r.ask)
+		if _, err = keyring.ParsePaperLine(1, line); err == nil || keyring.LikeNumber(line) {
+			return keyring.AskPaper(line, r.ask, kits...)
 		}
 		say("✗ %s", human.Sentence(err.Error()))
 	}
@@ -132,21 +127,13 @@ func (r *restorer) key(ctx context.Context, bucket *folder.Bucket, file string) 
 	case err != nil:
 		return key, err
 	case got == nil:
-		return keyring.AskPaper(typed, r.ask)
+		return keyring.AskPaper(typed, r.ask, kits...)
 	}
 	return seal.KeyFromBytes(got.Key[:])
 }
 
-// restore writes the newest backup of each folder to TO/MACHINE/PATH. If two machines have the same name, the second
-// one gets a number.
-func (r *restorer) restore(ctx context.Context, repo *backup.Repo, to string) error {
-	all, err := repo.Snapshots(ctx)
-	if err != nil {
-		say("! Some backups cannot be read: %v", err)
-	}
-	if len(all) == 0 {
-		return errors.New("there are no backups yet")
-	}
+// restore writes each backup to TO/MACHINE/PATH.
+func (r *restorer) restore(ctx context.Context, all []saved, to string) (err error) {
 	if to == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
@@ -163,15 +150,10 @@ func (r *restorer) restore(ctx context.Context, repo *backup.Repo, to string) er
 		return err
 	}
 	failed := 0
-	seen := make(map[[2]string]int)
-	for _, s := range newest(all) {
-		place, host := s.Place(), s.Host
-		id := [2]string{s.Host, s.Source}
-		if seen[id]++; seen[id] > 1 {
-			host = fmt.Sprintf("%s %d", s.Host, seen[id])
-		}
+	for _, s := range all {
+		place, host := s.Place(), s.machine
 		say("%s on %s, saved %s: %s, %s", s.Source, host, human.When(s.Time, time.Now()), human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
-		report, err := repo.Restore(ctx, s, backup.RestoreOptions{To: filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)), Progress: r.progress()})
+		report, err := s.repo.Restore(ctx, s.Snapshot, backup.RestoreOptions{To: filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)), Progress: r.progress()})
 		if r.asks {
 			fmt.Printf("\r%*s\r", progressWidth, "") // erase the progress
 		}
@@ -204,23 +186,6 @@ func (r *restorer) progress() func(backup.Progress) {
 	return func(p backup.Progress) {
 		fmt.Printf("\r%-*s", progressWidth, fmt.Sprintf("  %s, %s restored so far", human.Count(p.Files, "file"), human.Size(p.Bytes)))
 	}
-}
-
-// newest returns the last complete backup of each folder of each machine. If there is none, it returns the last
-// incomplete one.
-func newest(all []*backup.Snapshot) (list []*backup.Snapshot) {
-	for _, s := range all { // oldest first
-		i := slices.IndexFunc(list, func(old *backup.Snapshot) bool {
-			return old.Host == s.Host && old.Source == s.Source && s.Continues(old)
-		})
-		switch {
-		case i < 0:
-			list = append(list, s)
-		case !s.Incomplete || list[i].Incomplete:
-			list[i] = s
-		}
-	}
-	return list
 }
 
 // say writes a line. The names in it come from backups.

@@ -72,9 +72,10 @@ func TestNamesakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	keys, files := seal.NewKey().Keys(seal.NewStoreID()), t.TempDir()
+	key, files := seal.NewKey(), t.TempDir()
+	keys := key.Repository(seal.NewStoreID())
 	machine := func(state string) *backup.Repo {
-		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys, StateDir: state})
+		r, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: state})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -106,7 +107,8 @@ func TestNamesakes(t *testing.T) {
 	defer screen.Close()
 	terminal := os.Stdout
 	os.Stdout = screen
-	err = (&restorer{asks: true}).restore(t.Context(), machine(t.TempDir()), to)
+	list, err := openBackups(t.Context(), b, key)
+	err = errors.Join(err, (&restorer{asks: true}).restore(t.Context(), list, to))
 	os.Stdout = terminal
 	if err != nil {
 		t.Fatal(err)
@@ -148,6 +150,37 @@ func TestHelp(t *testing.T) {
 		cmd.Env = append(os.Environ(), "COFFER_TEST_IS_PROGRAM=1")
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("%s: got %s, want %s", args, out, want)
+		}
+	}
+}
+
+// Backups with an older key fill the gaps of the newer key, but do not displace its backups.
+func TestOlderKeys(t *testing.T) {
+	b, err := folder.Create(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	newer, err := backup.Open(backup.Config{Bucket: b, Keys: seal.NewKey().Keys(seal.NewStoreID()), StateDir: t.TempDir()})
+	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Paths: []string{t.TempDir()}, Host: "vm"})
+	if err != nil || e != nil {
+		t.Fatal(err, e)
+	}
+	at := func(days ...int) (all []*backup.Snapshot) { // a negative day is an incomplete backup
+		for _, d := range days {
+			s := *model
+			s.Time, s.Incomplete = time.Date(2026, 1, max(d, -d), 0, 0, 0, 0, time.UTC), d < 0
+			all = append(all, &s)
+		}
+		return all
+	}
+	for want, days := range map[string][2][]int{"old 2 ": {nil, {1, 2, -3}}, "old 3 ": {{-4}, {1, 3}}, "new 4 ": {{4, -5}, {1, 4}}, "new 2 old 9 ": {{2}, {1, 8, 9}}} {
+		got := ""
+		for _, s := range addNewest(addNewest(nil, newer, at(days[0]...)), new(backup.Repo), at(days[1]...)) {
+			got += map[bool]string{true: "new", false: "old"}[s.repo == newer] + s.Time.Format(" 2 ")
+		}
+		if got != want {
+			t.Errorf("%v: got %s, want %s", days, got, want)
 		}
 	}
 }

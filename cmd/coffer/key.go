@@ -127,7 +127,7 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error
 
 // wayIn is one element in the output of "key list --json".
 type wayIn struct {
-	Kind  string    `json:"kind"` // "paper", "password" or "passkey"
+	Kind  string    `json:"kind"` // "paper", "password", "heirs" or "passkey"
 	Name  string    `json:"name,omitempty"`
 	Since time.Time `json:"since"`
 	Tried time.Time `json:"tried,omitzero"`
@@ -136,7 +136,7 @@ type wayIn struct {
 func (a *app) keyList(m *machine.Machine) error {
 	all := []wayIn{}
 	p := m.Ring.Profile()
-	for _, way := range p.Methods {
+	for _, way := range p.Ways() {
 		w := wayIn{Kind: way.Kind, Name: way.Fleet, Since: way.Since}
 		if way.Kind == keyring.MethodPaper {
 			w.Tried = keyring.PaperTried(m.Settings.StateDir, p)
@@ -152,7 +152,7 @@ func (a *app) keyList(m *machine.Machine) error {
 	}
 	t := a.table()
 	for _, w := range all {
-		name := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", "passkey": "passkey"}[w.Kind]
+		name := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family", "passkey": "passkey"}[w.Kind]
 		tried := ""
 		if !w.Tried.IsZero() {
 			tried = "tried " + w.Tried.Local().Format("2 January 2006")

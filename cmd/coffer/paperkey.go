@@ -123,9 +123,9 @@ func (a *app) tryPaperKey(ctx context.Context, key seal.Key) error {
 	return err
 }
 
-// askPaperKey reads the paper key line by line. first is line 1 if it was typed already.
+// askPaperKey reads the paper key line by line, or two sheets of the heirs. first is line 1 if it was typed already.
 func (a *app) askPaperKey(ctx context.Context, first string) (seal.Key, error) {
-	return keyring.AskPaper(first, func(prompt string) (string, error) { return a.ask(ctx, prompt) })
+	return keyring.AskPaper(first, func(prompt string) (string, error) { return a.ask(ctx, prompt) }, a.kits...)
 }
 
 // hasPaperKey reports whether file contains key.

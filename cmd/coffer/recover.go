@@ -204,6 +204,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 		if len(disks) == 0 {
 			a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
 		}
+		a.kits = machine.FindKits(ctx, disks...)
 		key, err = a.askKey(ctx, f)
 	case f.target == "" && f.password.card != "":
 		key, err = a.keyByCard(ctx, f)
@@ -287,13 +288,13 @@ func (a *app) lookAt(ctx context.Context, settings *config.User, t config.Target
 // askKey asks for the card and its password, or for the paper key.
 func (a *app) askKey(ctx context.Context, f *recoverFlags) (key seal.Key, err error) {
 	paper := ""
-	err = a.askUntil(ctx, "Card, or line 1 of your paper key: ", func(line string) error {
+	err = a.askUntil(ctx, "Card, or line 1 of your paper key"+a.kits.Or()+": ", func(line string) error {
 		card, noCard := client.ParseCard(line)
 		_, noPaper := keyring.ParsePaperLine(1, line)
 		switch {
 		case noCard == nil:
 			return a.useCard(ctx, &f.password, card)
-		case noPaper == nil:
+		case noPaper == nil, keyring.LikeNumber(line):
 			paper = line
 			return nil
 		case strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2: // an address, and a code
@@ -482,6 +483,7 @@ func unlockService(ctx context.Context, m *machine.Machine, key seal.Key) error 
 // getKey asks for the key that opens the backups at t.
 func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key seal.Key, err error) {
 	card, noCard := machine.FindCard(ctx, t)
+	a.kits = machine.FindKits(ctx, t)
 	switch {
 	case f.paperKey == "-" && a.interactive():
 		key, err = a.askPaperKey(ctx, "")
@@ -504,7 +506,7 @@ func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key
 func (a *app) keyByDisk(ctx context.Context, f *recoverFlags, card client.Card) (key seal.Key, err error) {
 	err = a.useCard(ctx, &f.password, card)
 	if err == nil {
-		return a.keyByPassword(ctx, &f.password, "Password, or line 1 of your paper key")
+		return a.keyByPassword(ctx, &f.password, "Password, or line 1 of your paper key"+a.kits.Or())
 	}
 	err = fmt.Errorf("the card on the disk does not work: %w", err)
 	const do = "Use your own card, or the paper key."

@@ -17,7 +17,7 @@ func report(m *machine.Machine, s *status, now time.Time) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("coffer %s, %s/%s", coffer.Version(), runtime.GOOS, runtime.GOARCH)
-	for _, way := range m.Ring.Profile().Methods {
+	for _, way := range m.Ring.Profile().Ways() {
 		line("key: %s", way.Kind)
 	}
 	for _, f := range m.Settings.Folders {

@@ -10,6 +10,7 @@ import (
 
 	"coffer"
 	"coffer/internal/config"
+	"coffer/keyring"
 )
 
 // app is one run of coffer.
@@ -19,6 +20,8 @@ type app struct {
 
 	configFile string // --config
 	json       bool   // --json
+
+	kits keyring.Kits // of the targets that recover has found
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks and buckets of your choice.
@@ -68,7 +71,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Every day", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(), a.webCommand())
 	add("What", a.addCommand(), a.removeCommand(), a.skipCommand())
 	add("Where", a.targetCommand())
-	add("Way in", a.passwordCommand(), a.keyCommand())
+	add("Way in", a.passwordCommand(), a.keyCommand(), a.heirsCommand())
 	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(), a.s3Command(), a.configCommand(), a.offCommand())
 	root.AddCommand(a.manCommand())
 }

@@ -79,13 +79,7 @@ func SetGateway(file, listen string) error {
 			}
 			return setKey(text, "gateway", "target", strconv.Quote(u.Gateway.Target))
 		}
-		all, _, err := parse(text)
-		for i, p := range all {
-			if within(p.field, "gateway") {
-				all[i] = part{rest: strings.TrimLeft(p.rest, "\n")}
-			}
-		}
-		return textOf(all), err
+		return removeTable(text, "gateway")
 	})
 }
 

@@ -44,6 +44,17 @@ func replaceTable(text, table, by string) (string, error) {
 	return textOf(slices.Replace(all, begin, end, part{own: by, rest: about})), nil
 }
 
+// removeTable removes all settings in a table, but not the comments.
+func removeTable(text, table string) (string, error) {
+	all, _, err := parse(text)
+	for i, p := range all {
+		if within(p.field, table) {
+			all[i] = part{rest: strings.TrimLeft(p.rest, "\n")}
+		}
+	}
+	return textOf(all), err
+}
+
 // setKey sets a key in a table. The table "" is the top of the file. An empty value removes the key.
 func setKey(text, table, key, value string) (string, error) {
 	all, _, err := parse(strings.TrimRight(text, "\n") + "\n")

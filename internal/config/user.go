@@ -36,6 +36,7 @@ type User struct {
 	Power       Power       `toml:"power,omitzero"`
 	Web         Web         `toml:"web,omitzero"`
 	Vault       VaultClient `toml:"vault,omitzero"`
+	Heirs       Heirs       `toml:"heirs,omitzero"`
 	Log         Log         `toml:"log,omitzero"`
 	Metrics     Metrics     `toml:"metrics,omitzero"`
 }
@@ -228,6 +229,9 @@ func (u *User) complete(d *document) {
 		own.err = nil
 		u.Gateway.complete(&own, u.Targets)
 		errors.As(own.err, &u.Gateway.fault)
+	}
+	if n := len(u.Heirs.People); n != 0 && n != 3 {
+		d.fail("heirs.people", "needs three people, not %d", n)
 	}
 	d.loopback("web.listen", u.Web.Listen)
 	u.Log.complete(d)

@@ -58,5 +58,14 @@ func syncFS(int) error { return unix.Sync() }
 // Watch is not supported, because the service runs only on Linux.
 func Watch(context.Context, func()) error { return errors.ErrUnsupported }
 
-// Portable returns false, because only packages for Linux contain the restore programs for other systems.
-func Portable(string) bool { return false }
+// Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
+func Unportable(path string) string {
+	var st unix.Statfs_t
+	_ = unix.Statfs(path, &st) // after an error, the file system has no name
+	switch kind := unix.ByteSliceToString(st.Fstypename[:]); kind {
+	case "msdos", "msdosfs", "exfat", "ntfs":
+		return ""
+	default:
+		return "it has the file system " + kind
+	}
+}

@@ -109,21 +109,6 @@ func udev(number string) map[string]string {
 
 func syncFS(fd int) error { return unix.Syncfs(fd) }
 
-// Portable reports whether the file system at path is FAT, exFAT or NTFS, which all systems can read. Linux may mount
-// exFAT and NTFS through FUSE, and then shows only the type FUSE. So Portable also returns true for FUSE.
-func Portable(path string) bool {
-	const exfat, ntfs3 = 0x2011bab0, 0x7366746e
-	var st unix.Statfs_t
-	if err := unix.Statfs(path, &st); err != nil {
-		return false
-	}
-	switch uint32(st.Type) {
-	case unix.MSDOS_SUPER_MAGIC, exfat, ntfs3, unix.FUSE_SUPER_MAGIC:
-		return true
-	}
-	return false
-}
-
 // kernelUUID returns the UUID that the file system reports, or "". It needs Linux 6.9.
 func kernelUUID(path string) string {
 	f, err := os.Open(path)

@@ -97,5 +97,10 @@ func Flush(string) error { return nil }
 // Watch is not supported, because the service does not run on Windows.
 func Watch(context.Context, func()) error { return errors.ErrUnsupported }
 
-// Portable returns false, because only packages for Linux contain the restore programs for other systems.
-func Portable(string) bool { return false }
+// Unportable returns why other computers cannot read the disk at path, or "". It does not recognise BitLocker.
+func Unportable(path string) string {
+	if volume := filepath.VolumeName(path); len(volume) != len("C:") || strings.EqualFold(volume, os.Getenv("SystemDrive")) {
+		return "it is not a disk that can be unplugged"
+	}
+	return ""
+}

@@ -3,14 +3,14 @@ package disk
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they
-// are unknown, as on a network disk. It does not access path.
-func Drives(path string) []string {
+// mountOf returns the device number, the type and the source of the file system at path.
+func mountOf(path string) (number, kind, source string) {
 	table, _ := os.ReadFile(mountTable)
-	var at, number, kind, source string
+	var at string
 	for line := range strings.Lines(string(table)) {
 		own, fs, _ := strings.Cut(line, " - ")
 		a, b := strings.Fields(own), strings.Fields(fs)
@@ -21,6 +21,27 @@ func Drives(path string) []string {
 			at, number, kind, source = dir, a[2], b[0], unescape(b[1])
 		}
 	}
+	return number, kind, source
+}
+
+// Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
+func Unportable(path string) string {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real
+	}
+	switch _, kind, source := mountOf(path); {
+	case !slices.Contains([]string{"vfat", "exfat", "ntfs", "ntfs3", "fuseblk"}, kind):
+		return "it has the file system " + kind
+	case strings.HasPrefix(source, "/dev/mapper/") || strings.HasPrefix(source, "/dev/dm-"):
+		return "it is encrypted, or uses LVM"
+	}
+	return ""
+}
+
+// Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they
+// are unknown, as on a network disk. It does not access path.
+func Drives(path string) []string {
+	number, kind, source := mountOf(path)
 	switch kind {
 	case "":
 		return nil

@@ -6,34 +6,52 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
+
+// bash runs a script in the home folder, and returns its output.
+func (m *machine) bash(script string) string {
+	m.t.Helper()
+	cmd := exec.Command("bash", "-euc", script)
+	cmd.Dir, cmd.Env = m.home, append(os.Environ(), "VERSION=1.0", "ADDRESS=https://example.org")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		m.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+var buildRestore sync.Once
+
+// install puts coffer and the restore programs below usr, as a package does.
+func (m *machine) install() {
+	m.t.Helper()
+	top, err := filepath.Abs("../..")
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	built := filepath.Join(binDir, "built")
+	buildRestore.Do(func() { m.bash(top + "/packaging/restore.sh " + built + " linux/" + runtime.GOARCH) })
+	m.bash("mkdir -p usr/bin usr/lib/coffer; cp -r " + built + " usr/lib/coffer/restore; cp " + program(m.t, "coffer") + " usr/bin")
+}
+
+// exFAT mounts a new disk at the folder dir.
+func (m *machine) exFAT(dir string) {
+	m.t.Helper()
+	device := strings.TrimSpace(m.bash("mkdir " + dir + "; truncate -s 300M image; mkfs.exfat image >/dev/null; losetup --find --show image"))
+	m.t.Cleanup(func() { m.bash("umount " + dir + " || true; losetup --detach " + device) })
+	m.bash("mount.exfat-fuse " + device + " " + dir + " >/dev/null 2>&1") // it runs until the file system is unmounted
+}
 
 // TestDiskRestoresItself restores an exFAT disk in a root directory that has a shell, the disk
 // and the paper key.
 func TestDiskRestoresItself(t *testing.T) {
 	m := newMachine(t)
-	bash := func(script string) string {
-		t.Helper()
-		cmd := exec.Command("bash", "-euc", script)
-		cmd.Dir, cmd.Env = m.home, append(os.Environ(), "VERSION=1.0", "ADDRESS=https://example.org")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", script, err, out)
-		}
-		return string(out)
-	}
-	top, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	bash(top + `/packaging/restore.sh "$PWD/usr/lib/coffer/restore" linux/` + runtime.GOARCH)
-	copyFile(t, program(t, "coffer"), m.path("usr/bin/coffer"), 0o755)
-	device := strings.TrimSpace(bash(`mkdir disk; truncate -s 300M image; mkfs.exfat image >/dev/null; losetup --find --show image`))
-	t.Cleanup(func() { bash("umount disk || true; losetup --detach " + device) })
-	bash("mount.exfat-fuse " + device + " disk >/dev/null 2>&1") // it runs until the file system is unmounted
-
+	bash := m.bash
+	m.install()
+	m.exFAT("disk")
 	m.write("docs/letter", "Dear Anna,")
 	m.write("docs/deep/er/empty", "")
 	for _, name := range []string{"README", "readme", "at 12:00", "\xff"} {

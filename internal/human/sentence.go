@@ -29,3 +29,11 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
+
+// And joins words, as in "Ben, Clara and Emma".
+func And(words []string) string {
+	if n := len(words) - 1; n > 0 {
+		return strings.Join(words[:n], ", ") + " and " + words[n]
+	}
+	return strings.Join(words, "")
+}

@@ -1,0 +1,221 @@
+package keyring
+
+import (
+	"context"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+const (
+	Heirs        = 3 // people with a sheet; any two sheets open the backup key
+	SheetNumbers = 9 // numbers on a sheet
+
+	// LetterFolder is in a folder that is backed up. It contains LetterFile, the owner's letter to the heirs.
+	LetterFolder = "For my family"
+	LetterFile   = "Letter.txt"
+)
+
+// A Kit is the public part of the heirs' sheets. FORMAT.md specifies it.
+type Kit struct {
+	ID   []byte        `json:"id"`   // 16 random bytes
+	Keys [Heirs][]byte `json:"keys"` // the backup key, encrypted for the sheets 1 and 2, 1 and 3, 2 and 3
+}
+
+// A HeirSheet contains the values of the numbers on a sheet. The first one contains the person and a checksum. The
+// others are secret.
+type HeirSheet [SheetNumbers]uint16
+
+// NewKit makes new sheets for key.
+func NewKit(key seal.Key) *Kit {
+	id := make([]byte, 16)
+	_, _ = rand.Read(id) // never fails
+	return newKit(key, id)
+}
+
+func newKit(key seal.Key, id []byte) *Kit {
+	k, raw := &Kit{ID: id}, key.Bytes()
+	for _, p := range [][2]int{{1, 2}, {1, 3}, {2, 3}} {
+		i, c := k.pair(k.Sheet(key, p[0]), k.Sheet(key, p[1]))
+		k.Keys[i] = c.Seal(nil, make([]byte, c.NonceSize()), raw[:], nil)
+	}
+	return k
+}
+
+// Sheet returns the sheet of person 1, 2 or 3.
+func (k *Kit) Sheet(key seal.Key, person int) (s HeirSheet) {
+	raw := key.Bytes()
+	secret := k.derive(raw[:], 16, "sheet v1 %d", person)
+	for i := range s[1:] {
+		s[i+1] = binary.BigEndian.Uint16(secret[2*i:])
+	}
+	s[0] = k.first(person, secret)
+	return s
+}
+
+// first returns the value of number 1.
+func (k *Kit) first(person int, secret []byte) uint16 {
+	return uint16(person)<<14 | binary.BigEndian.Uint16(k.derive(secret, 2, "check v1 %d", person))>>2
+}
+
+// pair returns the index in k.Keys and the cipher for the sheets of two different people.
+func (k *Kit) pair(a, b HeirSheet) (int, cipher.AEAD) {
+	if a.Person() > b.Person() {
+		a, b = b, a
+	}
+	return a.Person() + b.Person() - 3, gcm(k.derive(append(a.secret(), b.secret()...), 32, "pair v1 %d %d", a.Person(), b.Person()))
+}
+
+func (k *Kit) derive(secret []byte, n int, info string, args ...any) []byte {
+	b, err := hkdf.Key(sha256.New, secret, k.ID, "coffer heirs "+fmt.Sprintf(info, args...), n)
+	if err != nil {
+		panic("keyring: internal error: " + err.Error())
+	}
+	return b
+}
+
+// Person returns 1, 2 or 3.
+func (s HeirSheet) Person() int { return int(s[0] >> 14) }
+
+func (s HeirSheet) secret() (b []byte) {
+	for _, v := range s[1:] {
+		b = binary.BigEndian.AppendUint16(b, v)
+	}
+	return b
+}
+
+// Number returns number n, from 1, as it is printed.
+func (s HeirSheet) Number(n int) string {
+	v := int(s[n-1])*13 + n
+	return fmt.Sprintf("%03d %03d", v/1000, v%1000)
+}
+
+var sixDigits = regexp.MustCompile(`^[0-9]{6}$`)
+
+// Set reads number n, from 1, as people type it. It finds a wrong digit, two swapped digits, and a number of another
+// place.
+func (s *HeirSheet) Set(n int, text string) error {
+	text = strings.NewReplacer(" ", "", ".", "", ",", "", "-", "").Replace(text)
+	if !sixDigits.MatchString(text) {
+		return fmt.Errorf("number %d needs six digits", n)
+	}
+	v, _ := strconv.Atoi(text) // never fails for six digits
+	if v%13 != n || v/13 > 0xffff || n == 1 && v/13 < 1<<14 {
+		return fmt.Errorf("number %d has a typing mistake", n)
+	}
+	s[n-1] = uint16(v / 13)
+	return nil
+}
+
+// BeginsSheet reports whether text is number 1 of a sheet.
+func BeginsSheet(text string) bool { return new(HeirSheet).Set(1, text) == nil }
+
+// Heirs returns the method of kind [MethodHeirs], or the zero value. Its Kit is nil if the sheets were removed.
+func (p Profile) Heirs() Method {
+	if i := slices.IndexFunc(p.Methods, func(m Method) bool { return m.Kind == MethodHeirs }); i >= 0 {
+		return p.Methods[i]
+	}
+	return Method{}
+}
+
+// Ways returns the methods that open the key.
+func (p Profile) Ways() []Method {
+	return slices.DeleteFunc(slices.Clone(p.Methods), func(m Method) bool { return m.Kind == MethodHeirs && m.Kit == nil })
+}
+
+// SheetDate returns the date on sheets that were made at t. It is the same in all time zones.
+func SheetDate(t time.Time) string { return t.UTC().Format("2 January 2006") }
+
+// Kits are methods with a [Kit]. They need no verification, because a forged kit opens with no real sheet.
+type Kits []Method
+
+// FindKits returns the kits of all repositories at a target. It reads both copies of each profile, because one may be
+// damaged.
+func FindKits(ctx context.Context, b upstream.Bucket) (kits Kits) {
+	all, _ := List(ctx, b)
+	for _, p := range all {
+		for _, name := range profileNames {
+			raw, _ := load(ctx, Repository(b, p.Store), name, maxProfile)
+			if p, err := parseProfile(raw); err == nil && p.Heirs().Kit != nil {
+				kits = append(kits, p.Heirs())
+			}
+		}
+	}
+	return kits
+}
+
+// Dates returns the dates on the sheets, joined with "or".
+func (kits Kits) Dates() string {
+	var all []string
+	for _, m := range kits {
+		all = append(all, SheetDate(m.Since))
+	}
+	return strings.Join(slices.Compact(all), " or ")
+}
+
+// ErrSameSheet means that both sheets are of the same person.
+var ErrSameSheet = upstream.WithHint(errors.New("this is the same sheet twice"), "You need the sheet of another person.")
+
+// Check returns an error with a hint if s belongs to none of the kits.
+func (kits Kits) Check(s HeirSheet) error {
+	if slices.ContainsFunc(kits, func(m Method) bool { return s[0] == m.Kit.first(s.Person(), s.secret()) }) {
+		return nil
+	}
+	return upstream.WithHint(errors.New("these numbers do not fit"), fmt.Sprintf("Is this a sheet of %s? Then compare all nine numbers again.", kits.Dates()))
+}
+
+// Open returns the backup key for two sheets that have passed [Kits.Check]. Errors have a hint.
+func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
+	if a == b {
+		return seal.Key{}, ErrSameSheet
+	}
+	for _, m := range kits {
+		if a.Person() == b.Person() {
+			break
+		}
+		i, c := m.Kit.pair(a, b)
+		if raw, err := c.Open(nil, make([]byte, c.NonceSize()), m.Kit.Keys[i], nil); err == nil {
+			return seal.KeyFromBytes(raw)
+		}
+	}
+	return seal.Key{}, upstream.WithHint(errors.New("these two sheets do not belong together"), "Both must have the same title and date. If they do, compare all numbers again.")
+}
+
+// RemoveKits makes the repositories of keys at a target refuse their sheets.
+func RemoveKits(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys []seal.Key) error {
+	for _, key := range keys {
+		k := key.Repository(target)
+		for _, name := range profileNames { // an interrupted call may have changed only one copy
+			raw, err := load(ctx, Repository(b, k.Store()), name, maxProfile)
+			if err != nil && !lost(err) {
+				return err
+			}
+			if p, err := parseProfile(raw); err != nil || p.Heirs().Kit == nil {
+				continue
+			}
+			p, err := LoadProfile(ctx, b, k, "")
+			if err == nil {
+				p, err = SyncProfile(ctx, b, k, p) // merge the copies, so that the removal is newer than both
+			}
+			if err == nil {
+				_, err = SyncProfile(ctx, b, k, p.With(Method{Kind: MethodHeirs}))
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
