@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
@@ -141,16 +140,16 @@ func TestDeletedStaysDeleted(t *testing.T) {
 // An older index learns what was written since. It also learns of deletions if another term came in between.
 func TestOlderIndex(t *testing.T) {
 	for first, want := range map[uint64]string{1: "again changed deleted new, lost: deleted", 3: "again changed new, lost:"} {
-		s, older := newStore(t), t.TempDir()
-		s.in(s.config.Dir, 1, 1)
+		newer := t.TempDir() // first, so that it is removed after the store is closed
+		s := newStore(t)
+		older := s.config.Dir
+		s.in(older, 1, 1)
 		s.bucket("bucket", "")
 		for _, key := range []string{"changed", "deleted", "again"} {
 			s.must(s.put(key, []byte("old")))
 		}
 		s.remove("again")
-		s.reopen(false)
-		s.must(os.CopyFS(older, os.DirFS(s.config.Dir)))
-		s.in(t.TempDir(), 2, 2)
+		s.in(newer, 2, 2)
 		s.remove("deleted")
 		s.bucket("second", "")
 		for _, key := range []string{"again", "changed", "new"} {
