@@ -307,9 +307,9 @@ func (t *target) use() (done func()) {
 	}
 }
 
-// savedSince returns whether every folder was saved at the target since then.
+// savedSince returns whether every folder was saved at the target since then, also by its second entry.
 func (t *target) savedSince(then time.Time) bool {
-	return !slices.ContainsFunc(t.jobs(), func(j *job) bool { return j.saved().Before(then) })
+	return !slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool { return j.t.first() == t && j.saved().Before(then) })
 }
 
 // place waits until a backup may run. While all places are taken, it stops the backup that has run longest. That backup

@@ -213,7 +213,8 @@ func (m *Machine) KeyFindings() []Finding {
 		case t.state().NoRoom:
 			f.warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
 		default:
-			f.warn("old key", "They run while it is connected. Without the service: coffer backup", "the old key opens new backups at %q until those with the new key are complete", t.Name)
+			f.warn("old key", "Keep it connected until its first backup with the new key is complete. Without the service: coffer backup",
+				"%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
 	return append(f.all, m.heirsFindings(time.Now())...)

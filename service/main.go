@@ -164,7 +164,7 @@ func run(ctx context.Context, args []string) error {
 		Control: c.Control, Endpoint: gateway.url, CheckObjects: gateway.checkObjects, Login: page.login, Started: started,
 		Log: log.Named("daemon"), Metrics: telemetry.Prefix(reg, ""),
 	})
-	reload.d = d
+	reload.d, repo.reload = d, func() { d.ReloadSettings() }
 	health := new(telemetry.Health)
 	health.Live("daemon", d.Alive)
 	health.Ready("key", d.Ready)

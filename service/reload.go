@@ -59,9 +59,7 @@ func (r *reloader) run(ctx context.Context, hup <-chan os.Signal) error {
 			return nil
 		case <-hup:
 		case <-tick.C:
-			if now := r.repo.keyState(); !r.repo.Locked() && r.repo.keys.Swap(now) != now {
-				break
-			}
+			r.repo.followKeys()
 			before := state
 			if state = stateOf(r.file) + certificateState(r.repo.machine().Settings); state == r.seen.Load() || state != before { // an editor may still write, so wait until two checks find the same state
 				continue

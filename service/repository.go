@@ -23,6 +23,8 @@ import (
 type repository struct {
 	now  atomic.Pointer[machine.Machine]
 	keys atomic.Value // the keyState that the daemon knows
+
+	reload func() // makes the daemon read the settings again; set before it runs
 }
 
 func newRepository(m *machine.Machine) *repository {
@@ -117,7 +119,14 @@ func (r *repository) openToBackUp(ctx context.Context, name string) (daemon.Repo
 		return nil, err
 	}
 	_, err = t.Open(ctx)
-	return targetRepo{t, t.Name != name}, explain(err, t)
+	return targetRepo{t, r, t.Name != name}, explain(err, t)
+}
+
+// followKeys reloads the settings if the keys have changed, because a target may need a second entry, or no longer.
+func (r *repository) followKeys() {
+	if now := r.keyState(); !r.Locked() && r.keys.Swap(now) != now {
+		r.reload()
+	}
 }
 
 // keyState identifies the key in the state folder, and the targets that need a second entry.
@@ -171,6 +180,7 @@ func (r *repository) checkPrograms(target string) string {
 // targetRepo implements [daemon.Repo].
 type targetRepo struct {
 	*machine.Target
+	repo   *repository
 	newKey bool // this is the second entry of the target
 }
 
@@ -182,6 +192,7 @@ func (r targetRepo) Backup(ctx context.Context, f config.Folder, o backup.Backup
 		save = r.BackupWithNewKey
 	}
 	s, report, err := save(ctx, f, o)
+	r.repo.followKeys() // now, before the daemon says that a disk can be unplugged
 	return s, report, explain(err, r.Target)
 }
 

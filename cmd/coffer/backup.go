@@ -17,6 +17,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/upstream"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -196,7 +197,8 @@ func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []conf
 		run(t.Name, t.Backup)
 	}
 	for _, t := range m.Targets() { // afterwards, because this may take days
-		if t.NeedsNewBackups() {
+		away := func(s saved) bool { return s.Target == t.Name && errors.Is(s.err, upstream.ErrUnavailable) }
+		if t.NeedsNewBackups() && !slices.ContainsFunc(all, away) {
 			run(machine.NewKeyName(t.Name), t.BackupWithNewKey)
 		}
 		if !a.json {

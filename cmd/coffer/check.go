@@ -128,7 +128,9 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 		if r := c.Repaired; r != nil {
 			a.printText("✓ Repaired %s.", human.Count(len(r.Indexes)+len(r.Again)+len(r.Cached), "damaged file"))
 		}
-		a.printText("✓ %q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
+		if repo.InUse || report.Snapshots > 0 {
+			a.printText("✓ %q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
+		}
 		return c, nil
 	}
 	a.printDamage(report.Problems)

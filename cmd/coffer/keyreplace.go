@@ -137,6 +137,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	if hadPaper {
 		a.printText(`  Write "old" on the old paper, and keep both: the old one opens your older backups.`)
 	}
+	a.printText("  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key")
 	a.spreadKey(ctx, m)
 	return a.keepPassword(ctx, &f.password, m)
 }
@@ -238,7 +239,9 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		if err := old.Forget(ctx); err != nil {
 			return r, fmt.Errorf("%s: %w", t.Name, err)
 		}
-		a.printText("✓ %s deleted from %q. Their space is free within three days.", count, t.Name)
+		if !f.free {
+			a.printText("✓ %s deleted from %q. The space is free within three days.", count, t.Name)
+		}
 	}
 	for _, s := range old.Replaced {
 		r.Deleted = append(r.Deleted, machine.Describe(s))

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"coffer/internal/config"
+	"coffer/internal/testminio"
 	"coffer/internal/testuser"
 	"coffer/machine"
 )
@@ -17,6 +18,7 @@ import (
 func (p *person) recovers(want, target, paperKey string) *person {
 	p.t.Helper()
 	n := newPerson(p.t)
+	n.env = p.env
 	n.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", paperKey)
 	if got, err := os.ReadFile(n.path("letter")); err != nil || string(got) != want {
 		p.t.Errorf("recovered %q, %v, want %q", got, err, want)
@@ -172,4 +174,22 @@ func TestReplaceKeyOnSmallDisk(t *testing.T) {
 		t.Errorf("the new key uses space: %+v, %v", checks, err)
 	}
 	p.recovers("hello", disk, next)
+}
+
+// A new key works on a bucket, and on a cloud drive, where folders must exist before the first write.
+func TestReplaceKeyRemotely(t *testing.T) {
+	minio := testminio.Start(t)
+	env := []string{"AWS_ACCESS_KEY_ID=" + minio.Access, "AWS_SECRET_ACCESS_KEY=" + minio.Secret, "RCLONE_CONFIG_DRIVE_TYPE=local"}
+	for _, target := range []string{minio.Endpoint + "/replace", "rclone:drive:" + t.TempDir()} {
+		p, old := newPerson(t), filepath.Join(t.TempDir(), "old")
+		p.env = env
+		p.run(exitOK, "setup", "--yes", "--target", target, "--paper-key", old)
+		p.saves("dear")
+		next := p.replacesKey()
+		p.saves("hello")
+		p.saves("goodbye")
+		p.recovers("hello", target, old)
+		p.run(exitOK, "forget", "--old-key", "--yes", "--now")
+		p.recovers("goodbye", target, next)
+	}
 }

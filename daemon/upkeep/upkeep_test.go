@@ -104,9 +104,13 @@ func TestClean(t *testing.T) {
 	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
 		t.Errorf("without rules: %q, %v", got, err)
 	}
-	h.c.Keep = backup.Keep{Daily: 2}
-	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "2 old backups forgotten") {
-		t.Errorf("%q, %v", got, err)
+	h.c.Keep = backup.Keep{Daily: 3}
+	open, newKey := h.c.Open, newHome(t).repo
+	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return []*backup.Repo{newKey, h.repo}, nil }
+	_, oldKey := h.run("clean", 0) // also visits the repository of an old key
+	h.c.Open, h.c.Keep = open, backup.Keep{Daily: 2}
+	if got, err := h.run("clean", 0); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
+		t.Errorf("%q, %v, %v", got, err, oldKey)
 	}
 	all, err := h.repo.Snapshots(t.Context())
 	if err != nil {
