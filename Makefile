@@ -44,7 +44,7 @@ test: need-test tools check-fast ## all tests, with short searches
 test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
 	go vet -tags exhaustive ./...
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 20m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
-	go test -tags exhaustive -count=1 -timeout 20m ./backup ./proxy ./vault/ledger
+	go test -tags exhaustive -count=1 -timeout 20m ./backup ./proxy ./vault/...
 	go test -tags exhaustive -count=1 -timeout 20m -run 'TestRelease|TestSQLite|TestDockerProject' ./internal/e2e
 
 # the files of a newly installed Debian, in which a test installs coffer's packages

@@ -39,10 +39,11 @@ var mayImport = map[string][]string{
 	"hsm":                 {},
 	"vault/protocol":      {"ppss"},
 	"vault/ledger":        {"vault/protocol"}, // never raftstore: Raft orders commands, it does not authorise them
-	"vault/node":          {"hsm", "ppss", "raftstore", "vault/ledger", "vault/protocol"},
-	"vault/client":        {"ppss", "vault/protocol"},
+	"vault/friends":       {"ppss", "vault/protocol"},
+	"vault/node":          {"raftstore", "vault/friends", "vault/ledger", "vault/protocol"},
+	"vault/client":        {"ppss", "vault/friends", "vault/protocol"},
 	"internal/testfiles":  {"backup/osfs", "backup/tree"},
-	"internal/testvault":  {"ppss", "vault/ledger", "vault/protocol"},
+	"internal/testvault":  {"ppss", "vault/client", "vault/node", "vault/protocol"},
 	"keyring":             {"seal", "upstream", "vault/client"},
 	"backup":              {"backup/chunk", "backup/field", "backup/ignore", "backup/local", "backup/pack", "backup/report", "backup/restic", "backup/restore", "backup/scan", "backup/store", "backup/table", "backup/tree", "seal", "upstream", "upstream/retry"},
 	"backup/chunk":        {},
@@ -69,13 +70,13 @@ var mayImport = map[string][]string{
 	"daemon/power":        {},
 	"daemon/upkeep":       {"backup", "daemon", "machine/database", "upstream"},
 	"daemon/web":          {"backup", "backup/ignore", "daemon", "keyring", "machine", "upstream", "upstream/retry"},
-	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client"},
+	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client", "vault/protocol"},
 	"machine/database":    {"backup/osfs"},
 	"configs":             {},
 	"cmd/coffer":          {"machine", "machine/database", ".", "backup", "backup/ignore", "configs", "daemon", "keyring", "proxy", "seal", "service", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "vault/client"},
 	"service":             {"machine", ".", "backup", "backup/osfs", "backup/scan", "daemon", "daemon/notify", "daemon/power", "daemon/upkeep", "daemon/web", "keyring", "proxy", "proxy/objects", "proxy/sign", "proxy/source", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
-	"cmd/coffer-vault":    {".", "hsm", "vault/client", "vault/node", "vault/protocol"},
+	"cmd/coffer-vault":    {".", "hsm", "vault/friends", "vault/node", "vault/protocol"},
 }
 
 // homes lists the only packages that may import a large module. A name with a slash at the end includes all packages

@@ -35,7 +35,6 @@ var process sync.Mutex
 type Token struct {
 	c       Config
 	pin     PIN
-	name    string
 	lib     *pkcs11.Ctx
 	log     *zap.Logger
 	metrics *metrics
@@ -112,11 +111,11 @@ func Open(ctx context.Context, c Config) (_ *Token, err error) {
 	if err := t.now.root.probe(); err != nil {
 		return nil, errors.Join(err, t.now.close())
 	}
-	t.name = t.now.root.token.ManufacturerID + " " + t.now.root.token.Model
+	name := t.now.root.token.ManufacturerID + " " + t.now.root.token.Model
 	if t.c.recycle == 0 && t.now.root.software() {
 		t.c.recycle = defaultRecycle
 	}
-	t.log.Info("token opened", zap.String("name", t.name), zap.Int("sessions", t.c.sessions))
+	t.log.Info("token opened", zap.String("name", name), zap.Int("sessions", t.c.sessions))
 	return t, nil
 }
 
@@ -150,9 +149,6 @@ func (t *Token) start() (*opened, error) {
 	t.metrics.state(t.c.sessions)
 	return o, nil
 }
-
-// Name returns the manufacturer and the model of the token.
-func (t *Token) Name() string { return t.name }
 
 // Watch tests the token every few seconds, until ctx is done. It returns an error if the token fails three times in a
 // row, and no other operation succeeds meanwhile. Then end the process and start it again, because a call that never

@@ -106,10 +106,9 @@ func AskPassword(ctx context.Context, r *client.Recovery, question string, ask f
 		}
 		got, err = r.Try(ctx, typed)
 		var wrong *client.WrongPassword
-		var soon *client.TooSoon
 		var away *client.Unreachable
 		switch {
-		case errors.As(err, &soon), errors.As(err, &away), errors.As(err, &wrong) && len(wrong.Missing) > 0:
+		case errors.As(err, &away), errors.As(err, &wrong) && len(wrong.Missing) > 0:
 			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
 			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
 		case errors.As(err, &wrong) && wrong.Left > 0:

@@ -1,7 +1,7 @@
 // Package keyring creates the backup key, keeps it on this machine and recovers it. While
 // the key is unlocked, the package provides the keys of each target.
 //
-// The key is 256 random bits. Its owner keeps it on paper ([Paper]), behind a password in a vault ([SetPassword]), or
+// The key is 256 random bits. Its owner keeps it on paper ([Paper]), behind a password in a vault ([Vault]), or
 // both. A [Passkey] can open it, too. On this machine, the key is in a systemd credential or a file (see [Load]).
 //
 // A target has one repository for each key. Its public [Profile] says whether there is a paper key or a password, but a

@@ -197,7 +197,7 @@ func (r *Ring) Merge(key seal.Key, p Profile) error {
 // Forget deletes all files of this package in dir, the keys first. The description of the vault and a credential of
 // systemd remain.
 func Forget(dir string) error {
-	for _, name := range []string{keyFile, readFile, nextFile, checkFile, triedFile, profileFile} {
+	for _, name := range []string{keyFile, readFile, nextFile, triedFile, profileFile} {
 		if err := durable.Remove(filepath.Join(dir, name)); err != nil {
 			return err
 		}

@@ -54,8 +54,7 @@ type Profile struct {
 type Method struct {
 	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
 	Since time.Time `json:"since"`
-	Kit   *Kit      `json:"kit,omitempty"`   // heirs: nil if the sheets were removed
-	Fleet string    `json:"fleet,omitempty"` // password: name of the vault
+	Kit   *Kit      `json:"kit,omitempty"` // heirs: nil if the sheets were removed
 }
 
 // The kinds of Method.

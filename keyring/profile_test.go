@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +31,7 @@ func newTarget(t *testing.T) *faulty.Bucket {
 func testProfile(t testing.TB, k seal.Key) Profile {
 	t.Helper()
 	now := time.Date(2026, 11, 25, 3, 0, 0, 0, time.UTC)
-	return NewProfile(k.Repository(seal.NewStoreID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now, Fleet: "home"}, Method{Kind: MethodPaper, Since: now})
+	return NewProfile(k.Repository(seal.NewStoreID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now}, Method{Kind: MethodPaper, Since: now})
 }
 
 // A key finds its target among other repositories, also without any public file.
@@ -92,7 +91,7 @@ func TestMerge(t *testing.T) {
 			search(sync(w, m, w.old), steps-1)
 			for _, kind := range []string{MethodPaper, MethodPassword} {
 				next := w
-				next.copies[m] = w.copies[m].With(Method{Kind: kind, Since: time.Unix(int64(100-steps+3*m), 0), Fleet: fmt.Sprint(steps)})
+				next.copies[m] = w.copies[m].With(Method{Kind: kind, Since: time.Unix(int64(100-steps+3*m), 0)})
 				next.replaced = slices.Concat(w.replaced, slices.DeleteFunc(slices.Clone(w.copies[m].Methods), func(o Method) bool { return o.Kind != kind }))
 				search(next, steps-1)
 			}

@@ -74,7 +74,7 @@ func (r *Ring) Enter(p Profile, keys []seal.Key) error {
 // use switches to keys, and then deletes the files that belong to the earlier key.
 func (r *Ring) use(p Profile, keys []seal.Key, files ...string) error {
 	err := Save(r.dir, p, keys...)
-	for _, name := range append(files, nextFile, checkFile) {
+	for _, name := range append(files, nextFile) {
 		if err == nil {
 			err = durable.Remove(filepath.Join(r.dir, name))
 		}

@@ -57,7 +57,7 @@ func output(t *testing.T, name string, args ...string) string {
 func TestSyncProfile(t *testing.T) {
 	ctx, b, p := t.Context(), newTarget(t), testProfile(t, testKey(t))
 	keys := testKey(t).Keys(p.Store)
-	forged := p.With(Method{Kind: MethodPassword, Fleet: "mallory"})
+	forged := p.With(Method{Kind: MethodPassword})
 	must(t, put(ctx, Repository(b, p.Store), profileNames[0], encode(forged), upstream.PutOptions{}))
 	got, err := SyncProfile(ctx, b, keys, p)
 	there, e := List(ctx, b)
@@ -69,7 +69,7 @@ func TestSyncProfile(t *testing.T) {
 func TestForget(t *testing.T) {
 	dir, key := t.TempDir(), seal.NewKey()
 	p := testProfile(t, key)
-	if err := errors.Join(Save(dir, p, key), RememberPassword(dir, key.Keys(p.Store), "x")); err != nil {
+	if err := errors.Join(Save(dir, p, key), RememberPaper(dir, p)); err != nil {
 		t.Fatal(err)
 	}
 	// A killed write leaves a part of the key in a temporary file.

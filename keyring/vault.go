@@ -9,13 +9,12 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/internal/durable"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
 )
 
-// vaultFile is in the state folder. It describes the vault that protects the backup key with a password.
+// vaultFile is in the state folder. It contains all that the machine knows about its vault.
 const vaultFile = "vault"
 
 // cardName is the object at a target that contains the card of the vault: the address of a server and a code.
@@ -23,42 +22,14 @@ const cardName = "card.txt"
 
 const maxCard = 1024
 
-// OpenVault opens the vault of the machine whose state folder is dir. The error is [fs.ErrNotExist] if it has none.
-func OpenVault(dir string) (*client.Client, error) { return client.Open(filepath.Join(dir, vaultFile)) }
-
-// JoinVault chooses a vault for the machine: line is an invitation, or the address and the code of the user's own
-// server.
-func JoinVault(ctx context.Context, dir, line string) (*client.Client, error) {
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
+// Vault returns the access to the vault of the machine whose state folder is dir. keys are the backup key, and then the
+// older ones.
+func Vault(dir string, keys ...seal.Key) *client.Client {
+	c := &client.Client{Path: filepath.Join(dir, vaultFile)}
+	for _, key := range keys {
+		c.Keys = append(c.Keys, key.Bytes())
 	}
-	path := filepath.Join(dir, vaultFile)
-	if client.IsInvitation(line) {
-		return client.Join(ctx, path, line)
-	}
-	server, err := client.ParseCard(line)
-	if err != nil {
-		return nil, err
-	}
-	return client.Own(ctx, path, server)
-}
-
-// RecoverVault is called after a vault has returned the key. It stores the description of this vault in the state
-// folder dir, so that this machine can use the vault.
-func RecoverVault(dir string, r *client.Recovery) (*client.Client, error) {
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	return r.Client(filepath.Join(dir, vaultFile))
-}
-
-// SetPassword stores the key in the vault, protected by a password, which must pass [CheckPassword]. See
-// [client.Client.Register].
-func SetPassword(ctx context.Context, v *client.Client, key seal.Key, password string, noSpare bool, personal ...string) (*client.Registration, error) {
-	if err := CheckPassword(password, personal...); err != nil {
-		return nil, err
-	}
-	return v.Register(ctx, password, key.Bytes(), noSpare)
+	return c
 }
 
 // SaveCard stores the card next to the backups. Then the disk and the password are enough to recover. b must be on the
@@ -106,35 +77,21 @@ func (t NoteTarget) same(o NoteTarget) bool {
 
 // UpdateNote adds missing targets to the vault's note. It replaces an existing entry only if replace returns true,
 // because another machine may have stored better access keys.
-func UpdateNote(ctx context.Context, v *client.Client, key seal.Key, targets []NoteTarget, replace func(old NoteTarget) bool) error {
-	old, err := v.Note(ctx, key.Bytes())
-	if err != nil {
-		return err
-	}
-	all, err := ParseNote(old)
-	if err != nil {
-		return err
-	}
-	changed := false
-	for _, t := range targets {
-		i := slices.IndexFunc(all, t.same)
-		if i >= 0 && (all[i] == t || !replace(all[i])) {
-			continue
+func UpdateNote(ctx context.Context, v *client.Client, targets []NoteTarget, replace func(old NoteTarget) bool) error {
+	return v.UpdateNote(ctx, func(old []byte) ([]byte, error) {
+		all, err := ParseNote(old)
+		if err != nil {
+			return nil, err
 		}
-		if changed = true; i < 0 {
-			all = append(all, t)
-		} else {
-			all[i] = t
+		for _, t := range targets {
+			if i := slices.IndexFunc(all, t.same); i < 0 {
+				all = append(all, t)
+			} else if all[i] != t && replace(all[i]) {
+				all[i] = t
+			}
 		}
-	}
-	if !changed {
-		return nil
-	}
-	content, err := json.Marshal(all)
-	if err != nil {
-		return err
-	}
-	return v.SetNote(ctx, key.Bytes(), content)
+		return json.Marshal(all)
+	})
 }
 
 // ParseNote reads the note that a recovery returns.

@@ -62,7 +62,8 @@ func (m *Machine) Findings(ctx context.Context) []Finding {
 		f.target(ctx, t)
 	}
 	f.all = append(f.all, m.SameDisk()...)
-	f.vault(ctx)
+	_, vault := m.CheckVault(ctx, 0)
+	f.all = append(f.all, vault...)
 	f.secrets()
 	f.room()
 	f.memory()

@@ -74,6 +74,9 @@ type targetState struct {
 
 	Newer    keyring.Newer `json:"newer,omitzero"`    // another machine has replaced a key
 	Replaced seal.StoreID  `json:"replaced,omitzero"` // the repository of that key
+
+	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
+	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
 }
 
 // none is an ID that is unknown.

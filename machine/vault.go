@@ -4,79 +4,81 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
+	"time"
 
 	"go.uber.org/zap"
 
 	"coffer/internal/config"
-	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/upstream"
 	"coffer/vault/client"
 )
 
-// Vault returns the vault that protects the key with a password. The error is [fs.ErrNotExist] if there is none.
-func (m *Machine) Vault() (*client.Client, error) { return keyring.OpenVault(m.Settings.StateDir) }
-
-// CheckVault checks the servers of the vault, then calls [Machine.KeepCard]. The service does this every day. The
-// report is nil if this machine uses no vault.
-func (m *Machine) CheckVault(ctx context.Context) (*client.Report, error) {
-	v, err := m.Vault()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+// Vault returns the access to the vault, or [keyring.ErrLocked].
+func (m *Machine) Vault() (*client.Client, error) {
+	own, _ := m.Ring.All()
+	if len(own) == 0 {
+		return nil, keyring.ErrLocked
 	}
-	if err != nil {
-		return nil, err
-	}
-	key, err := m.Ring.Key()
-	if err != nil {
-		return nil, err
-	}
-	report, err := v.Check(ctx, key.Bytes())
-	if err != nil {
-		return nil, err
-	}
-	card, err := v.Card(ctx, key.Bytes())
-	if err != nil {
-		return report, err
-	}
-	return report, m.KeepCard(ctx, v, card)
+	return keyring.Vault(m.Settings.StateDir, own...), nil
 }
 
 // KeepCard stores the card on each connected disk, unless the settings forbid it. It also updates the vault's note, a
 // list of the targets. With this note, a new machine needs only card and password to find the targets.
-func (m *Machine) KeepCard(ctx context.Context, v *client.Client, card client.Card) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
+func (m *Machine) KeepCard(ctx context.Context, card client.Card) error {
+	return m.keepCard(ctx, card, 0)
+}
+
+// keepCard does not wake a disk that had the card less than trust ago.
+func (m *Machine) keepCard(ctx context.Context, card client.Card, trust time.Duration) error {
+	v, failed := m.Vault()
+	if failed != nil {
+		return failed
 	}
-	var failed error
 	var targets []keyring.NoteTarget
 	for _, t := range m.targets {
-		if err := t.saveCard(ctx, card); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
+		if err := t.saveCard(ctx, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
 		n, err := noteTarget(t.Target)
 		failed = errors.Join(failed, err)
 		targets = append(targets, n)
 	}
-	return errors.Join(failed, keyring.UpdateNote(ctx, v, key, targets, func(old keyring.NoteTarget) bool {
+	return errors.Join(failed, keyring.UpdateNote(ctx, v, targets, func(old keyring.NoteTarget) bool {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
 		return old.URL != "" && testAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
 	}))
 }
 
+func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
+
 // saveCard stores the card on a disk, unless the settings forbid it.
-func (t *Target) saveCard(ctx context.Context, card client.Card) error {
-	if t.URL != "" || t.m.Settings.Vault.CardApart {
+func (t *Target) saveCard(ctx context.Context, card client.Card, trust time.Duration) error {
+	if s := t.state(); t.URL != "" || t.m.Settings.Vault.CardApart || s.Card == cardSum(card) && time.Since(time.Unix(s.CardSeen, 0)).Abs() < trust {
 		return nil
 	}
 	repo, err := t.newestFolder(ctx)
+	if err == nil {
+		err = keyring.SaveCard(ctx, repo, card)
+	}
 	if err != nil {
 		return err
 	}
-	return keyring.SaveCard(ctx, repo, card)
+	return t.update(func(s *targetState) { s.Card, s.CardSeen = cardSum(card), time.Now().Unix() })
+}
+
+// OldCards returns a warning for each disk that has another card than this one.
+func (m *Machine) OldCards(card client.Card) []Finding {
+	f := &findings{Machine: m}
+	for _, t := range m.targets {
+		if sum := t.state().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
+			f.warn("vault", "Plug it in.", "%q still has the old card", t.Name)
+		}
+	}
+	return f.all
 }
 
 // AddWay adds a way to open the backups, such as a password, to the public description of each connected target.
@@ -131,58 +133,19 @@ func FindCard(ctx context.Context, t config.Target) (client.Card, error) {
 	return keyring.FindCard(ctx, b)
 }
 
-// Card returns the card, and stores it on connected disks. The daily check stores it on the others. If renew is set,
+// Card returns the card, and stores it on connected disks. The hourly check stores it on the others. If renew is set,
 // Card makes a new card, and the old one stops working.
 func (m *Machine) Card(ctx context.Context, renew bool) (client.Card, error) {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return client.Card{}, err
-	}
 	v, err := m.Vault()
 	if err != nil {
 		return client.Card{}, err
 	}
-	get := v.Card
-	if renew {
-		get = v.NewCard
-	}
-	card, err := get(ctx, key.Bytes())
+	card, err := v.Card(ctx, renew)
 	if err != nil {
 		return client.Card{}, err
 	}
-	if err := m.KeepCard(ctx, v, card); err != nil {
+	if err := m.KeepCard(ctx, card); err != nil {
 		m.options.Log.Warn("the card was not stored on every disk", zap.Error(err))
 	}
 	return card, nil
-}
-
-// VaultFindings converts the result of [Machine.CheckVault] to findings. It is empty if this machine uses no vault.
-func (m *Machine) VaultFindings(ctx context.Context) []Finding {
-	f := &findings{Machine: m}
-	f.vault(ctx)
-	return f.all
-}
-
-func (f *findings) vault(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, testTimeout)
-	defer cancel()
-	r, err := f.CheckVault(ctx)
-	if r == nil && err == nil {
-		return
-	}
-	switch {
-	case r == nil:
-		f.fail("vault", err, "try later; the paper key needs no vault")
-	case r.Left == 0:
-		f.fail("vault", client.ErrSpent, "coffer password")
-	case r.Guesses() > 0:
-		f.warn("vault", "if that was not you: coffer password --new-card", "%d of 10 tries of your password are used", r.Guesses())
-	case r.Renew:
-		f.warn("vault", "coffer password", "%q has changed; enter your password again, so that one server may fail", r.Vault)
-	default:
-		f.ok("vault", "%q: %d tries left, %s, %d needed", r.Vault, r.Left, human.Count(r.Working(), "server"), r.Needed)
-	}
-	if r != nil && err != nil {
-		f.warn("vault", "", "storing the card and the note: %v", err)
-	}
 }

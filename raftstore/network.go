@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -36,7 +35,7 @@ const (
 	maxMessage  = maxEntries * (MaxCommand + 1024)
 )
 
-// ownKey returns the hash of the public key in a certificate, as in [Member.Key].
+// ownKey returns the hash of the public key in a certificate, as in [Config.Members].
 func ownKey(c tls.Certificate) ([32]byte, error) {
 	if len(c.Certificate) == 0 {
 		return [32]byte{}, errors.New("no certificate")
@@ -56,7 +55,7 @@ func (l *Log) Serve(conn *tls.Conn) {
 	if len(certs) == 0 {
 		return
 	}
-	p := l.transport.peers[raft.ServerID(Member{Key: sha256.Sum256(certs[0].RawSubjectPublicKeyInfo)}.id())]
+	p := l.transport.peers[memberID(sha256.Sum256(certs[0].RawSubjectPublicKeyInfo))]
 	if p == nil {
 		return
 	}
@@ -122,7 +121,8 @@ func (c *inboundConn) Close() error {
 // peer is another member. It is also the [raft.StreamLayer] for this member only, so the sender of each message is
 // known.
 type peer struct {
-	member   Member
+	key      [32]byte
+	address  func([32]byte) string
 	ctx      context.Context // of the log
 	group    [32]byte
 	dialer   tls.Dialer
@@ -130,9 +130,6 @@ type peer struct {
 	inbound  chan struct{} // has an element for each open connection from the member
 
 	allowance *rate.Limiter // bytes of commands that the member may pass on
-	sent      atomic.Int64  // bytes of entries that the member has sent as a leader
-	known     atomic.Uint64 // the highest committed entry that the member had
-	forgot    atomic.Bool   // the member has lost committed entries; stored under forgotKey
 
 	contact atomic.Pointer[contact] // with the member as a leader
 
@@ -142,9 +139,9 @@ type peer struct {
 	commands net.Conn // connection for passing on commands; nil: not open
 }
 
-func newPeer(l *Log, m Member) *peer {
+func newPeer(l *Log, key [32]byte) *peer {
 	return &peer{
-		member: m, ctx: l.ctx, group: l.c.Group, accepted: make(chan net.Conn), inbound: make(chan struct{}, maxInbound),
+		key: key, address: l.c.Address, ctx: l.ctx, group: l.c.Group, accepted: make(chan net.Conn), inbound: make(chan struct{}, maxInbound),
 		allowance: rate.NewLimiter(rate.Limit(l.c.Share)/(24*60*60), l.c.Share),
 		dialer: tls.Dialer{NetDialer: &net.Dialer{Control: limitSilence}, Config: &tls.Config{
 			MinVersion:         tls.VersionTLS13,
@@ -152,8 +149,8 @@ func newPeer(l *Log, m Member) *peer {
 			NextProtos:         []string{Protocol},
 			InsecureSkipVerify: true, // VerifyConnection compares the key instead
 			VerifyConnection: func(s tls.ConnectionState) error {
-				if len(s.PeerCertificates) == 0 || sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo) != m.Key {
-					return fmt.Errorf("%s does not have the key that is listed for it", m.Addr)
+				if len(s.PeerCertificates) == 0 || sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo) != key {
+					return errors.New("another server has the address of this member")
 				}
 				return nil
 			},
@@ -168,14 +165,6 @@ func limitSilence(_, _ string, conn syscall.RawConn) (err error) {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 2000)
 	})
 	return errors.Join(control, err)
-}
-
-func (p *peer) forgotKey() []byte { return []byte("forgot " + p.member.id()) }
-
-// had records that the member has the committed entries up to index.
-func (p *peer) had(index uint64) {
-	for old := p.known.Load(); index > old && !p.known.CompareAndSwap(old, index); old = p.known.Load() {
-	}
 }
 
 // contact is what a member knows about a leader.
@@ -203,16 +192,12 @@ func (p *peer) heard(q *raft.AppendEntriesRequest, silence time.Duration) {
 		}
 	}
 	p.contact.Store(&c)
-	p.had(q.LeaderCommitIndex)
-	for _, e := range q.Entries {
-		p.sent.Add(int64(len(e.Data)))
-	}
 }
 
 func (p *peer) dial(kind byte, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(p.ctx, min(timeout, dialTimeout))
 	defer cancel()
-	conn, err := p.dialer.DialContext(ctx, "tcp", p.member.Addr)
+	conn, err := p.dialer.DialContext(ctx, "tcp", p.address(p.key))
 	if err != nil {
 		return nil, err
 	}
@@ -279,7 +264,7 @@ func (p *peer) Dial(_ raft.ServerAddress, timeout time.Duration) (net.Conn, erro
 }
 
 // Addr implements [raft.StreamLayer].
-func (p *peer) Addr() net.Addr { return memberAddr(p.member.id()) }
+func (p *peer) Addr() net.Addr { return memberAddr(memberID(p.key)) }
 
 // Close implements [raft.StreamLayer]. The end of the log closes all connections.
 func (p *peer) Close() error { return nil }

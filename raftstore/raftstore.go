@@ -25,23 +25,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// Member is a member of a group.
-type Member struct {
-	Addr string   // host:port
-	Key  [32]byte // SHA-256 hash of the SubjectPublicKeyInfo of its TLS certificate
-}
-
-func (m Member) id() string { return hex.EncodeToString(m.Key[:]) }
+// memberID returns raft's name for the member with this key.
+func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToString(key[:])) }
 
 // Config describes a log and this member of its group. Fields are required unless their comment gives a default.
 type Config struct {
 	Dir         string
-	Group       [32]byte // identifies the log; members speak only with members of the same log
-	Members     []Member // the same on all members
+	Group       [32]byte   // identifies the log; members speak only with members of the same log
+	Members     [][32]byte // SHA-256 hashes of the SubjectPublicKeyInfo of their TLS certificates; the same on all members
 	Certificate tls.Certificate
-	Applied     uint64 // the last entry that Apply has stored before this start; 0: none
 
-	// Apply handles committed commands. When it returns nil, their effects are durable. An error stops the log.
+	// Address returns the host:port at which a member may be now.
+	Address func(member [32]byte) string
+
+	// Apply handles committed commands. After each start, it begins with the first one again. An error stops the log.
 	Apply func([]Entry) error
 
 	// Room is called with the size of the log on the disk, in bytes. If it returns an error, the log stops with this
@@ -59,6 +56,7 @@ type Config struct {
 	fs       vfs.FS                      // instead of the disk
 	order    func(*Log, *peer, net.Conn) // instead of [Log.order]
 	patience time.Duration               // instead of leaderTime
+	hang     time.Duration               // instead of hangTime
 }
 
 // stallAfter is how long a leader's disk may hang before the leader stops leading.
@@ -109,6 +107,9 @@ func Start(c Config) (*Log, error) {
 	if c.patience == 0 {
 		c.patience = leaderTime
 	}
+	if c.hang == 0 {
+		c.hang = hangTime
+	}
 	if c.Share == 0 {
 		c.Share = 8 << 20
 	}
@@ -116,7 +117,6 @@ func Start(c Config) (*Log, error) {
 		c.Room = func(int64) error { return nil }
 	}
 	l := &Log{c: c, waiting: waiting{commands: make(map[[32]byte][]chan struct{}), begun: make(map[[32]byte]time.Time)}}
-	l.applied.Store(c.Applied)
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	if err := l.start(); err != nil {
 		l.cancel(err)
@@ -147,18 +147,15 @@ func (l *Log) start() (err error) {
 
 	var group raft.Configuration
 	for _, m := range l.c.Members {
-		group.Servers = append(group.Servers, raft.Server{ID: raft.ServerID(m.id()), Address: raft.ServerAddress(m.id())})
+		group.Servers = append(group.Servers, raft.Server{ID: memberID(m), Address: raft.ServerAddress(memberID(m))})
 	}
-	begin, err := newBeginAt(l.store, l.c.Applied, group)
-	if err != nil {
-		return err
-	}
+	snapshots := raft.NewDiscardSnapshotStore() // never used, because the log keeps all entries
 	own, err := ownKey(l.c.Certificate)
 	if err != nil {
 		return err
 	}
-	conf.LocalID = raft.ServerID(Member{Key: own}.id())
-	g := &gate{applied: l.c.Applied, most: (len(l.c.Members) - 1) / 2}
+	conf.LocalID = memberID(own)
+	g := &gate{most: (len(l.c.Members) - 1) / 2}
 	l.store.applied = g.lastApplied
 	if l.transport, err = newTransport(l, own, g, conf.Logger); err != nil {
 		return err
@@ -169,7 +166,7 @@ func (l *Log) start() (err error) {
 		}
 	}()
 	if last, _ := l.store.LastIndex(); last == 0 {
-		if err := raft.BootstrapCluster(conf, l.store, l.store, begin, l.transport, group); err != nil {
+		if err := raft.BootstrapCluster(conf, l.store, l.store, snapshots, l.transport, group); err != nil {
 			return err
 		}
 	}
@@ -177,16 +174,18 @@ func (l *Log) start() (err error) {
 	if err != nil {
 		return err
 	}
-	if l.raft, err = raft.NewRaft(conf, &consumer{l: l}, cached, l.store, begin, l.transport); err != nil {
+	if l.raft, err = raft.NewRaft(conf, &consumer{l: l}, cached, l.store, snapshots, l.transport); err != nil {
 		return err
 	}
 	g.raft.Store(l.raft)
 	return nil
 }
 
+// hangTime is how long a write may take before the member stops.
+const hangTime = 10 * time.Second
+
 // watchDisk stops a member whose disk hangs.
 func (l *Log) watchDisk() {
-	limit := 5 * l.c.stallAfter()
 	tick := time.NewTicker(l.c.stallAfter() / 4)
 	defer tick.Stop()
 	for {
@@ -195,7 +194,7 @@ func (l *Log) watchDisk() {
 			return
 		case <-tick.C:
 		}
-		if d := l.store.writes.longest(); d > limit {
+		if d := l.store.writes.longest(); d > l.c.hang {
 			l.cancel(fmt.Errorf("the disk has not finished a write for %v", d.Round(time.Second)))
 		}
 	}
@@ -231,12 +230,8 @@ type Status struct {
 	Leader  [32]byte // key of the leader; zero: none is known
 	Leading bool
 	Term    uint64
-	Last    uint64   // last entry in this member's log
-	Applied uint64   // last entry that was applied here
-	Sender  [32]byte // key of the member that has sent most entries since the start; zero: none has
-
-	Forked   bool       // this member cannot follow the leader, whose log lacks entries that were applied here
-	Restored [][32]byte // keys of members that have lost committed entries, because their disks were restored from old copies
+	Last    uint64 // last entry in this member's log
+	Applied uint64 // last entry that was applied here
 }
 
 // Status returns the state of this member.
@@ -246,52 +241,14 @@ func (l *Log) Status() Status {
 		Term:    l.raft.CurrentTerm(),
 		Last:    l.raft.LastIndex(),
 		Applied: l.raft.AppliedIndex(),
-		Forked:  l.store.refused.Load() >= 5, // a leader repeats its entries; a hostile member may try once
 	}
 	_, id := l.raft.LeaderWithID()
 	hex.Decode(s.Leader[:], []byte(id))
-	var most int64
-	for _, p := range l.transport.peers {
-		if sent := p.sent.Load(); sent > most {
-			most, s.Sender = sent, p.member.Key
-		}
-		if p.forgot.Load() {
-			s.Restored = append(s.Restored, p.member.Key)
-		}
-	}
 	return s
 }
 
-// ErrRestored means that the log lacks entries that were applied before this start.
-var ErrRestored = errors.New("the log was restored from an old copy")
-
-// beginAt is a snapshot store without snapshots. It only tells raft which entries are applied already, so that a
-// restart does not apply them again.
-type beginAt struct{ meta []*raft.SnapshotMeta }
-
-func newBeginAt(s *store, applied uint64, group raft.Configuration) (beginAt, error) {
-	if applied == 0 {
-		return beginAt{}, nil
-	}
-	var e raft.Log
-	if err := s.GetLog(applied, &e); err != nil {
-		return beginAt{}, fmt.Errorf("%w: entry %d was applied before: %w", ErrRestored, applied, err)
-	}
-	return beginAt{[]*raft.SnapshotMeta{{
-		Version: raft.SnapshotVersionMax, ID: "begin", Index: e.Index, Term: e.Term, Configuration: group, ConfigurationIndex: 1,
-	}}}, nil
-}
-
-func (b beginAt) List() ([]*raft.SnapshotMeta, error) { return b.meta, nil }
-
 // errSnapshot refuses snapshots. The log keeps all entries, so raft never needs a snapshot.
 var errSnapshot = errors.New("this log has no snapshots")
-
-func (beginAt) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) { return nil, nil, errSnapshot }
-
-func (beginAt) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
-	return nil, errSnapshot
-}
 
 // consumer hands committed commands to Config.Apply.
 type consumer struct{ l *Log }

@@ -31,7 +31,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// member is a member of a group in this process. Its journal survives restarts, like a ledger.
+// member is a member of a group in this process. Its journal contains the commands since its start.
 type member struct {
 	t   *testing.T
 	c   Config
@@ -59,10 +59,9 @@ func (m *member) commands() (all []string) {
 
 func (m *member) start() {
 	m.t.Helper()
-	m.c.Applied = 0
-	if n := len(m.journal); n > 0 {
-		m.c.Applied = m.journal[n-1].Index
-	}
+	m.mu.Lock()
+	m.journal = nil
+	m.mu.Unlock()
 	l, err := Start(m.c)
 	if err != nil {
 		m.t.Fatal(err)
@@ -81,7 +80,8 @@ type group []*member
 // newGroup prepares a group. Its members listen, but no log is started.
 func newGroup(t *testing.T, n int, adjust func(i int, c *Config)) (g group) {
 	t.Helper()
-	var members []Member
+	var members [][32]byte
+	addresses := make(map[[32]byte]string)
 	for range n {
 		cert := newCertificate(t)
 		key, err := ownKey(cert)
@@ -101,11 +101,11 @@ func newGroup(t *testing.T, n int, adjust func(i int, c *Config)) (g group) {
 			m.stop()
 		})
 		go m.listen(listener)
-		members = append(members, Member{Addr: listener.Addr().String(), Key: key})
+		members, addresses[key] = append(members, key), listener.Addr().String()
 		g = append(g, m)
 	}
 	for i, m := range g {
-		m.c.Members = members
+		m.c.Members, m.c.Address = members, func(key [32]byte) string { return addresses[key] }
 		if adjust != nil {
 			adjust(i, &m.c)
 		}
@@ -207,22 +207,13 @@ func TestOrder(t *testing.T) {
 	g[1].propose("last")
 	g.agree("last")
 
-	// A member that was offline gets the commands that it missed. A restarted member applies no command twice.
+	// A member that was offline gets the commands that it missed.
 	leader, others := g.leader()
 	leader.stop()
 	others[0].propose("while the leader is offline")
 	leader.start()
 	leader.propose("after the restart")
 	g.agree("after the restart")
-	for _, m := range g {
-		seen := make(map[uint64]bool)
-		for _, e := range m.journal {
-			if seen[e.Index] {
-				t.Errorf("entry %d was applied twice", e.Index)
-			}
-			seen[e.Index] = true
-		}
-	}
 }
 
 func TestMemberOfAnotherLog(t *testing.T) {
@@ -260,11 +251,11 @@ func TestHostileBeginning(t *testing.T) {
 // hostile speaks raft to victim as the member m.
 func hostile(m, victim *member) (*raft.NetworkTransport, raft.RPCHeader) {
 	own, _ := ownKey(m.c.Certificate)
-	i := slices.IndexFunc(m.c.Members, func(o Member) bool { key, _ := ownKey(victim.c.Certificate); return o.Key == key })
-	p := newPeer(&Log{c: m.c, ctx: m.t.Context()}, m.c.Members[i])
+	key, _ := ownKey(victim.c.Certificate)
+	p := newPeer(&Log{c: m.c, ctx: m.t.Context()}, key)
 	tr := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p, Timeout: 10 * time.Second, Logger: hclog.NewNullLogger()})
 	m.t.Cleanup(func() { tr.Close() })
-	id := []byte(Member{Key: own}.id())
+	id := []byte(memberID(own))
 	return tr, raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
 }
 
@@ -346,7 +337,7 @@ func TestHostileTerm(t *testing.T) {
 	honest[0].propose("first")
 	honest.agree("first")
 	for _, m := range honest {
-		if term := m.log.Load().Status().Term; term > maxTermStep {
+		if term := m.log.Load().Status().Term; term > 1000 {
 			t.Errorf("a hostile member has raised the term to %d", term)
 		}
 	}
@@ -422,8 +413,13 @@ func TestMemberWithoutLeader(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3, func(i int, c *Config) {
 		if i != 1 {
-			c.Members = slices.Clone(c.Members)
-			c.Members[2-i].Addr = "127.0.0.1:1"
+			address := c.Address
+			c.Address = func(key [32]byte) string {
+				if key == c.Members[2-i] {
+					return "127.0.0.1:1"
+				}
+				return address(key)
+			}
 		}
 	})
 	g[0].start()
@@ -625,6 +621,7 @@ func TestHungDisk(t *testing.T) {
 	var bad atomic.Pointer[string]
 	t.Cleanup(func() { bad.Store(nil) })
 	g := startGroup(t, 3, func(_ int, c *Config) {
+		c.hang = 3 * time.Second
 		c.fs = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(o errorfs.Op) error {
 			for dir := bad.Load(); dir != nil && strings.HasPrefix(o.Path, *dir); dir = bad.Load() {
 				time.Sleep(10 * time.Millisecond)
@@ -644,77 +641,22 @@ func TestHungDisk(t *testing.T) {
 	}
 }
 
-// Two of three members have lost entries that the third one has applied: one gets an old copy of its disk, and the
-// other was offline. They continue without these entries, so the third one cannot follow, and reports this.
-func TestForkedLog(t *testing.T) {
+// A hostile member raises the term of one honest member as far as it can, and is gone. The two others agree again.
+func TestTermsApart(t *testing.T) {
 	t.Parallel()
-	g := startGroup(t, 3, func(_ int, c *Config) { c.fs = vfs.NewCrashableMem() })
-	for _, c := range []string{"1", "2", "3", "4", "5", "first"} { // the leader looks further back after each refusal
-		g[0].propose(c)
-	}
+	g := startGroup(t, 3, nil)
+	g[0].propose("first")
 	g.agree("first")
-	restored, others := g.leader() // its restart begins a new term, so the next entry differs from the lost one
-	offline, third := others[0], others[1]
-	old, journal := restored.c.fs.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{}), len(restored.commands())
-	offline.stop()
-	third.propose("lost")
-	group{restored, third}.agree("lost")
-	restored.stop()
-	third.stop()
-	restored.c.fs, restored.journal = old, restored.journal[:journal]
-	restored.start()
-	offline.start()
-	offline.propose("second")
-	third.start()
-	eventually(t, "the third member notices", func() bool { return third.log.Load().Status().Forked })
-	if restored.log.Load().Status().Forked || offline.log.Load().Status().Forked {
-		t.Error("the others cannot follow their leader")
-	}
-}
-
-// A member gets an old copy of its disk. The others notice, also if it was the leader.
-func TestRestoredDisk(t *testing.T) {
-	t.Parallel()
-	for name, leads := range map[string]bool{"leader": true, "follower": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			g := startGroup(t, 3, func(_ int, c *Config) {
-				c.fs, c.Heartbeat = vfs.NewCrashableMem(), 3*time.Second // another leader would not know what the member had
-			})
-			g[0].propose("first")
-			g.agree("first")
-			restored, others := g.leader()
-			if !leads {
-				restored = others[0]
-			}
-			old, journal := restored.c.fs.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{}), len(restored.commands())
-			g[0].propose("second")
-			g.agree("second")
-			key, _ := ownKey(restored.c.Certificate)
-			id, last := raft.ServerID(Member{Key: key}.id()), restored.log.Load().Status().Last
-			eventually(t, "another member knows what it has", func() bool {
-				return slices.ContainsFunc(g, func(m *member) bool { return m != restored && m.log.Load().transport.peers[id].known.Load() >= last })
-			})
-			restored.stop()
-			restored.c.fs, restored.journal = old, restored.journal[:journal]
-			restored.start()
-			notices := func(m *member) bool { return slices.Contains(m.log.Load().Status().Restored, key) }
-			eventually(t, "the others notice", func() bool { return slices.ContainsFunc(g, notices) })
-			g[0].propose("third")
-			g.agree("third")
-			for _, m := range g {
-				if s := m.log.Load().Status(); len(s.Restored) > 1 || len(s.Restored) == 1 && s.Restored[0] != key {
-					t.Error("a member blames another one")
-				}
-			}
-			witness := g[slices.IndexFunc(g, notices)]
-			witness.stop()
-			witness.start()
-			if !notices(witness) {
-				t.Error("a restart of the witness hides the restored member")
-			}
-		})
-	}
+	leader, others := g.leader()
+	bad, victim := others[0], others[1]
+	tr, header := hostile(bad, victim)
+	term := uint64(time.Now().Unix()) << 20
+	eventually(t, "the term rises", func() bool {
+		tr.AppendEntries("", "", &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, new(raft.AppendEntriesResponse))
+		return victim.log.Load().Status().Term >= term
+	})
+	bad.stop()
+	leader.propose("last")
 }
 
 // Power cuts lose unsynced data. No applied command is lost with it.

@@ -26,7 +26,6 @@ type store struct {
 	disk    *failStopFS
 	writes  writes
 	broken  atomic.Bool
-	refused atomic.Int32 // number of refused replacements of entries since the last new entry
 	fail    func(error)
 	applied func() uint64 // last applied entry
 	room    func(size int64) error
@@ -163,7 +162,6 @@ func (s *store) StoreLogs(entries []*raft.Log) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.first, s.last = max(first, 1), last
-	s.refused.Store(0)
 	return nil
 }
 
@@ -187,7 +185,6 @@ func (s *store) DeleteRange(from, to uint64) error {
 	last := s.last
 	s.mu.Unlock()
 	if applied := s.applied(); from <= applied || to != last {
-		s.refused.Add(1)
 		return fmt.Errorf("refusing to replace entries %d to %d: entries up to %d are applied", from, to, applied)
 	}
 	err := s.write("cutting the raft log", func() error { return s.db.DeleteRange(entryKey(from), entryKey(to+1), pebble.Sync) })

@@ -27,24 +27,18 @@ type transport struct {
 
 func newTransport(l *Log, own [32]byte, g *gate, log hclog.Logger) (*transport, error) {
 	t := &transport{
-		self: raft.ServerID(Member{Key: own}.id()), gate: g, log: l,
+		self: memberID(own), gate: g, log: l,
 		peers: make(map[raft.ServerID]*peer), raft: make(map[raft.ServerID]*raft.NetworkTransport),
 		consume: make(chan raft.RPC), done: make(chan struct{}),
 	}
 	member := false
 	for _, m := range l.c.Members {
-		id := raft.ServerID(m.id())
+		id := memberID(m)
 		if id == t.self {
 			member = true
 			continue
 		}
-		p := newPeer(l, m)
-		forgot, err := l.store.Get(p.forgotKey())
-		if err != nil {
-			return nil, err
-		}
-		p.forgot.Store(forgot != nil)
-		t.peers[id] = p
+		t.peers[id] = newPeer(l, m)
 	}
 	if !member {
 		return nil, errors.New("this server's key is not in the list of members")
@@ -161,26 +155,15 @@ func (t *transport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raf
 	if len(q.Entries) == 0 && t.log.store.writes.longest() > t.log.c.stallAfter() {
 		return errStalled
 	}
-	p := t.peers[id]
-	before := p.known.Load()
-	if err := t.answered(t.raft[id].AppendEntries(id, a, q, r), &r.Term); err != nil {
-		return err
-	}
-	if r.LastLog < before && !p.forgot.Swap(true) {
-		t.log.store.Set(p.forgotKey(), []byte{1})
-	}
-	if r.Success {
-		p.had(min(q.PrevLogEntry+uint64(len(q.Entries)), t.gate.raft.Load().CommitIndex()))
-	}
-	return nil
+	return answered(t.raft[id].AppendEntries(id, a, q, r), &r.Term)
 }
 
 // answered checks the term of an answer, because raft adopts it.
-func (t *transport) answered(err error, term *uint64) error {
+func answered(err error, term *uint64) error {
 	if err != nil {
 		return err
 	}
-	return t.gate.checkTerm(*term)
+	return checkTerm(*term)
 }
 
 // AppendEntriesPipeline tells raft to send one append after the other. A failed append can block the library's
@@ -190,11 +173,11 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 }
 
 func (t *transport) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	return t.answered(t.raft[id].RequestVote(id, a, q, r), &r.Term)
+	return answered(t.raft[id].RequestVote(id, a, q, r), &r.Term)
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	return t.answered(t.raft[id].RequestPreVote(id, a, q, r), &r.Term)
+	return answered(t.raft[id].RequestPreVote(id, a, q, r), &r.Term)
 }
 
 func (t *transport) InstallSnapshot(raft.ServerID, raft.ServerAddress, *raft.InstallSnapshotRequest, *raft.InstallSnapshotResponse, io.Reader) error {

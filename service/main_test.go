@@ -67,7 +67,7 @@ func newMachine(t *testing.T) *computer {
 	}
 	m.writeConfig()
 	profile := keyring.NewProfile(m.key.Repository(seal.NewStoreID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
-		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now(), Fleet: "friends"})
+		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
 	if err := keyring.Save(m.config.StateDir, profile, m.key); err != nil {
 		t.Fatal(err)
 	}

@@ -259,9 +259,9 @@ func must(t *testing.T, err error) {
 func TestPassword(t *testing.T) {
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	m := newMachine(t)
-	vault, err := keyring.JoinVault(t.Context(), m.config.StateDir, testvault.New(t, 3).Invite())
-	must(t, err)
-	set, err := keyring.SetPassword(t.Context(), vault, m.key, "correct-horse-and-a-stapler", false)
+	friends, vault := testvault.New(t, 1), keyring.Vault(m.config.StateDir, m.key)
+	friends.Join(vault, friends.Line(friends.Laptops[0], "Ben"))
+	set, err := vault.Register(t.Context(), "correct-horse-and-a-stapler", false)
 	must(t, err)
 	disk, err := folder.Open(m.path("upstream"))
 	must(t, err)

@@ -2,38 +2,46 @@ package service
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"coffer/daemon"
+	"coffer/internal/human"
+	"coffer/machine"
 )
 
 const (
-	vaultFirst = 5 * time.Minute // after the start, because backups are more urgent
-	vaultEvery = 24 * time.Hour
+	vaultEvery    = time.Hour
+	vaultPatience = 24 * time.Hour // before a silent server is a problem; a laptop is often offline
 )
 
-// vaultWatch checks the vault every day.
+// vaultWatch looks after the vault: every hour, after sleep, and after a command has used it.
 type vaultWatch struct {
 	repo  *repository
 	found atomic.Pointer[[]daemon.Problem] // nil before the first check
 }
 
 func (v *vaultWatch) run(ctx context.Context) error {
-	for wait := vaultFirst; ; wait = vaultEvery {
+	var last, used time.Time
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(wait):
+		case <-time.After(time.Minute):
+		}
+		m := v.repo.machine()
+		now := time.Now().Round(0) // the wall clock, because the other one stops during sleep
+		if now.Sub(last).Abs() < vaultEvery && m.VaultUsed().Equal(used) {
+			continue
 		}
 		var found []daemon.Problem
-		for _, f := range v.repo.machine().VaultFindings(ctx) {
-			if f.State != "ok" {
-				found = append(found, daemon.Problem{Kind: "vault", Minor: true, Text: f.Text, General: "the vault needs attention", Hint: f.Fix})
-			}
+		_, all := m.CheckVault(ctx, vaultPatience)
+		if i := slices.IndexFunc(all, func(f machine.Finding) bool { return f.State != "ok" }); i >= 0 { // problems of one kind have one ID
+			found = append(found, daemon.Problem{Kind: "vault", Minor: true, Text: human.Sentence(all[i].Text), General: "the vault needs attention", Hint: all[i].Fix})
 		}
-		found = found[:min(len(found), 1)] // the daemon gives problems of one kind the same ID
 		v.found.Store(&found)
+		last, used = now, m.VaultUsed()
 	}
 }
 

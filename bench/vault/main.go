@@ -4,10 +4,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
+	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +22,7 @@ import (
 	"coffer/bench"
 	"coffer/ppss"
 	"coffer/vault/client"
+	"coffer/vault/friends"
 	"coffer/vault/protocol"
 )
 
@@ -27,7 +31,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, serve(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
-	boxes := flag.Int("boxes", 2000, "boxes to guess at; each gives four guesses without a delay")
+	boxes := flag.Int("boxes", 2000, "boxes to guess at, at most 2,700; each gets four guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main("", func(ctx context.Context, dir string) (bool, error) {
@@ -45,24 +49,17 @@ func main() {
 
 // vault is a vault of three processes.
 type vault struct {
-	dir       string
-	root      ed25519.PrivateKey
-	manifest  *protocol.Manifest
+	laptops   []*client.Client
+	servers   []*friends.Peer
 	processes []*bench.Process
 }
 
 // with starts a vault, calls measure, and stops the vault. keys is "hsm" or "memory".
 func with(ctx context.Context, dir, keys string, measure func(*vault) (float64, error)) (float64, error) {
-	_, root, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return 0, err
-	}
-	v := &vault{dir: dir, root: root}
+	v := new(vault)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return 0, err
 	}
-	var codes []protocol.Access
-	var servers []protocol.Server
 	for i := range 3 {
 		address, err := bench.FreeAddress()
 		if err != nil {
@@ -75,52 +72,67 @@ func with(ctx context.Context, dir, keys string, measure func(*vault) (float64, 
 		}
 		defer p.Stop()
 		v.processes = append(v.processes, p)
-		access, server, err := pair(ctx, home)
-		if err != nil {
+		if err := v.join(ctx, home); err != nil {
 			return 0, err
 		}
-		codes, servers = append(codes, access), append(servers, server)
 	}
-	v.manifest = protocol.NewManifest("bench", servers, protocol.Public(root), protocol.Public(root))
-	for _, access := range codes {
-		if err := client.Found(ctx, access, v.manifest.Sign(root)); err != nil {
-			return 0, err
-		}
+	if _, err := v.laptops[0].Check(ctx); err != nil {
+		return 0, err
 	}
 	return measure(v)
 }
 
-// pair waits until a server has written its address and code to a file, and gets its name and key.
-func pair(ctx context.Context, home string) (access protocol.Access, server protocol.Server, err error) {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		var line []byte
-		if line, err = os.ReadFile(filepath.Join(home, codeFile)); err != nil {
-			continue
+// join waits until a server has written its line to a file, and makes its owner a friend.
+func (v *vault) join(ctx context.Context, home string) error {
+	name := fmt.Sprint("Friend ", len(v.laptops))
+	c := &client.Client{Path: home + ".vault", Keys: [][32]byte{{byte(len(v.laptops))}}}
+	if v.laptops = append(v.laptops, c); len(v.laptops) > 1 {
+		i, err := v.laptops[0].Invite(ctx, name, func() (string, error) { return "", nil })
+		if err == nil {
+			_, err = c.Join(ctx, i.Line, "", false)
 		}
-		if access, err = protocol.ParseAccess(string(line)); err == nil {
-			server, err = client.Pair(ctx, access)
-			return access, server, err
+		if err != nil {
+			return err
 		}
 	}
-	return access, server, err
+	text, err := os.ReadFile(filepath.Join(home, codeFile))
+	for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		text, err = os.ReadFile(filepath.Join(home, codeFile))
+	}
+	line, err := client.ParseCard(string(text))
+	if err == nil {
+		v.servers = append(v.servers, &friends.Peer{Address: line.Address})
+		_, err = c.Join(ctx, line, name, false)
+	}
+	return err
 }
 
-func (v *vault) invitation() *protocol.Invitation {
-	i, err := protocol.NewInvitation(v.root, v.manifest, time.Now().AddDate(0, 0, 1))
-	if err != nil {
-		panic(err)
+// admit returns the owner keys of n new boxes, and the list. Each line admits ten keys.
+func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.List, err error) {
+	err = v.servers[0].Read(ctx, 0, func(news *protocol.News) bool {
+		list = news.Items[1].List.List
+		return false
+	})
+	protocol.CardMemory = 64
+	for err == nil && len(owners) < n {
+		friend := protocol.OwnerKey(v.laptops[len(owners)%3].Keys[0], list.Vault)
+		line := protocol.LineKeys(protocol.NewCode())
+		t := &protocol.Tell{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
+		for by := line.Key; len(t.Items) <= 10; by = owners[len(owners)-1] {
+			_, owner, _ := ed25519.GenerateKey(nil)
+			owners, t.Items = append(owners, owner), append(t.Items, protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
+		}
+		for _, s := range v.servers {
+			err = errors.Join(err, s.Call(ctx, protocol.PathNews, t, new(protocol.News)))
+		}
 	}
-	return i
+	return owners, list, err
 }
 
 // recoveries returns the median time of a recovery in milliseconds. It subtracts the time of Argon2, which derives the
 // key of the card.
 func (v *vault) recoveries(ctx context.Context, n int) (float64, error) {
-	c, err := client.Join(ctx, filepath.Join(v.dir, "client"), v.invitation().Line(v.manifest.Servers[0].Address))
-	if err != nil {
-		return 0, err
-	}
-	r, err := c.Register(ctx, "right", [32]byte{1}, false)
+	r, err := v.laptops[0].Register(ctx, "right", false)
 	if err != nil {
 		return 0, err
 	}
@@ -145,13 +157,17 @@ func (v *vault) recoveries(ctx context.Context, n int) (float64, error) {
 
 // guesses returns how many guesses a second the vault could answer on two idle cores.
 func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error) {
+	owners, list, err := v.admit(ctx, boxes)
+	if err != nil {
+		return 0, err
+	}
 	var links []*http.Client
-	for _, s := range v.manifest.Servers {
-		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.Key), MaxIdleConnsPerHost: clients}})
+	for _, s := range v.servers {
+		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID), MaxIdleConnsPerHost: clients}})
 	}
 	all := make([]*protocol.Guess, 4*boxes)
 	if err := each(boxes, clients, func(i int) error {
-		own, err := v.box(ctx, links)
+		own, err := v.box(ctx, links, owners[i], list)
 		for j, g := range own {
 			all[j*boxes+i] = g
 		}
@@ -160,9 +176,9 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 		return 0, err
 	}
 	begin, cpu := time.Now(), v.cpu()
-	err := each(len(all), clients, func(i int) error {
+	err = each(len(all), clients, func(i int) error {
 		s := i % len(links)
-		return protocol.Call(ctx, links[s], v.manifest.Servers[s].Address, protocol.PathGuess, all[i], new(protocol.Evaluation))
+		return protocol.Call(ctx, links[s], v.servers[s].Address, protocol.PathGuess, all[i], new(protocol.Evaluation))
 	})
 	took, n := time.Since(begin), float64(len(all))
 	perGuess := float64((v.cpu() - cpu).Microseconds()) / n
@@ -184,32 +200,26 @@ func (v *vault) cpu() time.Duration {
 }
 
 // box creates a box at the servers, and returns four guesses for it.
-func (v *vault) box(ctx context.Context, links []*http.Client) ([]*protocol.Guess, error) {
-	_, owner, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return nil, err
-	}
+func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.List) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, err
 	}
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
-	invitation := v.invitation()
-	record := &protocol.Record{Manifest: v.manifest.Hash(), Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
-	for i, s := range v.manifest.Servers {
+	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
+	record := &protocol.Record{List: list, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	for i, s := range v.servers {
 		var k protocol.KeyAnswer
-		request := protocol.NewKeyRequest(owner, s.Key, number, element, invitation)
-		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathKey, request, &k); err != nil {
+		request := protocol.NewKeyRequest(owner, s.ID, number, element)
+		if err := cmp.Or(protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, new(protocol.State)), protocol.Call(ctx, links[i], s.Address, protocol.PathKey, request, &k)); err != nil {
 			return nil, err
 		}
-		record.Shares = append(record.Shares, protocol.RecordShare{Server: uint8(i), Public: k.Public})
+		record.Shares = append(record.Shares, protocol.RecordShare{Server: s.ID, Public: k.Public})
 	}
-	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{
-		protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record)), protocol.NewCardPart(owner, card, 1),
-	}}
+	puts.Parts = []protocol.Part{protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record))}
 	var state protocol.State
-	for i, s := range v.manifest.Servers {
+	for i, s := range v.servers {
 		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, &state); err != nil {
 			return nil, err
 		}

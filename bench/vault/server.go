@@ -5,12 +5,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"time"
 
 	"coffer/hsm"
 	"coffer/internal/durable"
 	"coffer/internal/testvault"
-	"coffer/ppss"
 	"coffer/vault/node"
 )
 
@@ -21,7 +19,7 @@ func serve(dir, address, keys string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	var token node.Token = inMemory{}
+	var token node.Token = testvault.InMemory{}
 	if keys == "hsm" {
 		c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "bench", Durable: filepath.Join(dir, "token"), RunDir: dir}
 		c.PIN = hsm.PIN("a PIN for one run")
@@ -40,29 +38,13 @@ func serve(dir, address, keys string) error {
 		return err
 	}
 	n, err := node.New(node.Config{
-		Dir: dir, Operator: address, Address: address, Listener: l, Certificate: testvault.NewCertificate(), Token: token, Heartbeat: 3 * time.Second,
+		Dir: dir, Listener: l, Certificate: testvault.NewCertificate(), Token: token,
 	})
 	if err != nil {
 		return err
 	}
-	access, err := n.Pair()
-	if err != nil {
-		return err
-	}
-	if err := durable.WriteFile(filepath.Join(dir, codeFile), []byte(access.String()), 0o600); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, codeFile), []byte(n.Pair().String()), 0o600); err != nil {
 		return err
 	}
 	return n.Run(context.Background())
-}
-
-// inMemory replaces the HSM. Its records contain the keys, without encryption.
-type inMemory struct{}
-
-func (inMemory) NewKey(context.Context, []byte) (record []byte, public [33]byte, err error) {
-	key, public := ppss.GenerateKey()
-	return key[:], public, nil
-}
-
-func (inMemory) Evaluate(_ context.Context, _, record []byte, blinded [33]byte) ([33]byte, error) {
-	return ppss.Evaluate([32]byte(record), blinded)
 }

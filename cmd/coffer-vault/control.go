@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +18,6 @@ import (
 
 	httpserve "coffer/internal/serve"
 	"coffer/vault/node"
-	"coffer/vault/protocol"
 )
 
 // socket returns the path of the control socket. Only root and the user that runs the server can open it.
@@ -37,30 +35,10 @@ func serveControl(ctx context.Context, dir string, n *node.Node, stop func()) er
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /code", func(w http.ResponseWriter, r *http.Request) {
-		access, err := n.Pair()
-		if address := r.FormValue("address"); address != "" && err == nil {
-			if err = saveAddress(dir, address); err == nil {
-				n.SetAddress(address)
-				access.Address = address
-			}
-		}
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		io.WriteString(w, access.String())
+	mux.HandleFunc("POST /code", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, n.Pair().String())
 	})
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
-		s := localStatus{Status: *n.Status()}
-		if m, listed := n.Vault(); m != nil {
-			s.Vault, s.Removed = m.Name, !listed
-			if listed {
-				s.Others = len(m.Servers) - 1
-			}
-		}
-		json.NewEncoder(w).Encode(s)
-	})
+	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
 	mux.HandleFunc("POST /stop", func(http.ResponseWriter, *http.Request) { stop() })
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
@@ -74,14 +52,6 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
-}
-
-// localStatus is the answer to GET /status on the control socket.
-type localStatus struct {
-	protocol.Status
-	Vault   string // its name; "" if the server has none yet
-	Others  int    // number of other servers in the vault
-	Removed bool   // the newest manifest does not contain this server
 }
 
 // errNotRunning means that no server answers on the control socket.
@@ -118,19 +88,18 @@ func (c *controlClient) ask(ctx context.Context, method, path string) ([]byte, e
 	return b, err
 }
 
-// code returns the address of the server and a code, which a user or organiser types to use this server. A non-empty
-// address becomes the new address of the server.
-func (c *controlClient) code(ctx context.Context, address string) (string, error) {
-	b, err := c.ask(ctx, http.MethodPost, "/code?address="+url.QueryEscape(address))
+// code returns a new line, which makes this server the own server of the person who types it.
+func (c *controlClient) code(ctx context.Context) (string, error) {
+	b, err := c.ask(ctx, http.MethodPost, "/code")
 	return string(b), err
 }
 
-func (c *controlClient) status(ctx context.Context) (*localStatus, error) {
+func (c *controlClient) status(ctx context.Context) (*node.Status, error) {
 	b, err := c.ask(ctx, http.MethodGet, "/status")
 	if err != nil {
 		return nil, err
 	}
-	var s localStatus
+	var s node.Status
 	return &s, json.Unmarshal(b, &s)
 }
 

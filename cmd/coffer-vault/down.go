@@ -22,7 +22,7 @@ func (a *app) down() *cobra.Command {
 		Use: "down", Short: "Take this machine out of its vault for good", Args: cobra.NoArgs,
 		Long: `Stop the server on this machine and destroy its keys. This cannot be undone.
 
-First, the vault's organiser removes the server: coffer-vault server remove NAME.`,
+First, replace the server with "coffer friends join", or let the friends remove you.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := readSettings(dir); err != nil {
 				return err
@@ -32,12 +32,12 @@ First, the vault's organiser removes the server: coffer-vault server remove NAME
 			case now:
 			case err != nil:
 				return hinted(err, "start it to see whether its vault still needs it, or use --now")
-			case s.Others > 0:
-				return hinted(errors.New("the vault still uses this server"), "first, its organiser runs: coffer-vault server remove NAME")
+			case s.Owner != "" && len(s.Friends) > 1:
+				return hinted(errors.New("the vault still uses this server"), "first replace it, with coffer friends join on your own computer. Or use --now")
 			}
 			if !yes {
-				answer, err := a.ask("Destroy all keys on this server? Type yes", "")
-				if err != nil || answer != "yes" {
+				a.printf("Destroy all keys on this server? Type yes: ")
+				if answer, _ := a.in.ReadString('\n'); strings.TrimSpace(answer) != "yes" {
 					return errors.New("nothing has changed")
 				}
 			}
@@ -72,7 +72,7 @@ func (a *app) destroy(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	for _, name := range []string{"pin", "token", "token.copy", "token.ready", "keys", "tls.pem", "log", "manifests", "manifests.reserve", "notes", "ledger", "control", "server.json", "lock"} {
+	for _, name := range []string{"pin", "token", "token.copy", "keys", "log", "news", "notes", "ledger", "tls.pem", "tls.new", "control", "server.json", "lock"} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return err
 		}

@@ -1,5 +1,5 @@
-// Coffer-vault runs a server of a vault, and forms and changes vaults. Run "coffer-vault --help" for its seven
-// commands.
+// Coffer-vault runs a server of a vault. Its commands are up, status and down. Everything else happens on the owner's
+// computer, with "coffer friends".
 //
 // Results go to standard output, everything else to standard error. Exit status: 0 done; 1 failed, or a server needs
 // attention; 2 wrong usage; 78 the HSM refused the PIN.
@@ -11,11 +11,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
-	"golang.org/x/term"
 
 	"coffer"
 	"coffer/hsm"
@@ -24,7 +22,7 @@ import (
 func main() {
 	// Prevent core dumps and debuggers, because the PIN of the HSM and the TLS key will be in memory.
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
-	a := &app{in: bufio.NewReader(os.Stdin), terminal: term.IsTerminal(int(os.Stdin.Fd())), out: os.Stdout, err: os.Stderr}
+	a := &app{in: bufio.NewReader(os.Stdin), out: os.Stdout, err: os.Stderr}
 	if err := a.root().Execute(); err != nil {
 		os.Exit(a.explain(err))
 	}
@@ -33,18 +31,17 @@ func main() {
 // app is one run of the program.
 type app struct {
 	in       *bufio.Reader
-	terminal bool // a user can answer questions
 	out, err io.Writer
 }
 
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
-		Use: "coffer-vault", Short: "Run a vault, which keeps backup keys behind passwords",
+		Use: "coffer-vault", Short: "Run a server of a vault, which keeps backup keys behind passwords",
 		Version: coffer.Version(), SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.SetFlagErrorFunc(wrongUsage)
-	root.AddCommand(a.up(), a.newVault(), a.invite(), a.status(), a.server(), a.audit(), a.down())
+	root.AddCommand(a.up(), a.status(), a.down())
 	checkArguments(root)
 	return root
 }
@@ -110,19 +107,3 @@ func (a *app) explain(err error) int {
 }
 
 func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.out, format, args...) }
-
-// ask asks a question and reads a line. If the line is empty, or the input has ended, it returns proposal.
-func (a *app) ask(question, proposal string) (string, error) {
-	if proposal != "" {
-		question += " [" + proposal + "]"
-	}
-	a.printf("%s: ", question)
-	line, err := a.in.ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return "", err
-	}
-	if line = strings.TrimSpace(line); line == "" {
-		return proposal, nil
-	}
-	return line, nil
-}

@@ -4,19 +4,18 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
@@ -113,7 +112,7 @@ func (m *machine) launch() {
 	if m.ended != nil {
 		<-m.ended
 	}
-	flags := append([]string{"up", "--foreground", "--dir", m.dir, "--address", m.address, "--listen", m.address, "--name", m.name}, m.flags...)
+	flags := append([]string{"up", "--foreground", "--dir", m.dir, "--listen", m.address, "--name", m.name}, m.flags...)
 	m.process = laptop{m.t, m.dir}.command(flags...)
 	m.process.Stdout, m.process.Stderr, m.process.Env = &m.log, &m.log, append(m.process.Env, m.env...)
 	if err := m.process.Start(); err != nil {
@@ -153,7 +152,7 @@ func (m *machine) kill() {
 func (m *machine) up() string {
 	m.t.Helper()
 	out := laptop{m.t, m.dir}.run(0, "", "up", "--dir", m.dir)
-	expect(m.t, out, "✓ Ready. Within an hour, type this where coffer asks for it:\n\n    "+m.address+"   *")
+	expect(m.t, out, "✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n    "+m.address+"   *")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	return strings.TrimSpace(lines[len(lines)-1])
 }
@@ -163,15 +162,6 @@ type person struct {
 	t    *testing.T
 	key  [32]byte
 	card protocol.Access
-}
-
-func register(t *testing.T, c *client.Client, key [32]byte) *person {
-	t.Helper()
-	r, err := c.Register(t.Context(), "right", key, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &person{t, key, r.Card}
 }
 
 func (p *person) recovers() {
@@ -201,279 +191,67 @@ func (m *machine) registerAlone() *person {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	c, err := client.Own(m.t.Context(), filepath.Join(m.t.TempDir(), "vault"), access)
+	c := &client.Client{Path: filepath.Join(m.t.TempDir(), "vault"), Keys: [][32]byte{{1}}}
+	var r *client.Registration
+	if _, err = c.Join(m.t.Context(), access, "", false); err == nil {
+		r, err = c.Register(m.t.Context(), "right", false)
+	}
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	return register(m.t, c, [32]byte{1})
+	return &person{m.t, c.Keys[0], r.Card}
 }
 
-// TestVaultForOne checks the transcript "A vault for one, on a small server".
-func TestVaultForOne(t *testing.T) {
-	t.Parallel()
-	pi := newMachine(t, "Anna")
-	anna := pi.registerAlone()
-	anna.recovers()
-	pi.kill()
-	pi.start()
-	anna.recovers()
-	expect(t, laptop{t, pi.dir}.run(0, "", "up", "--dir", pi.dir), `
-✓ This server belongs to the vault "Anna". A new machine needs no code: run "coffer recover" there.
-  To pair it again, destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up`)
-}
-
-// TestChangeAddress changes the address of a server that belongs to no vault. A server in a vault keeps its address,
-// because the vault finds it there.
-func TestChangeAddress(t *testing.T) {
+func TestUpStatusDown(t *testing.T) {
 	t.Parallel()
 	pi := newMachine(t, "Anna")
 	root := laptop{t, pi.dir}
-	_, port, err := net.SplitHostPort(pi.address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pi.address = "localhost:" + port
-	root.run(0, "", "up", "--dir", pi.dir, "--address", pi.address)
-	access, err := protocol.ParseAccess(pi.up())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := client.Own(t.Context(), filepath.Join(t.TempDir(), "vault"), access)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := c.Manifest().Servers[0].Address; got != pi.address {
-		t.Errorf("the vault knows the server as %s, want %s", got, pi.address)
-	}
-	expect(t, root.run(0, "", "up", "--dir", pi.dir, "--address", "127.0.0.1:"+port), `
-✓ This server belongs to the vault "Anna", which keeps no password here yet.
-  To pair it again, destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up
-! Its address is still `+pi.address+`: the vault knows it by this address.`)
-	expect(t, root.run(1, "", "up", "--foreground", "--dir", pi.dir, "--name", "Ben"), `
-! this server has other settings already; only its host name can change
-  begin again, with new keys: sudo coffer-vault down && sudo coffer-vault up ...`)
+	expect(t, root.run(1, "", "status", "--dir", pi.dir), "! This server belongs to nobody yet. *")
+	anna := pi.registerAlone()
+	pi.kill()
+	expect(t, root.run(1, "", "status", "--dir", pi.dir), "! the server is not running*\n  start it: *")
+	pi.start()
+	anna.recovers()
+	expect(t, root.run(0, "", "status", "--dir", pi.dir), "✓ Anna's server works, and keeps 1 password. Friends: Anna.")
+	expect(t, root.run(1, "", "up", "--foreground", "--dir", pi.dir, "--name", "Ben"), "! this server has other settings already\n  change them in *")
+	expect(t, root.run(2, "", "up", "--nonsense"), "! unknown flag: --nonsense\n  see: coffer-vault up --help")
+	expect(t, root.run(0, "yes\n", "down", "--dir", pi.dir), "Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.")
+	pi.start()
+	pi.registerAlone().recovers()
 }
 
-// TestLongName: a manifest cannot list a server with such a name, so no vault could use this server.
-func TestLongName(t *testing.T) {
+// TestLostFile starts a server without one of its files. It may refuse to start. It never makes a new token or forgets a
+// guess, and the password works when the file is back.
+func TestLostFile(t *testing.T) {
 	t.Parallel()
-	anna, name := laptop{t, t.TempDir()}, strings.Repeat("ы", 51)
-	expect(t, anna.run(2, "", "up", "--foreground", "--dir", filepath.Join(anna.home, "server"), "--name", name, "--address", "localhost"), `
-! the name "`+name+`" is longer than 100 bytes`)
-}
-
-// TestPairedAgain pairs a server with a laptop that loses its state before there is a password. Another laptop can pair
-// with the server after "down" has destroyed the keys.
-func TestPairedAgain(t *testing.T) {
-	t.Parallel()
-	pi := newMachine(t, "Anna")
-	for range 2 {
-		access, err := protocol.ParseAccess(pi.up())
-		if err != nil {
+	m := newMachine(t, "Anna")
+	anna := m.registerAlone()
+	m.kill()
+	files, _ := os.ReadDir(m.dir)
+	for _, file := range slices.DeleteFunc(files, func(f fs.DirEntry) bool { return f.Name() == "token.copy" }) { // each start replaces it
+		path, away := filepath.Join(m.dir, file.Name()), m.dir+".away"
+		if err := os.Rename(path, away); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := client.Own(t.Context(), filepath.Join(t.TempDir(), "vault"), access); err != nil {
+		m.launch()
+		ended := false
+		for !ended && !m.answers() {
+			select {
+			case <-m.ended:
+				ended = true
+			case <-time.After(20 * time.Millisecond):
+			}
+		}
+		m.kill()
+		if want := slices.Contains([]string{"ledger", "pin", "tls.pem", "token"}, file.Name()); ended != want {
+			t.Errorf("without %s, the server refuses to start: %v", file.Name(), ended)
+		}
+		if err := errors.Join(os.RemoveAll(path), os.Rename(away, path)); err != nil {
 			t.Fatal(err)
 		}
-		root := laptop{t, pi.dir}
-		expect(t, root.run(0, "", "up", "--dir", pi.dir), `
-✓ This server belongs to the vault "Anna", which keeps no password here yet.
-  To pair it again, destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up`)
-		root.run(0, "", "down", "--yes", "--dir", pi.dir)
-		pi.start()
 	}
-}
-
-// TestVaultOfFriends checks the transcript "A vault of three friends". Then it changes the servers.
-func TestVaultOfFriends(t *testing.T) {
-	t.Parallel()
-	machines := []*machine{newMachine(t, "Anna"), newMachine(t, "Ben"), newMachine(t, "Carla")}
-	input := ""
-	for _, m := range machines {
-		input += m.up() + "\n"
-	}
-	anna := laptop{t, t.TempDir()}
-	expect(t, anna.run(0, input+"\n", "new", "friends"), `
-Address and code of each server; Enter ends the list.
-> ✓ Anna
-> ✓ Ben
-> ✓ Carla
-> ✓ "friends" is running. Any two servers are enough, so one may fail.
-  `+anna.home+`/friends.root can change the vault. Move it to a USB stick, and keep the stick.`)
-
-	invitation := anna.run(0, "", "invite", "dora")
-	expect(t, invitation, `
-Send Dora this line. It works once, until *:
-    coffer-invite:`+machines[0].address+`:*`)
-	line := strings.TrimSpace(strings.Split(invitation, "\n")[1])
-	c, err := client.Join(t.Context(), filepath.Join(t.TempDir(), "vault"), line)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dora := register(t, c, [32]byte{2})
-	dora.recovers()
-	if _, err := client.Join(t.Context(), filepath.Join(t.TempDir(), "vault"), line[:len(line)-4]); err == nil {
-		t.Error("a cut invitation is accepted")
-	}
-
-	expect(t, anna.run(0, "", "status"), `
-✓ "friends" is running. Any two servers are enough, so one may fail.
-
-  Anna   *  ✓
-  Ben    *  ✓
-  Carla  *  ✓`)
-	expect(t, anna.run(0, "", "audit"), `
-✓ Anna   *  SoftHSM*  1 password
-✓ Ben    *  SoftHSM*  1 password
-✓ Carla  *  SoftHSM*  1 password
-
-The newest list of servers has number 1 and is signed by the vault's root key.`)
-
-	// Carla's machine hangs, so connections to it get no answer. Emil's replaces it.
-	machines[2].process.Process.Signal(syscall.SIGSTOP)
-	dora.recovers() // if Carla's server was the leader, the others elect another one first
-	begin := time.Now()
-	expect(t, anna.run(1, "", "status"), `
-! "friends" is running, but 1 of 3 servers need attention.
-
-  Anna   *  ✓
-  Ben    *  ✓
-  Carla  *  ! does not answer
-
-  Carla: its operator must run "sudo coffer-vault up". If the server is lost: coffer-vault server replace Carla`)
-	if took := time.Since(begin); took > 20*time.Second {
-		t.Errorf("the status took %v", took)
-	}
-	machines[2].kill()
-	emil := newMachine(t, "Emil")
-	expect(t, anna.run(0, emil.up()+"\n", "server", "replace", "Carla"), `
-Address and code of the new server: ✓ Emil
-Until coffer has asked for the password again, no server may fail for 1 password.
-✓ "friends" has 3 servers now. Any two servers are enough, so one may fail.`)
-	report, err := c.Check(t.Context(), dora.key)
-	if err != nil || !report.Renew {
-		t.Errorf("coffer does not ask for the password: %+v, %v", report, err)
-	}
-	dora.recovers() // this makes a record with Emil's server
-
-	// The new record works without Ben. Without Ben and Emil, the password would be lost.
-	expect(t, anna.run(0, "", "server", "remove", "Ben"), `
-Until coffer has asked for the password again, no server may fail for 1 password.
-✓ "friends" has 2 servers now.`)
-	dora.recovers()
-	if logs, err := os.ReadDir(filepath.Join(machines[0].dir, "log")); err != nil || len(logs) != 1 {
-		t.Errorf("the logs of older lists of servers remain: %v, %v", logs, err)
-	}
-	expect(t, anna.run(1, "", "server", "remove", "Emil"), `
-! 1 password would stop working, because too few servers would remain
-  wait until coffer has asked for the password again, or use --give-up`)
-
-	ben := laptop{t, machines[1].dir}
-	expect(t, ben.run(0, "", "up", "--dir", machines[1].dir), `
-! The vault "friends" does not use this server any more. Destroy its keys: sudo coffer-vault down`)
-	expect(t, ben.run(0, "yes\n", "down", "--dir", machines[1].dir), `
-Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.`)
-	if _, err := os.Stat(filepath.Join(machines[1].dir, "token")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the token remains: %v", err)
-	}
-	expect(t, laptop{t, emil.dir}.run(1, "", "down", "--dir", emil.dir), `
-! the vault still uses this server
-  first, its organiser runs: coffer-vault server remove NAME`)
-}
-
-// reports returns the status of three servers that work.
-func reports() (*protocol.Manifest, []report) {
-	m := protocol.NewManifest("friends", []protocol.Server{
-		{Operator: "Anna", Key: [32]byte{1}}, {Operator: "Ben", Key: [32]byte{2}}, {Operator: "Carla", Key: [32]byte{3}},
-	}, protocol.PublicKey{}, protocol.PublicKey{})
-	var all []report
-	for _, s := range m.Servers {
-		all = append(all, report{Name: s.Operator, Address: "host", answers: true, server: s, Status: protocol.Status{Manifest: m.Hash(), Leader: [32]byte{1}}})
-	}
-	return m, all
-}
-
-// TestRestoredServers: a majority of the servers was restored from old disks. The vault still works, and the status
-// says so.
-func TestRestoredServers(t *testing.T) {
-	m, all := reports()
-	all[0].Status.Restored = [][32]byte{{2}, {3}}
-	for i := range all {
-		all[i].judge(m, all, 0, len(all))
-	}
-	var out bytes.Buffer
-	(&app{out: &out}).printStatus(m, all, 2)
-	expect(t, out.String(), `
-! "friends" is running, but 2 of 3 servers need attention.
-
-  Anna   host  ✓
-  Ben    host  ! was restored from an old backup, says Anna
-  Carla  host  ! was restored from an old backup, says Anna
-
-  Ben: it may have lost keys. Replace it: coffer-vault server replace Ben
-  Carla: it may have lost keys. Replace it: coffer-vault server replace Carla`)
-}
-
-// TestNobodyCounts: the servers fail to count the passwords that a change would end. The change must not go on.
-func TestNobodyCounts(t *testing.T) {
-	_, all := reports()
-	if err := (&app{out: io.Discard}).checkBoxes(t.Context(), &change{}, all, new(protocol.SignedManifest)); err == nil {
-		t.Error("no error")
-	}
-}
-
-// TestFalseAccusation: one hostile server says that an honest server fills its disk. The status must not advise the
-// organiser to remove the honest one, until a majority of the others agrees.
-func TestFalseAccusation(t *testing.T) {
-	m, all := reports()
-	for i, want := range []bool{false, true} {
-		all[i].Status.Problem, all[i].Status.Culprit = protocol.LogFull, [32]byte{3}
-		all[i].judge(m, all, 0, len(all))
-		if got := strings.Contains(all[i].Advice, "remove Carla"); got != want {
-			t.Errorf("%d servers accuse Carla: %s", i+1, all[i].Advice)
-		}
-	}
-}
-
-// TestMovedServer gives one of three servers another address. Then another server fails, so the vault needs the moved
-// one.
-func TestMovedServer(t *testing.T) {
-	t.Parallel()
-	machines := []*machine{newMachine(t, "Anna"), newMachine(t, "Ben"), newMachine(t, "Carla")}
-	input := ""
-	for _, m := range machines {
-		input += m.up() + "\n"
-	}
-	anna := laptop{t, t.TempDir()}
-	anna.run(0, input+"\n", "new", "friends")
-	invitation := strings.Fields(anna.run(0, "", "invite", "dora"))
-	c, err := client.Join(t.Context(), filepath.Join(t.TempDir(), "vault"), invitation[len(invitation)-1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	dora := register(t, c, [32]byte{2})
-
-	carla, next := machines[2], prepareMachine(t, "Carla").address
-	carla.kill()
-	old, err := os.ReadFile(settingsFile(carla.dir))
-	if err == nil {
-		err = os.WriteFile(settingsFile(carla.dir), bytes.ReplaceAll(old, []byte(carla.address), []byte(next)), 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	carla.address = next
-	carla.start()
-	expect(t, anna.run(0, "", "server", "move", "Carla", next), `
-✓ "friends" has 3 servers now. Any two servers are enough, so one may fail.`)
-	expect(t, anna.run(0, "", "status"), `
-✓ "friends" is running. Any two servers are enough, so one may fail.
-
-  Anna   *  ✓
-  Ben    *  ✓
-  Carla  `+next+`  ✓`)
-	machines[1].kill()
-	dora.recovers()
+	m.start()
+	anna.recovers()
 }
 
 // TestKilledFirstStart kills a server during its first start, each time after it has created another file. This
@@ -516,7 +294,7 @@ func TestKilledFirstStart(t *testing.T) {
 				}
 			}
 			if hardware { // as if the server was killed after the token had made the keys
-				if err := os.Remove(filepath.Join(m.dir, "token.ready")); err != nil {
+				if err := errors.Join(os.Rename(filepath.Join(m.dir, "tls.pem"), filepath.Join(m.dir, "tls.new")), os.Remove(filepath.Join(m.dir, "ledger"))); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -601,7 +379,7 @@ func (m *machine) initToken() (keep func()) {
 	}
 	return func() {
 		var err error
-		if _, missing := os.Stat(filepath.Join(m.dir, "token.ready")); missing == nil {
+		if _, missing := os.Stat(filepath.Join(m.dir, "tls.pem")); missing == nil {
 			err = os.WriteFile(object[0], token, 0o600)
 		} else {
 			err = errors.Join(os.RemoveAll(tokens), os.CopyFS(tokens, os.DirFS(before)))
@@ -618,7 +396,6 @@ func TestHSMIsGone(t *testing.T) {
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
 	m.initToken()
-	m.flags = append(m.flags, "--no-delays")
 	m.start()
 	anna, tokens := m.registerAlone(), filepath.Join(m.dir, "hsm")
 	if err := os.Rename(tokens, tokens+".away"); err != nil {
@@ -672,8 +449,8 @@ func TestRelativePIN(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for range 2 { // the second time, the settings exist
-		s := &settings{Address: "anna.example.org", Operator: "Anna", HSM: token{Module: "module.so", PINFile: "pin"}}
-		if err := new(app).prepare(dir, s, false); err != nil {
+		s := &settings{HSM: token{Module: "module.so", PINFile: "pin"}}
+		if err := s.prepare(dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -715,27 +492,4 @@ func (m *machine) files() (names []string) {
 		return nil
 	})
 	return names
-}
-
-func TestUsage(t *testing.T) {
-	t.Parallel()
-	l := laptop{t, t.TempDir()}
-	help := l.run(0, "", "--help")
-	for _, name := range []string{"up", "new", "invite", "status", "server", "audit", "down"} {
-		if !regexp.MustCompile(fmt.Sprintf(`(?m)^  %s +[A-Z]`, name)).MatchString(help) {
-			t.Errorf("the help does not list %s:\n%s", name, help)
-		}
-	}
-	expect(t, l.run(1, "", "status"), "! this machine has formed no vault\n  form one: coffer-vault new NAME")
-	expect(t, l.run(2, "", "up", "--nonsense"), "! unknown flag: --nonsense\n  see: coffer-vault up --help")
-	expect(t, l.run(1, "127.0.0.1:1 K7QF-2MWD-91XC-R4TN\n", "new", "friends"), "Address and code of each server; Enter ends the list.\n> ! *")
-	expect(t, l.run(2, "", "new", "friends", "127.0.0.1:1", "K7QF-2MWD-91XC-R4TN"), "! accepts 1 arg(s), received 3\n  see: coffer-vault new --help")
-}
-
-func TestInterruptedQuestion(t *testing.T) {
-	t.Parallel()
-	s := testuser.Start(t, laptop{t, t.TempDir()}.command("new", "friends"))
-	s.Reads("> ")
-	s.Interrupts()
-	s.Ends(-1) // killed by the signal
 }

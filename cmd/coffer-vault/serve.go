@@ -27,6 +27,7 @@ import (
 	"coffer/internal/flock"
 	"coffer/internal/secret"
 	"coffer/internal/telemetry"
+	"coffer/vault/friends"
 	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
@@ -42,8 +43,8 @@ type token struct {
 // ledger.
 func lockFile(dir string) string { return filepath.Join(dir, "lock") }
 
-// serve runs the server until ctx is done. A non-empty address replaces the one in the settings.
-func serve(ctx context.Context, dir, address string) error {
+// serve runs the server until ctx is done.
+func serve(ctx context.Context, dir string) error {
 	unlock, err := flock.TryLock(lockFile(dir))
 	if errors.Is(err, flock.ErrLocked) {
 		return hinted(fmt.Errorf("another server runs in %s", dir), "stop it first, or use another directory")
@@ -56,14 +57,9 @@ func serve(ctx context.Context, dir, address string) error {
 	if err != nil {
 		return err
 	}
-	s.Address = cmp.Or(address, s.Address)
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
-	certificate, err := certificate(filepath.Join(dir, "tls.pem"))
-	if err != nil {
-		return fmt.Errorf("opening the TLS key: %w", err)
-	}
 	registry := telemetry.NewRegistry(coffer.Version())
-	t, err := openToken(ctx, dir, s.HSM, protocol.KeyHash(certificate.Leaf.RawSubjectPublicKeyInfo), log, telemetry.Prefix(registry, "hsm"))
+	certificate, t, err := openKeys(ctx, dir, s.HSM, log, telemetry.Prefix(registry, "hsm"))
 	if err != nil {
 		return err
 	}
@@ -73,8 +69,8 @@ func serve(ctx context.Context, dir, address string) error {
 		return err
 	}
 	n, err := node.New(node.Config{
-		Dir: dir, Operator: s.Operator, Address: s.Address, Listener: listener, Certificate: *certificate,
-		Token: t, Hardware: t.Name(), Log: log, Metrics: telemetry.Prefix(registry, "vault"), NoDelays: s.NoDelays,
+		Dir: dir, Name: s.Name, Address: s.Address, Listener: listener, Certificate: *certificate,
+		Token: t, ErrLost: hsm.ErrRecord, Log: log, Metrics: telemetry.Prefix(registry, "vault"),
 	})
 	if err != nil {
 		listener.Close()
@@ -86,6 +82,10 @@ func serve(ctx context.Context, dir, address string) error {
 	defer wg.Wait()
 	wg.Go(func() { cancel(t.Watch(ctx)) }) // a server without its HSM would count guesses, but not answer them
 	wg.Go(func() { cancel(serveControl(ctx, dir, n, func() { cancel(nil) })) })
+	if conn, err := net.ListenPacket("udp4", s.Listen); err == nil { // laptops in the home network also find the server by its address
+		context.AfterFunc(ctx, func() { conn.Close() })
+		wg.Go(func() { friends.AnswerCalls(conn) })
+	}
 	if s.Metrics != "" {
 		wg.Go(func() { cancel(serveMetrics(ctx, s.Metrics, registry)) })
 	}
@@ -100,7 +100,7 @@ func serve(ctx context.Context, dir, address string) error {
 	return nil
 }
 
-// certificate reads the TLS key of the server, or creates it. Clients know the key from the manifest, so the name and
+// certificate reads the TLS key of the server, or creates it. Clients know the hash of the key, so the name and
 // the dates in the certificate do not matter.
 func certificate(path string) (*tls.Certificate, error) {
 	b, err := os.ReadFile(path)
@@ -139,13 +139,27 @@ var softHSM = []string{
 	"/usr/lib/softhsm/libsofthsm2.so", "/usr/lib64/softhsm/libsofthsm2.so", "/usr/lib64/pkcs11/libsofthsm2.so", "/usr/local/lib/softhsm/libsofthsm2.so",
 }
 
-// openToken opens the token with the keys of the server. The first time, it creates the keys.
-func openToken(ctx context.Context, dir string, t token, server [32]byte, log *zap.Logger, metrics prometheus.Registerer) (opened *hsm.Token, err error) {
+// openKeys opens the TLS key and the token. The first time, it creates them. The TLS key gets its name last. So if it
+// exists, the server never makes a new token, whatever else is lost.
+func openKeys(ctx context.Context, dir string, t token, log *zap.Logger, metrics prometheus.Registerer) (cert *tls.Certificate, _ *hsm.Token, err error) {
+	keyFile := filepath.Join(dir, "tls.pem")
+	_, err = os.Stat(keyFile)
+	first := errors.Is(err, fs.ErrNotExist)
+	if _, used := os.Stat(filepath.Join(dir, "ledger")); first && used == nil {
+		return nil, nil, hinted(fmt.Errorf("this server has lost its TLS key: %w", err), beginAgain)
+	}
+	if first {
+		keyFile = filepath.Join(dir, "tls.new")
+	}
+	if cert, err = certificate(keyFile); err != nil {
+		return nil, nil, fmt.Errorf("opening the TLS key: %w", err)
+	}
+	server := protocol.KeyHash(cert.Leaf.RawSubjectPublicKeyInfo)
 	c := hsm.Config{Module: t.Module, TokenLabel: t.Label, RunDir: cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir), Server: [16]byte(server[:16])}
 	if c.TokenLabel == "" {
 		c.TokenLabel = "coffer"
 	}
-	pinFile, marker := t.PINFile, filepath.Join(dir, "token.ready")
+	pinFile := t.PINFile
 	if t.Module == "" {
 		c.Durable, pinFile = filepath.Join(dir, "token"), filepath.Join(dir, "pin")
 		for _, path := range softHSM {
@@ -155,19 +169,17 @@ func openToken(ctx context.Context, dir string, t token, server [32]byte, log *z
 			}
 		}
 		if c.Module == "" {
-			return nil, hinted(errors.New("SoftHSM is not installed"), "install it: apt install softhsm2")
+			return nil, nil, hinted(errors.New("SoftHSM is not installed"), "install it: apt install softhsm2")
 		}
 	}
-	_, err = os.Stat(marker)
-	first := errors.Is(err, fs.ErrNotExist)
 	if first && t.Module == "" {
 		if err := errors.Join(os.RemoveAll(c.Durable), durable.WriteFile(pinFile, hsm.NewPIN(), 0o600)); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	pin, err := secret.Read(pinFile)
 	if err != nil {
-		return nil, hinted(fmt.Errorf("reading the PIN of the HSM: %w", err), "only the server may read it: sudo chown coffer-vault "+pinFile+" && sudo chmod 600 "+pinFile)
+		return nil, nil, hinted(fmt.Errorf("reading the PIN of the HSM: %w", err), "only the server may read it: sudo chown coffer-vault "+pinFile+" && sudo chmod 600 "+pinFile)
 	}
 	defer func() {
 		if errors.Is(err, hsm.ErrPIN) {
@@ -177,14 +189,15 @@ func openToken(ctx context.Context, dir string, t token, server [32]byte, log *z
 	if first {
 		c.PIN = hsm.PIN(pin)
 		if err := hsm.Provision(ctx, c); err != nil {
-			return nil, fmt.Errorf("making the keys of this server: %w", err)
+			return nil, nil, fmt.Errorf("making the keys of this server: %w", err)
 		}
-		if err := durable.WriteFile(marker, nil, 0o600); err != nil {
-			return nil, err
+		if err := cmp.Or(os.Rename(keyFile, filepath.Join(dir, "tls.pem")), durable.SyncDir(dir)); err != nil {
+			return nil, nil, err
 		}
 	}
 	c.PIN, c.Log, c.Metrics = hsm.PIN(pin), log, metrics
-	return hsm.Open(ctx, c)
+	opened, err := hsm.Open(ctx, c)
+	return cert, opened, err
 }
 
 // eraseToken destroys the keys of the server in a real HSM. The keys in a SoftHSM token are files in dir.
@@ -193,7 +206,7 @@ func eraseToken(dir string) error {
 	if err != nil || s.HSM.Module == "" {
 		return err
 	}
-	c, err := certificate(filepath.Join(dir, "tls.pem"))
+	c, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.pem"), filepath.Join(dir, "tls.pem"))
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"time"
 
 	"coffer/backup"
 	"coffer/daemon"
@@ -31,7 +30,6 @@ const (
 	exitLocked      = 11
 	exitWrongKey    = 12
 	exitNoVault     = 13
-	exitTooSoon     = 14
 	exitDestroyed   = 15
 	exitDamaged     = 16
 	exitTemporary   = 75
@@ -52,7 +50,6 @@ var exitTexts = []struct {
 	{exitLocked, "the key is not on this machine"},
 	{exitWrongKey, "wrong password or paper key"},
 	{exitNoVault, "too few servers of the vault answer"},
-	{exitTooSoon, "the vault accepts the next try later"},
 	{exitDestroyed, "no tries left: the vault has destroyed its key"},
 	{exitDamaged, "backups are damaged"},
 	{exitTemporary, "the target does not answer; try again"},
@@ -94,14 +91,18 @@ var statuses = []struct {
 	{client.ErrNone, exitFailed, "coffer password"},
 	{client.ErrNewer, exitFailed, "Use the password of that machine, or run coffer password again."},
 	{protocol.ErrCode, exitUsage, "Compare it with the line that the server shows, or with your card."},
-	{protocol.ErrManifest, exitFailed, "Ask the organiser of the vault. The paper key opens the backups without it."},
+	{client.ErrCode, exitFailed, "Ask your friend for a new line. For your own server: sudo coffer-vault up"},
+	{client.ErrNoVault, exitFailed, "coffer friends join"},
+	{client.ErrNotAdmitted, exitFailed, "Ask for one, and type it here: coffer friends join"},
+	{client.ErrOtherVault, exitFailed, "To leave your vault for this one: coffer friends join --new"},
+	{client.ErrTaken, exitFailed, "To destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up"},
+	{client.ErrNoVote, exitFailed, "coffer friends"},
 	{keyring.ErrLocked, exitLocked, "Open them: coffer recover"},
 	{daemon.ErrLocked, exitLocked, "Open them: coffer recover"},
 	{daemon.ErrUnknown, exitUsage, "coffer status"},
 	{daemon.ErrNotRunning, exitFailed, startService()},
 	{daemon.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},
-	{keyring.ErrWrongPassword, exitWrongKey, "No try was counted."},
-	{keyring.ErrNoCheck, exitFailed, "Set a new one: coffer password"},
+	{client.ErrWrongPassword, exitWrongKey, "No try was counted."},
 	{keyring.ErrWeak, exitFailed, "Use four or more random words."},
 	{keyring.ErrPaper, exitWrongKey, "Compare the file with the paper."},
 	{backup.ErrResticPassword, exitWrongKey, "Give restic's password: --password-file FILE"},
@@ -138,7 +139,6 @@ func explain(err error) (code int, do string) {
 	var (
 		usage usageError
 		wrong *client.WrongPassword
-		soon  *client.TooSoon
 		away  *client.Unreachable
 		line  *keyring.LineError
 		conf  *config.Error
@@ -153,8 +153,6 @@ func explain(err error) (code int, do string) {
 		code, do = exitDestroyed, "That was the last try, so the vault destroys its key. The paper key still opens the backups."
 	case errors.As(err, &wrong):
 		code = exitWrongKey
-	case errors.As(err, &soon):
-		code = exitTooSoon
 	case errors.As(err, &away):
 		code, do = exitNoVault, "Try later, or use the paper key."
 	case errors.As(err, &line):
@@ -174,11 +172,10 @@ func explain(err error) (code int, do string) {
 
 // failure is an error in JSON.
 type failure struct {
-	Error     string     `json:"error"`
-	Hint      string     `json:"hint,omitempty"` // what to do
-	Code      int        `json:"code"`           // the exit status
-	TriesLeft *int       `json:"tries_left,omitempty"`
-	TryAgain  *time.Time `json:"try_again,omitempty"` // when the vault accepts the next try
+	Error     string `json:"error"`
+	Hint      string `json:"hint,omitempty"` // what to do
+	Code      int    `json:"code"`           // the exit status
+	TriesLeft *int   `json:"tries_left,omitempty"`
 }
 
 // finish reports err and returns the exit status.
@@ -199,12 +196,8 @@ func (a *app) finish(err error) int {
 	}
 	f := failure{Error: err.Error(), Hint: do, Code: code}
 	var wrong *client.WrongPassword
-	var soon *client.TooSoon
 	if errors.As(err, &wrong) {
 		f.TriesLeft = &wrong.Left
-	} else if errors.As(err, &soon) {
-		at := time.Now().Add(soon.After).UTC().Truncate(time.Second)
-		f.TryAgain = &at
 	}
 	if err := json.NewEncoder(a.err).Encode(f); err != nil {
 		return exitFailed

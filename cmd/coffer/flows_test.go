@@ -38,9 +38,8 @@ func TestDiskAndPaperKey(t *testing.T) {
 	number := s.Reads(`(\d)  Backup +disk +\d+ MB free`)[1]
 	s.Reads(`\d  a bucket \(S3\)\r\n  \d  a folder\r\n> `)
 	s.Types(number)
-	s.Reads(`What should open your backups if this machine is lost\?`)
-	s.Reads(`1  a key on paper\r\n  2  a password`)
-	s.Types("1")
+	s.Reads(`Line from a friend, or from your own server \(Enter: none\): `)
+	s.Types("")
 	s.Reads(`Press Enter to open the paper key for printing, or w to show it for writing down: `)
 	s.Types("w")
 	var lines [5]string

@@ -137,7 +137,7 @@ func (a *app) keyList(m *machine.Machine) error {
 	all := []wayIn{}
 	p := m.Ring.Profile()
 	for _, way := range p.Ways() {
-		w := wayIn{Kind: way.Kind, Name: way.Fleet, Since: way.Since}
+		w := wayIn{Kind: way.Kind, Since: way.Since}
 		if way.Kind == keyring.MethodPaper {
 			w.Tried = keyring.PaperTried(m.Settings.StateDir, p)
 		}

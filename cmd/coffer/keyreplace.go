@@ -16,7 +16,6 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
-	"coffer/vault/protocol"
 )
 
 // replaceFlags answer the questions that "key replace" would ask.
@@ -75,7 +74,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	if asks {
 		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
-			a.printText("  But with it, he could also act as you in the vault that protects your password.")
+			a.printText("  But with it, he could also act as you among the friends who protect your password.\n  This only ends when most of them send you new lines, after you have a new key.")
 		}
 		if sure, err := a.sure(ctx, "Make a new key?"); err != nil || !sure {
 			return err
@@ -161,18 +160,12 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
 // has chosen for the old key.
 func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key) (ways []keyring.Method, err error) {
 	asks, before := f.paperKey == "" && f.password.file == "", m.Ring.Profile()
-	v, noVault := m.Vault()
-	if f.password.file != "" || asks && before.Has(keyring.MethodPassword) && noVault == nil {
-		if old, err := m.Ring.Key(); err == nil && noVault == nil {
-			_ = v.AdmitKey(ctx, old.Bytes()) // otherwise, the vault asks for an invitation
-		}
+	own, _ := m.Ring.All()
+	if f.password.file != "" || asks && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined() {
 		if asks {
 			a.printText("The new key needs a different password, because each card has its own ten tries.")
 		}
-		way, err := a.protect(ctx, &f.password, m.Settings, next)
-		if refusal := new(protocol.Refusal); errors.As(err, &refusal) {
-			return nil, hint(err, `Ask for a new invitation, and save it in a file: coffer key replace --vault FILE`)
-		}
+		way, err := a.protect(ctx, &f.password, m.Settings, append([]seal.Key{next}, own...)...)
 		if away := new(client.Unreachable); errors.As(err, &away) {
 			return nil, hint(err, "Try later, or use a paper key now: coffer key replace --paper-key FILE")
 		}

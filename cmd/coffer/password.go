@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,10 +22,10 @@ import (
 // passwordFlags are the flags about a vault and a password, and what this run has done with them.
 type passwordFlags struct {
 	file  string
-	vault string // file with an invitation, or with address and code of the user's own server
+	vault string // file with a line from a friend, or from the user's own server
 	card  string // file with the line on a card
 
-	typed    string // the password
+	joined   *client.Joined
 	recovery *client.Recovery
 	got      *client.Recovered
 	set      *client.Registration
@@ -38,12 +37,12 @@ func (f *passwordFlags) addFile(cmd *cobra.Command) {
 }
 
 func (f *passwordFlags) addVault(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.vault, "vault", "", "read an invitation, or address and code of your own server, from this `FILE`; - asks for it")
+	cmd.Flags().StringVar(&f.vault, "vault", "", "read the line from a friend, or from your own server, from this `FILE`; - is standard input")
 }
 
 func (a *app) passwordCommand() *cobra.Command {
 	var f passwordFlags
-	var try, card, newCard bool
+	var try, card, newCard, renew bool
 	cmd := &cobra.Command{
 		Use:   "password",
 		Short: "Set, change or try the password",
@@ -51,12 +50,13 @@ func (a *app) passwordCommand() *cobra.Command {
 machine is lost, card and password get your backups back. The card is stored on your
 disks, so a disk and the password are enough. Ten wrong tries destroy the vault's key.`,
 		Example: `  coffer password
-  coffer password --vault -     # if your vault is gone for good
   coffer password --new-card    # if someone else has your card`,
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			switch {
 			case try:
 				return a.tryPassword(ctx, m, f.file)
+			case renew:
+				return a.renewPassword(ctx, m)
 			case card || newCard:
 				return a.printCard(ctx, m, newCard)
 			}
@@ -64,10 +64,11 @@ disks, so a disk and the password are enough. Ten wrong tries destroy the vault'
 		}),
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&try, "try", false, "check whether you remember the password; this uses up no try")
+	fl.BoolVar(&try, "try", false, "check whether you remember the password; the right one clears the wrong tries")
 	fl.BoolVar(&card, "card", false, "print the card again")
 	fl.BoolVar(&newCard, "new-card", false, "make a new card; the old one stops working")
-	cmd.MarkFlagsMutuallyExclusive("try", "card", "new-card")
+	fl.BoolVar(&renew, "renew", false, "use the present servers, even if fewer friends could then guess the password")
+	cmd.MarkFlagsMutuallyExclusive("try", "card", "new-card", "renew")
 	f.addFile(cmd)
 	f.addVault(cmd)
 	return cmd
@@ -81,131 +82,107 @@ type passwordSet struct {
 }
 
 func (a *app) setPassword(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	key, err := m.Ring.Key()
-	if err != nil {
+	if err := a.newPasswordFor(ctx, m, f); err != nil {
 		return err
 	}
-	way, err := a.protect(ctx, f, m.Settings, key)
+	return a.answer(passwordSet{true, f.set.Card.String(), f.set.Missing})
+}
+
+// newPasswordFor protects the key of a machine that is set up.
+func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
+	keys, _ := m.Ring.All()
+	if len(keys) == 0 {
+		return keyring.ErrLocked
+	}
+	way, err := a.protect(ctx, f, m.Settings, keys...)
 	if err != nil {
 		return err
 	}
 	if err := m.AddWay(ctx, way); err != nil {
 		a.note("! %s", human.Sentence(err.Error()))
 	}
-	if err := a.keepPassword(ctx, f, m); err != nil {
-		return err
-	}
-	return a.answer(passwordSet{true, f.set.Card.String(), f.set.Missing})
+	return a.keepPassword(ctx, f, m)
 }
 
-// protect asks for a new password, and protects the key with it and a vault. [app.keepPassword] prints the card.
-func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.User, key seal.Key) (keyring.Method, error) {
-	v, err := a.chooseVault(ctx, f, settings.StateDir)
+// protect asks for a new password, and protects the first key with it and a vault. The other keys are the older ones.
+// [app.keepPassword] prints the card.
+func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key) (way keyring.Method, err error) {
+	v := keyring.Vault(settings.StateDir, keys...)
+	switch {
+	case f.joined != nil:
+	case f.vault != "":
+		f.joined, err = a.readLine(ctx, v, f.vault, false)
+	case v.Joined():
+	case !a.interactive():
+		err = hint(usagef("which vault?"), "coffer password --vault FILE")
+	default:
+		f.joined, err = a.askLine(ctx, v, "", false)
+	}
 	if err != nil {
-		return keyring.Method{}, err
+		return way, err
 	}
-	personal := []string{settings.Host, userName()}
-	if f.typed, err = a.newPassword(ctx, f.file, personal); err != nil {
-		return keyring.Method{}, err
+	if f.joined != nil && f.joined.Threshold == 1 && f.file == "" && a.interactive() {
+		a.printText("  So use these six words: %s", keyring.SixWords())
 	}
-	f.set, err = keyring.SetPassword(ctx, v, key, f.typed, false, personal...)
-	var missing *client.Unreachable
-	if errors.As(err, &missing) && missing.Answered >= v.Manifest().Threshold() && a.interactive() {
-		a.note("%s", human.Sentence(err.Error()))
-		yes, e := a.yes(ctx, "Go on without them? Then the password stops working when one more server fails.")
-		if e != nil || !yes {
-			return keyring.Method{}, errors.Join(err, e)
+	password, err := a.newPassword(ctx, f.file, func(password string) error {
+		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
+			return hint(errors.New("this is the password of your old key"), "Choose another one. A thief of your machine can find out the old one, so change it wherever else you use it.")
 		}
-		f.set, err = keyring.SetPassword(ctx, v, key, f.typed, true, personal...)
+		return keyring.CheckPassword(password, settings.Host, userName())
+	})
+	if err != nil {
+		return way, err
+	}
+	f.set, err = v.Register(ctx, password, false)
+	var missing *client.Unreachable
+	if errors.As(err, &missing) && missing.Enough && a.interactive() {
+		a.note("%s", human.Sentence(err.Error()))
+		yes, e := a.yes(ctx, "Go on without them? Until they are back, no other server may fail.")
+		if e != nil || !yes {
+			return way, errors.Join(err, e)
+		}
+		f.set, err = v.Register(ctx, password, true)
 	}
 	if errors.As(err, &missing) {
-		err = hint(err, "Try later. If the vault is gone for good, use another one: coffer password --vault -")
+		err = hint(err, "Try later. To see what is wrong: coffer friends")
 	}
 	if err != nil {
-		return keyring.Method{}, err
+		return way, err
 	}
-	if len(f.set.Old) > 0 {
-		a.printText("! These people's servers still know the old password: %s. coffer tells them when they are back.", strings.Join(f.set.Old, ", "))
+	if len(f.set.Missing) > 0 {
+		a.printText("! No answer from: %s. coffer sends them the new password when they are back.", strings.Join(f.set.Missing, ", "))
 	}
-	return keyring.Method{Kind: keyring.MethodPassword, Since: now(), Fleet: v.Manifest().Name}, nil
+	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// chooseVault opens the vault of this machine, or joins one.
-func (a *app) chooseVault(ctx context.Context, f *passwordFlags, stateDir string) (*client.Client, error) {
-	v, err := keyring.OpenVault(stateDir)
-	switch {
-	case f.vault != "" && (f.vault != "-" || !a.interactive()):
-		line, e := a.readSecret(f.vault)
-		if e != nil {
-			return nil, e
-		}
-		next, e := keyring.JoinVault(ctx, stateDir, line)
-		if err == nil && errors.Is(e, client.ErrCode) {
-			return v, nil // this machine has already joined the vault with this code
-		}
-		v, err = next, e
-	case f.vault == "" && !errors.Is(err, fs.ErrNotExist):
-		return v, err
-	case !a.interactive():
-		return nil, hint(usagef("which vault?"), "coffer password --vault FILE")
-	default:
-		err = a.askUntil(ctx, "Invitation, or address and code of your own server: ", func(line string) error {
-			v, err = keyring.JoinVault(ctx, stateDir, line)
-			return err
-		})
-	}
-	if err != nil {
-		return nil, err
-	}
-	m := v.Manifest()
-	if len(m.Servers) == 1 {
-		a.printText("✓ A vault for you alone. Ten wrong tries destroy its key; root on %s can get around that.", m.Servers[0].Address)
-		return v, nil
-	}
-	var people []string
-	for _, s := range m.Servers {
-		people = append(people, s.Operator)
-	}
-	a.printText("Vault %q, run by %s. %d of them together could guess your password; fewer cannot.", m.Name, strings.Join(people, ", "), m.Threshold())
-	return v, nil
-}
-
-// keepPassword prints a new card, and stores it on disks. It also stores what "coffer password --try" needs. Call it
-// after this machine has begun to use the key, because the card is useless before.
+// keepPassword prints a new card, and stores it on disks. After a recovery, it lets this machine look after the
+// password. Call it after this machine has begun to use the key, because the card is useless before.
 func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
-	if f.typed == "" {
-		return nil
-	}
 	if f.set != nil {
 		a.showCard(f.set.Card, m.Settings)
-	}
-	keys, err := m.Ring.Keys()
-	if err != nil {
-		return err
-	}
-	if err := keyring.RememberPassword(m.Settings.StateDir, keys, f.typed); err != nil {
-		return err
-	}
-	if f.got != nil {
-		if _, err := keyring.RecoverVault(m.Settings.StateDir, f.recovery); err != nil || !f.got.Strangers {
-			return err
+		if err := m.KeepCard(ctx, f.set.Card); err != nil { // the password works; the hourly check tries again
+			a.note("! %s", human.Sentence(err.Error()))
 		}
-		card, err := m.Card(ctx, true)
-		if err != nil {
-			return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
-		}
-		f.renewed = &card
-		a.printText("✓ Because of those tries, you have a new card. The old one no longer works:")
-		a.printText("  %s", card)
+		a.warn(m.OldCards(f.set.Card))
+		return nil
+	}
+	if f.got == nil {
 		return nil
 	}
 	v, err := m.Vault()
 	if err == nil {
-		err = m.KeepCard(ctx, v, f.set.Card)
+		err = f.recovery.Save(v)
 	}
-	if err != nil { // the password works; the daily check tries again
-		a.note("! %s", human.Sentence(err.Error()))
+	if err != nil || !f.got.Strangers {
+		return err
 	}
+	card, err := m.Card(ctx, true)
+	if err != nil {
+		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
+	}
+	f.renewed = &card
+	a.printText("✓ Because of those tries, you have a new card. The old one no longer works:")
+	a.printText("  %s", card)
 	return nil
 }
 
@@ -222,17 +199,10 @@ func (a *app) showCard(card client.Card, settings *config.User) {
 }
 
 func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
-	_, err := m.Vault()
-	if errors.Is(err, fs.ErrNotExist) && m.Ring.Profile().Has(keyring.MethodPassword) {
-		return hint(errors.New("this machine does not know the card, because it got the key from paper"), "Your card and password still work. To set a new password: coffer password")
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return hint(errors.New("this machine uses no vault"), "coffer password")
-	}
-	if err != nil {
-		return err
-	}
 	card, err := m.Card(ctx, renew)
+	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
+		return hint(errors.New("this machine does not know the card, because it got the key from paper"), "Your card and password still work. To find your vault again: coffer friends join")
+	}
 	if err != nil {
 		return err
 	}
@@ -240,6 +210,7 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 		a.printText("✓ The old card no longer works.")
 	}
 	a.printText("Your card:   %s", card)
+	a.warn(m.OldCards(card))
 	return a.answer(passwordSet{OK: true, Card: card.String()})
 }
 
@@ -256,18 +227,17 @@ func (a *app) useCard(ctx context.Context, f *passwordFlags, card client.Card) e
 // keyByPassword asks for the password, and gets the key from the vault that [app.useCard] has found. If the user types
 // the paper key instead, f.got stays nil.
 func (a *app) keyByPassword(ctx context.Context, f *passwordFlags, question string) (key seal.Key, err error) {
+	var typed string
 	if f.file == "" {
-		f.typed, f.got, err = keyring.AskPassword(ctx, f.recovery, question, func(prompt string) (string, error) { return a.password(ctx, "", prompt) })
+		typed, f.got, err = keyring.AskPassword(ctx, f.recovery, question, func(prompt string) (string, error) { return a.password(ctx, "", prompt) })
 		if err == nil && f.got == nil {
-			line := f.typed
-			f.typed = ""
-			return a.askPaperKey(ctx, line)
+			return a.askPaperKey(ctx, typed)
 		}
-	} else if f.typed, err = a.readSecret(f.file); err == nil {
-		if keyring.IsPaperLine(f.typed) {
+	} else if typed, err = a.readSecret(f.file); err == nil {
+		if keyring.IsPaperLine(typed) {
 			return key, hint(usagef(`"%s" contains a line of a paper key, not the password`, f.file), "coffer recover --paper-key FILE")
 		}
-		f.got, err = f.recovery.Try(ctx, f.typed)
+		f.got, err = f.recovery.Try(ctx, typed)
 	}
 	if err != nil {
 		return key, err
@@ -282,13 +252,13 @@ func (a *app) keyByPassword(ctx context.Context, f *passwordFlags, question stri
 }
 
 // newPassword gets a password from a file, or twice from the terminal.
-func (a *app) newPassword(ctx context.Context, file string, personal []string) (string, error) {
+func (a *app) newPassword(ctx context.Context, file string, check func(string) error) (string, error) {
 	for {
 		typed, err := a.password(ctx, file, "New password: ")
 		if err != nil {
 			return "", err
 		}
-		err = keyring.CheckPassword(typed, personal...)
+		err = check(typed)
 		if file != "" {
 			return typed, err
 		}
@@ -314,17 +284,30 @@ func (a *app) password(ctx context.Context, file, prompt string) (string, error)
 }
 
 func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
-	keys, err := m.Ring.Keys()
+	v, err := m.Vault()
 	if err != nil {
 		return err
 	}
 	password, err := a.password(ctx, file, "Password: ")
+	if err == nil {
+		err = v.Try(ctx, password)
+	}
 	if err != nil {
 		return err
 	}
-	if err := keyring.VerifyPassword(m.Settings.StateDir, keys, password); err != nil {
+	a.printText("✓ Correct.")
+	return a.answer(passwordSet{OK: true})
+}
+
+func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
+	v, err := m.Vault()
+	if err == nil {
+		err = v.Renew(ctx)
+	}
+	if err != nil {
 		return err
 	}
-	a.printText("✓ Correct. No try was counted.")
+	_, found := m.CheckVault(ctx, 0)
+	a.printFriends(found)
 	return a.answer(passwordSet{OK: true})
 }

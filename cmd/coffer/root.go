@@ -71,7 +71,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Every day", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(), a.webCommand())
 	add("What", a.addCommand(), a.removeCommand(), a.skipCommand())
 	add("Where", a.targetCommand())
-	add("Way in", a.passwordCommand(), a.keyCommand(), a.heirsCommand())
+	add("Way in", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
 	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(), a.s3Command(), a.configCommand(), a.offCommand())
 	root.AddCommand(a.manCommand())
 }

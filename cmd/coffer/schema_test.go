@@ -26,6 +26,7 @@ var update = flag.Bool("update", false, "recreate docs/json")
 var answers = map[string]any{
 	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": []config.Setting{}, "config test": configTested{}, "find": []machine.Found{},
 	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []machine.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
+	"friends": friendsShown{}, "friends invite": invited{},
 	"mount": mounted{}, "off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []machine.Restored{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setUp{}, "skip": []skipped{}, "status": status{},
 	"target": []target{}, "target add": target{}, "web": pageLink{}, "error": failure{},
@@ -34,6 +35,7 @@ var answers = map[string]any{
 // like maps a command to another one that prints the same type.
 var like = map[string]string{
 	"config show": "config", "key list": "key", "target list": "target", "target edit": "target add", "target remove": "target add", "s3 on": "s3 key add",
+	"friends join": "friends", "friends list": "friends", "friends remove": "friends",
 	"heirs try": "heirs", "heirs print": "heirs", "heirs replace": "heirs", "heirs remove": "heirs",
 }
 

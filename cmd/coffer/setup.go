@@ -244,12 +244,11 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	}
 	byPassword := f.password.vault != ""
 	if !byPassword && f.paperKey == "" && !f.yes && a.interactive() {
-		n, err := a.choose(ctx, "What should open your backups if this machine is lost?",
-			"a key on paper", "a password, with a vault (you need an invitation, or a server of your own)")
-		if err != nil {
+		a.note("\nIf this machine is lost, a key on paper opens your backups. So does a password, if servers count its tries.")
+		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: none)", false); err != nil {
 			return nil, err
 		}
-		byPassword = n == 1
+		byPassword = f.password.joined != nil
 	}
 	if byPassword {
 		way, err := a.protect(ctx, &f.password, settings, key)

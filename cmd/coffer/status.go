@@ -188,7 +188,7 @@ func printFindings(w io.Writer, all []machine.Finding) {
 		mark := map[string]string{"ok": "✓", "warning": "!", "failed": "!"}[f.State]
 		fmt.Fprintf(w, "  %s %s\n", mark, human.Printable(human.Sentence(f.Text)))
 		if f.Fix != "" {
-			fmt.Fprintf(w, "    %s\n", human.Printable(f.Fix))
+			fmt.Fprintf(w, "    %s\n", strings.ReplaceAll(human.Printable(f.Fix), "\n", "\n    "))
 		}
 	}
 }

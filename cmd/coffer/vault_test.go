@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"coffer/internal/testfiles"
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
 	"coffer/internal/testvault"
@@ -174,10 +176,10 @@ func TestRecoverWithMistakes(t *testing.T) {
 
 // TestOwnServer makes a vault of one server from its address and code.
 func TestOwnServer(t *testing.T) {
-	s, disk, c := testvault.NewServer(t, "Anna"), t.TempDir(), newComputer(t)
+	s, disk, c := testvault.New(t, 0).NewServer(), t.TempDir(), newComputer(t)
 	c.coffer(exitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.coffer(exitUsage, "password", "--password-file", c.write("password", vaultPassword))
-	line := client.Card{Address: s.Listing.Address, Code: s.Code}.String()
+	line := s.Line().String()
 	c.coffer(exitOK, "password", "--vault", c.write("line", line), "--password-file", c.write("password", vaultPassword))
 	if ways := c.coffer(exitOK, "key"); !strings.Contains(ways, "password") {
 		t.Errorf("coffer key prints %s", ways)
@@ -185,32 +187,49 @@ func TestOwnServer(t *testing.T) {
 	c.coffer(exitOK, "backup")
 	found := newComputer(t)
 	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", vaultPassword))
-	c.coffer(exitOK, "key", "replace", "--password-file", c.write("password", "another-horse-and-a-stapler")) // the owner needs no invitation
+	c.coffer(exitFailed, "key", "replace", "--password-file", c.write("password", vaultPassword))
+	c.coffer(exitOK, "key", "replace", "--password-file", c.write("password", "violet-umbrella-forty-two"))
+	c.coffer(exitOK, "backup")
+	found = newComputer(t)
+	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", "violet-umbrella-forty-two"))
+	found.coffer(exitOK, "friends", "invite", "Ben") // the old key still has the vote
 }
 
-// TestTypingErrors enters wrong passwords until the vault demands a pause. The program says how long to wait, and asks
-// again.
-func TestTypingErrors(t *testing.T) {
-	v, disk := testvault.New(t, 3), t.TempDir()
-	for _, s := range v.Servers {
-		s.NoDelays = false
+// TestOldCardOnDisk lets a thief use all tries while the disk is unplugged. The status names the disk until it is back.
+func TestOldCardOnDisk(t *testing.T) {
+	v, disk, c, thief := testvault.New(t, 1), filepath.Join(t.TempDir(), "Travel"), newComputer(t), newComputer(t)
+	testfiles.Must(t, os.Mkdir(disk, 0o700))
+	card := thief.write("card", c.setUp(v, disk))
+	testfiles.Must(t, os.Rename(disk, disk+".away"))
+	says := func(want ...string) {
+		t.Helper()
+		out := c.coffer(exitOK, "friends")
+		if strings.Count(out, "!") != len(want) || slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(out, "! "+w) }) {
+			t.Errorf("got:\n%swant %q", out, want)
+		}
 	}
-	newComputer(t).setUp(v, disk)
-	s := newPerson(t).types("recover", "--target", disk)
-	for _, left := range []string{`\(10 tries left\)`, "9 tries left", "8 tries left", "7 tries left", "6 tries left"} {
-		s.Reads(left + ": ")
-		s.Types("wrong" + left)
+	for i := range 9 {
+		thief.coffer(exitWrongKey, "recover", "--yes", "--card", card, "--password-file", thief.write("wrong", "something else entirely"))
+		if i == 2 {
+			says("Somebody has tried 3 of 10 passwords with your card.")
+		}
 	}
-	s.Reads(`Try again in 1 minute\. This try was not counted\. Password: `)
+	thief.coffer(exitDestroyed, "recover", "--yes", "--card", card, "--password-file", thief.write("wrong", "something else entirely"))
+	says("Somebody has used up all ten tries. You have a new card", `"Travel" still has the old card.`)
+	testfiles.Must(t, os.Rename(disk+".away", disk))
+	c.coffer(exitOK, "password", "--card")
+	says()
+	found := newComputer(t)
+	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", vaultPassword))
 }
 
 // TestSetupAgain repeats a setup that failed because one server was down. The invitation still works.
 func TestSetupAgain(t *testing.T) {
 	v, c := testvault.New(t, 3), newComputer(t)
 	args := []string{"setup", "--json", "--target", t.TempDir(), "--vault", c.write("invitation", v.Invite()), "--password-file", c.write("password", vaultPassword)}
-	v.Servers[2].Down.Store(true)
+	v.Servers[2].Stop()
 	c.coffer(exitNoVault, args...)
-	v.Servers[2].Down.Store(false)
+	v.Servers[2].Start()
 	c.coffer(exitOK, args...)
 	c.coffer(exitOK, "check")
 }

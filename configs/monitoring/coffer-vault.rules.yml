@@ -15,14 +15,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not connected to the other servers"
-          action: "coffer-vault status names the server at fault; coffer-vault server remove --now NAME removes it"
+          action: "run coffer-vault status there, and coffer friends on your own computer"
       - alert: VaultServerDown
         expr: up{job="coffer-vault"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: "journalctl -u coffer-vault; to replace the server: coffer-vault server replace NAME"
+          action: "journalctl -u coffer-vault; to replace the server: coffer-vault up on a new one, then coffer friends join"
       - alert: VaultHSMDown
         expr: coffer_hsm_up == 0 or increase(coffer_hsm_login_failures_total[10m]) > 0
         for: 1m

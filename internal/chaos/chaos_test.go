@@ -2,11 +2,15 @@ package chaos
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +19,8 @@ import (
 	"coffer/internal/exhaustive"
 	"coffer/ppss"
 	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
 
@@ -59,11 +65,13 @@ type vault struct {
 	dir     string
 	program string
 	servers []*Server
-	client  *client.Client
+	laptops []*client.Client
+	peers   []*friends.Peer // of the servers
+	client  *client.Client  // of the first friend
 	card    protocol.Access
 }
 
-var key = [32]byte{1, 2, 3}
+var key = [32]byte{1}
 
 // newVault forms a vault as people do, and sets the password "right".
 func newVault(t *testing.T, names ...string) *vault {
@@ -73,7 +81,6 @@ func newVault(t *testing.T, names ...string) *vault {
 		t.Fatal(err)
 	}
 	v := &vault{t: t, dir: t.TempDir(), program: path}
-	input := ""
 	for i, name := range names {
 		s, err := NewServer(name, i+1, filepath.Join(v.dir, name))
 		if err != nil {
@@ -85,23 +92,31 @@ func newVault(t *testing.T, names ...string) *vault {
 				t.Logf("%s:\n%s", name, log[max(0, len(log)-3000):])
 			}
 		})
-		s.Program = []string{v.program, "up", "--foreground", "--dir", s.Dir(), "--address", s.Address, "--name", name, "--no-delays"}
+		s.Program = []string{v.program, "up", "--foreground", "--dir", s.Dir(), "--name", name}
 		v.start(s)
 		var out string
 		v.eventually("a code of "+name, func() error {
-			out, err = v.run("", "up", "--dir", s.Dir())
+			out, err = v.run("up", "--dir", s.Dir())
 			return err
 		})
 		lines := strings.Split(strings.TrimSpace(out), "\n")
-		input += strings.TrimSpace(lines[len(lines)-1]) + "\n"
-		v.servers = append(v.servers, s)
+		c := &client.Client{Path: filepath.Join(v.dir, name+".vault"), Keys: [][32]byte{{byte(i + 1)}}}
+		if i > 0 {
+			invitation, err := v.laptops[0].Invite(t.Context(), name, func() (string, error) { return "", nil })
+			v.must("", err)
+			_, err = c.Join(t.Context(), invitation.Line, "", false)
+			v.must("", err)
+		}
+		line, err := client.ParseCard(lines[len(lines)-1])
+		v.must("", err)
+		line.Address = s.Address // the server has no default route
+		_, err = c.Join(t.Context(), line, "", false)
+		p := &friends.Peer{Address: s.Address}
+		v.must("", errors.Join(err, ask(t.Context(), p, protocol.PathNews, &protocol.Tell{}, new(protocol.News))))
+		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
-	v.must(v.run(input, "new", "friends"))
-	invitation := strings.Fields(v.must(v.run("", "invite", "dora")))
-	if v.client, err = client.Join(t.Context(), filepath.Join(v.dir, "dora"), invitation[len(invitation)-1]); err != nil {
-		t.Fatal(err)
-	}
-	r, err := v.client.Register(t.Context(), "right", key, false)
+	v.client = v.laptops[0]
+	r, err := v.client.Register(t.Context(), "right", false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,10 +124,9 @@ func newVault(t *testing.T, names ...string) *vault {
 	return v
 }
 
-func (v *vault) run(input string, args ...string) (string, error) {
+func (v *vault) run(args ...string) (string, error) {
 	c := exec.Command(v.program, args...)
 	c.Env = append(os.Environ(), "HOME="+v.dir, "XDG_CONFIG_HOME="+filepath.Join(v.dir, "config"))
-	c.Stdin = strings.NewReader(input)
 	out, err := c.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%q: %w\n%s", args, err, out)
@@ -180,7 +194,7 @@ func (v *vault) recovers(after string) {
 // thief guesses with a copied card. It asks each server directly, and counts the guesses that servers answer.
 type thief struct {
 	v        *vault
-	servers  []protocol.Server
+	servers  []*friends.Peer
 	card     protocol.Access
 	box      protocol.BoxID
 	at       protocol.At
@@ -191,7 +205,7 @@ type thief struct {
 
 func (v *vault) steal() *thief {
 	v.t.Helper()
-	th := &thief{v: v, servers: v.client.Manifest().Servers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
+	th := &thief{v: v, servers: v.peers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
 	cardKey := protocol.CardKey(th.card.Code)
 	v.eventually("the thief reads the box", func() error {
 		var c protocol.Contents
@@ -206,11 +220,10 @@ func (v *vault) steal() *thief {
 	return th
 }
 
-func ask(ctx context.Context, s protocol.Server, path string, request, answer any) error {
+func ask(ctx context.Context, s *friends.Peer, path string, request, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	t := &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.Key), DisableKeepAlives: true}
-	return protocol.Call(ctx, &http.Client{Transport: t}, s.Address, path, request, answer)
+	return s.Call(ctx, path, request, answer)
 }
 
 // guess sends the first n guesses to all servers at the same time. Repeated guesses count once.
@@ -237,7 +250,7 @@ func (th *thief) useUp(during string) {
 	th.guess(th.v.t.Context(), len(th.guesses))
 }
 
-func (th *thief) send(ctx context.Context, s protocol.Server, g *protocol.Guess) {
+func (th *thief) send(ctx context.Context, s *friends.Peer, g *protocol.Guess) {
 	if ask(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) != nil {
 		return
 	}
@@ -246,7 +259,7 @@ func (th *thief) send(ctx context.Context, s protocol.Server, g *protocol.Guess)
 	if th.answered[g.Element] == nil {
 		th.answered[g.Element] = make(map[string]bool)
 	}
-	th.answered[g.Element][s.Operator] = true
+	th.answered[g.Element][s.Address] = true
 }
 
 // useful returns how many guesses got enough answers to test a password. Hostile servers answer everything.
@@ -261,11 +274,14 @@ func (th *thief) useful(hostile int) (n int) {
 	return n
 }
 
-// renews sets the password again after a thief has used up the tries.
+// renews sets the password again, with a new card, after a thief has used up the tries.
 func (v *vault) renews(during string) {
 	v.t.Helper()
 	v.eventually("the owner sets the password during "+during, func() error {
-		_, err := v.client.Register(v.t.Context(), "right", key, true)
+		r, err := v.client.Register(v.t.Context(), "right", true)
+		if err == nil {
+			v.card = r.Card
+		}
 		return err
 	})
 }
@@ -360,15 +376,13 @@ func TestFaults(t *testing.T) {
 func TestSplit(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	th := v.steal()
-	var status protocol.Status
+	leader := -1
 	v.eventually("there is a leader", func() error {
-		err := ask(t.Context(), th.servers[0], protocol.PathStatus, &protocol.ReadStatus{}, &status)
-		if err == nil && status.Leader == [32]byte{} {
-			err = fmt.Errorf("none")
+		if leader = slices.IndexFunc(v.servers, func(s *Server) bool { return s.Status().Leading }); leader < 0 {
+			return errors.New("none")
 		}
-		return err
+		return nil
 	})
-	leader := v.client.Manifest().Find(status.Leader)
 	other := (leader + 1) % 3
 	th.send(t.Context(), th.servers[other], th.guesses[0])
 	if err := v.servers[leader].Split(v.servers[other], true); err != nil {
@@ -393,4 +407,33 @@ func TestSplit(t *testing.T) {
 	if took > 15*time.Second {
 		t.Error("this is too long")
 	}
+}
+
+// Status asks the server on its control socket. It is zero if the server does not answer.
+func (s *Server) Status() (status node.Status) {
+	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("unix", filepath.Join(s.Dir(), "control"))
+	}}}
+	if resp, err := c.Get("http://server/status"); err == nil {
+		defer resp.Body.Close()
+		json.NewDecoder(resp.Body).Decode(&status)
+	}
+	return status
+}
+
+// TestNewAddress gives the only server another address in the home network. The laptop finds it by a broadcast.
+func TestNewAddress(t *testing.T) {
+	v := newVault(t, "Anna")
+	s := v.servers[0]
+	v.must("", run("ip", "route", "replace", "default", "dev", "br0"))
+	v.must("", run(s.inside("ip", "addr", "flush", "dev", "eth0")...))
+	s.Address = "10.77.0.99"
+	v.must("", run(s.inside("ip", "addr", "add", s.Address+"/24", "dev", "eth0")...))
+	v.eventually("the card has the new address", func() error {
+		card, err := v.client.Card(t.Context(), false)
+		if err == nil && card.Address != s.Address {
+			err = errors.New(card.Address)
+		}
+		return err
+	})
 }

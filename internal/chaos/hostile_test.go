@@ -3,9 +3,7 @@ package chaos
 import (
 	"context"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -16,8 +14,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -27,6 +23,8 @@ import (
 
 	"coffer/ppss"
 	"coffer/raftstore"
+	"coffer/vault/friends"
+	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
 
@@ -46,29 +44,28 @@ func hostileServer(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	var all []protocol.SignedManifest
-	b, err := os.ReadFile(filepath.Join(dir, "manifests"))
-	if err == nil {
-		err = protocol.DecodeOwn(b, &all)
-	}
-	if err != nil {
+	v := new(friends.Vault)
+	b, err := os.ReadFile(filepath.Join(dir, "news"))
+	if err = errors.Join(err, v.UnmarshalBinary(b)); err != nil {
 		return err
 	}
-	m, err := all[len(all)-1].First()
-	if err != nil {
-		return err
+	own := protocol.KeyHash(certificate.Leaf.RawSubjectPublicKeyInfo)
+	v.Pull(ctx, friends.Caller{Now: time.Now(), Self: own})
+	addresses := make(map[protocol.ServerID]string)
+	for _, m := range v.Members() {
+		addresses[m.Server], _ = protocol.HostPort(m.Address)
 	}
-	var members []raftstore.Member
-	for _, s := range m.Servers {
-		address, err := protocol.HostPort(s.Address)
-		if err != nil {
-			return err
+	group, members := node.LogID(v, time.Now())
+	go func() { // systemd starts it again for the log of the next day
+		for now := group; now == group; now, _ = node.LogID(v, time.Now()) {
+			time.Sleep(time.Second)
 		}
-		members = append(members, raftstore.Member{Addr: address, Key: s.Key})
-	}
+		os.Exit(1)
+	}()
 	l, err := raftstore.Start(raftstore.Config{
-		Dir: filepath.Join(dir, "log", fmt.Sprint(m.Number)), Group: m.Hash(), Members: members, Certificate: certificate,
-		Apply: func([]raftstore.Entry) error { return nil }, Heartbeat: 500 * time.Millisecond, // shorter than that of the others, so it wins elections
+		Dir: filepath.Join(dir, "log", hex.EncodeToString(group[:8])), Group: group, Members: members, Certificate: certificate,
+		Address: func(id [32]byte) string { return addresses[id] },
+		Apply:   func([]raftstore.Entry) error { return nil }, Heartbeat: 500 * time.Millisecond, // shorter than that of the others, so it wins elections
 	})
 	if err != nil {
 		return err
@@ -81,15 +78,15 @@ func hostileServer(ctx context.Context, dir string) error {
 		},
 	}
 	go func() { log.Print(server.ListenAndServeTLS("", "")) }()
-	for _, s := range m.Servers {
-		if own := sha256.Sum256(mustLeaf(certificate).RawSubjectPublicKeyInfo); s.Key != own {
-			attack(s, own, m.Hash(), certificate)
+	for id, address := range addresses {
+		if id != own {
+			attack(address, own, group, certificate)
 		}
 	}
 	if os.Getenv(floodEnv) != "" {
 		flood(ctx, l)
 	}
-	var guesses []protocol.Guess
+	var guesses []protocol.Puts
 	for len(guesses) == 0 || !l.Status().Leading { // the test writes the guesses, and kills other leaders
 		if b, err := os.ReadFile(filepath.Join(dir, "guesses")); err == nil {
 			err = protocol.DecodeOwn(b, &guesses)
@@ -100,7 +97,7 @@ func hostileServer(ctx context.Context, dir string) error {
 		time.Sleep(50 * time.Millisecond)
 	}
 	for i := range guesses {
-		if err := l.Propose(ctx, protocol.Encode(&protocol.Command{Guess: &guesses[i]})); err != nil {
+		if err := l.Propose(ctx, protocol.Encode(&guesses[i])); err != nil {
 			return err
 		}
 	}
@@ -124,14 +121,6 @@ func flood(ctx context.Context, l *raftstore.Log) {
 		}()
 	}
 	select {}
-}
-
-func mustLeaf(c tls.Certificate) *x509.Certificate {
-	leaf, err := x509.ParseCertificate(c.Certificate[0])
-	if err != nil {
-		panic(err)
-	}
-	return leaf
 }
 
 // stream is a connection to another server, with the protocol that Raft members use.
@@ -158,8 +147,7 @@ func (s *stream) Addr() net.Addr            { return &net.TCPAddr{} }
 
 // attack sends messages that would stop an unprotected group for good: the highest term, and a new beginning of the
 // log.
-func attack(s protocol.Server, own, group [32]byte, certificate tls.Certificate) {
-	address, _ := protocol.HostPort(s.Address)
+func attack(address string, own, group [32]byte, certificate tls.Certificate) {
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: &stream{address, group, certificate}, MaxPool: 1, Timeout: 5 * time.Second, Logger: hclog.NewNullLogger(),
 	})
@@ -168,12 +156,12 @@ func attack(s protocol.Server, own, group [32]byte, certificate tls.Certificate)
 	h := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
 	var vote raft.RequestVoteResponse
 	err := t.RequestVote("", "", &raft.RequestVoteRequest{RPCHeader: h, Term: math.MaxUint64}, &vote)
-	log.Printf("%s votes in the highest term: %v, %v", s.Operator, vote.Granted, err)
+	log.Printf("%s votes in the highest term: %v, %v", address, vote.Granted, err)
 	var r raft.AppendEntriesResponse
 	err = t.AppendEntries("", "", &raft.AppendEntriesRequest{
 		RPCHeader: h, Term: 1000, Entries: []*raft.Log{{Index: 1, Term: 1000, Type: raft.LogNoop}},
 	}, &r)
-	log.Printf("%s replaces its log: %v, %v", s.Operator, r.Success, err)
+	log.Printf("%s replaces its log: %v, %v", address, r.Success, err)
 }
 
 // turn kills a server, and replaces its program with a hostile one.
@@ -189,10 +177,8 @@ func (v *vault) turn(s *Server, env ...string) {
 
 // depose restarts an honest leader, so that a hostile server can win the election.
 func (v *vault) depose(honest []*Server) {
-	for i, s := range honest {
-		var status protocol.Status
-		listed := v.client.Manifest().Servers[i]
-		if ask(v.t.Context(), listed, protocol.PathStatus, &protocol.ReadStatus{}, &status) == nil && status.Leader == listed.Key {
+	for _, s := range honest {
+		if s.Status().Leading {
 			s.Kill()
 			time.Sleep(2 * time.Second)
 			v.start(s)
@@ -205,23 +191,18 @@ func (v *vault) depose(honest []*Server) {
 func TestFullDisks(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	honest, hostile := v.servers[:2], v.servers[2]
-	listed := v.client.Manifest().Servers
 	v.turn(hostile, floodEnv+"=1")
 	v.start(hostile)
 	v.eventually("the honest servers have no room for junk", func() error {
-		v.start(honest...) // as systemd does
+		v.start(v.servers...) // as systemd does
 		v.depose(honest)
-		for _, s := range listed[:2] {
-			var status protocol.Status
-			if err := ask(t.Context(), s, protocol.PathStatus, &protocol.ReadStatus{}, &status); err != nil || status.Problem == 0 {
-				return fmt.Errorf("%s: entry %d, %w", s.Operator, status.Applied, err)
+		for _, s := range honest {
+			if status := s.Status(); !status.Full {
+				return fmt.Errorf("%s: entry %d", s.Name, status.Applied)
 			}
 		}
 		return nil
 	})
-	if out, err := v.run("", "status"); err == nil || strings.Count(out, "coffer-vault server remove Carla --now") != 2 {
-		t.Errorf("the organiser does not see who has filled the disks:\n%s", out)
-	}
 	var frees []func() error
 	for _, s := range honest {
 		free, err := s.Fill()
@@ -230,12 +211,12 @@ func TestFullDisks(t *testing.T) {
 		}
 		frees = append(frees, free)
 	}
-	for _, s := range listed[:2] {
+	for _, s := range v.peers[:2] {
 		if err := ask(t.Context(), s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(v.card.Code))}, new(protocol.Contents)); err != nil {
-			t.Errorf("reading the box from %s, whose disk is full: %v", s.Operator, err)
+			t.Errorf("reading the box from %s, whose disk is full: %v", s.Address, err)
 		}
 	}
-	v.must(v.run("", "server", "remove", "--now", "Carla"))
+	v.remove("Carla")
 	for _, free := range frees {
 		if err := free(); err != nil {
 			t.Fatal(err)
@@ -246,16 +227,18 @@ func TestFullDisks(t *testing.T) {
 }
 
 // TestHostileServer gives one of three servers to the thief. The thief gets twenty guesses at most, and after the
-// operators have removed the server, everything works.
+// friends have removed the server, everything works.
 func TestHostileServer(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	honest, hostile := v.servers[:2], v.servers[2]
 	th := v.steal()
 	cardKey := protocol.CardKey(th.card.Code)
-	var guesses []protocol.Guess
+	var box protocol.Contents
+	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Box: th.box}, &box))
+	var guesses []protocol.Puts
 	for range 100 {
 		_, element := ppss.GenerateKey()
-		guesses = append(guesses, *protocol.NewGuess(cardKey, th.box, th.at, element))
+		guesses = append(guesses, protocol.Puts{Owner: box.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(cardKey, th.box, th.at, element)}})
 	}
 	v.turn(hostile)
 	if err := os.WriteFile(filepath.Join(hostile.Dir(), "guesses"), protocol.Encode(guesses), 0o600); err != nil {
@@ -266,6 +249,7 @@ func TestHostileServer(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(hostile.Dir(), "ordered")); err == nil {
 			return nil
 		}
+		v.start(hostile)
 		v.depose(honest)
 		return errors.New("not yet")
 	})
@@ -273,7 +257,7 @@ func TestHostileServer(t *testing.T) {
 	for _, s := range th.servers[:2] {
 		wg.Go(func() {
 			for i := range guesses {
-				th.send(t.Context(), s, &guesses[i])
+				th.send(t.Context(), s, &guesses[i].Guesses[0])
 			}
 		})
 	}
@@ -284,20 +268,19 @@ func TestHostileServer(t *testing.T) {
 		t.Errorf("the thief and one server got %d guesses, want 1 to 20", n)
 	}
 
-	// The key is gone, because the thief has used up the tries. The owner renews the password.
-	v.must(v.run("", "server", "remove", "--now", "Carla"))
+	// The key is gone, because the thief has used up the tries. The owner's laptop makes a new card, and renews the record.
+	v.remove("Carla")
 	v.servers = honest
-	v.eventually("the owner sets the password again", func() error {
-		_, err := v.client.Register(t.Context(), "right", key, true)
-		return err
-	})
-	card, err := v.client.NewCard(t.Context(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	v.card = card
+	r, err := v.client.Check(t.Context())
+	v.must("", err)
+	v.card = r.Password.Card
 	v.recovers("the removal of the hostile server")
-	if status := v.must(v.run("", "status")); !slices.Contains([]rune(status), '✓') {
-		t.Error(status)
+}
+
+// remove lets the first two friends remove another one.
+func (v *vault) remove(name string) {
+	v.t.Helper()
+	for _, c := range v.laptops[:2] {
+		v.must(c.Remove(v.t.Context(), name))
 	}
 }

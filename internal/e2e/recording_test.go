@@ -48,7 +48,7 @@ func TestRecording(t *testing.T) {
 		return s.Text()
 	}
 	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",
-		">", "2", "your own server:", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "[Y/n]", "n")
+		"(Enter: none):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "[Y/n]", "n")
 	_, card, _ := strings.Cut(said, "Your card:")
 	card, _, _ = strings.Cut(card, "\n")
 	screen.WriteString("\n")

@@ -12,8 +12,8 @@ import (
 func TestSystemdVault(t *testing.T) {
 	const unit = "coffer-vault.service"
 	b := boot(t)
-	up := func() string { return b.must("bash", "-c", `printf '127.0.0.1\nAnna\n' | coffer-vault up`) }
-	if out := up(); !strings.Contains(out, "✓ Ready. Within an hour, type this where coffer asks for it:\n\n    127.0.0.1   ") {
+	up := func() string { return b.must("coffer-vault", "up") }
+	if out := up(); !strings.Contains(out, "✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n    ") {
 		t.Errorf("coffer-vault up prints:\n%s", out)
 	}
 	if got := b.property(unit, "ActiveState") + " " + b.property(unit, "UnitFileState"); got != "active enabled" {
@@ -47,12 +47,11 @@ func TestSystemdVault(t *testing.T) {
 	b.must("bash", "-c", "cat /root/pin > "+pinFile)
 	lines := strings.Fields(up())
 	access := lines[len(lines)-2] + " " + lines[len(lines)-1]
-	if out := b.must("env", "HOME=/root", "bash", "-c", "coffer-vault new own <<<'"+access+"'"); !strings.Contains(out, `✓ "own" is running.`) {
-		t.Errorf("coffer-vault new prints:\n%s", out)
-	}
-	if out := up(); !strings.Contains(out, `belongs to the vault "own"`) {
-		t.Errorf("coffer-vault up prints:\n%s", out)
-	}
+	b.must("bash", "-c", "mkdir /root/files /root/disk && echo correct-horse-and-a-stapler >/root/password && "+
+		"coffer setup --yes --folder /root/files --target /root/disk --password-file /root/password --vault - <<<'"+access+"'")
+	eventually(t, "the server works", time.Minute, func() bool {
+		return strings.Contains(b.must("bash", "-c", "coffer-vault status || true"), "server works, and keeps 1 password")
+	})
 	pin := strings.TrimSpace(b.must("cat", "/var/lib/coffer-vault/pin"))
 	journal := b.must("journalctl", "--no-pager", "-o", "export")
 	for what, secret := range map[string]string{"the PIN": pin, "the code": access[len(access)-19:]} {

@@ -1,151 +1,298 @@
-// Package testvault runs a vault in the process of a test. The ledgers and the messages over TLS are real. The keys are
-// in memory instead of an HSM, and a list replaces Raft. Tests can switch servers off, and make them lie or lose
-// answers.
+// Package testvault runs a vault in the process of a test. The servers are real, with their ledgers, Raft and TLS. Tests
+// can stop them, move them, and make them lie or lose answers.
 package testvault
 
 import (
 	"context"
 	"crypto/ecdsa"
-	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"io"
-	"log"
 	"math/big"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"coffer/ppss"
-	"coffer/vault/ledger"
+	"coffer/vault/client"
+	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
 
-// Vault is a running vault.
+// Token keeps the keys of all servers. Tests that can use cgo set a SoftHSM token.
+var Token node.Token = InMemory{}
+
+// InMemory replaces the HSM. Its records contain the keys, without encryption.
+type InMemory struct{}
+
+// NewKey implements [node.Token].
+func (InMemory) NewKey(context.Context, []byte) (record []byte, public [33]byte, err error) {
+	key, public := ppss.GenerateKey()
+	return key[:], public, nil
+}
+
+// Evaluate implements [node.Token].
+func (InMemory) Evaluate(_ context.Context, _, record []byte, blinded [33]byte) ([33]byte, error) {
+	return ppss.Evaluate([32]byte(record), blinded)
+}
+
+// Names are the names of the friends, in the order of the list.
+var Names = []string{"Anna", "Ben", "Cleo", "Dora", "Emil"}
+
+// Vault is a running vault. Its friends have no passwords yet.
 type Vault struct {
-	Root    ed25519.PrivateKey
-	Servers []*Server // also replaced ones
+	Servers []*Server
+	Laptops []*client.Client
 
-	t         testing.TB
-	mu        sync.Mutex
-	log       []ledger.Ordered
-	manifests []protocol.SignedManifest
-	newest    *protocol.Manifest
+	t     testing.TB
+	ahead atomic.Int64 // of all clocks
 }
 
-// Server is one server of a [Vault].
-type Server struct {
-	*ledger.Ledger
-	Keys    *Keys
-	Listing protocol.Server
-	Code    protocol.Code // pairs the server with its first vault
-
-	Down atomic.Bool  // closes all connections
-	Mute atomic.Int32 // number of next requests that the server executes without an answer
-	Lies atomic.Bool  // the server evaluates with a wrong key, and claims to have newer parts of all boxes
-
-	Copies atomic.Pointer[Server] // the server asks this one for keys, and pretends that they are its own
-
-	vault atomic.Pointer[Vault]
-	http  *httptest.Server
-}
-
-// New starts a vault of n servers. Their operators are Anna, Ben, Carla ...
+// New starts a vault of n friends. n must not be 2.
 func New(t testing.TB, n int) *Vault {
-	_, root, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
+	t.Helper()
+	v := &Vault{t: t}
+	for i, name := range Names[:n] {
+		laptop, server := v.NewLaptop(), v.NewServer()
+		for _, friend := range v.Laptops {
+			if i == 2 && friend != v.Laptops[0] { // Ben is not in the list yet
+				break
+			}
+			v.Join(laptop, v.Line(friend, name))
+		}
+		v.Join(laptop, server.Line())
+		v.Laptops, v.Servers = append(v.Laptops, laptop), append(v.Servers, server)
+		if i >= 2 {
+			v.CheckAll()
+		}
 	}
-	v := &Vault{Root: root, t: t}
-	names := []string{"Anna", "Ben", "Carla", "Dora", "Emil", "Frida", "Gustav"}
-	var listed []protocol.Server
-	for _, name := range names[:n] {
-		s := NewServer(t, name)
-		v.Servers, listed = append(v.Servers, s), append(listed, s.Listing)
-	}
-	v.adopt(protocol.NewManifest("friends", listed, protocol.Public(root), protocol.Public(root)))
 	return v
 }
 
-func (v *Vault) adopt(m *protocol.Manifest) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.manifests, v.newest = append(v.manifests, *m.Sign(v.Root)), m
-	for _, s := range v.Servers {
-		s.vault.Store(v)
-	}
+// Now returns the time on all machines of the vault.
+func (v *Vault) Now() time.Time { return time.Now().Add(time.Duration(v.ahead.Load())) }
+
+// Wait moves all clocks ahead.
+func (v *Vault) Wait(d time.Duration) { v.ahead.Add(int64(d)) }
+
+// NewLaptop returns a machine with a new backup key, and without a vault.
+func (v *Vault) NewLaptop() *client.Client {
+	c := &client.Client{Path: filepath.Join(v.t.TempDir(), "vault"), Keys: make([][32]byte, 1), Now: v.Now}
+	rand.Read(c.Keys[0][:])
+	return c
 }
 
-// Replace signs a new manifest, in which a new server replaces the one at place. The old server still runs.
-func (v *Vault) Replace(place int, operator string) *Server {
-	next := *v.Manifest()
-	next.Number++
-	next.Servers = slices.Clone(next.Servers)
-	s := NewServer(v.t, operator)
-	v.Servers, next.Servers[place] = append(v.Servers, s), s.Listing
-	v.adopt(&next)
-	return s
-}
-
-// Manifest returns the newest manifest.
-func (v *Vault) Manifest() *protocol.Manifest {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.newest
-}
-
-func (v *Vault) Invite() string {
-	i, err := protocol.NewInvitation(v.Root, v.Manifest(), time.Now().AddDate(0, 1, 0))
+func (v *Vault) must(err error) {
+	v.t.Helper()
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	return i.Line(v.Servers[0].Listing.Address)
 }
 
-// NewServer starts a server that does not belong to a vault yet.
-func NewServer(t testing.TB, operator string) *Server {
-	s := &Server{Keys: newKeys(), Code: protocol.NewCode()}
-	var err error
-	if s.Ledger, err = ledger.Open(t.TempDir(), s.Keys); err != nil {
-		t.Fatal(err)
+// Join types a line on a laptop.
+func (v *Vault) Join(c *client.Client, line client.Card) *client.Joined {
+	v.t.Helper()
+	j, err := c.Join(v.t.Context(), line, Names[0], false)
+	v.must(err)
+	return j
+}
+
+// Line returns a friend's line for a person.
+func (v *Vault) Line(friend *client.Client, name string) client.Card {
+	v.t.Helper()
+	i, err := friend.Invite(v.t.Context(), name, func() (string, error) { return "", nil })
+	v.must(err)
+	return i.Line
+}
+
+// Invite returns Anna's line for a guest.
+func (v *Vault) Invite() string { return v.Line(v.Laptops[0], "Guest").String() }
+
+// CheckAll runs the hourly check on the laptops of all friends.
+func (v *Vault) CheckAll() {
+	v.t.Helper()
+	for _, c := range v.Laptops {
+		_, err := c.Check(v.t.Context())
+		v.must(err)
 	}
-	s.NoDelays = true // unless a test changes it
-	certificate := NewCertificate()
-	h := httptest.NewUnstartedServer(s)
-	h.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS13}
-	h.Config.ErrorLog = log.New(io.Discard, "", 0)
-	h.StartTLS()
-	s.Listing = protocol.Server{Operator: operator, Address: h.Listener.Addr().String(), Key: protocol.KeyHash(certificate.Leaf.RawSubjectPublicKeyInfo)}
-	s.http = h
-	t.Cleanup(func() {
-		h.Close()
-		s.Close()
+}
+
+// Replace stops the server of a friend for good, and lets him pair a new one.
+func (v *Vault) Replace(friend int) *Server {
+	v.t.Helper()
+	v.Servers[friend].Stop()
+	v.Servers[friend] = v.NewServer()
+	v.Join(v.Laptops[friend], v.Servers[friend].Line())
+	return v.Servers[friend]
+}
+
+// Server is one server. It keeps its port while it is stopped.
+type Server struct {
+	*node.Node
+	Dir string
+	ID  protocol.ServerID
+
+	Lies  atomic.Bool                                                            // it evaluates with a wrong key
+	Hangs atomic.Bool                                                            // while it is stopped, connections get no answer
+	Fault atomic.Pointer[func(http.ResponseWriter, *http.Request, http.Handler)] // handles requests; it may call the server
+
+	v           *Vault
+	certificate tls.Certificate
+	port        net.Listener
+	door        atomic.Pointer[door]
+	stop        func()
+}
+
+// NewServer starts a server that belongs to no vault yet. It has the clock of v.
+func (v *Vault) NewServer() *Server {
+	s := &Server{Dir: v.t.TempDir(), v: v, certificate: NewCertificate()}
+	s.ID = protocol.KeyHash(s.certificate.Leaf.RawSubjectPublicKeyInfo)
+	s.Move()
+	v.t.Cleanup(func() {
+		s.Stop()
+		s.port.Close()
 	})
 	return s
 }
 
-// Hang stops the server. Connections still succeed, but get no answer.
-func (s *Server) Hang(t testing.TB) {
-	s.http.Close()
-	l, err := net.Listen("tcp", s.Listing.Address)
-	if err != nil {
-		t.Fatal(err)
+// Move restarts the server at a new address.
+func (s *Server) Move() {
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	s.v.must(err)
+	if s.port != nil {
+		s.Stop()
+		s.port.Close()
 	}
-	t.Cleanup(func() { l.Close() })
+	s.port = port
+	go func() {
+		for {
+			conn, err := port.Accept()
+			if err != nil {
+				return
+			}
+			if d := s.door.Load(); d != nil && d.pass(conn) {
+				continue
+			}
+			if s.Hangs.Load() {
+				context.AfterFunc(s.v.t.Context(), func() { conn.Close() })
+			} else {
+				conn.Close()
+			}
+		}
+	}()
+	s.Start()
+}
+
+// Address returns the present address.
+func (s *Server) Address() string { return s.port.Addr().String() }
+
+// Line returns a new line for pairing.
+func (s *Server) Line() client.Card { return s.Pair() }
+
+// Start starts a server that is stopped.
+func (s *Server) Start() {
+	d := &door{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
+	n, err := node.New(node.Config{
+		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
+		Wrap: func(h http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if f := s.Fault.Load(); f != nil {
+					(*f)(w, r, h)
+				} else {
+					h.ServeHTTP(w, r)
+				}
+			})
+		},
+	})
+	s.v.must(err)
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- n.Run(ctx) }()
+	s.door.Store(d)
+	s.Node, s.stop = n, sync.OnceFunc(func() {
+		cancel()
+		if err := <-done; err != nil {
+			s.v.t.Errorf("a server has ended: %v", err)
+		}
+	})
+}
+
+// Stop stops the server, if it runs.
+func (s *Server) Stop() { s.stop() }
+
+// Mute makes the server carry out the next n requests for a path without an answer.
+func (s *Server) Mute(path string, n int32) {
+	var count atomic.Int32
+	f := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
+		if r.URL.Path != path || count.Add(1) > n {
+			h.ServeHTTP(w, r)
+			return
+		}
+		h.ServeHTTP(httptest.NewRecorder(), r)
+		panic(http.ErrAbortHandler)
+	}
+	s.Fault.Store(&f)
+}
+
+// LoseKeys deletes the keys of all boxes.
+func (s *Server) LoseKeys() { s.v.must(os.RemoveAll(filepath.Join(s.Dir, "keys"))) }
+
+type token struct {
+	node.Token
+	s *Server
+}
+
+func (t token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) ([33]byte, error) {
+	if t.s.Lies.Load() {
+		_, wrong := ppss.GenerateKey()
+		return wrong, nil
+	}
+	return t.Token.Evaluate(ctx, owner, record, blinded)
+}
+
+// door is the listener of one run of a server. Closing it leaves the port open.
+type door struct {
+	net.Listener
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (d *door) pass(conn net.Conn) bool {
+	select {
+	case d.conns <- conn:
+		return true
+	case <-d.closed:
+		return false
+	}
+}
+
+func (d *door) Accept() (net.Conn, error) {
+	select {
+	case conn := <-d.conns:
+		return conn, nil
+	case <-d.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (d *door) Close() error {
+	d.once.Do(func() { close(d.closed) })
+	return nil
 }
 
 // NewCertificate returns a certificate with a new key, which no authority has signed.
 func NewCertificate() tls.Certificate {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().AddDate(1, 0, 0)}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
 	var der []byte
 	if err == nil {
 		der, err = x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -155,182 +302,4 @@ func NewCertificate() tls.Certificate {
 		panic(err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
-}
-
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if s.Down.Load() {
-		panic(http.ErrAbortHandler)
-	}
-	mux := http.NewServeMux()
-	failed := func(err error) { panic(err) }
-	mux.Handle(protocol.PathRead, protocol.Handle(func(_ *http.Request, q *protocol.Read) (*protocol.Contents, error) { return s.Read(q) }, failed))
-	mux.Handle(protocol.PathPut, protocol.Handle(s.put, failed))
-	mux.Handle(protocol.PathKey, protocol.Handle(s.key, failed))
-	mux.Handle(protocol.PathGuess, protocol.Handle(s.guess, failed))
-	mux.Handle(protocol.PathManifests, protocol.Handle(s.readManifests, failed))
-	mux.Handle(protocol.PathPair, protocol.Handle(s.pair, failed))
-	answer := httptest.NewRecorder()
-	mux.ServeHTTP(answer, r)
-	if s.Mute.Add(-1) >= 0 {
-		panic(http.ErrAbortHandler)
-	}
-	w.WriteHeader(answer.Code)
-	w.Write(answer.Body.Bytes())
-}
-
-func (s *Server) put(_ *http.Request, p *protocol.Puts) (*protocol.State, error) {
-	accepted, err := s.Put(p)
-	if err != nil {
-		return nil, err
-	}
-	for _, part := range accepted {
-		if part.Kind != protocol.KindNote {
-			s.order(&protocol.Command{Put: &protocol.Put{Owner: p.Owner, Part: part}})
-		}
-	}
-	if err := s.Settle(context.Background()); err != nil {
-		return nil, err
-	}
-	state, err := s.State(p.Owner.BoxID())
-	if err == nil && s.Lies.Load() {
-		for kind := range state.Numbers {
-			state.Numbers[kind]++
-		}
-	}
-	return state, err
-}
-
-// order appends a command to the log, and applies the log on all servers of the newest manifest that are not down.
-func (s *Server) order(c *protocol.Command) {
-	v := s.vault.Load()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.log = append(v.log, ledger.Ordered{Index: uint64(len(v.log) + 1), Data: protocol.Encode(c)})
-	for _, s := range v.Servers {
-		if s.Down.Load() || v.newest.Find(s.Listing.Key) < 0 {
-			continue
-		}
-		if err := errors.Join(s.Apply(1, v.log), s.Settle(context.Background())); err != nil {
-			panic(err)
-		}
-	}
-}
-
-func (s *Server) key(r *http.Request, q *protocol.KeyRequest) (*protocol.KeyAnswer, error) {
-	if s.Lies.Load() {
-		return nil, &protocol.Refusal{Reason: protocol.Stale}
-	}
-	if other := s.Copies.Load(); other != nil {
-		return other.key(r, q)
-	}
-	if q.Server != s.Listing.Key {
-		return nil, &protocol.Refusal{Reason: protocol.Malformed}
-	}
-	v, id := s.vault.Load(), q.Owner.BoxID()
-	if !s.Knows(id) {
-		admission := q.Admission
-		if admission == nil || !admission.Verify(id, v.Manifest(), time.Now()) {
-			i := slices.IndexFunc(v.Servers, func(o *Server) bool { return !o.Down.Load() && o.Knows(id) })
-			if i < 0 {
-				return nil, &protocol.Refusal{Reason: protocol.Invite}
-			}
-			c, err := v.Servers[i].Read(&protocol.Read{Box: id})
-			if err != nil {
-				return nil, err
-			}
-			admission = &c.Admission
-		}
-		if err := s.Begin(id, admission); err != nil {
-			return nil, err
-		}
-	}
-	return s.MakeKey(r.Context(), q)
-}
-
-func (s *Server) guess(r *http.Request, g *protocol.Guess) (*protocol.Evaluation, error) {
-	if s.Accepts(g) && s.vault.Load().Manifest().Find(s.Listing.Key) >= 0 {
-		s.order(&protocol.Command{Guess: g})
-	}
-	e, err := s.Answer(r.Context(), g)
-	if err == nil && s.Lies.Load() {
-		_, e.Evaluated = ppss.GenerateKey()
-	}
-	return e, err
-}
-
-func (s *Server) readManifests(_ *http.Request, q *protocol.ReadManifests) (*protocol.Manifests, error) {
-	v := s.vault.Load()
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	i := slices.IndexFunc(v.manifests, func(m protocol.SignedManifest) bool { return m.Hash() == q.From })
-	if i < 0 {
-		return nil, &protocol.Refusal{Reason: protocol.Unknown}
-	}
-	return &protocol.Manifests{List: v.manifests[i:min(i+2, len(v.manifests))]}, nil
-}
-
-func (s *Server) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error) {
-	if q.Proof != protocol.PairingProof(s.Code, s.Listing.Key, false) {
-		return nil, &protocol.Refusal{Reason: protocol.Malformed}
-	}
-	if q.Manifest != nil {
-		m, err := q.Manifest.First()
-		if err != nil {
-			return nil, err
-		}
-		first := &Vault{Servers: []*Server{s}, newest: m, manifests: []protocol.SignedManifest{*q.Manifest}}
-		if !s.vault.CompareAndSwap(nil, first) && s.vault.Load().newest.Hash() != m.Hash() {
-			return nil, &protocol.Refusal{Reason: protocol.Malformed}
-		}
-	}
-	return &protocol.Paired{Proof: protocol.PairingProof(s.Code, s.Listing.Key, true), Server: s.Listing}, nil
-}
-
-// Keys are a server's keys, in memory.
-type Keys struct {
-	mu      sync.Mutex
-	boxes   map[protocol.BoxID][]ledger.Key
-	scalars map[protocol.Element][32]byte
-}
-
-func newKeys() *Keys {
-	return &Keys{boxes: make(map[protocol.BoxID][]ledger.Key), scalars: make(map[protocol.Element][32]byte)}
-}
-
-func (k *Keys) List(box protocol.BoxID) ([]ledger.Key, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return slices.Clone(k.boxes[box]), nil
-}
-
-func (k *Keys) Make(_ context.Context, box protocol.BoxID, number uint64, e protocol.Element) (ledger.Key, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	scalar, public := ppss.GenerateKey()
-	k.scalars[public] = scalar
-	key := ledger.Key{Number: number, Public: public, Element: e}
-	k.boxes[box] = append(k.boxes[box], key)
-	return key, nil
-}
-
-func (k *Keys) Evaluate(_ context.Context, _ protocol.BoxID, key ledger.Key, e protocol.Element) (protocol.Element, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return ppss.Evaluate(k.scalars[key.Public], e)
-}
-
-func (k *Keys) Destroy(box protocol.BoxID, key ledger.Key) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.scalars, key.Public)
-	k.boxes[box] = slices.DeleteFunc(k.boxes[box], func(o ledger.Key) bool { return o.Public == key.Public })
-	return nil
-}
-
-// Lose forgets all keys, as a broken HSM does.
-func (k *Keys) Lose() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	clear(k.boxes)
-	clear(k.scalars)
 }

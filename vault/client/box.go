@@ -2,150 +2,150 @@ package client
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"coffer/vault/protocol"
 )
 
-// box combines the servers' answers about a box. It has the version of each part with the highest number.
+// box is all that a machine has learnt about a box. It keeps this for ever, and sends it to each server that lacks it.
+// So a new or restored server knows all guesses, and brings no old password back.
 type box struct {
-	owner   protocol.PublicKey
-	numbers protocol.Numbers
-	parts   [protocol.Kinds]protocol.Part
-	states  map[[32]byte]protocol.State // by server
-	missing []protocol.Server           // servers that did not answer
-	cause   error                       // the last error
+	_        struct{} `cbor:",toarray"`
+	Owner    protocol.PublicKey
+	Parts    [protocol.Kinds]protocol.Part // the newest ones
+	Guesses  []protocol.Guess              // signed by the present card, in the present round; at most ten
+	Password []byte                        // a sealed [stretched]; nil: this machine does not know the password
+	Renewed  int64                         // when this machine last renewed the record by itself, in Unix time
+	Replaced int64                         // when it last replaced the card by itself
+	Unseen   bool                          // the owner has not seen this card yet
+
+	states map[protocol.ServerID]protocol.State // of the servers that have answered
+	cause  error                                // the last error
 }
 
-// add adds the answer of a server. It ignores parts that the owner has not signed.
-func (b *box) add(server [32]byte, c *protocol.Contents) {
-	for _, p := range c.Parts {
-		if p.Kind < protocol.Kinds && p.Number > b.numbers[p.Kind] && p.Verify(b.owner) {
-			b.parts[p.Kind], b.numbers[p.Kind] = p, p.Number
-		}
+func (b *box) numbers() (n protocol.Numbers) {
+	for kind, p := range b.Parts {
+		n[kind] = p.Number
 	}
-	b.states[server] = c.State
+	return n
 }
 
-// read asks servers for a box, and sends each server the parts that it lacks. first contains parts that the caller
-// already has.
-func read(ctx context.Context, servers []protocol.Server, owner protocol.PublicKey, first ...protocol.Part) *box {
-	b := &box{owner: owner, states: make(map[[32]byte]protocol.State)}
-	b.add([32]byte{}, &protocol.Contents{Owner: owner, Parts: first})
-	clear(b.states)
-	for a := range askAll(ctx, servers, func(ctx context.Context, s protocol.Server) (*protocol.Contents, error) {
-		var c protocol.Contents
-		return &c, call(ctx, s, protocol.PathRead, &protocol.Read{Box: owner.BoxID()}, &c)
-	}) {
-		var refusal *protocol.Refusal
-		switch {
-		case a.err == nil:
-			b.add(a.server.Key, a.value)
-		case !errors.As(a.err, &refusal) || refusal.Reason != protocol.Unknown:
-			b.missing, b.cause = append(b.missing, a.server), a.err
+// add keeps the parts and guesses that are new, and that the owner or the card has signed.
+func (b *box) add(parts []protocol.Part, guesses []protocol.Guess) {
+	for _, p := range parts {
+		if p.Kind < protocol.Kinds && p.Number > b.Parts[p.Kind].Number && p.Verify(b.Owner) {
+			b.Parts[p.Kind] = p
 		}
 	}
-	b.share(ctx, servers)
-	return b
-}
-
-// share sends each server the parts that it lacks.
-func (b *box) share(ctx context.Context, servers []protocol.Server) {
-	lacking := slices.DeleteFunc(slices.Clone(servers), func(s protocol.Server) bool {
-		state, known := b.states[s.Key]
-		return !known || len(b.newer(state.Numbers)) == 0
-	})
-	b.put(ctx, lacking, nil)
-}
-
-// newer returns the parts of the box that are newer than these numbers.
-func (b *box) newer(than protocol.Numbers) (parts []protocol.Part) {
-	for kind, p := range b.parts {
-		if p.Number > than[kind] {
-			parts = append(parts, p)
+	at := b.numbers().At()
+	b.Guesses = slices.DeleteFunc(slices.Clone(b.Guesses), func(g protocol.Guess) bool { return !g.At.Counts(at) })
+	card, err := b.Parts[protocol.KindCard].Card()
+	for _, g := range guesses {
+		if err == nil && !b.spent() && g.Box == b.Owner.BoxID() && g.At.Counts(at) && !contains(b.Guesses, g) && g.Verify(card.Key) {
+			b.Guesses = append(b.Guesses, g)
 		}
-	}
-	return parts
-}
-
-// put sends these parts to the servers. If parts is nil, each server gets the parts that it lacks. put returns the
-// servers that have all of these parts now, and updates b.states.
-func (b *box) put(ctx context.Context, servers []protocol.Server, parts []protocol.Part) (have []protocol.Server) {
-	before := make(map[[32]byte]protocol.Numbers) // copied, because the requests run while b.states changes
-	for key, state := range b.states {
-		before[key] = state.Numbers
-	}
-	all := b.parts
-	for a := range askAll(ctx, servers, func(ctx context.Context, s protocol.Server) (*protocol.State, error) {
-		p := &protocol.Puts{Owner: b.owner, Parts: parts}
-		if parts == nil {
-			p.Parts = (&box{parts: all}).newer(before[s.Key])
-		}
-		var state protocol.State
-		return &state, call(ctx, s, protocol.PathPut, p, &state)
-	}) {
-		if a.err != nil {
-			b.cause = a.err
-			continue
-		}
-		b.states[a.server.Key] = *a.value
-		if !slices.ContainsFunc(parts, func(p protocol.Part) bool { return a.value.Numbers[p.Kind] != p.Number }) {
-			have = append(have, a.server)
-		}
-	}
-	return have
-}
-
-// counted returns how many guesses are used. It ignores guesses that fewer than t servers report, because some servers
-// may lie.
-func (b *box) counted(t int) int {
-	var counts []int
-	for _, s := range b.states {
-		if s.Numbers.At() == b.numbers.At() {
-			counts = append(counts, len(s.Guesses))
-		}
-	}
-	slices.Sort(counts)
-	if len(counts) < t {
-		return 0
-	}
-	return min(counts[len(counts)-t], protocol.Budget)
-}
-
-// count records that a server has counted a guess.
-func (b *box) count(server [32]byte, e protocol.Element) {
-	if s := b.states[server]; !slices.Contains(s.Guesses, e) {
-		s.Guesses = append(slices.Clip(s.Guesses), e)
-		b.states[server] = s
 	}
 }
 
-// guesses returns all guesses that at least one server has counted.
-func (b *box) guesses() map[protocol.Element]bool {
-	all := make(map[protocol.Element]bool)
-	for _, s := range b.states {
-		for _, e := range s.Guesses {
-			all[e] = true
-		}
-	}
-	return all
+func contains(all []protocol.Guess, g protocol.Guess) bool {
+	return slices.ContainsFunc(all, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
+
+// spent reports whether the card has signed ten guesses.
+func (b *box) spent() bool { return len(b.Guesses) >= protocol.Budget }
 
 // record returns the record of the box, or nil.
 func (b *box) record() *protocol.Record {
-	if r, err := b.parts[protocol.KindRecord].Record(); err == nil {
+	if r, err := b.Parts[protocol.KindRecord].Record(); err == nil {
 		return r
 	}
 	return nil
 }
 
-// have returns how many servers have these parts, or newer ones.
-func (b *box) have(parts []protocol.Part) (n int) {
-	for _, state := range b.states {
-		if !slices.ContainsFunc(parts, func(p protocol.Part) bool { return state.Numbers[p.Kind] < p.Number }) {
-			n++
+// lacking returns what a server lacks.
+func (b *box) lacking(state protocol.State) *protocol.Puts {
+	p := &protocol.Puts{Owner: b.Owner}
+	for kind, part := range b.Parts {
+		if part.Number > state.Numbers[kind] {
+			p.Parts = append(p.Parts, part)
 		}
 	}
-	return n
+	full := len(state.Guesses) >= protocol.Budget && state.Numbers.At().Counts(b.numbers().At())
+	for _, g := range b.Guesses {
+		if !full && !contains(state.Guesses, g) {
+			p.Guesses = append(p.Guesses, g)
+		}
+	}
+	return p
+}
+
+// sync reads the box from all servers, and sends each server what it lacks.
+func (s *session) sync(ctx context.Context) error {
+	b := s.box
+	b.states = make(map[protocol.ServerID]protocol.State)
+	for a := range askAll(s.servers(), func(to server) (*protocol.Contents, error) {
+		c := new(protocol.Contents)
+		return c, to.Call(ctx, protocol.PathRead, &protocol.Read{Box: b.Owner.BoxID()}, c)
+	}) {
+		if a.err != nil && reason(a.err) != protocol.Unknown {
+			b.cause = a.err
+			continue
+		}
+		b.add(a.value.Parts, a.value.State.Guesses)
+		b.states[a.ID] = a.value.State
+	}
+	return s.send(ctx)
+}
+
+// send adds parts to the box, saves it, and sends each server what it lacks, in one request. Only the owner can send
+// guesses.
+func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
+	b := s.box
+	if b.add(parts, nil); len(parts) > 0 {
+		if err := s.save(); err != nil {
+			return err
+		}
+	}
+	var to []server
+	puts := make(map[protocol.ServerID]*protocol.Puts)
+	for _, o := range s.servers() {
+		state, answers := b.states[o.ID]
+		p := b.lacking(state)
+		if s.Keys == nil {
+			p.Guesses = nil
+		} else if len(p.Guesses) > 0 {
+			p.Sign(s.owner())
+		}
+		if answers && len(p.Parts)+len(p.Guesses) > 0 {
+			to, puts[o.ID] = append(to, o), p
+		}
+	}
+	for a := range askAll(to, func(to server) (*protocol.State, error) {
+		state := new(protocol.State)
+		return state, to.Call(ctx, protocol.PathPut, puts[to.ID], state)
+	}) {
+		if a.err != nil {
+			b.cause = a.err
+		} else {
+			b.states[a.ID] = *a.value
+		}
+	}
+	return nil
+}
+
+// informed returns the servers that say that they have all parts and guesses.
+func (s *session) informed() []server {
+	return slices.DeleteFunc(s.servers(), func(o server) bool {
+		state, answers := s.box.states[o.ID]
+		p := s.box.lacking(state)
+		return !answers || len(p.Parts)+len(p.Guesses) > 0
+	})
+}
+
+// working returns the servers that say that they can return their part of the key.
+func (s *session) working(r *protocol.Record) []server {
+	return slices.DeleteFunc(s.servers(), func(o server) bool {
+		state := s.box.states[o.ID]
+		return r.Place(o.ID) < 0 || !state.Key || state.Numbers[protocol.KindRecord] != s.box.Parts[protocol.KindRecord].Number
+	})
 }

@@ -2,110 +2,205 @@ package client
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"time"
 
 	"coffer/vault/protocol"
 )
 
-// Report is the state of a box.
+// Report is the state of the vault, and of this person's password.
 type Report struct {
-	Vault   string
-	Left    int // remaining tries
-	Needed  int // how many servers are needed to return the key
-	Servers []ServerReport
-	// Renew means that the password stops working when one more server fails, although other servers of the vault are
-	// up. Ask for the password and call [Client.Register], so that these servers help, too.
-	Renew bool
+	Friends   []Friend
+	Threshold int // how many of their servers a new record needs
+	Lines     []Line
+	Removals  []Removal // that other friends want, and this person has not agreed to
+
+	Name     string   // of this person; "": no present friend has invited him
+	Listed   bool     // he is in the list
+	Server   string   // address of his server; "": he has none
+	Backers  []string // if he has a server, but is not listed: the friends whose lines count for him
+	Password *Password
 }
 
-// ServerReport is the state of one server that the box's record names.
-type ServerReport struct {
-	Name    string // of the person who runs it
-	Answers bool
-	Key     bool // it can return its part of the key
+// Friend is a person in the list. Everything about his server is what this server says about itself.
+type Friend struct {
+	Name        string
+	Address     string
+	Silent      time.Time // since when the server has not answered this machine; zero: it answers
+	Key         bool      // the server can return its part of the key
+	Full        bool      // its disk is full
+	WrongDate   bool      // it takes no part in the log
+	Unreached   bool      // the other servers cannot reach it
+	Unconnected bool      // it has no leader, so it counts no guesses
 }
 
-// Working returns how many servers can return their part of the key now.
-func (r *Report) Working() (n int) {
-	for _, s := range r.Servers {
-		if s.Key {
-			n++
+// Line is this person's newest line for somebody who is not in the list.
+type Line struct {
+	Name   string
+	End    time.Time
+	Users  int  // how many keys have used it; more than one means that it was stolen
+	Server bool // its user has a server
+}
+
+// Removal says that a friend wants to remove another one.
+type Removal struct{ By, Name string }
+
+// Password is the state of a box.
+type Password struct {
+	Card    Card
+	NewCard bool // all tries were used up, so this machine has made a card that the owner has not seen yet
+	Guesses int  // that the card has signed, at most ten. If the owner did not make them, a thief has the card
+	Needed  int  // how many servers are needed to return the key
+	Working int  // how many can return their part now
+	// Renewal is why the record was not renewed, although it should be: for example [ErrUnknownPassword] or [ErrFewer].
+	Renewal error
+}
+
+// ErrFewer means that after a renewal, fewer friends together could guess the password. [Client.Renew] agrees to this.
+var ErrFewer = errors.New("there are fewer friends now, so fewer of them together could guess your password")
+
+const (
+	renewEvery   = 24 * time.Hour
+	replaceEvery = 365 * 24 * time.Hour // a thief who reads each new card gets ten more guesses with each
+)
+
+// within reports whether a Unix time is less than d ago. A time in the future comes from a wrong clock, and does not
+// count.
+func (s *session) within(d time.Duration, unix int64) bool {
+	age := s.now().Sub(time.Unix(unix, 0))
+	return age < d && age > -24*time.Hour
+}
+
+// Check looks after the vault and the password, and returns their state. It signs the changes of the list that this
+// person has made, sends servers what they lack, replaces a card whose tries are used up, and renews the record. Call it
+// every hour. Servers that do not answer are no error.
+func (c *Client) Check(ctx context.Context) (r *Report, err error) {
+	err = c.do(ctx, func(s *session) error {
+		b := s.box
+		var renewal error
+		if s.reachable("") == nil {
+			if b.spent() && !s.within(replaceEvery, b.Replaced) {
+				b.Replaced, b.Unseen = s.now().Unix(), true
+				if err := s.send(ctx, s.nextCard()); err != nil {
+					return err
+				}
+			}
+			renewal = s.renew(ctx, false)
+			s.leave(ctx)
 		}
-	}
-	return n
+		r = s.report(renewal)
+		return nil
+	})
+	return r, err
 }
 
-// Guesses returns how many tries are used. If the owner did not make them, a thief has the card.
-func (r *Report) Guesses() int { return protocol.Budget - r.Left }
-
-// Check returns the state of the box. It also finishes interrupted changes, sends servers the parts that they lack, and
-// looks for new manifests. Call it once a day, and when the machine starts.
-func (c *Client) Check(ctx context.Context, key [32]byte) (*Report, error) {
-	m := c.follow(ctx)
-	owner := protocol.Public(protocol.OwnerKey(key, m.Vault))
-	b := c.read(ctx, m, owner)
-	if len(b.states) < m.Threshold() {
-		return nil, b.unreachable(m, "The password works again when they are back.")
-	}
-	if p := c.pending(owner); len(p) > 0 && b.have(p) >= m.Threshold() {
-		if err := c.setPending(owner, nil); err != nil {
-			return nil, err
+// Renew renews the record now if that helps, even if fewer friends together can then guess the password.
+func (c *Client) Renew(ctx context.Context) error {
+	return c.do(ctx, func(s *session) error {
+		if err := s.reachable("Nothing has changed."); err != nil {
+			return err
 		}
+		return s.renew(ctx, true)
+	})
+}
+
+// renew makes a new record for the same password, if more servers can then return the key, or if the record names a
+// server that no friend has any more. A renewal gives a thief no new guesses.
+//
+// More servers than the threshold must take part, or all. So a hostile friend with the old disk of another friend cannot
+// mislead a laptop that has slept for a year.
+func (s *session) renew(ctx context.Context, agreed bool) error {
+	b, list, old := s.box, s.Vault.List(), s.box.record()
+	working, possible := len(s.working(old)), min(len(s.informed()), list.Shares())
+	switch {
+	case possible < min(list.Shares(), list.Threshold()+1), possible <= working && len(s.remaining(old)) == len(old.Shares):
+		return nil
+	case b.password(s.Keys[0]) == nil:
+		return ErrUnknownPassword
+	case agreed:
+	case list.Threshold() < old.List.Threshold():
+		return ErrFewer
+	case s.within(renewEvery, b.Renewed) && working >= old.List.Threshold():
+		return nil
 	}
-	r := &Report{Vault: m.Name, Left: protocol.Budget - b.counted(m.Threshold()), Needed: m.Threshold()}
-	record := b.record()
-	if record == nil {
-		return nil, ErrNone
-	}
-	if len(c.pending(owner)) == 0 {
-		c.leave(ctx, key)
-	}
-	named, err := recordManifest(ctx, m, record)
+	record, err := s.prepare(ctx, b.password(s.Keys[0]), protocol.RenewedNumber(b.numbers()[protocol.KindRecord]), false)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	r.Needed = named.Threshold()
-	for _, share := range record.Shares {
-		s := named.Servers[share.Server]
-		state, answers := b.states[s.Key]
-		r.Servers = append(r.Servers, ServerReport{Name: name(s), Answers: answers, Key: state.Key})
-	}
-	up := len(m.Servers) - len(b.missing)
-	r.Renew = r.Working() < min(len(named.Servers), r.Needed+1) && up > r.Working()
-	return r, nil
+	b.Renewed = s.now().Unix()
+	return s.change(ctx, record)
 }
 
-// recordManifest returns the manifest that the record names: m, or an older one.
-func recordManifest(ctx context.Context, m *protocol.Manifest, r *protocol.Record) (named *protocol.Manifest, err error) {
-	if r.Manifest == m.Hash() {
-		return m, nil
-	}
-	chain, err := anyManifests(ctx, m.Servers, r.Manifest)
-	if err != nil {
-		return nil, err
-	}
-	return chain[0].Manifest, nil
-}
-
-// anyManifests returns the answer of the first server that knows the manifest.
-func anyManifests(ctx context.Context, servers []protocol.Server, hash [32]byte) (chain []verified, err error) {
-	for _, s := range servers {
-		if chain, err = manifests(ctx, s, hash); err == nil {
-			break
+// remaining returns the friends whose servers the record names. Other servers of the record count no guesses any more.
+func (s *session) remaining(r *protocol.Record) (all []string) {
+	for _, m := range s.Vault.Members() {
+		if r.Place(m.Server) >= 0 {
+			all = append(all, m.Name)
 		}
 	}
-	return chain, err
+	return all
 }
 
-// unreachable returns the error for too few answers.
-func (b *box) unreachable(m *protocol.Manifest, effect string) error {
-	if len(b.missing) == 0 {
-		return ErrNone
+func (s *session) report(renewal error) *Report {
+	v, list, me := s.Vault, s.Vault.List(), protocol.Public(s.self())
+	r := &Report{Threshold: list.Threshold(), Name: v.Name(me), Listed: list.Has(me)}
+	var working []server
+	if s.box != nil && s.box.record() != nil {
+		b, record := s.box, s.box.record()
+		working = s.working(record)
+		r.Password = &Password{Card: s.card(), NewCard: b.Unseen, Guesses: len(b.Guesses), Needed: record.List.Threshold(), Working: len(working), Renewal: renewal}
 	}
-	var have []protocol.Server
-	for _, s := range m.Servers {
-		if _, ok := b.states[s.Key]; ok {
-			have = append(have, s)
+	silent := make(map[protocol.PublicKey]int64)
+	for _, f := range list.Friends {
+		id, _ := v.Server(f.Key, s.now())
+		o := Friend{Name: f.Name, Address: v.Reached(f.Key), Key: slices.ContainsFunc(working, func(w server) bool { return w.Key == f.Key })}
+		if p := s.peers[id]; p != nil {
+			o.Full, o.Unreached, o.Unconnected = p.Status.Full, p.Status.Unreached, !p.Status.Leader
+			o.WrongDate = s.now().Sub(time.Unix(p.Status.Time, 0)).Abs() > time.Hour
+		} else {
+			if silent[f.Key] = s.Silent[f.Key]; silent[f.Key] == 0 {
+				silent[f.Key] = s.now().Unix()
+			}
+			o.Silent = time.Unix(silent[f.Key], 0)
+		}
+		r.Friends = append(r.Friends, o)
+	}
+	s.Silent = silent
+	if r.Server = v.Reached(me); r.Server != "" && !r.Listed {
+		for _, f := range v.Backers(me) {
+			r.Backers = append(r.Backers, f.Name)
 		}
 	}
-	return unreachable(m, have, effect, b.cause)
+	if r.Listed {
+		r.addWords(s, me)
+	}
+	return r
+}
+
+// addWords adds the lines of this friend, and the removals of the others.
+func (r *Report) addWords(s *session, me protocol.PublicKey) {
+	v, list := s.Vault, s.Vault.List()
+	removes := func(i protocol.Invitation) bool { return i.Removes() && list.Has(i.List.Named(i.Name)) }
+	mine := v.Words(me)
+	for _, i := range mine {
+		users, open := v.Users(i.Line)
+		if !open || slices.ContainsFunc(users, list.Has) || len(users) == 0 && s.now().After(i.End()) {
+			continue
+		}
+		l := Line{Name: i.Name, End: i.End(), Users: len(users)}
+		if len(users) == 1 {
+			id, _ := v.Server(users[0], s.now())
+			l.Server = id != protocol.ServerID{}
+		}
+		r.Lines = append(r.Lines, l)
+	}
+	for _, f := range list.Friends {
+		for _, i := range v.Words(f.Key) {
+			answered := slices.ContainsFunc(mine, func(o protocol.Invitation) bool { return o.Name == i.Name && (removes(o) || o.Number > i.Number) })
+			if removes(i) && !answered && i.Name != r.Name {
+				r.Removals = append(r.Removals, Removal{f.Name, i.Name})
+			}
+		}
+	}
 }

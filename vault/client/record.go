@@ -4,7 +4,6 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -13,13 +12,40 @@ import (
 	"coffer/vault/protocol"
 )
 
-// secret returns a password, stretched and blinded for one record. ppss/PPSS.md explains the names.
-func secret(m *protocol.Manifest, box protocol.BoxID, number uint64, r *protocol.Record, password string) (*ppss.Blinded, error) {
-	stretched, err := ppss.Stretch(password, r.Salt[:], m.Vault[:], box[:], r.Argon())
-	if err != nil {
-		return nil, err
+// stretched is the Argon2id hash of a password. With it, a machine can renew the record without asking. It opens nothing
+// in another vault or box.
+type stretched struct {
+	_    struct{} `cbor:",toarray"`
+	Salt [16]byte
+	Cost ppss.Argon
+	Hash [32]byte
+}
+
+func stretch(password string, salt [16]byte, cost ppss.Argon, vault protocol.VaultID, box protocol.BoxID) (*stretched, error) {
+	hash, err := ppss.Stretch(password, salt[:], vault[:], box[:], cost)
+	return &stretched{Salt: salt, Cost: cost, Hash: hash}, err
+}
+
+// blind returns the password for one record. ppss/PPSS.md explains the names.
+func (p *stretched) blind(vault protocol.VaultID, box protocol.BoxID, number uint64) (*ppss.Blinded, error) {
+	return ppss.Blind(ppss.Input(vault[:], box[:], epoch(number), p.Hash))
+}
+
+const passwordLabel = "coffer vault password"
+
+func (b *box) remember(key [32]byte, p *stretched) {
+	b.Password = newCipher(key, passwordLabel).Seal(nil, nil, protocol.Encode(p), b.Owner[:])
+}
+
+// password returns nil unless this machine knows the password of the present record. So a laptop from a drawer never
+// brings an old password back.
+func (b *box) password(key [32]byte) *stretched {
+	var p stretched
+	plain, err := newCipher(key, passwordLabel).Open(nil, nil, b.Password, b.Owner[:])
+	if r := b.record(); err != nil || protocol.DecodeOwn(plain, &p) != nil || r == nil || r.Salt != p.Salt {
+		return nil
 	}
-	return ppss.Blind(ppss.Input(m.Vault[:], box[:], epoch(number), stretched))
+	return &p
 }
 
 func epoch(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }
@@ -34,20 +60,13 @@ func header(box protocol.BoxID, number uint64, r *protocol.Record) []byte {
 	return append(append(box[:], epoch(number)...), protocol.Encode(&bare)...)
 }
 
-// newRecord returns a record for the manifest, still without shares.
-func newRecord(m *protocol.Manifest, cost ppss.Argon) *protocol.Record {
-	r := &protocol.Record{Manifest: m.Hash(), Time: cost.Time, Memory: cost.Memory, Threads: cost.Threads}
-	rand.Read(r.Salt[:])
-	return r
-}
-
 // deal shares the key among the servers of the record. rhos are their evaluations of the password.
-func deal(m *protocol.Manifest, box protocol.BoxID, number uint64, r *protocol.Record, key [32]byte, rhos [][32]byte) error {
-	nodes := make([]ppss.Node, len(rhos))
-	for i, s := range r.Shares {
-		nodes[i] = ppss.Node{ID: m.Servers[s.Server].Key[:], Rho: rhos[i]}
+func deal(box protocol.BoxID, number uint64, r *protocol.Record, key [32]byte, rhos map[protocol.ServerID][32]byte) error {
+	var nodes []ppss.Node
+	for _, s := range r.Shares {
+		nodes = append(nodes, ppss.Node{ID: s.Server[:], Rho: rhos[s.Server]})
 	}
-	d, err := ppss.Deal(header(box, number, r), epoch(number), key, m.Threshold(), nodes)
+	d, err := ppss.Deal(header(box, number, r), epoch(number), key, r.List.Threshold(), nodes)
 	if err != nil {
 		return err
 	}
@@ -58,60 +77,53 @@ func deal(m *protocol.Manifest, box protocol.BoxID, number uint64, r *protocol.R
 	return nil
 }
 
-// open returns the key if enough servers have evaluated the right password. The threshold comes from the manifest,
-// because a false record could name a threshold that lets many passwords open it.
-func open(m *protocol.Manifest, box protocol.BoxID, number uint64, r *protocol.Record, rhos map[int][32]byte) (key [32]byte, err error) {
+// open returns the key if enough servers have evaluated the right password. In a valid record, the threshold is a
+// majority of the shares. So even a false record can test only one password.
+func open(box protocol.BoxID, number uint64, r *protocol.Record, rhos map[protocol.ServerID][32]byte) (key [32]byte, err error) {
 	var answers []ppss.Answer
 	for i, s := range r.Shares {
-		if rho, ok := rhos[i]; ok {
-			answers = append(answers, ppss.Answer{Index: i, ID: m.Servers[s.Server].Key[:], Masked: s.Masked, Rho: rho})
+		if rho, ok := rhos[s.Server]; ok {
+			answers = append(answers, ppss.Answer{Index: i, ID: s.Server[:], Masked: s.Masked, Rho: rho})
 		}
 	}
-	return ppss.Recover(header(box, number, r), epoch(number), r.Envelope, len(r.Shares), m.Threshold(), answers)
+	return ppss.Recover(header(box, number, r), epoch(number), r.Envelope, len(r.Shares), r.List.Threshold(), answers)
 }
 
-// note is the content of a [protocol.KindNote], before it is sealed.
-type note struct {
-	_       struct{} `cbor:",toarray"`
-	Root    []byte   // seed of the root key, if coffer formed the vault
-	Content []byte
-}
-
-// maxNote is the longest encoded note.
-const maxNote = protocol.NoteSize - 12 - 16 - 2
+const (
+	noteLabel = "coffer vault note"
+	maxNote   = protocol.NoteSize - 12 - 16 - 2
+)
 
 // ErrNote means that the content is too long for a note.
 var ErrNote = errors.New("the list of targets is too long for the vault")
 
-// sealNote encrypts a note with AES-256-GCM. Each sealed note has the same size.
-func sealNote(key [32]byte, n *note) ([]byte, error) {
-	b := protocol.Encode(n)
-	if len(b) > maxNote {
+// sealNote encrypts a note. Each sealed note has the same size.
+func sealNote(key [32]byte, content []byte) ([]byte, error) {
+	if len(content) > maxNote {
 		return nil, ErrNote
 	}
 	plain := make([]byte, 2+maxNote)
-	binary.BigEndian.PutUint16(plain, uint16(len(b)))
-	copy(plain[2:], b)
-	return noteCipher(key).Seal(nil, nil, plain, nil), nil
+	binary.BigEndian.PutUint16(plain, uint16(len(content)))
+	copy(plain[2:], content)
+	return newCipher(key, noteLabel).Seal(nil, nil, plain, nil), nil
 }
 
-// openNote returns the note of a box, which is empty if the box has none.
-func (b *box) openNote(key [32]byte) (*note, error) {
-	var n note
-	sealed := b.parts[protocol.KindNote].Body
+// note returns the content of the note, or nil.
+func (b *box) note(key [32]byte) ([]byte, error) {
+	sealed := b.Parts[protocol.KindNote].Body
 	if len(sealed) == 0 {
-		return &n, nil
+		return nil, nil
 	}
-	plain, err := noteCipher(key).Open(nil, nil, sealed, nil)
+	plain, err := newCipher(key, noteLabel).Open(nil, nil, sealed, nil)
 	if err != nil {
-		return &n, errors.New("the note in the vault does not open with this key")
+		return nil, errors.New("the note in the vault does not open with this key")
 	}
-	size := min(int(binary.BigEndian.Uint16(plain)), maxNote)
-	return &n, protocol.Decode(plain[2:][:size], &n)
+	return plain[2:][:min(int(binary.BigEndian.Uint16(plain)), maxNote)], nil
 }
 
-func noteCipher(key [32]byte) cipher.AEAD {
-	k, err := hkdf.Key(sha256.New, key[:], nil, "coffer vault note", 32)
+// newCipher returns AES-256-GCM, with a key derived from the backup key.
+func newCipher(key [32]byte, label string) cipher.AEAD {
+	k, err := hkdf.Key(sha256.New, key[:], nil, label, 32)
 	if err == nil {
 		var block cipher.Block
 		if block, err = aes.NewCipher(k); err == nil {

@@ -1,13 +1,13 @@
 package client
 
 import (
+	"bytes"
 	"context"
-	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"coffer/ppss"
 	"coffer/vault/protocol"
@@ -19,262 +19,249 @@ var Cost = ppss.DefaultArgon
 // Registration is the result of setting a new password.
 type Registration struct {
 	Card Card // recovery needs the card and the password
-	// Missing are the people whose servers do not protect the new password. Recovery works without them.
+	// Missing are the people whose servers do not have the new password. They may still know the old one, until
+	// [Client.Check] reaches them.
 	Missing []string
-	// Old are the people whose servers still accept the old password. [Client.Check] sends them the new record.
-	Old []string
 }
 
-// Register sets a new password for the backup key. It gives the box ten new tries.
+// Register sets a new password for the backup key. It gives the box ten new tries. If all tries were used up, it also
+// makes a new card.
 //
 // Unless noSpare is set, Register fails if the new password would stop working when one more server fails. Then the old
 // password remains. After any other error, the new password may work already, or after the next [Client.Check].
-func (c *Client) Register(ctx context.Context, password string, key [32]byte, noSpare bool) (*Registration, error) {
-	m := c.follow(ctx)
-	owner := protocol.OwnerKey(key, m.Vault)
-	b := c.read(ctx, m, protocol.Public(owner))
-	number := protocol.NextNumber(time.Now(), b.numbers[protocol.KindRecord])
-	record, missing, err := prepare(ctx, m, owner, number, password, key, noSpare, c.invitation(m))
-	if err != nil {
-		return nil, err
-	}
-	parts := []protocol.Part{protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record))}
-	card := b.numbers[protocol.KindCard]
-	if card == 0 {
-		card = 1
-		parts = append(parts, protocol.NewCardPart(owner, protocol.CardKey(protocol.CardCode(key, m.Vault, card)), card))
-	}
-	have, err := c.send(ctx, m, b, parts)
-	if err != nil {
-		return nil, err
-	}
-	r := &Registration{Card: access(m, key, card), Missing: missing}
-	for _, s := range m.Servers {
-		if b.states[s.Key].Numbers[protocol.KindRecord] != 0 && !slices.ContainsFunc(have, func(h protocol.Server) bool { return h.Key == s.Key }) {
-			r.Old = append(r.Old, name(s))
+func (c *Client) Register(ctx context.Context, password string, noSpare bool) (r *Registration, err error) {
+	err = c.do(ctx, func(s *session) error {
+		b := s.box
+		var salt [16]byte
+		rand.Read(salt[:])
+		p, err := stretch(password, salt, Cost, s.Vault.List().Vault, b.Owner.BoxID())
+		if err == nil && b.numbers()[protocol.KindCard] == 0 { // the first part begins the box
+			err = s.send(ctx, s.nextCard())
 		}
-	}
-	c.leave(ctx, key)
-	return r, c.save(func(s *saved) { s.Invitation = nil })
+		if err != nil {
+			return err
+		}
+		record, err := s.prepare(ctx, p, protocol.NextNumber(s.now(), b.numbers()[protocol.KindRecord]), noSpare)
+		if err != nil {
+			return err
+		}
+		clears := s.nextRound()
+		if b.spent() {
+			clears = s.nextCard()
+		}
+		b.remember(s.Keys[0], p)
+		b.Unseen = false
+		if err := s.change(ctx, record, clears); err != nil {
+			return err
+		}
+		s.leave(ctx)
+		r = &Registration{Card: s.card(), Missing: s.unreachable(s.informed(), 0, "").Missing}
+		return nil
+	})
+	return r, err
 }
 
-// invitation returns the invitation of this machine. If the machine has the root key of the vault, it signs a new one.
-func (c *Client) invitation(m *protocol.Manifest) *protocol.Invitation {
-	s := c.remembered()
-	if len(s.Root) == 0 {
-		return s.Invitation
+func (s *session) nextRound() protocol.Part {
+	return protocol.NewPart(s.owner(), protocol.KindRound, s.box.numbers()[protocol.KindRound]+1, nil)
+}
+
+func (s *session) nextCard() protocol.Part {
+	number := s.box.numbers()[protocol.KindCard] + 1
+	return protocol.NewCardPart(s.owner(), protocol.CardKey(protocol.CardCode(s.Keys[0], s.Vault.List().Vault, number)), number)
+}
+
+func (s *session) card() Card {
+	return Card{Address: s.addresses(), Code: protocol.CardCode(s.Keys[0], s.Vault.List().Vault, s.box.numbers()[protocol.KindCard])}
+}
+
+// prepare asks servers to make keys for a new record, and shares the backup key among them. It only asks servers that
+// have counted all known guesses, because a new server would otherwise give a thief new tries.
+func (s *session) prepare(ctx context.Context, p *stretched, number uint64, noSpare bool) (part protocol.Part, err error) {
+	list, owner, id := s.Vault.List(), s.owner(), s.box.Owner.BoxID()
+	if !s.Vault.Admits(s.box.Owner) {
+		return part, ErrNotAdmitted
 	}
-	i, err := protocol.NewInvitation(ed25519.NewKeyFromSeed(s.Root), m, time.Now().AddDate(0, 0, 1))
+	blinded, err := p.blind(list.Vault, id, number)
 	if err != nil {
-		return s.Invitation // somebody else is the organiser now
+		return part, err
 	}
-	return i
-}
-
-// access returns a card with n−t+1 addresses. So if the t servers for a recovery are up, at least one address works.
-func access(m *protocol.Manifest, key [32]byte, card uint64) Card {
-	var addresses []string
-	for _, s := range m.Servers[:len(m.Servers)-m.Threshold()+1] {
-		addresses = append(addresses, s.Address)
-	}
-	return Card{Address: strings.Join(addresses, ","), Code: protocol.CardCode(key, m.Vault, card)}
-}
-
-// prepare asks the servers to make keys for a new record, and shares the backup key among them.
-func prepare(ctx context.Context, m *protocol.Manifest, owner ed25519.PrivateKey, number uint64, password string, key [32]byte, noSpare bool, invitation *protocol.Invitation) (_ *protocol.Record, missing []string, err error) {
-	box := protocol.Public(owner).BoxID()
-	record := newRecord(m, Cost)
-	blinded, err := secret(m, box, number, record, password)
-	if err != nil {
-		return nil, nil, err
-	}
-	answers := make([]*protocol.KeyAnswer, len(m.Servers))
-	rhos := make([][32]byte, len(m.Servers))
-	var cause error
+	servers := s.informed()
+	publics, rhos := make(map[protocol.ServerID]protocol.Element), make(map[protocol.ServerID][32]byte)
 	refused := make(map[protocol.Reason]int)
-	var refusal *protocol.Refusal // of so many servers that the others are too few
-	for a := range askAll(ctx, m.Servers, func(ctx context.Context, s protocol.Server) (*protocol.KeyAnswer, error) {
-		var k protocol.KeyAnswer
-		return &k, call(ctx, s, protocol.PathKey, protocol.NewKeyRequest(owner, s.Key, number, blinded.Element(), invitation), &k)
+	var refusal error // of so many servers that the others are too few
+	for a := range askAll(servers, func(to server) (*protocol.KeyAnswer, error) {
+		k := new(protocol.KeyAnswer)
+		return k, to.Call(ctx, protocol.PathKey, protocol.NewKeyRequest(owner, to.ID, number, blinded.Element()), k)
 	}) {
 		if a.err == nil {
-			rhos[a.place], a.err = blinded.Finalize(a.value.Evaluated)
+			rhos[a.ID], a.err = blinded.Finalize(a.value.Evaluated)
 		}
-		var r *protocol.Refusal
-		if errors.As(a.err, &r) {
-			if refused[r.Reason]++; refused[r.Reason] > len(m.Servers)-m.Threshold() {
-				refusal = r
+		if why := reason(a.err); why != 0 {
+			if refused[why]++; refused[why] > len(list.Friends)-list.Threshold() {
+				refusal = a.err
 			}
 		}
-		if a.err != nil || !a.value.Public.Valid() {
-			cause = errors.Join(cause, a.err)
-			missing = append(missing, name(a.server))
-			continue
-		}
-		answers[a.place] = a.value
-	}
-	var used [][32]byte
-	for place, k := range answers {
-		if k != nil {
-			record.Shares = append(record.Shares, protocol.RecordShare{Server: uint8(place), Public: k.Public})
-			used = append(used, rhos[place])
+		if a.err != nil {
+			s.box.cause = a.err
+		} else if a.value.Public.Valid() {
+			publics[a.ID] = a.value.Public
 		}
 	}
-	want := min(len(m.Servers), m.Threshold()+1)
-	if noSpare {
-		want = m.Threshold()
-	}
+	servers = slices.DeleteFunc(servers, func(o server) bool { return publics[o.ID] == protocol.Element{} })
+	needed := min(list.Shares(), list.Threshold()+1)
 	switch {
-	case len(used) >= want:
-	case refusal != nil && refusal.Reason == protocol.Stale:
-		return nil, nil, ErrNewer
+	case len(servers) >= needed || noSpare && len(servers) >= list.Threshold():
+	case reason(refusal) == protocol.Stale:
+		return part, ErrNewer
 	case refusal != nil:
-		return nil, nil, fmt.Errorf("%q does not accept your key: %w", m.Name, refusal)
+		return part, fmt.Errorf("the vault does not accept your key: %w", refusal)
 	default:
-		return nil, nil, &Unreachable{
-			Vault: m.Name, Answered: len(used), Needed: want, All: len(m.Servers), Missing: missing, Effect: "Nothing has changed.", Cause: cause,
-		}
+		e := s.unreachable(servers, needed, "Nothing has changed.")
+		e.Enough = len(servers) >= list.Threshold()
+		return part, e
 	}
-	return record, missing, deal(m, box, number, record, key, used)
+	r := &protocol.Record{List: *list, Salt: p.Salt, Time: p.Cost.Time, Memory: p.Cost.Memory, Threads: p.Cost.Threads}
+	for _, o := range servers[:min(len(servers), list.Shares())] {
+		r.Shares = append(r.Shares, protocol.RecordShare{Server: o.ID, Public: publics[o.ID]})
+	}
+	err = deal(id, number, r, s.Keys[0], rhos)
+	return protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(r)), err
 }
 
-// send sends signed parts to all servers. It saves the parts first, so that [Client.Check] can send them again until
-// enough servers have them.
-func (c *Client) send(ctx context.Context, m *protocol.Manifest, b *box, parts []protocol.Part) (have []protocol.Server, err error) {
-	for _, old := range c.pending(b.owner) {
-		if old.Number == b.numbers[old.Kind] && !slices.ContainsFunc(parts, func(n protocol.Part) bool { return n.Kind == old.Kind }) {
-			parts = append(parts, old)
-		}
+// change sends new parts, and returns an error unless enough servers have them. [Client.Check] sends them again.
+func (s *session) change(ctx context.Context, parts ...protocol.Part) error {
+	if err := s.send(ctx, parts...); err != nil {
+		return err
 	}
-	if err := c.setPending(b.owner, parts); err != nil {
-		return nil, err
-	}
-	have = b.put(ctx, m.Servers, parts)
-	if replaced(ctx, m, b, parts) {
-		return nil, errors.Join(ErrNewer, c.setPending(b.owner, nil))
-	}
-	if len(have) < m.Threshold() {
-		return nil, unreachable(m, have, "coffer sends the change again. Until then, the old password or card may still work.", b.cause)
-	}
-	return have, c.setPending(b.owner, nil)
-}
-
-// replaced reports whether the owner has signed newer parts. It reads the newer parts, because a server may lie about
-// their numbers.
-func replaced(ctx context.Context, m *protocol.Manifest, b *box, parts []protocol.Part) bool {
-	newer := func(n protocol.Numbers) bool {
-		return slices.ContainsFunc(parts, func(p protocol.Part) bool { return n[p.Kind] > p.Number })
-	}
+	b := s.box
+	mine := b.numbers()[protocol.KindRecord]
 	for _, state := range b.states {
-		if newer(state.Numbers) {
-			return newer(read(ctx, m.Servers, b.owner).numbers)
+		if state.Numbers[protocol.KindRecord] > mine { // read the record, because the server may lie about its number
+			if err := s.sync(ctx); err != nil {
+				return err
+			}
+			break
 		}
 	}
-	return false
+	if parts[0].Kind == protocol.KindRecord && b.numbers()[protocol.KindRecord] != mine {
+		return ErrNewer
+	}
+	if have, t := s.informed(), s.Vault.List().Threshold(); len(have) < t {
+		return s.unreachable(have, t, "coffer sends the change again. Until then, the old password or card may still work.")
+	}
+	return nil
 }
 
-func unreachable(m *protocol.Manifest, have []protocol.Server, effect string, cause error) error {
-	e := &Unreachable{Vault: m.Name, Answered: len(have), Needed: m.Threshold(), All: len(m.Servers), Effect: effect, Cause: cause}
-	for _, s := range m.Servers {
-		if !slices.ContainsFunc(have, func(h protocol.Server) bool { return h.Key == s.Key }) {
-			e.Missing = append(e.Missing, name(s))
+// reachable returns an error unless the box has a password, and enough servers answer for a change.
+func (s *session) reachable(effect string) error {
+	if have, t := s.informed(), s.Vault.List().Threshold(); !s.Vault.Admits(s.box.Owner) {
+		return ErrNotAdmitted
+	} else if len(have) < t {
+		return s.unreachable(have, t, effect)
+	}
+	if s.box.record() == nil {
+		return ErrNone
+	}
+	return nil
+}
+
+// Card returns the card, for showing it to the owner. With renew, it makes a new card, and the old one stops working.
+// The password stays the same.
+func (c *Client) Card(ctx context.Context, renew bool) (card Card, err error) {
+	err = c.do(ctx, func(s *session) (err error) {
+		if renew || s.box.record() == nil {
+			err = s.reachable("Nothing has changed.")
 		}
-	}
-	return e
+		if err == nil && renew {
+			if err = s.change(ctx, s.nextCard()); err == nil {
+				s.renew(ctx, false) // the guesses may have destroyed keys; otherwise, the next check says what is wrong
+			}
+		}
+		if err == nil {
+			card, s.box.Unseen = s.card(), false
+		}
+		return err
+	})
+	return card, err
 }
 
-// NewCard makes a new card. The old card stops working. The password stays the same.
-func (c *Client) NewCard(ctx context.Context, key [32]byte) (Card, error) {
-	m := c.follow(ctx)
-	owner := protocol.OwnerKey(key, m.Vault)
-	b := c.read(ctx, m, protocol.Public(owner))
-	if len(b.states) < m.Threshold() {
-		return Card{}, b.unreachable(m, "The old card still works.")
-	}
-	card := b.numbers[protocol.KindCard] + 1
-	part := protocol.NewCardPart(owner, protocol.CardKey(protocol.CardCode(key, m.Vault, card)), card)
-	_, err := c.send(ctx, m, b, []protocol.Part{part})
-	return access(m, key, card), err
-}
+// ErrWrongPassword means that this is not the password that this machine knows. No try was counted.
+var ErrWrongPassword = errors.New("that is not the password")
 
-// Card returns the current card.
-func (c *Client) Card(ctx context.Context, key [32]byte) (Card, error) {
-	m := c.follow(ctx)
-	b := c.read(ctx, m, protocol.Public(protocol.OwnerKey(key, m.Vault)))
-	if b.numbers[protocol.KindCard] == 0 {
-		return Card{}, b.unreachable(m, "Try later.")
-	}
-	return access(m, key, b.numbers[protocol.KindCard]), nil
-}
+// ErrUnknownPassword means that nobody has typed the present password on this machine.
+var ErrUnknownPassword = errors.New("this machine does not know your password")
 
-// Note returns the content of the note, nil if there is none.
-func (c *Client) Note(ctx context.Context, key [32]byte) ([]byte, error) {
-	m := c.follow(ctx)
-	n, err := c.note(ctx, m, key)
-	return n.Content, err
-}
-
-func (c *Client) note(ctx context.Context, m *protocol.Manifest, key [32]byte) (*note, error) {
-	b := c.read(ctx, m, protocol.Public(protocol.OwnerKey(key, m.Vault)))
-	if len(b.states) == 0 {
-		return &note{}, b.unreachable(m, "Try later.")
-	}
-	return b.openNote(key)
-}
-
-// SetNote replaces the note that a recovery returns. It does not clear the guesses. It fails with [ErrNote] if the
-// content has more than about 2,000 bytes.
-func (c *Client) SetNote(ctx context.Context, key [32]byte, content []byte) error {
-	m := c.follow(ctx)
-	owner := protocol.OwnerKey(key, m.Vault)
-	b := c.read(ctx, m, protocol.Public(owner))
-	if len(b.states) == 0 { // do not replace a note that may contain the only copy of the root key
-		return b.unreachable(m, "The old note remains.")
-	}
-	n, err := b.openNote(key)
-	if err != nil {
+// Compare returns nil if this is the password that this machine knows. It asks no server.
+func (c *Client) Compare(password string) (err error) {
+	s := &session{Client: *c}
+	if s.saved, err = load(c.Path); err != nil {
 		return err
 	}
-	fresh := len(n.Root) == 0
-	if fresh {
-		n.Root = c.remembered().Root
-	}
-	n.Content = content
-	sealed, err := sealNote(key, n)
-	if err != nil {
-		return err
-	}
-	number := protocol.NextNumber(time.Now(), b.numbers[protocol.KindNote])
-	have := b.put(ctx, m.Servers, []protocol.Part{protocol.NewPart(owner, protocol.KindNote, number, sealed)})
-	if len(have) == 0 {
-		return unreachable(m, have, "The old note remains.", b.cause)
-	}
-	if fresh && len(n.Root) > 0 {
-		return c.save(func(s *saved) { s.Root = nil })
-	}
-	return nil // Check sends the note to the other servers
+	s.box = s.find(protocol.Public(s.owner()))
+	return s.compare(password)
 }
 
-// AdmitKey prepares [Client.Register] for a new backup key. It gets the root key of the vault from the note of the old
-// backup key. Only the user who made the vault with [Own] has such a note. In other vaults, a new backup key needs an
-// invitation.
-func (c *Client) AdmitKey(ctx context.Context, old [32]byte) error {
-	n, err := c.note(ctx, c.follow(ctx), old)
-	if err != nil || len(n.Root) == 0 {
-		return err
+func (s *session) compare(password string) error {
+	known := s.box.password(s.Keys[0])
+	if known == nil {
+		return ErrUnknownPassword
 	}
-	return c.save(func(s *saved) { s.Root = n.Root })
+	p, err := stretch(password, known.Salt, known.Cost, s.Vault.List().Vault, s.box.Owner.BoxID())
+	if err != nil || subtle.ConstantTimeCompare(p.Hash[:], known.Hash[:]) != 1 {
+		return ErrWrongPassword
+	}
+	return nil
 }
 
-// Delete deletes the box of a backup key. Its password and card stop working.
-func (c *Client) Delete(ctx context.Context, key [32]byte) error {
-	m := c.follow(ctx)
-	owner := protocol.OwnerKey(key, m.Vault)
-	b := c.read(ctx, m, protocol.Public(owner))
-	if len(b.states) == 0 && len(b.missing) == 0 {
-		return nil // no server knows the box
-	}
-	number := protocol.NextNumber(time.Now(), b.numbers[protocol.KindRecord])
-	_, err := c.send(ctx, m, b, []protocol.Part{protocol.NewPart(owner, protocol.KindRecord, number, nil)})
-	return err
+// Try tests the password. The right one clears the counted guesses, unless all are used up: then only a new card helps.
+// If this machine does not know the password, Try asks the vault, and a wrong password costs a try.
+func (c *Client) Try(ctx context.Context, password string) error {
+	return c.do(ctx, func(s *session) error {
+		if s.box.record() == nil {
+			return s.reachable("No try was counted.")
+		}
+		err := s.compare(password)
+		if errors.Is(err, ErrUnknownPassword) {
+			_, err = (&Recovery{s: s, card: protocol.CardKey(s.card().Code)}).Try(ctx, password)
+		} else if err == nil && len(s.box.Guesses) > 0 && !s.box.spent() {
+			err = s.send(ctx, s.nextRound())
+		}
+		return err
+	})
+}
+
+// UpdateNote changes the note that a recovery returns. change gets the old content, which may be nil. The error is
+// [ErrNote] if the new content has more than about 2,000 bytes.
+func (c *Client) UpdateNote(ctx context.Context, change func(old []byte) ([]byte, error)) error {
+	return c.do(ctx, func(s *session) error {
+		if len(s.box.states) == 0 { // another machine may have stored a newer note
+			return s.unreachable(nil, 1, "The old note remains.")
+		}
+		old, err := s.box.note(s.Keys[0])
+		if err != nil {
+			return err
+		}
+		content, err := change(old)
+		if err != nil || bytes.Equal(content, old) {
+			return err
+		}
+		sealed, err := sealNote(s.Keys[0], content)
+		if err != nil {
+			return err
+		}
+		return s.send(ctx, protocol.NewPart(s.owner(), protocol.KindNote, protocol.NextNumber(s.now(), s.box.numbers()[protocol.KindNote]), sealed))
+	})
+}
+
+// Delete deletes the box of the backup key. Its password and card stop working.
+func (c *Client) Delete(ctx context.Context) error {
+	return c.do(ctx, func(s *session) error {
+		if s.box.record() != nil {
+			return s.change(ctx, protocol.NewPart(s.owner(), protocol.KindRecord, protocol.NextNumber(s.now(), s.box.numbers()[protocol.KindRecord]), nil))
+		}
+		if err := s.reachable("Nothing has changed."); !errors.Is(err, ErrNone) {
+			return err
+		}
+		return nil
+	})
 }

@@ -20,8 +20,7 @@ import (
 //	4       4     CRC-32C of all that follows
 //	8       8     synced: size of the file when the write of this line began; all bytes before were synced
 //	16      8     settled: [Ledger.Settle] has handled all lines before this place
-//	24      16    Position in the logs that order guesses
-//	40            payload
+//	24            payload
 type file struct {
 	f       *os.File
 	size    int64  // on the disk
@@ -33,11 +32,10 @@ type file struct {
 type header struct {
 	size, sum       uint32
 	synced, settled int64
-	Position
 }
 
 const (
-	headerSize = 40
+	headerSize = 24
 	maxPayload = 1 << 20
 )
 
@@ -99,7 +97,8 @@ func (l *file) cut() error {
 	}
 	for i := 1; i+headerSize <= len(rest); i++ {
 		h := parseHeader(rest[i:])
-		if h.synced > l.size && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
+		possible := h.synced <= l.size+int64(i) // otherwise, this is the content of a record that looks like a line
+		if h.synced > l.size && possible && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
 			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.f.Name(), l.size)
 		}
 	}
@@ -108,9 +107,7 @@ func (l *file) cut() error {
 
 func parseHeader(b []byte) header {
 	n := binary.BigEndian
-	return header{
-		n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:])), Position{n.Uint64(b[24:]), n.Uint64(b[32:])},
-	}
+	return header{n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:]))}
 }
 
 // fits reports whether line is whole and has the header h.
@@ -122,14 +119,12 @@ func (h header) fits(line []byte) bool {
 func (l *file) next() int64 { return l.size + int64(len(l.pending)) }
 
 // append adds a line, which [file.sync] writes.
-func (l *file) append(p Position, payload []byte) {
+func (l *file) append(payload []byte) {
 	n, start := binary.BigEndian, len(l.pending)
 	b := n.AppendUint32(l.pending, uint32(len(payload)))
 	b = n.AppendUint32(b, 0)
 	b = n.AppendUint64(b, uint64(l.size))
 	b = n.AppendUint64(b, uint64(l.settled))
-	b = n.AppendUint64(b, p.Manifest)
-	b = n.AppendUint64(b, p.Index)
 	b = append(b, payload...)
 	n.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
 	l.pending = b

@@ -10,11 +10,9 @@ import (
 
 // Box is the state that the rules depend on. A box is what the servers store for one backup key.
 type Box struct {
-	Begun   bool               // this server has made a key for the box
-	Open    bool               // the box has a record that is not empty
 	Numbers protocol.Numbers   // of the parts; a number never gets smaller
 	Card    protocol.PublicKey // verifies guesses
-	Guesses []protocol.Element // counted since the last put that cleared them
+	Guesses []protocol.Guess   // counted since the last card or round
 }
 
 // Rules are the parameters of [Rules.Judge]. Servers use [Standard].
@@ -36,24 +34,18 @@ var Standard = Rules{Budget: protocol.Budget, Verify: func(command any, key prot
 }}
 
 // Judge returns the box after a command, and whether the command was accepted. Judge depends on no clock, no other
-// server and no manifest. The command is a *[protocol.Put] or a *[protocol.Guess].
+// server and no list. It accepts no command twice. The command is a *[protocol.Put] or a *[protocol.Guess].
 func (r Rules) Judge(id protocol.BoxID, b Box, command any) (_ Box, accepted bool) {
 	switch c := command.(type) {
 	case *protocol.Put:
 		p := &c.Part
-		if !b.Begun || c.Owner.BoxID() != id {
-			return b, false
-		}
-		if p.Kind >= protocol.Kinds || p.Number <= b.Numbers[p.Kind] {
+		if c.Owner.BoxID() != id || p.Kind >= protocol.Kinds || p.Number <= b.Numbers[p.Kind] {
 			return b, false
 		}
 		if !r.Verify(c, c.Owner) {
 			return b, false
 		}
-		switch p.Kind {
-		case protocol.KindRecord:
-			b.Open = len(p.Body) > 0
-		case protocol.KindCard:
+		if p.Kind == protocol.KindCard {
 			card, err := p.Card()
 			if err != nil {
 				return b, false
@@ -61,34 +53,47 @@ func (r Rules) Judge(id protocol.BoxID, b Box, command any) (_ Box, accepted boo
 			b.Card = card.Key
 		}
 		b.Numbers[p.Kind] = p.Number
-		if p.Kind != protocol.KindNote {
+		if p.Kind == protocol.KindCard || p.Kind == protocol.KindRound { // not a record: laptops renew records by themselves
 			b.Guesses = nil
 		}
 		return b, true
 
 	case *protocol.Guess:
-		if !b.Open || c.Box != id || c.At != b.Numbers.At() || b.Numbers[protocol.KindCard] == 0 {
+		// A guess for another record counts, too, because other servers may have that record.
+		if c.Box != id || b.Numbers[protocol.KindCard] == 0 || !c.At.Counts(b.Numbers.At()) {
 			return b, false
 		}
-		if r.Spent(b) || slices.Contains(b.Guesses, c.Element) {
+		if r.Spent(b) || b.place(c) >= 0 {
 			return b, false
 		}
 		if !r.Verify(c, b.Card) {
 			return b, false
 		}
-		b.Guesses = append(slices.Clip(b.Guesses), c.Element)
+		b.Guesses = append(slices.Clip(b.Guesses), *c)
 		return b, true
 	}
 	return b, false
 }
 
-// Spent reports whether all guesses are used up. The server then writes down its answers to them and destroys its key.
+// place returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess in
+// many ways.
+func (b *Box) place(g *protocol.Guess) int {
+	return slices.IndexFunc(b.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
+}
+
+// current reports whether a guess is for the present record. The server answers no other guess.
+func (b *Box) current(g protocol.Guess) bool { return g.At == b.Numbers.At() }
+
+// Spent reports whether all guesses are used up.
 func (r Rules) Spent(b Box) bool { return len(b.Guesses) >= r.Budget }
 
 // Keeps reports whether the server keeps a key that it made for the record with this number. named means that the
-// record of the box names the key. The server keeps keys for later records, because such a record may be signed
-// already.
+// record of the box names the key.
+//
+// The server keeps keys for later records, because such a record may be signed already. After the last guess, it writes
+// down its answers, and destroys the present key. But it keeps a key that has answered none of these guesses, because
+// the owner's new card may arrive after the new record.
 func (r Rules) Keeps(b Box, number uint64, named bool) bool {
 	current := b.Numbers[protocol.KindRecord]
-	return number > current || number == current && named && !r.Spent(b)
+	return number > current || number == current && named && !(r.Spent(b) && slices.ContainsFunc(b.Guesses, b.current))
 }

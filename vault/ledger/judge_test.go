@@ -3,6 +3,7 @@ package ledger
 import (
 	"crypto/ed25519"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"coffer/ppss"
@@ -28,9 +29,9 @@ func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.Pa
 
 // record returns a record that names the public keys of servers.
 func (o *owner) record(number uint64, public ...protocol.Element) protocol.Part {
-	r := &protocol.Record{Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	r := &protocol.Record{List: protocol.List{Friends: []protocol.Friend{{Name: "A"}, {Name: "B", Key: protocol.PublicKey{1}}, {Name: "C", Key: protocol.PublicKey{2}}}[:len(public)]}, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
 	for i, p := range public {
-		r.Shares = append(r.Shares, protocol.RecordShare{Server: uint8(i), Public: p})
+		r.Shares = append(r.Shares, protocol.RecordShare{Server: protocol.ServerID{byte(i)}, Public: p})
 	}
 	return o.part(protocol.KindRecord, number, protocol.Encode(r))
 }
@@ -62,12 +63,9 @@ func TestJudge(t *testing.T) {
 			t.Fatalf("%s: accepted is %v, want %v", what, got, want)
 		}
 	}
-	step("a box for which this server has no key", first, false)
-	b.Begun = true
 	e := element()
 	step("a guess at an empty box", o.guess(protocol.At{}, e), false)
 	step("a card without a record", firstCard, true)
-	step("a guess without a record", o.guess(b.Numbers.At(), e), false)
 	step("the first record", first, true)
 	at := protocol.At{5, 1, 0}
 	step("a guess", o.guess(at, e), true)
@@ -81,15 +79,17 @@ func TestJudge(t *testing.T) {
 	if len(b.Guesses) != 1 {
 		t.Fatal("a note clears guesses")
 	}
-	for range 9 {
+	step("a renewed record", o.put(o.record(6, element())), true)
+	step("a guess at a record that has not arrived", o.guess(protocol.At{7, 1, 0}, element()), true)
+	for range 8 {
 		step("more guesses", o.guess(at, element()), true)
 	}
 	step("the eleventh guess", o.guess(at, element()), false)
 	step("the first record again", first, false)
-	forged := o.put(o.record(6, element()))
+	forged := o.put(o.record(7, element()))
 	forged.Part.Sig[0] ^= 1
 	step("a forged record", forged, false)
-	step("the record of another owner", newOwner().put(o.record(6, element())), false)
+	step("the record of another owner", newOwner().put(o.record(7, element())), false)
 	step("the next round", o.put(o.part(protocol.KindRound, 2, nil)), true)
 	step("an old guess", o.guess(at, e), false)
 	step("a new card", o.put(protocol.NewCardPart(o.key, renewed, 2)), true)
@@ -100,7 +100,6 @@ func TestJudge(t *testing.T) {
 	o.card = renewed
 	step("the new card", o.guess(protocol.At{5, 2, 3}, element()), true)
 	step("deleting the box", o.put(o.part(protocol.KindRecord, 9, nil)), true)
-	step("a guess at a deleted box", o.guess(protocol.At{9, 2, 3}, element()), false)
 	step("the first record after the deletion", first, false)
 }
 
@@ -121,7 +120,7 @@ func TestServersAgree(t *testing.T) {
 		elements = append(elements, element())
 	}
 	for range 50 {
-		servers := [2]Box{{Begun: true}, {Begun: true}}
+		servers := [2]Box{}
 		var took [2][]*protocol.Put
 		for i := range servers {
 			counted := 0
@@ -150,5 +149,31 @@ func TestServersAgree(t *testing.T) {
 		if servers[0].Numbers != servers[1].Numbers || servers[0].Card != servers[1].Card {
 			t.Fatalf("%+v\n%+v", servers[0], servers[1])
 		}
+	}
+}
+
+// A new record reaches three honest servers one after the other. A thief who guesses in between gets ten answers.
+func TestGuessesWhileRecordSpreads(t *testing.T) {
+	o, servers := newOwner(), [3]Box{}
+	judge := func(i int, c any) { servers[i], _ = Standard.Judge(o.id, servers[i], c) }
+	for i := range servers {
+		judge(i, o.put(o.record(5, element())))
+		judge(i, o.put(protocol.NewCardPart(o.key, o.card, 1)))
+	}
+	next := o.put(o.record(6, element()))
+	var guesses []*protocol.Guess
+	for first := range servers {
+		judge(first, next)
+		for range 5 {
+			guesses = append(guesses, o.guess(protocol.At{6, 1, 0}, element()))
+		}
+		for _, g := range slices.Backward(guesses) {
+			for i := range servers {
+				judge(i, g)
+			}
+		}
+	}
+	if a, b, c := servers[0].Guesses, servers[1].Guesses, servers[2].Guesses; len(a) != 10 || !slices.Equal(a, b) || !slices.Equal(a, c) {
+		t.Error("the servers have not counted the same ten guesses")
 	}
 }

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,10 +24,14 @@ type Keys interface {
 	// When Make returns, the key is on the disk.
 	Make(ctx context.Context, box protocol.BoxID, number uint64, element protocol.Element) (Key, error)
 	// Evaluate multiplies an element by a key that List returned. The ledger does not destroy the key meanwhile.
+	// The error is [ErrKeyLost] if the key can never be used again.
 	Evaluate(ctx context.Context, box protocol.BoxID, key Key, element protocol.Element) (protocol.Element, error)
 	// Destroy erases a key from the disk, durably.
 	Destroy(box protocol.BoxID, key Key) error
 }
+
+// ErrKeyLost means that the HSM cannot use a key any more.
+var ErrKeyLost = errors.New("the key is lost")
 
 // Key is one key of a server.
 type Key struct {
@@ -41,31 +46,26 @@ type Key struct {
 // every method returns the same error. Then stop the process, and open the ledger again. A Ledger is safe for
 // concurrent use.
 type Ledger struct {
-	NoDelays bool // for tests and demonstrations; set it before the first use
+	rules  Rules
+	keys   Keys
+	notes  string
+	turns  turns            // to use the keys of a box
+	wake   chan struct{}    // tells Run that keys may have to be destroyed
+	now    func() time.Time // only for the limit of changes
+	memory memory
 
-	rules    Rules
-	keys     Keys
-	notes    string
-	turns    turns         // to use the keys of a box
-	wake     chan struct{} // tells Run that keys may have to be destroyed
-	opened   time.Time
-	verified verified
-
-	mu          sync.RWMutex // held during a write, so that no reader sees its effect before it is synced
-	log         *file
-	accounts    map[protocol.BoxID]*account
-	cards       map[uint64]int64 // offset of each card part in the file, by hash of the card's key
-	seed        maphash.Seed
-	invitations map[[16]byte]struct{} // ids of used invitations
-	position    Position
-	unsettled   []change // changes that Settle has not handled, in the order of the file
+	mu        sync.RWMutex // held during a write, so that no reader sees its effect before it is synced
+	log       *file
+	accounts  map[protocol.BoxID]*account
+	cards     map[uint64]int64 // offset of each card part in the file, by hash of the card's key
+	seed      maphash.Seed
+	unsettled []change // changes that Settle has not handled, in the order of the file
 }
 
 // account is a box with the offsets of its lines in the file.
 type account struct {
 	Box
 	pace
-	begin   int64
 	parts   [protocol.KindNote]int64
 	answers int64 // offset of the answers to ten guesses, written before the key is destroyed; 0: none
 }
@@ -76,26 +76,13 @@ type change struct {
 	box protocol.BoxID
 }
 
-// Position is the index of an entry in the log of a manifest. These logs order guesses.
-type Position struct{ Manifest, Index uint64 }
-
-func (p Position) before(q Position) bool {
-	return p.Manifest < q.Manifest || p.Manifest == q.Manifest && p.Index < q.Index
-}
-
 // Open reads the ledger in dir, or begins one there. It fails if the file is damaged, other than by an interrupted
 // write.
-func Open(dir string, keys Keys) (*Ledger, error) { return open(dir, keys, Standard) }
-
-func open(dir string, keys Keys, rules Rules) (*Ledger, error) {
+func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l := &Ledger{
-		rules: rules, keys: keys, notes: filepath.Join(dir, "notes"), wake: make(chan struct{}, 1), opened: time.Now(),
+		rules: Standard, keys: keys, notes: filepath.Join(dir, "notes"), wake: make(chan struct{}, 1), now: now,
 		turns:    turns{boxes: make(map[protocol.BoxID]*turn)},
 		accounts: make(map[protocol.BoxID]*account), cards: make(map[uint64]int64), seed: maphash.MakeSeed(),
-		invitations: make(map[[16]byte]struct{}),
-	}
-	l.rules.Verify = func(command any, key protocol.PublicKey) bool {
-		return l.verified.take(command, key) || rules.Verify(command, key)
 	}
 	if err := durable.MkdirAll(l.notes, 0o700); err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
@@ -123,23 +110,16 @@ func (l *Ledger) Close() error {
 
 // entry is the content of a line: exactly one field is set.
 type entry struct {
-	_       struct{} `cbor:",toarray"`
-	Begin   *begin
+	_       struct{}      `cbor:",toarray"`
 	Put     *protocol.Put // a note has no body here, because it has its own file
 	Guess   *protocol.Guess
 	Answers *answers
 }
 
-type begin struct {
-	_         struct{} `cbor:",toarray"`
-	Box       protocol.BoxID
-	Admission protocol.Admission
-}
-
 type answers struct {
 	_         struct{} `cbor:",toarray"`
 	Box       protocol.BoxID
-	Evaluated []protocol.Element // in the order of the guesses
+	Evaluated []protocol.Element // in the order of the guesses; zero for guesses at other records
 }
 
 // replay applies a line that this server wrote.
@@ -148,7 +128,6 @@ func (l *Ledger) replay(at int64, h header, payload []byte) error {
 	if err := protocol.DecodeOwn(payload, &e); err != nil {
 		return err
 	}
-	l.position = h.Position
 	for len(l.unsettled) > 0 && l.unsettled[0].at < h.settled {
 		l.unsettled = l.unsettled[1:]
 	}
@@ -165,12 +144,6 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 	var id protocol.BoxID
 	var command any
 	switch {
-	case e.Begin != nil:
-		if l.accounts[e.Begin.Box] == nil {
-			l.accounts[e.Begin.Box] = &account{Box: Box{Begun: true}, begin: at}
-		}
-		l.invitations[e.Begin.Admission.ID()] = struct{}{}
-		return true
 	case e.Answers != nil:
 		a := l.accounts[e.Answers.Box]
 		if a == nil || len(e.Answers.Evaluated) != len(a.Guesses) {
@@ -185,7 +158,7 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 	}
 	a := l.accounts[id]
 	if a == nil {
-		return false
+		a = new(account)
 	}
 	next, accepted := rules.Judge(id, a.Box, command)
 	if !accepted {
@@ -197,87 +170,75 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 		}
 		a.parts[e.Put.Part.Kind] = at
 	}
-	if len(next.Guesses) == 0 {
+	if next.Numbers.At() != a.Numbers.At() {
 		a.answers = 0
 	}
 	if rules.Spent(next) || next.Numbers[protocol.KindRecord] != a.Numbers[protocol.KindRecord] {
 		l.unsettled = append(l.unsettled, change{at, id})
 	}
-	a.Box = next
+	a.Box, l.accounts[id] = next, a
 	return true
 }
 
-// Put judges each part of a box separately, and returns the accepted parts.
-func (l *Ledger) Put(p *protocol.Puts) (accepted []protocol.Part, err error) {
-	id := p.Owner.BoxID()
+// Put judges a request of a client, and reports whether it has changed anything. The caller checks that the owner may
+// have a box.
+func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
+	if !p.Verify() {
+		return false, &protocol.Refusal{Reason: protocol.Malformed}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a := l.accounts[id]
-	if a == nil {
-		return nil, &protocol.Refusal{Reason: protocol.Unknown}
+	if a := l.accounts[p.Owner.BoxID()]; a != nil && len(p.Parts) > a.left(l.now()) {
+		return false, errChanges
 	}
-	if len(p.Parts) > l.changesLeft(a.pace) {
-		return nil, errChanges
+	before := l.log.next()
+	if err := l.judgeAll(p); err != nil {
+		return false, err
 	}
-	var entries []entry
-	for i := range p.Parts {
-		entries = append(entries, entry{Put: &protocol.Put{Owner: p.Owner, Part: p.Parts[i]}})
-	}
-	err = l.write(entries)
-	for _, e := range entries {
-		if e.Put != nil {
-			accepted = append(accepted, e.Put.Part)
-		}
-	}
-	return accepted, err
+	return l.log.next() > before, l.sync()
 }
 
-// Ordered is an entry of the log.
-type Ordered struct {
-	Index uint64
-	Data  []byte // an encoded [protocol.Command]; anything else is ignored
-}
-
-// Apply judges entries of a manifest's log, in their order. It skips entries that it has judged before.
-func (l *Ledger) Apply(manifest uint64, ordered []Ordered) error {
+// Apply judges entries of the log, in their order. Applying an entry again changes nothing.
+func (l *Ledger) Apply(entries []*protocol.Puts) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, o := range ordered {
-		p := Position{manifest, o.Index}
-		if !l.position.before(p) {
-			continue
-		}
-		l.position = p // each line has its own position, because a power cut may remove the last lines
-		var c protocol.Command
-		if protocol.Decode(o.Data, &c) == nil && (c.Put == nil) != (c.Guess == nil) {
-			if err := l.judge(&entry{Put: c.Put, Guess: c.Guess}); err != nil {
-				return err
-			}
-		}
-	}
-	return l.sync()
-}
-
-// write judges entries, and syncs the accepted ones. It sets refused entries to zero.
-func (l *Ledger) write(entries []entry) error {
-	for i := range entries {
-		if err := l.judge(&entries[i]); err != nil {
+	for _, p := range entries {
+		if err := l.judgeAll(p); err != nil {
 			return err
 		}
 	}
 	return l.sync()
 }
 
-// judge applies an entry and appends its line. It sets a refused entry to zero.
+// judgeAll ignores what an honest sender never sends, because the ledger is locked while it verifies signatures.
+func (l *Ledger) judgeAll(p *protocol.Puts) error {
+	for _, part := range p.Parts[:min(len(p.Parts), protocol.Kinds)] {
+		if err := l.judge(&entry{Put: &protocol.Put{Owner: p.Owner, Part: part}}); err != nil {
+			return err
+		}
+	}
+	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.Budget)] {
+		if g.Box != p.Owner.BoxID() { // otherwise, the owner of any box could sign it
+			continue
+		}
+		if err := l.judge(&entry{Guess: &g}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// judge applies an entry and appends its line.
 func (l *Ledger) judge(e *entry) error {
 	if l.log.err != nil {
 		return l.log.err
 	}
 	if !l.apply(l.rules, l.log.next(), e) {
-		*e = entry{}
 		return nil
 	}
-	l.accepted(e)
+	if e.Put != nil {
+		l.accounts[e.Put.Owner.BoxID()].take(l.now())
+	}
 	line := *e
 	if e.Put != nil && e.Put.Part.Kind == protocol.KindNote {
 		if err := l.writeNote(e.Put); err != nil {
@@ -287,7 +248,7 @@ func (l *Ledger) judge(e *entry) error {
 		short.Part.Body = nil
 		line.Put = &short
 	}
-	l.log.append(l.position, protocol.Encode(&line))
+	l.log.append(protocol.Encode(&line))
 	return nil
 }
 
@@ -298,43 +259,109 @@ func (l *Ledger) sync() error {
 	return l.log.sync()
 }
 
+// Accepts reports whether a guess may be counted now. If so, the caller adds it to the log. In both cases, the caller
+// then calls [Ledger.Answer].
+func (l *Ledger) Accepts(g *protocol.Guess) bool {
+	b, err := l.box(g.Box)
+	if err != nil || !b.current(*g) { // an old guess of the owner must not cost a try
+		return false
+	}
+	_, ok := l.rules.Judge(g.Box, b, g)
+	return ok
+}
+
 // Answer evaluates a guess if it is counted, and refuses it otherwise. Asking again costs no guess.
 func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess) (*protocol.Evaluation, error) {
+	b, err := l.box(g.Box)
+	if err == nil {
+		err = l.refuse(b, g)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if e, ok := l.memory.get(evaluation{g.Box, g.At[protocol.KindRecord], g.Element}); ok {
+		return &protocol.Evaluation{Evaluated: e}, nil
+	}
 	done, err := l.turns.wait(g.Box, maxWaiting)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	v, err := l.view(g.Box)
+	if err == nil {
+		err = l.refuse(v.Box, g)
+	}
 	if err != nil {
 		return nil, err
-	}
-	place := slices.Index(v.Guesses, g.Element)
-	if place < 0 {
-		return nil, l.refuse(v, g)
-	}
-	if wait := l.wait(v.pace, place); wait > 0 {
-		return nil, &protocol.Refusal{Reason: protocol.Wait, Seconds: wait, State: state(v.Box, true)}
 	}
 	if v.answers != nil {
-		return &protocol.Evaluation{Evaluated: v.answers[place]}, nil
+		return &protocol.Evaluation{Evaluated: v.answers[v.place(g)]}, nil
 	}
-	key, found, err := l.key(g.Box, v)
-	if err != nil {
-		return nil, err
+	key, err := l.key(g.Box, v)
+	var e protocol.Element
+	if err == nil {
+		e, err = l.evaluate(ctx, g.Box, key, g.Element)
 	}
-	if !found {
-		return nil, &protocol.Refusal{Reason: protocol.NoKey, State: state(v.Box, false)}
+	if errors.Is(err, ErrKeyLost) {
+		err = &protocol.Refusal{Reason: protocol.NoKey}
 	}
-	e, err := l.keys.Evaluate(ctx, g.Box, key, g.Element)
 	return &protocol.Evaluation{Evaluated: e}, err
+}
+
+// refuse returns nil if the guess is counted, and is for the present record.
+func (l *Ledger) refuse(b Box, g *protocol.Guess) error {
+	switch {
+	case !b.current(*g):
+		return &protocol.Refusal{Reason: protocol.Stale}
+	case b.place(g) >= 0:
+		return nil
+	case l.rules.Spent(b):
+		return &protocol.Refusal{Reason: protocol.Spent}
+	case !g.Verify(b.Card):
+		return &protocol.Refusal{Reason: protocol.Malformed}
+	}
+	return &protocol.Refusal{Reason: protocol.Unavailable}
+}
+
+// evaluate is the only use of a key. The caller has the turn of the box.
+func (l *Ledger) evaluate(ctx context.Context, id protocol.BoxID, k Key, e protocol.Element) (protocol.Element, error) {
+	result, err := l.keys.Evaluate(ctx, id, k, e)
+	if err == nil {
+		l.memory.set(evaluation{id, k.Number, e}, result)
+	}
+	return result, err
+}
+
+// hasKey reports whether this server has the key that the record names. To find out whether the HSM can use the key, it
+// evaluates the element of the owner's key request again. An error that may pass does not count as a loss.
+func (l *Ledger) hasKey(ctx context.Context, id protocol.BoxID, v *view) bool {
+	key, err := l.key(id, v)
+	if _, tested := l.memory.get(evaluation{id, key.Number, key.Element}); err == nil && !tested {
+		done, busy := l.turns.wait(id, maxWaiting)
+		if busy != nil {
+			return true
+		}
+		defer done()
+		if key, err = l.key(id, v); err == nil { // it may have been destroyed meanwhile
+			_, err = l.evaluate(ctx, id, key, key.Element)
+		}
+	}
+	return !errors.Is(err, ErrKeyLost)
+}
+
+func (l *Ledger) box(id protocol.BoxID) (Box, error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if a := l.accounts[id]; a != nil {
+		return a.Box, l.log.err
+	}
+	return Box{}, &protocol.Refusal{Reason: protocol.Unknown}
 }
 
 // view is a copy of a box. Even if the box has changed since, the key may evaluate the guesses in the copy, because
 // they are counted.
 type view struct {
 	Box
-	pace
 	record  *protocol.Record   // nil if the box has none
 	answers []protocol.Element // to the guesses, if they are written down
 }
@@ -346,14 +373,16 @@ func (l *Ledger) view(id protocol.BoxID) (*view, error) {
 	if a == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	v := &view{Box: a.Box, pace: a.pace}
-	if a.Open {
+	v := &view{Box: a.Box}
+	if a.Numbers[protocol.KindRecord] != 0 {
 		e, err := l.read(a.parts[protocol.KindRecord])
 		if err != nil {
 			return nil, err
 		}
-		if v.record, err = e.Put.Part.Record(); err != nil {
-			return nil, err
+		if body := e.Put.Part.Body; len(body) > 0 {
+			if err := protocol.DecodeOwn(body, &v.record); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if a.answers != 0 {
@@ -371,13 +400,13 @@ func (v *view) names(k Key) bool {
 	return v.record != nil && k.Number == v.Numbers[protocol.KindRecord] && v.record.Names(k.Public)
 }
 
-// key returns this server's key that the record names.
-func (l *Ledger) key(id protocol.BoxID, v *view) (Key, bool, error) {
+// key returns this server's key that the record names, or [ErrKeyLost].
+func (l *Ledger) key(id protocol.BoxID, v *view) (Key, error) {
 	keys, err := l.keys.List(id)
 	if i := slices.IndexFunc(keys, v.names); i >= 0 {
-		return keys[i], true, err
+		return keys[i], err
 	}
-	return Key{}, false, err
+	return Key{}, cmp.Or(err, ErrKeyLost)
 }
 
 func (l *Ledger) read(at int64) (*entry, error) {
@@ -392,7 +421,7 @@ func (l *Ledger) read(at int64) (*entry, error) {
 // maxKeys limits the keys of a box, so that its owner cannot fill the disk.
 const maxKeys = 64
 
-// MakeKey carries out a key request for a box that [Ledger.Knows]. The new key evaluates only the element of the
+// MakeKey carries out a key request for a box that has a part. The new key evaluates only the element of the
 // request, until a record names the key. Repeating a request makes no other key.
 func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol.KeyAnswer, error) {
 	if !r.Verify() {
@@ -404,12 +433,12 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 		return nil, err
 	}
 	defer done()
-	b, err := l.account(id)
+	b, err := l.box(id)
 	if err != nil {
 		return nil, err
 	}
 	if r.Number <= b.Numbers[protocol.KindRecord] {
-		return nil, &protocol.Refusal{Reason: protocol.Stale, State: state(b.Box, true)}
+		return nil, &protocol.Refusal{Reason: protocol.Stale}
 	}
 	keys, err := l.keys.List(id)
 	if err != nil {
@@ -417,8 +446,11 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 	}
 	i := slices.IndexFunc(keys, func(k Key) bool { return k.Number == r.Number && k.Element == r.Element })
 	if i < 0 {
-		if err := l.countKey(id); err != nil {
-			return nil, err
+		l.mu.Lock()
+		allowed := l.accounts[id].take(l.now())
+		l.mu.Unlock()
+		if !allowed {
+			return nil, errChanges
 		}
 		later := func(k Key) bool { return k.Number > b.Numbers[protocol.KindRecord] } // no record names it yet
 		if oldest := slices.IndexFunc(keys, later); len(keys) >= maxKeys && oldest >= 0 {
@@ -432,6 +464,6 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 		}
 		i, keys = len(keys), append(keys, k)
 	}
-	e, err := l.keys.Evaluate(ctx, id, keys[i], r.Element)
+	e, err := l.evaluate(ctx, id, keys[i], r.Element)
 	return &protocol.KeyAnswer{Public: keys[i].Public, Evaluated: e}, err
 }

@@ -73,10 +73,10 @@ func (s *softKeys) Destroy(box protocol.BoxID, k Key) error {
 // server is one server's ledger, which a test can restart.
 type server struct {
 	*Ledger
-	t    *testing.T
-	dir  string
-	keys *softKeys
-	next uint64
+	t     *testing.T
+	dir   string
+	keys  *softKeys
+	ahead time.Duration // of its clock
 }
 
 func newServer(t *testing.T) *server {
@@ -91,41 +91,39 @@ func (s *server) restart() {
 		s.Close()
 	}
 	var err error
-	if s.Ledger, err = Open(s.dir, s.keys); err != nil {
+	if s.Ledger, err = Open(s.dir, s.keys, func() time.Time { return time.Unix(0, 0).Add(s.ahead) }); err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { s.Close() })
-	s.next = s.Position().Index
 }
 
 // register makes a key and stores a record that names it, and a card.
 func (s *server) register(o *owner, number uint64) protocol.Element {
 	s.t.Helper()
-	if err := s.Begin(o.id, &protocol.Admission{Key: protocol.PublicKey(o.id)}); err != nil {
-		s.t.Fatal(err)
-	}
-	a, err := s.MakeKey(s.t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, number, element(), nil))
+	s.put(o, protocol.NewCardPart(o.key, o.card, 1))
+	a, err := s.MakeKey(s.t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, number, element()))
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.put(o, o.record(number, a.Public), protocol.NewCardPart(o.key, o.card, 1))
+	s.put(o, o.record(number, a.Public))
 	return a.Public
 }
 
-func (s *server) put(o *owner, parts ...protocol.Part) []protocol.Part {
+func (s *server) put(o *owner, parts ...protocol.Part) {
 	s.t.Helper()
-	accepted, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: parts})
-	if err != nil {
+	if _, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: parts}); err != nil {
 		s.t.Fatal(err)
 	}
-	return accepted
 }
 
-// order applies a command as the next entry of the log.
-func (s *server) order(c *protocol.Command) {
+func (o *owner) entry(g *protocol.Guess) []*protocol.Puts {
+	return []*protocol.Puts{{Owner: protocol.Public(o.key), Guesses: []protocol.Guess{*g}}}
+}
+
+// order applies a guess as the next entry of the log.
+func (s *server) order(o *owner, g *protocol.Guess) {
 	s.t.Helper()
-	s.next++
-	if err := s.Apply(1, []Ordered{{s.next, protocol.Encode(c)}}); err != nil {
+	if err := s.Apply(o.entry(g)); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -133,12 +131,12 @@ func (s *server) order(c *protocol.Command) {
 // guess counts a guess and returns the reason of the refusal, or 0.
 func (s *server) guess(o *owner, e protocol.Element) protocol.Reason {
 	s.t.Helper()
-	b, err := s.account(o.id)
+	b, err := s.box(o.id)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	g := o.guess(b.Numbers.At(), e)
-	s.order(&protocol.Command{Guess: g})
+	s.order(o, g)
 	return s.answer(g)
 }
 
@@ -228,7 +226,7 @@ func TestOneBoxDoesNotHoldUpOthers(t *testing.T) {
 	s, broken, o := newServer(t), newOwner(), newOwner()
 	delete(s.keys.scalars, s.register(broken, 5)) // the HSM cannot use the key any more
 	for range 10 {
-		s.order(&protocol.Command{Guess: broken.guess(protocol.At{5, 1, 0}, element())})
+		s.order(broken, broken.guess(protocol.At{5, 1, 0}, element()))
 	}
 	old := s.register(o, 5)
 	s.register(o, 6)
@@ -242,11 +240,11 @@ func TestOneBoxDoesNotHoldUpOthers(t *testing.T) {
 
 func TestNumberOfKeysIsLimited(t *testing.T) {
 	s, o := newServer(t), newOwner()
-	s.NoDelays = true
 	current := s.register(o, 5)
 	var last protocol.Element
 	for i := range uint64(2 * maxKeys) {
-		a, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6+i, element(), nil))
+		s.ahead += time.Hour
+		a, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6+i, element()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -267,7 +265,7 @@ func TestNumberOfKeysIsLimited(t *testing.T) {
 func TestRequestsForOneBox(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
-	q := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element(), nil)
+	q := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())
 	answers := make(chan error)
 	s.keys.mu.Lock()
 	for range 20 {
@@ -298,7 +296,7 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 	first := s.register(o, 5)
 	request := func(number uint64, e protocol.Element) protocol.Element {
 		t.Helper()
-		a, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, number, e, nil))
+		a, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, number, e))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -321,28 +319,12 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 		}
 	}
 	var r *protocol.Refusal
-	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 7, element(), nil)); !errors.As(err, &r) || r.Reason != protocol.Stale {
+	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 7, element())); !errors.As(err, &r) || r.Reason != protocol.Stale {
 		t.Errorf("a key for a record that exists: %v", err)
 	}
 	stranger := newOwner()
-	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(stranger.key, [32]byte{}, 7, element(), nil)); !errors.As(err, &r) || r.Reason != protocol.Unknown {
+	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(stranger.key, [32]byte{}, 7, element())); !errors.As(err, &r) || r.Reason != protocol.Unknown {
 		t.Errorf("a key for a box that was never admitted: %v", err)
-	}
-}
-
-func TestInvitationAdmitsOneBox(t *testing.T) {
-	s, a, b := newServer(t), newOwner(), newOwner()
-	first, second := &protocol.Admission{Key: protocol.PublicKey{1}}, &protocol.Admission{Key: protocol.PublicKey{2}}
-	if err := errors.Join(s.Begin(a.id, first), s.Begin(a.id, first)); err != nil {
-		t.Fatal(err)
-	}
-	s.restart()
-	var r *protocol.Refusal
-	if err := s.Begin(b.id, first); !errors.As(err, &r) || r.Reason != protocol.Invite {
-		t.Errorf("a used invitation: %v", err)
-	}
-	if err := s.Begin(b.id, second); err != nil || !s.Knows(b.id) {
-		t.Errorf("another invitation: %v", err)
 	}
 }
 
@@ -352,7 +334,7 @@ func TestContents(t *testing.T) {
 	note := o.part(protocol.KindNote, 3, make([]byte, protocol.NoteSize))
 	s.put(o, note, o.part(protocol.KindRound, 1, nil))
 	s.restart()
-	c, err := s.Read(&protocol.Read{Card: protocol.Public(o.card)})
+	c, err := s.Read(t.Context(), &protocol.Read{Card: protocol.Public(o.card)})
 	if err != nil || c.Owner != protocol.Public(o.key) || len(c.Parts) != 4 || !c.State.Key || c.State.Numbers != (protocol.Numbers{5, 1, 1, 3}) {
 		t.Fatalf("%+v, %v", c, err)
 	}
@@ -364,60 +346,8 @@ func TestContents(t *testing.T) {
 	thief := newOwner() // stores the stolen card in his own box, so that people find this box instead
 	thief.card = o.card
 	s.register(thief, 6)
-	if c, err := s.Read(&protocol.Read{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
+	if c, err := s.Read(t.Context(), &protocol.Read{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
 		t.Errorf("a thief of the card hides the owner's box: %v", err)
-	}
-}
-
-// TestLogIsReadOnce hands a server its whole log again after a restart, as Raft does.
-func TestLogIsReadOnce(t *testing.T) {
-	s, o := newServer(t), newOwner()
-	s.register(o, 5)
-	var log []Ordered
-	for i := range 3 {
-		g := o.guess(protocol.At{5, 1, 0}, element())
-		log = append(log, Ordered{uint64(2 * i), []byte("no command")}, Ordered{uint64(2*i + 1), protocol.Encode(&protocol.Command{Guess: g})})
-	}
-	for range 2 {
-		if err := s.Apply(1, log); err != nil {
-			t.Fatal(err)
-		}
-		s.restart()
-	}
-	s.put(o, o.part(protocol.KindRound, 1, nil))
-	if err := s.Apply(1, log); err != nil {
-		t.Fatal(err)
-	}
-	if b, _ := s.account(o.id); len(b.Guesses) != 0 || s.Position() != (Position{1, 5}) {
-		t.Errorf("%d guesses, position %+v", len(b.Guesses), s.Position())
-	}
-}
-
-// A power cut removes the second of two guesses that were written together. After the restart, the log delivers it
-// again.
-func TestPowerCutBetweenTwoGuesses(t *testing.T) {
-	s, o := newServer(t), newOwner()
-	s.register(o, 5)
-	var log []Ordered
-	for i := range uint64(2) {
-		g := o.guess(protocol.At{5, 1, 0}, element())
-		log = append(log, Ordered{i + 1, protocol.Encode(&protocol.Command{Guess: g})})
-	}
-	if err := s.Apply(1, log); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(filepath.Join(s.dir, "ledger"), s.log.size-1); err != nil {
-		t.Fatal(err)
-	}
-	s.restart()
-	if b, _ := s.account(o.id); len(b.Guesses) != 1 || s.Position() != (Position{1, 1}) {
-		t.Errorf("after the power cut: %d guesses, position %+v", len(b.Guesses), s.Position())
-	}
-	if err := s.Apply(1, log); err != nil {
-		t.Fatal(err)
-	}
-	if b, _ := s.account(o.id); len(b.Guesses) != 2 {
-		t.Errorf("%d guesses are counted, want 2", len(b.Guesses))
 	}
 }
 
@@ -441,7 +371,7 @@ func TestInterruptedWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.restart()
-		if b, err := s.account(o.id); err != nil || len(b.Guesses) != 1 {
+		if b, err := s.box(o.id); err != nil || len(b.Guesses) != 1 {
 			t.Errorf("cut at %d of %d: %d guesses, %v", size, len(longer), len(b.Guesses), err)
 		}
 	}
@@ -450,7 +380,7 @@ func TestInterruptedWrite(t *testing.T) {
 	if err := os.WriteFile(path, longer, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(s.dir, s.keys); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := Open(s.dir, s.keys, time.Now); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("a damaged ledger opens: %v", err)
 	}
 }
@@ -460,7 +390,7 @@ func TestFailedWriteStopsTheServer(t *testing.T) {
 	s.register(o, 5)
 	s.log.f.Close() // stands for a disk that fails
 	g := o.guess(protocol.At{5, 1, 0}, element())
-	if err := s.Apply(1, []Ordered{{1, protocol.Encode(&protocol.Command{Guess: g})}}); !errors.Is(err, ErrStopped) {
+	if err := s.Apply(o.entry(g)); !errors.Is(err, ErrStopped) {
 		t.Errorf("Apply: %v", err)
 	}
 	if _, err := s.Answer(t.Context(), g); !errors.Is(err, ErrStopped) {
@@ -478,12 +408,12 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
 	puts := func(from, to uint64) error {
-		p := &protocol.Puts{Owner: protocol.Public(o.key)}
 		for n := from; n <= to; n++ {
-			p.Parts = append(p.Parts, o.part(protocol.KindRound, n, nil))
+			if _, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindRound, n, nil)}}); err != nil {
+				return err
+			}
 		}
-		_, err := s.Put(p)
-		return err
+		return nil
 	}
 	if err := puts(1, maxChanges-3); err != nil { // register has made a key, a record and a card
 		t.Fatal(err)
@@ -492,47 +422,72 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	if err := puts(maxChanges, maxChanges); !errors.As(err, &r) || r.Reason != protocol.Busy {
 		t.Errorf("change %d of a day: %v", maxChanges+1, err)
 	}
-	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element(), nil)); !errors.As(err, &r) || r.Reason != protocol.Busy {
+	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())); !errors.As(err, &r) || r.Reason != protocol.Busy {
 		t.Errorf("a key after all changes of a day: %v", err)
 	}
-	s.opened = s.opened.Add(-24 * time.Hour)
+	s.ahead += 24 * time.Hour
 	if err := puts(maxChanges, maxChanges); err != nil {
 		t.Errorf("on the next day: %v", err)
 	}
 }
 
-// TestWaits counts ten guesses in a row. The server answers the first ones immediately, and the others after a wait.
-func TestWaits(t *testing.T) {
+// After ten guesses, the owner's new record arrives before his new card. The server keeps the new key, and answers none of
+// the old guesses with it.
+func TestRecordBeforeCard(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
-	var all []*protocol.Guess
-	for range protocol.Budget {
-		all = append(all, o.guess(protocol.At{5, 1, 0}, element()))
-		s.order(&protocol.Command{Guess: all[len(all)-1]})
+	e := element()
+	for range 9 {
+		s.guess(o, element())
 	}
-	s.settle() // writes the answers down
-	answered := func() (n int) {
-		for _, g := range all {
-			g.At[2] = 7 // anybody may ask for the answer to a counted guess; the numbers do not matter
-			if s.answer(g) == 0 {
-				n++
-			}
-		}
-		return n
+	s.guess(o, e)
+	s.settle()
+	s.register(o, 6)
+	s.settle()
+	if old, again := s.answer(o.guess(protocol.At{5, 1, 0}, e)), s.guess(o, e); old != protocol.Stale || again != protocol.Spent {
+		t.Errorf("a guess after the new record: %v, %v", old, again)
 	}
-	for _, step := range []struct {
-		after time.Duration
-		want  int
-	}{{0, 4}, {time.Minute, 5}, {5 * time.Minute, 6}, {15 * time.Minute, 7}, {3 * time.Hour, 10}} {
-		s.opened = s.opened.Add(-step.after)
-		if n := answered(); n != step.want {
-			t.Errorf("after another %v, %d guesses are answered, want %d", step.after, n, step.want)
-		}
+	s.put(o, protocol.NewCardPart(o.key, o.card, 2))
+	if got := s.guess(o, e); got != 0 {
+		t.Errorf("with the new card: %v", got)
 	}
-	s.put(o, o.part(protocol.KindRound, 1, nil))
-	if g := o.guess(protocol.At{5, 1, 1}, element()); !s.Accepts(g) {
-		t.Error("the owner waits after he has cleared the guesses")
+}
+
+// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the box, so the owner need not wait.
+func TestRepeatedGuess(t *testing.T) {
+	s, o, e := newServer(t), newOwner(), element()
+	s.register(o, 5)
+	s.guess(o, e)
+	s.keys.fail = errors.New("the HSM is busy")
+	defer must(s.turns.wait(o.id, 0))()
+	if got := s.guess(o, e); got != 0 {
+		t.Error(got)
 	}
+}
+
+// The server has a file with a key, but its HSM is another one.
+func TestKeyOfAnotherHSM(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	s.keys.fail = ErrKeyLost
+	s.restart()
+	if state, got := must(s.State(t.Context(), o.id)), s.guess(o, element()); state.Key || got != protocol.NoKey {
+		t.Errorf("%+v, %v", state, got)
+	}
+}
+
+// The owner of a box hides a line of the ledger in his record, and a power cut interrupts the write. The server starts.
+func TestHiddenLine(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	part := o.record(6, s.register(o, 5))
+	r, f := must(part.Record()), &file{size: 1 << 60}
+	f.append([]byte{0})
+	copy(r.Envelope, f.pending)
+	s.put(o, o.part(protocol.KindRecord, 6, protocol.Encode(r)))
+	if err := os.Truncate(filepath.Join(s.dir, "ledger"), s.log.size-1); err != nil {
+		t.Fatal(err)
+	}
+	s.restart()
 }
 
 // TestOwnerClearsGuessesWhileKeyIsDestroyed clears ten guesses while the server destroys its key because of them. The
@@ -548,7 +503,7 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 	s.keys.destroying = func() {
 		go func() {
 			_, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindRound, 1, nil)}})
-			state, e := s.State(o.id)
+			state, e := s.State(t.Context(), o.id)
 			if errors.Join(err, e) != nil {
 				t.Error(err, e)
 			}
@@ -561,13 +516,14 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 		}
 	}
 	s.settle()
-	_, found, err := s.key(o.id, must(s.view(o.id)))
-	if has := <-said; err != nil || has != found {
-		t.Errorf("the server tells the owner that it has the key: %v. It has the key: %v, %v", has, found, err)
+	_, err := s.key(o.id, must(s.view(o.id)))
+	if has := <-said; has != (err == nil) {
+		t.Errorf("the server tells the owner that it has the key: %v. The key: %v", has, err)
 	}
 }
 
-// TestAuditorReadsLittle checks that PROTOCOL.md lists all files that use or destroy keys, and that they are short.
+// TestAuditorReadsLittle checks that PROTOCOL.md lists all files of the ledger, and all others that use or destroy keys.
+// They must be short.
 func TestAuditorReadsLittle(t *testing.T) {
 	text, err := os.ReadFile("../PROTOCOL.md")
 	if err != nil {
@@ -586,11 +542,11 @@ func TestAuditorReadsLittle(t *testing.T) {
 		case strings.HasSuffix(name, "_test.go"):
 		case strings.Contains(listed, "("+name+")"):
 			lines += strings.Count(string(source), "\n")
-		case regexp.MustCompile(`(?i)(keys|token)\.(Evaluate|Destroy)\(`).Match(source):
+		case strings.HasPrefix(name, "ledger/"), regexp.MustCompile(`(?i)(keys|token)\.(Evaluate|Destroy|NewKey|Make)\(`).Match(source):
 			t.Errorf("%s uses keys, and PROTOCOL.md does not list it", name)
 		}
 	}
-	if lines < 500 || lines >= 1000 {
+	if lines < 1000 || lines >= 1750 {
 		t.Errorf("the files have %d lines", lines)
 	}
 }

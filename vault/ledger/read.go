@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"hash/maphash"
@@ -12,8 +13,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Read returns a box for its owner, its card, or another server.
-func (l *Ledger) Read(r *protocol.Read) (*protocol.Contents, error) {
+// Read returns a box by its id or by its card.
+func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents, error) {
 	id := r.Box
 	if r.Card != (protocol.PublicKey{}) {
 		var err error
@@ -21,16 +22,22 @@ func (l *Ledger) Read(r *protocol.Read) (*protocol.Contents, error) {
 			return nil, err
 		}
 	}
-	c, err := l.parts(id)
+	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindRound)
 	if err != nil {
 		return nil, err
 	}
-	s, err := l.State(id)
+	note, err := l.readNote(id)
 	if err != nil {
 		return nil, err
 	}
-	c.State = *s
-	return c, nil
+	if note != nil {
+		p.Parts = append(p.Parts, note.Part)
+	}
+	s, err := l.State(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return &protocol.Contents{Owner: p.Owner, Parts: p.Parts, State: *s}, nil
 }
 
 // replaceCard replaces the old card of a box in the index of [Ledger.find]. oldAt and at are the offsets of the two
@@ -61,47 +68,60 @@ func (l *Ledger) find(card protocol.PublicKey) (id protocol.BoxID, err error) {
 }
 
 // State returns this server's view of a box.
-func (l *Ledger) State(id protocol.BoxID) (*protocol.State, error) {
+func (l *Ledger) State(ctx context.Context, id protocol.BoxID) (*protocol.State, error) {
 	v, err := l.view(id)
 	if err != nil {
 		return nil, err
 	}
-	_, found, err := l.key(id, v)
-	s := state(v.Box, found)
-	return &s, err
+	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, Key: l.hasKey(ctx, id, v)}, nil
 }
 
-func (l *Ledger) parts(id protocol.BoxID) (*protocol.Contents, error) {
+// Parts returns some parts of a box, and its counted guesses. It cannot return the note.
+func (l *Ledger) Parts(id protocol.BoxID, kinds ...protocol.Kind) (*protocol.Puts, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	a := l.accounts[id]
 	if a == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	first, err := l.read(a.begin)
-	if err != nil {
-		return nil, err
-	}
-	c := &protocol.Contents{Admission: first.Begin.Admission}
-	for kind, at := range a.parts {
+	p := &protocol.Puts{Guesses: a.Guesses}
+	for _, kind := range kinds {
 		if a.Numbers[kind] == 0 {
 			continue
 		}
-		e, err := l.read(at)
+		e, err := l.read(a.parts[kind])
 		if err != nil {
 			return nil, err
 		}
-		c.Owner = e.Put.Owner
-		c.Parts = append(c.Parts, e.Put.Part)
+		p.Owner, p.Parts = e.Put.Owner, append(p.Parts, e.Put.Part)
 	}
-	note, err := l.readNote(id)
-	if err != nil {
-		return nil, err
+	return p, l.log.err
+}
+
+// Knows reports whether this server has a part of the box.
+func (l *Ledger) Knows(id protocol.BoxID) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.accounts[id] != nil
+}
+
+// Boxes returns the number of boxes.
+func (l *Ledger) Boxes() int {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return len(l.accounts)
+}
+
+// Guessed returns the boxes with counted guesses.
+func (l *Ledger) Guessed() (all []protocol.BoxID) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for id, a := range l.accounts {
+		if len(a.Guesses) > 0 {
+			all = append(all, id)
+		}
 	}
-	if note != nil {
-		c.Parts = append(c.Parts, note.Part)
-	}
-	return c, l.log.err
+	return all
 }
 
 // notePath returns the file of a box's note. Notes are not in the ledger's file, because they are long and do not

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -24,12 +25,11 @@ func TestManyBoxes(t *testing.T) {
 		t.Fatal(err)
 	}
 	record, card := o.record(5, element(), element(), element()), protocol.NewCardPart(o.key, o.card, 1)
-	write := func(e *entry) { f.append(Position{}, protocol.Encode(e)) }
+	write := func(e *entry) { f.append(protocol.Encode(e)) }
 	for i := range boxes {
 		owner := publicKey(i + 1)
 		c := card
 		c.Body = protocol.Encode(&protocol.Card{Key: owner})
-		write(&entry{Begin: &begin{Box: owner.BoxID(), Admission: protocol.Admission{Key: owner}}})
 		write(&entry{Put: &protocol.Put{Owner: owner, Part: record}})
 		write(&entry{Put: &protocol.Put{Owner: owner, Part: c}})
 		if i%1000 == 999 {
@@ -52,13 +52,29 @@ func start(t *testing.T, dir string, boxes int) {
 	if out, err := exec.Command("go", "build", "-o", program, "coffer/cmd/coffer-vault").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	first, err := os.MkdirTemp("", "vault") // a server with a ledger makes no new keys
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(first)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.Close()
 	address := l.Addr().String()
-	server, err := bench.Start(nil, dir+".log", program, "up", "--foreground", "--dir", dir, "--address", address, "--listen", address, "--name", "Anna")
+	args := []string{"up", "--foreground", "--dir", first, "--listen", address}
+	server, err := bench.Start(nil, dir+".log", program, args...)
+	for end := time.Now().Add(time.Minute); err == nil && time.Now().Before(end) && exec.Command(program, "up", "--dir", first).Run() != nil; {
+		time.Sleep(50 * time.Millisecond)
+	}
+	if err == nil {
+		server.Stop()
+		err = os.Rename(filepath.Join(dir, "ledger"), filepath.Join(first, "ledger"))
+	}
+	if err == nil {
+		server, err = bench.Start(nil, dir+".log", program, args...)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -96,7 +96,7 @@ func newModel(rounds int) *model {
 
 // box converts the state of a server for Judge.
 func (m *model) box(s *modelServer) Box {
-	b := Box{Begun: s.keys|s.ended != 0 || s.numbers[0] != 0}
+	var b Box
 	for kind, n := range s.numbers {
 		if n == 0 {
 			continue
@@ -107,9 +107,8 @@ func (m *model) box(s *modelServer) Box {
 			b.Card = m.cards[n-1]
 		}
 	}
-	b.Open = s.numbers[0] != 0
 	for c := s.counted; c != 0; c &= c - 1 {
-		b.Guesses = append(b.Guesses, m.guesses[bits.TrailingZeros64(c)].Element)
+		b.Guesses = append(b.Guesses, *m.guesses[bits.TrailingZeros64(c)])
 	}
 	for len(b.Guesses) < int(s.count) {
 		b.Guesses = append(b.Guesses, b.Guesses[0])
@@ -127,8 +126,8 @@ func (m *model) judge(s *modelServer, b Box, command any, kind, place int) bool 
 		s.numbers[kind] = uint8(place + 1)
 	}
 	s.counted, s.count = 0, uint8(len(b.Guesses))
-	for _, e := range b.Guesses {
-		s.counted |= 1 << m.elements[e]
+	for _, g := range b.Guesses {
+		s.counted |= 1 << m.elements[g.Element]
 	}
 	return true
 }
@@ -152,14 +151,13 @@ func (m *model) settle(s *modelServer) (fault string) {
 	return fault
 }
 
-// made returns the set of guesses that the owner makes while the box has these numbers, one bit for each guess. The
-// lowest bit is the guess with the right password.
+// made returns the set of guesses that the owner makes while the box has this card and round, one bit for each guess.
 func made(numbers [3]uint8) uint64 {
-	if numbers[0] == 0 || numbers[1] == 0 {
+	if numbers[1] == 0 {
 		return 0
 	}
-	view := int(numbers[0]) - 1 + records*(int(numbers[1])-1+cards*int(numbers[2]))
-	return (1<<perView - 1) << (view * perView)
+	view := records * (int(numbers[1]) - 1 + cards*int(numbers[2]))
+	return (1<<(records*perView) - 1) << (view * perView)
 }
 
 func (m *model) next(s modelState, add func(modelState)) {
@@ -302,10 +300,10 @@ func TestSearch(t *testing.T) {
 func TestSearchNeedsEachGuard(t *testing.T) {
 	guards := []struct{ name, code, without string }{
 		{"a put needs a higher number", "p.Number <= b.Numbers[p.Kind]", "p.Number == b.Numbers[p.Kind]"},
-		{"a guess counts once", "|| slices.Contains(b.Guesses, c.Element)", ""},
+		{"a guess counts once", "|| b.place(c) >= 0", ""},
 		{"a put needs a signature", "!r.Verify(c, c.Owner)", "false"},
 		{"a guess needs a signature", "!r.Verify(c, b.Card)", "false"},
-		{"a guess names the numbers of the box", "|| c.At != b.Numbers.At()", ""},
+		{"a guess names card and round", "|| !c.At.Counts(b.Numbers.At())", ""},
 		{"the budget", "if r.Spent(b) ||", "if"},
 		{"keys for later records stay", "number > current || ", ""},
 	}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"time"
 
@@ -87,20 +88,24 @@ func (l *Ledger) settle(ctx context.Context, id protocol.BoxID) error {
 // spend destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
 // have been the right one.
 func (l *Ledger) spend(ctx context.Context, id protocol.BoxID, v *view, k Key) error {
-	a := &answers{Box: id}
-	for _, g := range v.Guesses {
-		e, err := l.keys.Evaluate(ctx, id, k, g)
-		if err != nil {
+	a := &answers{Box: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
+	for i, g := range v.Guesses {
+		if !v.current(g) {
+			continue
+		}
+		var err error
+		if a.Evaluated[i], err = l.evaluate(ctx, id, k, g.Element); errors.Is(err, ErrKeyLost) {
+			return l.keys.Destroy(id, k)
+		} else if err != nil {
 			return err
 		}
-		a.Evaluated = append(a.Evaluated, e)
 	}
 	l.mu.Lock() // until the key is destroyed, so that an owner who clears the guesses learns that it is gone
 	defer l.mu.Unlock()
 	if l.accounts[id].Numbers.At() != v.Numbers.At() {
 		return l.log.err // the owner has changed the box meanwhile
 	}
-	if err := l.write([]entry{{Answers: a}}); err != nil {
+	if err := cmp.Or(l.judge(&entry{Answers: a}), l.sync()); err != nil {
 		return err
 	}
 	return l.keys.Destroy(id, k)

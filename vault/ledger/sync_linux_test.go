@@ -19,7 +19,7 @@ func TestRestartSyncsTheFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.append(Position{}, protocol.Encode(&entry{}))
+	l.append(protocol.Encode(&entry{}))
 	if _, err := l.f.Write(l.pending); err != nil {
 		t.Fatal(err)
 	}

@@ -29,6 +29,7 @@ type Token interface {
 type keyFiles struct {
 	dir   string
 	token Token
+	lost  error             // see [Config.ErrLost]
 	full  func() bool       // reports whether the disk is full
 	locks [256]sync.RWMutex // by first byte of the box id
 }
@@ -50,7 +51,10 @@ func (k *keyFiles) List(box protocol.BoxID) (keys []ledger.Key, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the keys of a box: %w", err)
 	}
-	return keys, protocol.DecodeOwn(b, &keys)
+	if protocol.DecodeOwn(b, &keys) != nil {
+		return nil, nil // the keys are lost, so the laptop of the owner renews the record
+	}
+	return keys, nil
 }
 
 // replace writes the keys of a box to a new file, and overwrites the old one. An SSD may keep the old bytes, but they
@@ -101,9 +105,13 @@ func (k *keyFiles) Make(ctx context.Context, box protocol.BoxID, number uint64, 
 // Evaluate implements [ledger.Keys].
 func (k *keyFiles) Evaluate(ctx context.Context, box protocol.BoxID, key ledger.Key, e protocol.Element) (protocol.Element, error) {
 	if k.full() { // the ledger must be able to write down its answers after the tenth guess
-		return protocol.Element{}, &noRoom{problem: protocol.DiskFull}
+		return protocol.Element{}, errDiskFull
 	}
-	return k.token.Evaluate(ctx, owner(box, key.Number), key.Wrapped, e)
+	result, err := k.token.Evaluate(ctx, owner(box, key.Number), key.Wrapped, e)
+	if err != nil && errors.Is(err, k.lost) {
+		err = ledger.ErrKeyLost
+	}
+	return result, err
 }
 
 // Destroy implements [ledger.Keys].

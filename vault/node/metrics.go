@@ -13,14 +13,14 @@ type metrics struct{ requests *prometheus.CounterVec }
 
 func newMetrics(r prometheus.Registerer, n *Node) metrics {
 	f := promauto.With(r)
-	gauge := func(name, help string, value func(*protocol.Status) float64) {
+	gauge := func(name, help string, value func(*Status) float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(n.Status()) })
 	}
-	gauge("boxes", "Boxes in the ledger.", func(s *protocol.Status) float64 { return float64(s.Boxes) })
-	gauge("manifest", "Number of the newest manifest.", func(s *protocol.Status) float64 { return float64(s.Number) })
-	gauge("log_applied", "Last entry of the log that was applied.", func(s *protocol.Status) float64 { return float64(s.Applied) })
-	gauge("has_leader", "1 if the log has a leader.", func(s *protocol.Status) float64 {
-		if s.Leader == [32]byte{} {
+	gauge("boxes", "Boxes in the ledger.", func(s *Status) float64 { return float64(s.Boxes) })
+	gauge("list", "Number of the present list of friends.", func(s *Status) float64 { return float64(s.List) })
+	gauge("log_applied", "Last entry of the log that was applied.", func(s *Status) float64 { return float64(s.Applied) })
+	gauge("has_leader", "1 if the log has a leader.", func(s *Status) float64 {
+		if !s.Leader {
 			return 0
 		}
 		return 1

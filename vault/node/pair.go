@@ -1,71 +1,74 @@
 package node
 
 import (
+	"crypto"
 	"crypto/hmac"
-	"fmt"
+	"crypto/rand"
 	"net/http"
 	"sync"
 	"time"
 
+	"coffer/vault/friends"
 	"coffer/vault/protocol"
 )
 
-// pairing contains the code that a client must know to give this server its first manifest.
+// pairing contains the code with which a person makes this server his own.
 type pairing struct {
 	mu    sync.Mutex
 	code  protocol.Code
 	until time.Time
 }
 
-const pairingTime = time.Hour
+const (
+	pairingTime = 24 * time.Hour
+	usedTime    = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
+)
 
-// Pair returns a new code for pairing, valid for an hour. It fails if the server has a vault already.
-func (n *Node) Pair() (protocol.Access, error) {
-	if newest, _ := n.manifests.newest(); newest != nil {
-		return protocol.Access{}, fmt.Errorf("this server belongs to the vault %q already", newest.Name)
-	}
+// Pair returns a new line for pairing, valid for a day. The line before stops working.
+func (n *Node) Pair() protocol.Access {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.code, p.until = protocol.NewCode(), time.Now().Add(pairingTime)
-	return protocol.Access{Address: n.self.Address, Code: p.code}, nil
+	p.code, p.until = protocol.NewCode(), n.c.Now().Add(pairingTime)
+	return protocol.Access{Address: n.address(), Code: p.code}
 }
 
-// SetAddress changes the address of a server that has no vault yet. Later, the manifest contains the address.
-func (n *Node) SetAddress(address string) {
-	n.pairing.mu.Lock()
-	defer n.pairing.mu.Unlock()
-	n.self.Address = address
-}
-
-// pair answers a client that knows the code, and proves that this server knows it, too. The code is used up when the
-// server has a manifest.
+// pair answers a client that knows the code, and proves that this server knows it, too. A server never leaves its
+// vault, and takes lists on trust only once.
 func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error) {
 	refused := &protocol.Refusal{Reason: protocol.Malformed}
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Now().After(p.until) {
+	want := protocol.PairingProof(p.code, n.id, false)
+	if n.c.Now().After(p.until) || !hmac.Equal(want[:], q.Proof[:]) { // tries need no limit, because a code has 75 random bits
 		return nil, refused
 	}
-	want := protocol.PairingProof(p.code, n.self.Key, false)
-	if !hmac.Equal(want[:], q.Proof[:]) { // tries need no limit, because a code has 75 random bits
+	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.c.Name}
+	v := n.vault.Load()
+	if v != nil {
+		answer.Vault = v.List().Vault
+	}
+	if len(q.Lists) == 0 {
+		return answer, nil
+	}
+	offered, err := friends.New(q.Lists...)
+	if err != nil || v != nil && offered.List().Vault != answer.Vault {
 		return nil, refused
 	}
-	if q.Manifest != nil {
-		m, err := q.Manifest.First()
-		if err != nil || m.Find(n.self.Key) < 0 {
-			return nil, refused
-		}
-		newest, _ := n.manifests.newest()
-		if newest != nil && newest.Hash() != m.Hash() { // a client may repeat its manifest
-			return nil, refused
-		}
-		if newest == nil {
-			if err := n.adopt(q.Manifest); err != nil {
-				return nil, err
-			}
-		}
+	if v == nil {
+		v = offered
 	}
-	return &protocol.Paired{Proof: protocol.PairingProof(p.code, n.self.Key, true), Server: n.self}, nil
+	v.Hint(q.Addresses...)
+	if err := n.save(v); err != nil {
+		return nil, err
+	}
+	n.vault.Store(v)
+	n.wakeUp()
+	if soon := n.c.Now().Add(usedTime); soon.Before(p.until) {
+		p.until = soon
+	}
+	answer.Vault, answer.Confirmation.Info = v.List().Vault, n.c.Certificate.Leaf.RawSubjectPublicKeyInfo
+	answer.Confirmation.Sig, err = n.c.Certificate.PrivateKey.(crypto.Signer).Sign(rand.Reader, protocol.Confirmed(answer.Vault, q.Owner), crypto.SHA256)
+	return answer, err
 }

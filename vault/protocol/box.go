@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"coffer/ppss"
@@ -15,7 +16,7 @@ import (
 type (
 	// BoxID names a box. It is the SHA-256 hash of the owner's public key.
 	BoxID [32]byte
-	// PublicKey is an Ed25519 key: an owner's, a card's, an operator's or a root's.
+	// PublicKey is an Ed25519 key: an owner's, a card's or a line's.
 	PublicKey [32]byte
 	// Signature is an Ed25519 signature.
 	Signature [64]byte
@@ -124,7 +125,7 @@ func (p *Part) Card() (*Card, error) {
 // Record contains the sealed backup key. To open it, a client needs the right password and a majority of the servers.
 type Record struct {
 	_        struct{} `cbor:",toarray"`
-	Manifest [32]byte // hash of the manifest that lists the servers
+	List     List     // the present list when the record was made; the threshold follows from it
 	Salt     [16]byte // of Argon2id
 	Time     uint32   // passes of Argon2id
 	Memory   uint32   // of Argon2id, in KiB
@@ -136,7 +137,7 @@ type Record struct {
 // RecordShare is the part of one server in a record.
 type RecordShare struct {
 	_      struct{} `cbor:",toarray"`
-	Server uint8    // index in [Manifest.Servers]; the shares are sorted by it
+	Server ServerID
 	Public Element  // the server's public key for this record
 	Masked [32]byte // the server's masked share
 }
@@ -147,11 +148,11 @@ func (p *Part) Record() (*Record, error) {
 	if err := Decode(p.Body, &r); err != nil {
 		return nil, err
 	}
-	if len(r.Shares) < 1 || len(r.Shares) > ppss.MaxNodes || len(r.Envelope) != ppss.EnvelopeSize {
+	if !r.List.Valid() || len(r.Shares) < r.List.Threshold() || len(r.Shares) > r.List.Shares() || len(r.Envelope) != ppss.EnvelopeSize {
 		return nil, fmt.Errorf("%w: record with %d shares, envelope of %d bytes", ErrMalformed, len(r.Shares), len(r.Envelope))
 	}
 	for i, s := range r.Shares {
-		if s.Server >= ppss.MaxNodes || i > 0 && r.Shares[i-1].Server >= s.Server || !s.Public.Valid() {
+		if r.Place(s.Server) != i || !s.Public.Valid() {
 			return nil, fmt.Errorf("%w: share %d of the record", ErrMalformed, i)
 		}
 	}
@@ -163,21 +164,25 @@ func (r *Record) Argon() ppss.Argon {
 	return ppss.Argon{Time: r.Time, Memory: r.Memory, Threads: r.Threads}
 }
 
+// Place returns the index of a server's share, or -1.
+func (r *Record) Place(server ServerID) int {
+	return slices.IndexFunc(r.Shares, func(s RecordShare) bool { return s.Server == server })
+}
+
 // Names reports whether the record contains a share for the key of a server.
 func (r *Record) Names(public Element) bool {
-	for _, s := range r.Shares {
-		if s.Public == public {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Shares, func(s RecordShare) bool { return s.Public == public })
 }
 
-// NextNumber returns the number of a new record or note: the time in milliseconds and 16 random bits. It is above
-// highest, the highest number that the caller has seen.
+// NextNumber returns the number of a new password, note or invitation: the time in milliseconds and 16 random bits. It
+// is at least a second above highest, the highest number that the caller has seen.
 func NextNumber(now time.Time, highest uint64) uint64 {
-	return max(uint64(now.UnixMilli())<<16|uint64(rand.Uint32N(1<<16)), highest+1)
+	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
 }
 
-// NumberTime returns the time of a record's or note's number.
+// RenewedNumber returns the number of a record that replaces another one with the same password. It is only a little
+// higher, so a new password that another machine sets at the same time wins.
+func RenewedNumber(old uint64) uint64 { return old + 1 + rand.Uint64N(1<<20) }
+
+// NumberTime returns the time of a result of [NextNumber].
 func NumberTime(n uint64) time.Time { return time.UnixMilli(int64(n >> 16)) }

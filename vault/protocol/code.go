@@ -3,7 +3,6 @@ package protocol
 import (
 	"crypto/ed25519"
 	"crypto/hkdf"
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -83,10 +82,10 @@ func ParseCode(s string) (Code, error) {
 	return Code(c), nil
 }
 
-// Access is what a person types to reach a vault: a server's address and a code. Cards contain it, and servers without
-// a vault print it.
+// Access is what a person types to reach a vault: a server's address and a code. Cards, invitations and
+// new servers all have such a line.
 type Access struct {
-	Address string // a card can have several, separated by commas: each is enough
+	Address string // there can be several, separated by commas: each is enough
 	Code    Code
 }
 
@@ -109,13 +108,13 @@ func ParseAccess(line string) (Access, error) {
 }
 
 // OwnerKey derives the key of a box's owner from the backup key. It signs the parts of the box.
-func OwnerKey(backupKey [32]byte, vault [16]byte) ed25519.PrivateKey {
+func OwnerKey(backupKey [32]byte, vault VaultID) ed25519.PrivateKey {
 	seed := derive(backupKey, "coffer vault owner\n", vault[:])
 	return ed25519.NewKeyFromSeed(seed[:])
 }
 
 // CardCode derives the code of a card from a backup key, so that any machine with the key can print the card again.
-func CardCode(backupKey [32]byte, vault [16]byte, card uint64) Code {
+func CardCode(backupKey [32]byte, vault VaultID, card uint64) Code {
 	b := derive(backupKey, "coffer vault card code\n", binary.BigEndian.AppendUint64(vault[:], card))
 	return newCode([15]byte(b[:15]))
 }
@@ -126,36 +125,13 @@ var CardMemory uint32 = 64 << 10
 // CardKey derives the key of a card from its code. It takes a tenth of a second, which makes it too expensive to search
 // for valid codes.
 func CardKey(c Code) ed25519.PrivateKey {
-	return ed25519.NewKeyFromSeed(argon2.IDKey([]byte(c), []byte("coffer vault card key"), 1, CardMemory, 4, ed25519.SeedSize))
+	return ed25519.NewKeyFromSeed(stretchCode(c, "coffer vault card key", ed25519.SeedSize))
+}
+
+func stretchCode(c Code, label string, size uint32) []byte {
+	return argon2.IDKey([]byte(c), []byte(label), 1, CardMemory, 4, size)
 }
 
 func derive(key [32]byte, label string, context []byte) [32]byte {
 	return [32]byte(must(hkdf.Key(sha256.New, key[:], nil, label+string(context), 32)))
-}
-
-// Pair asks a server without a vault for its description. With Manifest, it makes the server a part of a new vault.
-type Pair struct {
-	_        struct{}        `cbor:",toarray"`
-	Proof    [32]byte        // [PairingProof] of the client
-	Manifest *SignedManifest // nil: only ask
-}
-
-// Paired answers [Pair].
-type Paired struct {
-	_      struct{} `cbor:",toarray"`
-	Proof  [32]byte // [PairingProof] of the server
-	Server Server   // as it wants to be listed in the manifest
-}
-
-// PairingProof proves that the client or the server knows the code. key is the hash of the server's TLS key. A man in
-// the middle has another key, so he cannot pass on the proof.
-func PairingProof(c Code, key [32]byte, server bool) [32]byte {
-	role := "client"
-	if server {
-		role = "server"
-	}
-	h := hmac.New(sha256.New, []byte(c))
-	h.Write([]byte("coffer vault pairing " + role + "\n"))
-	h.Write(key[:])
-	return [32]byte(h.Sum(nil))
 }

@@ -17,11 +17,24 @@ type Put struct {
 	Part  Part
 }
 
-// Puts are parts of one box, sent together. A server judges each part separately.
+// Puts are parts and guesses of one box, sent together. A server judges each of them separately, the parts first. Each
+// entry of the log is a Puts, too.
 type Puts struct {
-	_     struct{} `cbor:",toarray"`
-	Owner PublicKey
-	Parts []Part
+	_       struct{} `cbor:",toarray"`
+	Owner   PublicKey
+	Parts   []Part
+	Guesses []Guess
+	// Sig is the owner's signature of the guesses. Only entries of the log need none. Otherwise, a thief of the card
+	// could avoid the log, and give each server other guesses.
+	Sig Signature
+}
+
+// Sign signs the guesses.
+func (p *Puts) Sign(owner ed25519.PrivateKey) { p.Sig = sign(owner, message("guesses", p.Guesses)).Sig }
+
+// Verify reports whether the owner has signed the guesses, or there are none.
+func (p *Puts) Verify() bool {
+	return len(p.Guesses) == 0 || p.Owner.verify(message("guesses", p.Guesses), p.Sig)
 }
 
 // Numbers are the numbers of a box's parts, by [Kind]. 0 means that there is no such part.
@@ -30,8 +43,11 @@ type Numbers [Kinds]uint64
 // At contains the numbers of record, card and round that a guess was made for.
 type At [3]uint64
 
-// At returns the numbers that a guess must name.
+// At returns the numbers that a guess must name to get an answer.
 func (n Numbers) At() At { return At(n[:3]) }
+
+// Counts reports whether a guess that names a counts for a box at b: card and round are the same.
+func (a At) Counts(b At) bool { return a[KindCard] == b[KindCard] && a[KindRound] == b[KindRound] }
 
 // Guess asks the servers of a box to count and evaluate one blinded password.
 type Guess struct {
@@ -62,30 +78,19 @@ func (g *Guess) Verify(card PublicKey) bool {
 	return g.Element.Valid() && card.verify(g.signed(), g.Sig)
 }
 
-// Command is an entry of the log. Exactly one of its fields is set.
-type Command struct {
-	_     struct{} `cbor:",toarray"`
-	Put   *Put
-	Guess *Guess
-}
-
 // KeyRequest asks a server to make a key for one record and to evaluate one element with it.
 type KeyRequest struct {
-	_         struct{} `cbor:",toarray"`
-	Owner     PublicKey
-	Server    [32]byte // TLS key of the server, so that no server can get its answer from another one
-	Number    uint64   // number of the record that will contain the public key
-	Element   Element
-	Sig       Signature
-	Admission *Admission // for a box that no server knows
+	_       struct{} `cbor:",toarray"`
+	Owner   PublicKey
+	Server  ServerID // so that no server can get its answer from another one
+	Number  uint64   // number of the record that will contain the public key
+	Element Element
+	Sig     Signature
 }
 
-// NewKeyRequest signs a key request. invitation may be nil.
-func NewKeyRequest(owner ed25519.PrivateKey, server [32]byte, number uint64, e Element, invitation *Invitation) *KeyRequest {
+// NewKeyRequest signs a key request.
+func NewKeyRequest(owner ed25519.PrivateKey, server ServerID, number uint64, e Element) *KeyRequest {
 	r := &KeyRequest{Owner: Public(owner), Server: server, Number: number, Element: e}
-	if invitation != nil {
-		r.Admission = invitation.Admit(r.Owner.BoxID())
-	}
 	r.Sig = Signature(ed25519.Sign(owner, r.signed()))
 	return r
 }
@@ -116,17 +121,16 @@ type Read struct {
 type State struct {
 	_       struct{} `cbor:",toarray"`
 	Numbers Numbers
-	Guesses []Element // counted since the last put that cleared them
-	Key     bool      // the server still has the key that the record names
+	Guesses []Guess // counted since the last card or round
+	Key     bool    // the server still has the key that the record names
 }
 
 // Contents answers a [Read].
 type Contents struct {
-	_         struct{} `cbor:",toarray"`
-	Owner     PublicKey
-	Parts     []Part
-	State     State
-	Admission Admission // of the box; other servers store it, too
+	_     struct{} `cbor:",toarray"`
+	Owner PublicKey
+	Parts []Part
+	State State
 }
 
 // Evaluation answers a [Guess].
@@ -143,10 +147,9 @@ const (
 	Malformed   Reason = iota + 1 // not a valid message, or a wrong signature
 	Unknown                       // the server does not know the box
 	Stale                         // the guess names old numbers: read the box and make a new guess; for a key request, a newer record exists
-	Wait                          // the box's next guess is accepted after Seconds
 	Spent                         // ten guesses are counted, and the key is destroyed
 	NoKey                         // the server has lost the key that the record names
-	Invite                        // a new box needs an invitation that is valid and unused
+	Invite                        // no friend has admitted the owner
 	Early                         // the record's number is more than a day ahead of the server's clock
 	Unavailable                   // the servers have not ordered the guess in time: send the same bytes again
 	Busy                          // too many requests: send it again after Seconds
@@ -158,7 +161,6 @@ type Refusal struct {
 	_       struct{} `cbor:",toarray"`
 	Reason  Reason
 	Seconds uint32 // how long to wait before the next request
-	State   State  // of the box, if the server knows it
 }
 
 func (r *Refusal) Error() string {
@@ -166,10 +168,9 @@ func (r *Refusal) Error() string {
 		Malformed:   "the request is not valid",
 		Unknown:     "the server does not know the box",
 		Stale:       "the server has a newer box",
-		Wait:        fmt.Sprintf("the next try is possible in %v", r.After()),
 		Spent:       "all tries are used up",
 		NoKey:       "the server has lost its key",
-		Invite:      "the invitation was used before, has expired, or is missing",
+		Invite:      "you need a new line from a friend",
 		Early:       "this machine's clock is more than a day ahead of the server's",
 		Unavailable: "the servers do not agree in time",
 		Full:        "the server's disk is full",

@@ -9,23 +9,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"strings"
+	"unicode"
 )
 
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (
-	PathRead      = "/v1/read"      // Read -> Contents
-	PathPut       = "/v1/put"       // Puts -> State
-	PathKey       = "/v1/key"       // KeyRequest -> KeyAnswer
-	PathGuess     = "/v1/guess"     // Guess -> Evaluation
-	PathManifests = "/v1/manifests" // ReadManifests -> Manifests
-	PathPair      = "/v1/pair"      // Pair -> Paired
+	PathRead  = "/v1/read"  // Read -> Contents
+	PathPut   = "/v1/put"   // Puts -> State
+	PathKey   = "/v1/key"   // KeyRequest -> KeyAnswer
+	PathGuess = "/v1/guess" // Guess -> Evaluation
+	PathNews  = "/v1/news"  // Tell -> News
+	PathPair  = "/v1/pair"  // Pair -> Paired
 )
 
 // ServerTLS returns a client's TLS settings for the server with this key. They ignore names and certificate
 // authorities. A nil key accepts any server: the caller must verify everything that it answers.
-func ServerTLS(key *[32]byte) *tls.Config {
+func ServerTLS(key *ServerID) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // VerifyConnection compares the key instead
@@ -34,15 +37,31 @@ func ServerTLS(key *[32]byte) *tls.Config {
 				return errors.New("the server shows no certificate")
 			}
 			if shown := KeyHash(s.PeerCertificates[0].RawSubjectPublicKeyInfo); key != nil && subtle.ConstantTimeCompare(shown[:], key[:]) != 1 {
-				return errors.New("the server's TLS key is not the one in the manifest")
+				return errors.New("another server has this address")
 			}
 			return nil
 		},
 	}
 }
 
-// KeyHash returns the hash that names a server in a manifest. info is the SubjectPublicKeyInfo of its certificate.
-func KeyHash(info []byte) [32]byte { return sha256.Sum256(info) }
+// KeyHash returns the hash that names a server. info is the SubjectPublicKeyInfo of its certificate.
+func KeyHash(info []byte) ServerID { return sha256.Sum256(info) }
+
+// DefaultPort is the port of addresses that name none.
+const DefaultPort = "8470"
+
+// HostPort returns address with [DefaultPort] if it names no port.
+func HostPort(address string) (string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		host, port = strings.Trim(address, "[]"), DefaultPort
+	}
+	odd := func(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune("/@ #?%,", r) }
+	if host == "" || port == "" || len(address) > 100 || strings.ContainsFunc(address, odd) || err != nil && strings.Contains(host, ":") && net.ParseIP(host) == nil {
+		return "", fmt.Errorf("%q is not the address of a server", address)
+	}
+	return net.JoinHostPort(host, port), nil
+}
 
 // Call sends a message to a server and decodes the answer. A [Refusal] is returned as an error.
 func Call(ctx context.Context, c *http.Client, address, path string, request, answer any) error {

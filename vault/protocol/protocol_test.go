@@ -8,7 +8,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
-	"time"
+
+	"coffer/ppss"
 )
 
 func newKey(t *testing.T) ed25519.PrivateKey {
@@ -57,64 +58,37 @@ func TestCrashReportHidesCode(t *testing.T) {
 //go:noinline
 func crashReport(Code) string { return string(debug.Stack()) }
 
-func TestManifestsFollowEachOther(t *testing.T) {
-	root, other := newKey(t), newKey(t)
-	server := Server{Operator: "Anna", Address: "anna.example.org", Key: [32]byte{1}}
-	m := NewManifest("friends", []Server{server}, Public(root), Public(root))
-	if _, err := m.Sign(root).First(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := m.Sign(other).First(); !errors.Is(err, ErrManifest) {
-		t.Errorf("signed by another root: %v", err)
-	}
-	next := *m
-	next.Number, next.Root = 2, Public(other)
-	if _, err := next.Sign(root).After(m); err != nil {
-		t.Errorf("the next manifest: %v", err)
-	}
-	if _, err := next.Sign(other).After(m); !errors.Is(err, ErrManifest) {
-		t.Errorf("signed by its own root only: %v", err)
-	}
-	if _, err := m.Sign(root).After(&next); !errors.Is(err, ErrManifest) {
-		t.Errorf("an older manifest: %v", err)
-	}
-}
-
 func TestNamesCanBePrinted(t *testing.T) {
 	for name, ok := range map[string]bool{"Zoë": true, "Ben\x1b[2J": false, "Ben\n✓ Anna": false, "Ben\u202e": false} {
-		m := NewManifest("friends", []Server{{Operator: name, Address: "host"}}, PublicKey{}, PublicKey{})
-		if err := m.Check(); (err == nil) != ok {
+		if err := CheckName(name); (err == nil) != ok {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
 }
 
-func TestInvitation(t *testing.T) {
-	operator, now := newKey(t), time.Now()
-	m := NewManifest("friends", []Server{{Address: "[::1]:8470"}}, Public(operator), Public(operator))
-	i, err := NewInvitation(operator, m, now.AddDate(0, 1, 0))
-	if err != nil {
-		t.Fatal(err)
+// A false server knows the public key of a line, but cannot invite with it into its own vault.
+func TestInvitationNeedsCode(t *testing.T) {
+	anna, mallory, line := newKey(t), newKey(t), LineKeys(NewCode())
+	list := &List{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	i := NewInvitation(anna, list, "Ben", 1, line)
+	if !line.Opens(i) {
+		t.Fatal("the line does not open its invitation")
 	}
-	address, got, err := ParseInvitation(i.Line("[::1]:8470") + "\n")
-	if err != nil || address != "[::1]:8470" || *got != *i {
-		t.Fatalf("%q, %+v, %v", address, got, err)
+	i.List.Friends[0].Key = Public(mallory)
+	if i.Signed = sign(mallory, i.signed()); !i.Verify() || line.Opens(i) {
+		t.Error("the line opens a false invitation")
 	}
-	box := Public(newKey(t)).BoxID()
-	a := i.Admit(box)
-	if !a.Verify(box, m, now) || a.Verify(box, m, now.AddDate(0, 2, 0)) {
-		t.Error("an invitation is valid until its last day")
-	}
-	if a.Verify(BoxID{1}, m, now) {
-		t.Error("a server can use an invitation that it has seen for another box")
-	}
-	removed := *m
-	removed.Operator = Public(newKey(t))
-	if a.Verify(box, &removed, now) {
-		t.Error("a removed operator still invites")
-	}
-	if _, _, err := ParseInvitation(i.Line("a")[:60]); err == nil {
-		t.Error("half an invitation is accepted")
+}
+
+// With a threshold below the majority of its shares, a false record could test several passwords at once.
+func TestRecordHasMajority(t *testing.T) {
+	r := &Record{List: List{Friends: []Friend{{Name: "Anna"}}}, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	for i := range byte(2) {
+		_, public := ppss.GenerateKey()
+		r.Shares = append(r.Shares, RecordShare{Server: ServerID{i}, Public: public})
+		if _, err := (&Part{Body: Encode(r)}).Record(); (err == nil) != (i == 0) {
+			t.Errorf("%d shares for one friend: %v", i+1, err)
+		}
 	}
 }
 
@@ -133,10 +107,10 @@ func TestCardNeedsBothKeys(t *testing.T) {
 
 // FuzzDecode checks that each message has one encoding.
 func FuzzDecode(f *testing.F) {
-	f.Add(Encode(&Command{Guess: &Guess{}}))
-	f.Add(Encode(&Command{Put: &Put{Part: Part{Body: []byte("x")}}}))
+	f.Add(Encode(&Puts{Guesses: []Guess{{}}}))
+	f.Add(Encode(&Puts{Parts: []Part{{Body: []byte("x")}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var c Command
+		var c Puts
 		if Decode(data, &c) == nil && !bytes.Equal(Encode(&c), data) {
 			t.Error("a message has two encodings")
 		}
@@ -144,8 +118,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 func TestOwnFilesAreReadWhateverTheirLength(t *testing.T) {
-	var got []SignedManifest
-	if err := DecodeOwn(Encode(make([]SignedManifest, 1000)), &got); err != nil || len(got) != 1000 {
-		t.Errorf("%d manifests, %v", len(got), err)
+	var got []SignedList
+	if err := DecodeOwn(Encode(make([]SignedList, 1000)), &got); err != nil || len(got) != 1000 {
+		t.Errorf("%d lists, %v", len(got), err)
 	}
 }

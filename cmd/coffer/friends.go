@@ -1,0 +1,262 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+func (a *app) friendsCommand() *cobra.Command {
+	show := a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.showFriends(ctx, m, true) })
+	cmd := &cobra.Command{
+		Use:   "friends",
+		Short: "Show or change who protects your password",
+		Long: `Each friend runs one server, and has one vote. More than half of the friends decide who
+else belongs to them. A thief of your card has ten tries. If one of three friends helps him,
+he has twenty. Two of three friends together can try without a limit.`,
+		RunE: show,
+	}
+	var f passwordFlags
+	var fresh bool
+	join := &cobra.Command{
+		Use:   "join",
+		Short: "Type a line from a friend, or from your server",
+		Long: `Join asks for a line. A line from a friend lets you use the servers of the friends. A line
+from "coffer-vault up" makes this server your own, and replaces your old one. An address
+without a code says where a server is now. In a script, write the line to standard input.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if _, err := os.Lstat(a.configFile); errors.Is(err, os.ErrNotExist) && a.interactive() {
+				return a.setup(cmd.Context(), new(setupFlags))
+			}
+			return a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.join(ctx, m, &f, fresh) })(cmd, args)
+		},
+	}
+	join.Flags().BoolVar(&fresh, "new", false, "leave your vault for the one of this line, or begin a new one with your server")
+	f.addFile(join)
+	cmd.AddCommand(&cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}, join, &cobra.Command{
+		Use:   "invite NAME",
+		Short: "Print a line for a person",
+		Long: `Invite prints a line with which a person can use the servers. It is also your vote: with a
+server and lines from more than half of the friends, this person becomes a friend. If a
+friend has this name already, the person takes his place.`,
+		Args: cobra.ExactArgs(1),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
+	}, &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Vote to remove a friend",
+		Long:  `Remove takes effect when more than half of the friends have run it. It also ends your lines for this name.`,
+		Args:  cobra.ExactArgs(1),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.removeFriend(ctx, m, args[0])
+		}),
+	})
+	return cmd
+}
+
+// friendsShown is the output of "friends" with --json.
+type friendsShown struct {
+	Friends  []friendShown     `json:"friends"`
+	Findings []machine.Finding `json:"findings"`
+}
+
+type friendShown struct {
+	Name    string `json:"name"`
+	Address string `json:"address,omitempty"` // at which this machine has last reached the server
+	Answers bool   `json:"answers"`
+}
+
+// showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
+func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
+	r, found := m.CheckVault(ctx, 0)
+	if r == nil {
+		_, err := m.Vault()
+		if len(found) > 0 {
+			err = errors.New(found[0].Text)
+		}
+		return cmp.Or(err, client.ErrNoVault)
+	}
+	a.printFriends(found)
+	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
+	fmt.Fprintln(t)
+	for _, f := range r.Friends {
+		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
+		state := "✓"
+		switch {
+		case !f.Silent.IsZero():
+			state = "! does not answer"
+		case f.Unconnected:
+			state = "○ is not connected to the others"
+		case r.Password != nil && !f.Key:
+			state = "○ has no part of your password"
+		}
+		fmt.Fprintf(t, "  %s\t%s\t%s\n", f.Name, f.Address, state)
+	}
+	for _, l := range r.Lines {
+		state := "○ has no server"
+		if l.Users == 0 {
+			state = "○ can use your line until " + l.End.Format("2 January")
+		} else if l.Server {
+			state = "○ has a server, and waits for more friends"
+		}
+		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
+	}
+	if table {
+		t.Flush()
+	}
+	return a.answer(out)
+}
+
+func (a *app) printFriends(found []machine.Finding) {
+	for _, f := range found {
+		mark := "!"
+		if f.State == "ok" {
+			mark = "✓"
+		}
+		a.printText("%s %s", mark, human.Sentence(f.Text))
+		for line := range strings.Lines(f.Fix) {
+			a.printText("  %s", strings.TrimSpace(line))
+		}
+	}
+}
+
+func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags, fresh bool) error {
+	v, err := m.Vault()
+	switch {
+	case err != nil:
+	case a.interactive():
+		f.joined, err = a.askLine(ctx, v, "", fresh)
+	default:
+		f.joined, err = a.readLine(ctx, v, "-", fresh)
+	}
+	if err != nil {
+		return err
+	}
+	if f.joined.Password == nil && (a.interactive() || f.file != "") {
+		if err := a.newPasswordFor(ctx, m, f); err != nil {
+			return err
+		}
+	}
+	return a.showFriends(ctx, m, false)
+}
+
+// askLine asks for a line until it works. If there is a remark, the line may be empty. Then the result is nil.
+func (a *app) askLine(ctx context.Context, v *client.Client, remark string, fresh bool) (j *client.Joined, err error) {
+	err = a.askUntil(ctx, "Line from a friend, or from your own server"+remark+": ", func(line string) (err error) {
+		if j = nil; line != "" || remark == "" {
+			j, err = a.useLine(ctx, v, line, fresh)
+		}
+		return err
+	})
+	return j, err
+}
+
+func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh bool) (*client.Joined, error) {
+	line, err := a.readSecret(file)
+	if err != nil {
+		return nil, err
+	}
+	return a.useLine(ctx, v, line, fresh)
+}
+
+func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh bool) (*client.Joined, error) {
+	_, noCode := protocol.ParseCode(text)
+	if text = strings.TrimSpace(text); v.Joined() && text != "" && !strings.Contains(text, " ") && noCode != nil {
+		if err := v.Hint(ctx, text); err != nil {
+			return nil, err
+		}
+		r, err := v.Check(ctx)
+		return &client.Joined{Report: r}, err
+	}
+	line, err := client.ParseCard(text)
+	if err != nil {
+		return nil, err
+	}
+	j, err := v.Join(ctx, line, firstName(), fresh)
+	switch {
+	case err != nil:
+		return nil, err
+	case j.Replaced:
+		a.printText("✓ This server replaces your old one.")
+	case j.Password != nil:
+	case j.Own:
+		a.printText("✓ %s", machine.Protection(j.Report))
+	default:
+		a.printText("✓ Hello %s. %s", j.Name, machine.Protection(j.Report))
+		if j.Server == "" {
+			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
+		}
+	}
+	return j, nil
+}
+
+// firstName returns the first name of the user, or else the name of the account.
+func firstName() string {
+	u, err := user.Current()
+	if err != nil {
+		return "Owner"
+	}
+	name, _, _ := strings.Cut(strings.ReplaceAll(u.Name, ",", " "), " ")
+	return cmp.Or(name, u.Username)
+}
+
+// invited is the output of "friends invite" with --json.
+type invited struct {
+	Name  string    `json:"name"`
+	Line  string    `json:"line"`
+	Until time.Time `json:"until"`
+}
+
+func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
+	v, err := m.Vault()
+	if err != nil {
+		return err
+	}
+	i, err := v.Invite(ctx, name, func() (string, error) {
+		if !a.interactive() {
+			return "", nil
+		}
+		return a.ask(ctx, "How do friends reach your server? A name, or your router's public address: ")
+	})
+	if err != nil {
+		return err
+	}
+	if i.Replaces {
+		a.printText("! %s is a friend already. With lines from most friends, whoever uses them takes this place.", i.Name)
+	}
+	a.printText("If one person looks after two of the servers, or two servers are in one home, then one person or one burglar is enough.")
+	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
+	return a.answer(invited{i.Name, i.Line.String(), i.End.UTC()})
+}
+
+func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
+	v, err := m.Vault()
+	if err == nil {
+		name, err = v.Remove(ctx, name)
+	}
+	var r *client.Report
+	if err == nil {
+		r, err = v.Check(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
+		a.printText("✓ You have voted to remove %s. This takes %d of the %d friends. To take it back, invite %s again.", name, len(r.Friends)/2+1, len(r.Friends), name)
+	} else {
+		a.printText("✓ %s is removed.", name)
+	}
+	return a.showFriends(ctx, m, false)
+}

@@ -1,0 +1,193 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+// CheckVault looks after the vault, and stores the card on the disks. It returns what the user should know, the most
+// urgent first. Servers may be silent for the time of patience without a warning. Both results are nil if this machine
+// uses no vault, or is locked.
+func (m *Machine) CheckVault(ctx context.Context, patience time.Duration) (*client.Report, []Finding) {
+	v, err := m.Vault()
+	if err != nil || !v.Joined() {
+		return nil, nil
+	}
+	f := &findings{Machine: m}
+	r, err := v.Check(ctx)
+	if err != nil {
+		f.fail("vault", err, "")
+		return nil, f.all
+	}
+	if p := r.Password; p != nil {
+		if err = m.keepCard(ctx, p.Card, patience); errors.As(err, new(*client.Unreachable)) {
+			err = nil
+		}
+		f.password(r, patience)
+		f.all = append(f.all, m.OldCards(p.Card)...)
+	}
+	if err != nil {
+		f.warn("vault", "", "storing the card and the note: %v", err)
+	}
+	f.servers(r, patience)
+	f.votes(r)
+	if r.Password == nil {
+		f.ok("vault", "you have no password yet. To set one: coffer password")
+	}
+	return r, f.all
+}
+
+// VaultUsed returns when a process has last used the vault on this machine.
+func (m *Machine) VaultUsed() time.Time {
+	info, err := os.Stat(keyring.Vault(m.Settings.StateDir).Path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
+// Names joins names with commas and a last word, as in "Anna, Ben and Cleo".
+func Names(all []string, last string) string {
+	if len(all) < 2 {
+		return strings.Join(all, "")
+	}
+	return strings.Join(all[:len(all)-1], ", ") + " " + last + " " + all[len(all)-1]
+}
+
+var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
+
+// Protection says who protects the password, and who could guess it.
+func Protection(r *client.Report) string {
+	var names []string
+	for _, f := range r.Friends {
+		names = append(names, f.Name)
+	}
+	switch {
+	case len(names) > 1:
+		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", Names(names, "and"), numbers[r.Threshold], numbers[r.Threshold-1])
+	case r.Listed:
+		return "Your server protects your password. But a thief of this server can try passwords without a limit."
+	}
+	return fmt.Sprintf("%s's server protects your password. For now, %[1]s could guess it.", names[0])
+}
+
+func (f *findings) password(r *client.Report, patience time.Duration) {
+	p := r.Password
+	switch {
+	case p.Guesses == protocol.Budget:
+		var disks []string
+		for _, t := range f.targets {
+			if t.state().Card != 0 {
+				disks = append(disks, fmt.Sprintf("%q", t.Name))
+			}
+		}
+		fix := "Then make a new card: coffer password --new-card"
+		if len(disks) > 0 {
+			fix = "The card is on " + Names(disks, "and") + ". Who can read it there? " + fix
+		}
+		f.fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
+	case p.NewCard:
+		f.warn("vault", "Print it: coffer password --card", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
+	case p.Guesses > 0:
+		f.warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
+	}
+	waiting := slices.ContainsFunc(r.Friends, func(o client.Friend) bool { return !o.Silent.IsZero() && time.Since(o.Silent) < patience })
+	switch {
+	case r.Name == "":
+		f.warn("vault", "Ask a friend for a line, and type it here: coffer friends join", "the friend who invited you is gone, so coffer cannot renew your password")
+	case errors.Is(p.Renewal, client.ErrUnknownPassword):
+		f.warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
+	case errors.Is(p.Renewal, client.ErrFewer):
+		f.warn("vault", "If you agree: coffer password --renew", "there are fewer friends now. With their servers, %s of them together could guess your password", strings.ToLower(numbers[r.Threshold]))
+	case p.Renewal != nil:
+		f.warn("vault", "", "renewing your password: %v", p.Renewal)
+	}
+	switch spare := p.Working - p.Needed; {
+	case p.Guesses == protocol.Budget, spare < 0 && waiting:
+	case spare < 0:
+		f.fail("vault", fmt.Errorf("your password does not work now: it needs %s, and has %d", human.Count(p.Needed, "server"), p.Working), "The paper key needs no server. To see what is wrong: coffer friends")
+	case p.Needed < r.Threshold:
+		f.ok("vault", "your password works. coffer renews it for all friends as soon as their servers answer")
+	case len(r.Friends) == 1:
+		f.ok("vault", "%s", Protection(r))
+	case spare > 1:
+		f.ok("vault", "%s %s servers may fail.", Protection(r), numbers[spare])
+	default:
+		f.ok("vault", "%s %s server may fail.", Protection(r), numbers[spare])
+	}
+}
+
+// servers reports only what each server says about itself, and whether it answers.
+func (f *findings) servers(r *client.Report, patience time.Duration) {
+	for _, o := range r.Friends {
+		whose, call := o.Name+"'s server", "Call "+o.Name+"."
+		mine := r.Listed && o.Name == r.Name
+		if mine {
+			whose, call = "your server", "Look at it: sudo coffer-vault status"
+		}
+		switch silent := time.Since(o.Silent); {
+		case !o.Silent.IsZero() && silent < patience:
+		case !o.Silent.IsZero():
+			text := whose + " does not answer"
+			if days := int(silent / (24 * time.Hour)); days > 0 {
+				text = whose + " has been silent for " + human.Count(days, "day")
+			}
+			if r.Password != nil && r.Password.Working == r.Password.Needed {
+				text += ". Until it is back, no other server may fail"
+			}
+			f.warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
+		case o.Full:
+			f.warn("vault", call, "%s has a full disk", whose)
+		case o.WrongDate:
+			f.warn("vault", call, "%s has another date or time than this machine", whose)
+		case o.Unreached && mine:
+			address, _ := protocol.HostPort(o.Address)
+			host, port, _ := net.SplitHostPort(address)
+			f.warn("vault", "In your router, forward TCP port "+port+" to "+host+".", "your friends cannot reach your server")
+		case o.Unreached:
+			f.warn("vault", call, "the other servers cannot reach %s", whose)
+		}
+	}
+}
+
+// votes reports changes of the list that are not in force yet.
+func (f *findings) votes(r *client.Report) {
+	for _, o := range r.Removals {
+		f.warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
+	}
+	for _, l := range r.Lines {
+		if l.Users > 1 {
+			f.warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
+		}
+	}
+	if r.Listed || r.Server == "" {
+		return
+	}
+	var others []string
+	for _, o := range r.Friends {
+		if !slices.Contains(r.Backers, o.Name) {
+			others = append(others, o.Name)
+		}
+	}
+	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
+	case lacks > 1:
+		f.ok("vault", "your server needs %d more lines, from %s. Type each one: coffer friends join", lacks, Names(others, "or"))
+	case lacks == 1:
+		f.ok("vault", "your server needs a line from %s, too. Type it: coffer friends join", Names(others, "or"))
+	case len(r.Friends) == 1:
+		f.ok("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
+	default:
+		f.ok("vault", "your server is ready. It takes part when the laptops of %s are on", Names(r.Backers, "and"))
+	}
+}

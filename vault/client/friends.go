@@ -1,0 +1,372 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+var (
+	// ErrCode means that the server at the address of a line knows neither an invitation nor a pairing with its code.
+	ErrCode = errors.New("the server does not know this line; it may be too old")
+	// ErrOtherVault means that a line belongs to another vault than this machine.
+	ErrOtherVault = errors.New("this line is from another vault")
+	// ErrTaken means that a server cannot become this person's own.
+	ErrTaken = errors.New("this server belongs to another vault, or to another friend")
+	// ErrNoVote means that this person is not in the list.
+	ErrNoVote = errors.New("only friends whose servers protect the passwords can do this")
+)
+
+// Joined is the result of a line.
+type Joined struct {
+	*Report
+	Own      bool // the line was from the person's own server
+	Replaced bool // this server replaces another one
+}
+
+// Join uses a line from a friend, or from the person's own server. If the machine has no vault yet, the line of a server
+// begins one. name is then the person's name, unless the server has one.
+//
+// With fresh, the machine changes to another vault. It deletes its box in the old vault as soon as the new one has a
+// password.
+func (c *Client) Join(ctx context.Context, line Card, name string, fresh bool) (j *Joined, err error) {
+	keys := protocol.LineKeys(line.Code)
+	err = c.locked(func(s *session) error {
+		var failed error
+		for address := range strings.SplitSeq(line.Address, ",") {
+			j = new(Joined)
+			p := &friends.Peer{Address: address}
+			i, err := findInvitation(ctx, p, keys)
+			switch {
+			case i != nil:
+				return s.accept(ctx, line, i, keys, fresh)
+			case err == nil || reason(err) == protocol.Unknown:
+				if err = s.pair(ctx, p, line.Code, name, fresh, j); !errors.Is(err, ErrCode) {
+					return err
+				}
+			default:
+				err = fmt.Errorf("%s does not answer: %w", address, err)
+			}
+			failed = cmp.Or(failed, err)
+		}
+		return failed
+	})
+	if err == nil {
+		j.Report, err = c.Check(ctx)
+	}
+	return j, err
+}
+
+func findInvitation(ctx context.Context, p *friends.Peer, keys *protocol.Line) (found *protocol.Invitation, err error) {
+	err = p.Read(ctx, 0, func(news *protocol.News) bool {
+		for _, item := range news.Items {
+			if item.Invitation != nil && keys.Opens(item.Invitation) {
+				found = item.Invitation
+			}
+		}
+		return found == nil
+	})
+	return found, err
+}
+
+// accept uses an invitation. A machine that knows the vault does not take the list from the invitation, because a
+// hostile friend could name any list there.
+func (s *session) accept(ctx context.Context, line Card, i *protocol.Invitation, keys *protocol.Line, fresh bool) error {
+	if s.Vault != nil && s.Vault.List().Vault != i.List.Vault && !fresh {
+		return ErrOtherVault
+	}
+	next := s
+	if s.Vault == nil || s.Vault.List().Vault != i.List.Vault {
+		v, err := friends.New(protocol.SignedList{List: i.List})
+		if err != nil {
+			return err
+		}
+		next = &session{Client: s.Client, saved: saved{Vault: v}}
+	}
+	next.Vault.Hint(strings.Split(line.Address, ",")...)
+	next.pull(ctx)
+	me, from := protocol.Public(next.owner()), "the friend who sent it"
+	if at := i.List.Find(i.Signed.By); at >= 0 {
+		from = i.List.Friends[at].Name
+	}
+	switch users, open := next.Vault.Users(i.Line); {
+	case slices.Contains(users, me):
+	case len(users) > 0:
+		return fmt.Errorf("this line was used. Tell %s", from)
+	case !open || s.now().After(i.End()):
+		return fmt.Errorf("this line does not work any more. Ask %s for a new one", from)
+	}
+	if err := s.move(next.Vault); err != nil {
+		return err
+	}
+	s.peers = next.peers
+	s.Vault.Add(s.now(), true, protocol.Item{Admission: protocol.NewAdmission(keys.Key, i.List.Vault, me)})
+	return s.announce(ctx)
+}
+
+// announce sends new items, and returns an error unless a server has got them.
+func (s *session) announce(ctx context.Context) error {
+	n, err := s.push(ctx)
+	if err == nil && n == 0 {
+		s.box = new(box)
+		return s.unreachable(nil, 1, "coffer tells them when they are back.")
+	}
+	return err
+}
+
+// pair makes a server the person's own. Both sides prove that they know the code.
+func (s *session) pair(ctx context.Context, p *friends.Peer, code protocol.Code, name string, fresh bool, j *Joined) error {
+	ask := func(q *protocol.Pair) (*protocol.Paired, error) {
+		var a protocol.Paired
+		q.Proof = protocol.PairingProof(code, p.ID, false)
+		err := p.Call(ctx, protocol.PathPair, q, &a)
+		if want := protocol.PairingProof(code, p.ID, true); reason(err) != 0 || err == nil && !hmac.Equal(want[:], a.Proof[:]) {
+			err = ErrCode
+		}
+		return &a, err
+	}
+	first, err := ask(&protocol.Pair{})
+	if err != nil {
+		return err
+	}
+	if first.Vault != (protocol.VaultID{}) && s.Vault == nil {
+		if err := s.rejoin(ctx, p); err != nil {
+			return err
+		}
+	}
+	if first.Vault != (protocol.VaultID{}) && (s.Vault == nil || first.Vault != s.Vault.List().Vault) {
+		return ErrTaken
+	}
+	if s.Vault == nil || fresh && first.Vault == (protocol.VaultID{}) {
+		if err := s.begin(cmp.Or(first.Name, name)); err != nil {
+			return err
+		}
+	}
+	s.pull(ctx)
+	v, me := s.Vault, protocol.Public(s.self())
+	if v.Name(me) == "" {
+		return ErrNotAdmitted
+	}
+	if slices.ContainsFunc(v.Members(), func(m friends.Member) bool { return m.Server == p.ID && m.Name != v.Name(me) }) {
+		return ErrTaken
+	}
+	for _, owner := range s.owners() { // a newer key may have lines, to replace the key in the list
+		key := protocol.Public(owner)
+		if v.Name(key) == "" {
+			continue
+		}
+		a, err := ask(&protocol.Pair{Lists: v.Lists(), Owner: key, Addresses: v.Addresses()})
+		if err != nil {
+			return err
+		}
+		if old, number := v.Server(key, s.now()); old != p.ID {
+			if !v.Add(s.now(), true, protocol.Item{Server: protocol.NewServer(owner, v.List().Vault, number, a.Confirmation)}) {
+				return errors.New("you have replaced your server too often today; try tomorrow")
+			}
+			j.Replaced = old != protocol.ServerID{}
+		}
+		if key == me {
+			break
+		}
+	}
+	j.Own = true
+	v.Hint(p.Address)
+	s.pull(ctx)
+	return s.announce(ctx)
+}
+
+// rejoin takes the list of the person's own server, if the vault knows one of his keys. A machine that got its key from
+// paper needs this.
+func (s *session) rejoin(ctx context.Context, p *friends.Peer) error {
+	var v *friends.Vault
+	err := p.Read(ctx, 0, func(news *protocol.News) bool {
+		for _, item := range news.Items {
+			if item.List != nil && item.List.List.Number == news.Status.List && item.List.List.Valid() {
+				v, _ = friends.New(*item.List)
+			}
+		}
+		return v == nil
+	})
+	if v == nil {
+		return err
+	}
+	v.Hint(p.Address)
+	next := &session{Client: s.Client, saved: saved{Vault: v}}
+	if next.pull(ctx); v.Name(protocol.Public(next.self())) == "" {
+		return nil
+	}
+	return s.move(v)
+}
+
+// begin begins a vault with one friend.
+func (s *session) begin(name string) error {
+	if err := protocol.CheckName(name); err != nil {
+		return err
+	}
+	list := protocol.List{Number: 1}
+	rand.Read(list.Vault[:])
+	list.Friends = []protocol.Friend{{Name: capital(name), Key: protocol.Public(protocol.OwnerKey(s.Keys[0], list.Vault))}}
+	v, err := friends.New(protocol.SignedList{List: list})
+	if err != nil {
+		return err
+	}
+	return s.move(v)
+}
+
+// former returns the name of the file of a vault that this machine used before.
+func (c *Client) former(vault protocol.VaultID) string {
+	return fmt.Sprintf("%s.old-%x", c.Path, vault)
+}
+
+// move makes v the vault of this machine, and saves it. If the machine has used this vault before, it continues with
+// what it knew then.
+func (s *session) move(v *friends.Vault) error {
+	id := v.List().Vault
+	if s.Vault != nil && s.Vault.List().Vault != id {
+		if err := os.Rename(s.Path, s.former(s.Vault.List().Vault)); err != nil {
+			return err
+		}
+		s.saved = saved{}
+	}
+	if s.Vault == nil && os.Rename(s.former(id), s.Path) == nil {
+		s.saved, _ = load(s.Path)
+	}
+	if s.Vault == nil {
+		s.Vault = v
+	} else if s.Vault != v {
+		s.Vault.Add(s.now(), true, v.Items()...)
+		s.Vault.Hint(v.Addresses()...)
+	}
+	return s.save()
+}
+
+// leave deletes the box in the vaults that this machine used before. If this fails, the next [Client.Check] tries again.
+func (s *session) leave(ctx context.Context) {
+	files, _ := os.ReadDir(filepath.Dir(s.Path))
+	for _, f := range files {
+		old := Client{Path: filepath.Join(filepath.Dir(s.Path), f.Name()), Keys: s.Keys, Now: s.Now}
+		if len(old.Path) == len(s.former(protocol.VaultID{})) && strings.HasPrefix(old.Path, s.Path+".old-") && old.Delete(ctx) == nil {
+			os.Remove(old.Path)
+			os.Remove(old.Path + ".lock")
+		}
+	}
+}
+
+// Hint tells this machine at which address a server is now.
+func (c *Client) Hint(ctx context.Context, address string) error {
+	if _, err := protocol.HostPort(address); err != nil {
+		return err
+	}
+	return c.locked(func(s *session) error {
+		if s.Vault == nil {
+			return ErrNoVault
+		}
+		s.Vault.Hint(address)
+		s.pull(ctx)
+		p := &friends.Peer{Address: address}
+		if err := p.Read(ctx, 0, func(*protocol.News) bool { return false }); err != nil {
+			return fmt.Errorf("%s does not answer: %w", address, err)
+		}
+		if s.peers[p.ID] == nil {
+			return fmt.Errorf("the server at %s belongs to none of your friends", address)
+		}
+		return s.announce(ctx)
+	})
+}
+
+// Invitation is a line for a person.
+type Invitation struct {
+	Name     string // as the friends write it
+	Line     Card
+	End      time.Time
+	Replaces bool // a friend has this name, so the person who uses the line may take his place
+}
+
+// Invite makes a line. It also agrees to make the person a friend, and takes back a removal of this name. If the line
+// would only contain addresses in a home network, Invite calls public for the address of this person's own server. It
+// may return "".
+func (c *Client) Invite(ctx context.Context, name string, public func() (string, error)) (*Invitation, error) {
+	s := &session{Client: *c}
+	var err error
+	if s.saved, err = load(c.Path); err != nil {
+		return nil, err
+	}
+	var address string
+	if first, _, _ := strings.Cut(s.addresses(), ","); friends.Private(first) && s.Public == "" && s.Vault.List().Has(protocol.Public(s.self())) {
+		if address, err = public(); err == nil && address != "" { // without the lock, because a person may take long
+			_, err = protocol.HostPort(address)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	out := &Invitation{Line: Card{Code: protocol.NewCode()}}
+	err = c.do(ctx, func(s *session) error {
+		s.Public = cmp.Or(address, s.Public)
+		i, err := s.say(ctx, name, protocol.LineKeys(out.Line.Code))
+		if err == nil {
+			out.Name, out.End, out.Line.Address, out.Replaces = i.Name, i.End(), s.addresses(), i.List.Named(i.Name) != protocol.PublicKey{}
+		}
+		return err
+	})
+	return out, err
+}
+
+// Remove agrees to remove a friend, and ends this person's lines for the name. It returns the name as the friends write
+// it.
+func (c *Client) Remove(ctx context.Context, name string) (spelling string, err error) {
+	err = c.do(ctx, func(s *session) error {
+		list := s.Vault.List()
+		switch spelling = s.Vault.Spelling(name); {
+		case spelling == "":
+			return fmt.Errorf("there is no friend %q", name)
+		case len(list.Friends) == 1 && list.Friends[0].Name == spelling:
+			return errors.New("the last friend cannot leave")
+		}
+		_, err := s.say(ctx, name, nil)
+		return err
+	})
+	return spelling, err
+}
+
+// say signs and sends an invitation, or a removal if line is nil.
+func (s *session) say(ctx context.Context, name string, line *protocol.Line) (*protocol.Invitation, error) {
+	if err := protocol.CheckName(name); err != nil {
+		return nil, err
+	}
+	v, self := s.Vault, s.self()
+	if !v.List().Has(protocol.Public(self)) {
+		return nil, ErrNoVote
+	}
+	name = cmp.Or(v.Spelling(name), capital(name))
+	var highest uint64
+	for _, i := range v.Words(protocol.Public(self)) {
+		if i.Name == name {
+			highest = i.Number
+		}
+	}
+	i := protocol.NewInvitation(self, v.List(), name, protocol.NextNumber(s.now(), highest), line)
+	if !v.Add(s.now(), true, protocol.Item{Invitation: i}) {
+		return nil, errors.New("you have used up your 100 lines or removals; ask another friend")
+	}
+	return i, s.announce(ctx)
+}
+
+// capital returns a name with a capital first letter.
+func capital(name string) string {
+	first, size := utf8.DecodeRuneInString(name)
+	return string(unicode.ToUpper(first)) + name[size:]
+}

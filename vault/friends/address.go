@@ -1,0 +1,134 @@
+package friends
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+// book contains addresses. They are only hints, because TLS finds the right server. Each source has its own entries, so
+// a hostile server cannot displace true addresses. The keys are owner keys, because a new server often has the address
+// of the old one.
+type book struct {
+	_       struct{}                        `cbor:",toarray"`
+	Reached map[protocol.PublicKey]string   // the address that has worked last
+	Seen    map[protocol.PublicKey]string   // from which this person's server has called
+	Told    map[protocol.PublicKey][]string // what this person's server has said
+	Typed   []string                        // by the user, or passed on by the owner of this server; newest first
+}
+
+func set[V any](m *map[protocol.PublicKey]V, key protocol.PublicKey, value V) {
+	if *m == nil {
+		*m = make(map[protocol.PublicKey]V)
+	}
+	(*m)[key] = value
+}
+
+// tidy returns the first n valid addresses, each once.
+func tidy(n int, addresses ...string) (all []string) {
+	for _, a := range addresses {
+		if _, err := protocol.HostPort(a); err == nil && !slices.Contains(all, a) && len(all) < n {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// Hint adds addresses that a user has typed.
+func (v *Vault) Hint(addresses ...string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.s.Book.Typed = tidy(protocol.MaxAddresses, slices.Concat(addresses, v.s.Book.Typed)...)
+}
+
+// Addresses returns the addresses that this machine passes on, after the first ones.
+func (v *Vault) Addresses(first ...string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	b, all := &v.s.Book, slices.Clone(first)
+	for _, f := range v.list().Friends {
+		all = append(all, b.Reached[f.Key], b.Seen[f.Key])
+		all = append(all, b.Told[f.Key][:min(len(b.Told[f.Key]), 1)]...) // a server names itself first
+	}
+	return tidy(protocol.MaxAddresses, append(all, b.Typed...)...)
+}
+
+// candidates returns the addresses that have worked last for the friends and for other owners, and all addresses.
+func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	b, keys := &v.s.Book, slices.Clone(others)
+	for _, f := range v.list().Friends {
+		keys = append(keys, f.Key)
+	}
+	for _, key := range keys {
+		best, all = append(best, b.Reached[key]), append(append(all, b.Seen[key]), b.Told[key]...)
+	}
+	all = slices.Concat(best, b.Typed, all)
+	return tidy(len(best), best...), tidy(len(all), all...)
+}
+
+// Private reports whether an address only works in a home network.
+func Private(address string) bool {
+	ip := ipOf(address)
+	return ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast()
+}
+
+// ipOf returns the zero address for a name.
+func ipOf(address string) netip.Addr {
+	host, _ := protocol.HostPort(address)
+	a, _ := netip.ParseAddrPort(host)
+	return a.Addr()
+}
+
+// Join returns the shortest form of an address.
+func Join(ip netip.Addr, port uint16) string {
+	if ip = ip.Unmap().WithZone(""); strconv.Itoa(int(port)) == protocol.DefaultPort {
+		return ip.String()
+	}
+	return netip.AddrPortFrom(ip, port).String()
+}
+
+// call is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
+// server to amplify traffic.
+const call = "coffer vault?"
+
+// AnswerCalls answers machines that look for servers in the home network, until conn is closed. conn must have the same
+// port as the server.
+func AnswerCalls(conn net.PacketConn) {
+	b := make([]byte, len(call)+1)
+	for {
+		n, from, err := conn.ReadFrom(b)
+		if err != nil {
+			return
+		}
+		if string(b[:n]) == call {
+			conn.WriteTo(b[:1], from)
+		}
+	}
+}
+
+// callAround returns the addresses of the servers in the home network.
+func callAround(ctx context.Context) (found []string) {
+	conn, err := net.ListenUDP("udp4", nil)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	conn.WriteToUDPAddrPort([]byte(call), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
+	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+	for len(found) < protocol.MaxAddresses {
+		_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 1))
+		if err != nil {
+			break
+		}
+		found = append(found, Join(from.Addr(), from.Port()))
+	}
+	return found
+}

@@ -1,0 +1,311 @@
+package friends
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"errors"
+	"math"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+const (
+	// Timeout limits connecting, and requests that do not wait for Raft. A satellite connection needs three seconds.
+	Timeout = 5 * time.Second
+	// headStart is how long the addresses that have worked last are tried alone.
+	headStart = 300 * time.Millisecond
+	// maxPages is enough for all items that the limits permit.
+	maxPages = 400
+)
+
+// Caller is the machine that contacts servers.
+type Caller struct {
+	Now time.Time
+
+	// For a laptop:
+	Keys []protocol.PublicKey // its owner keys; it also contacts their servers
+
+	// For a server:
+	Certificate *tls.Certificate
+	Self        protocol.ServerID
+	Port        uint16
+}
+
+// Peer is a server at an address. If ID is zero, the first request accepts any server, and sets ID.
+type Peer struct {
+	ID      protocol.ServerID
+	Address string
+	Status  protocol.Status
+
+	certificate *tls.Certificate
+	has         map[string]bool // its items, encoded
+}
+
+// Call sends one request. It waits longer than a server waits for Raft.
+func (p *Peer) Call(ctx context.Context, path string, request, answer any) error {
+	limit := 3 * Timeout
+	if path == protocol.PathRead || path == protocol.PathNews {
+		limit = Timeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	conn, err := p.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	t := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
+	c := &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return protocol.Call(ctx, c, p.Address, path, request, answer)
+}
+
+func (p *Peer) dial(ctx context.Context) (net.Conn, error) {
+	host, err := protocol.HostPort(p.Address)
+	if err != nil {
+		return nil, err
+	}
+	config, first := protocol.ServerTLS(&p.ID), p.ID == protocol.ServerID{}
+	if first {
+		config = protocol.ServerTLS(nil)
+	}
+	if p.certificate != nil {
+		config.Certificates = []tls.Certificate{*p.certificate}
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", host)
+	if err == nil && first {
+		p.ID = protocol.KeyHash(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].RawSubjectPublicKeyInfo)
+	}
+	return conn, err
+}
+
+// Read calls f with each page of the server's news, until f returns false. Nothing is verified. port is zero unless the
+// caller is a server.
+func (p *Peer) Read(ctx context.Context, port uint16, f func(*protocol.News) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
+	defer cancel()
+	for page := range uint32(maxPages) {
+		var news protocol.News
+		if err := p.Call(ctx, protocol.PathNews, &protocol.Tell{Skip: page * protocol.MaxItems, Port: port}, &news); err != nil {
+			return err
+		}
+		if p.Status = news.Status; !f(&news) || len(news.Items) < protocol.MaxItems {
+			break
+		}
+	}
+	return nil
+}
+
+// silent contains the addresses that did not answer in time, with the time of the failure.
+var silent sync.Map
+
+func isSilent(address string) bool {
+	since, ok := silent.Load(address)
+	if ok && time.Since(since.(time.Time)) > time.Minute {
+		silent.Delete(address)
+		return false
+	}
+	return ok
+}
+
+// Pull looks for the servers at all known addresses, and adds their news. It returns the servers of the vault that have
+// answered. When a majority has answered, it does not wait for addresses that were silent in the last minute. So a dead
+// server delays a command only once.
+func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		*Peer
+		told []string
+		err  error
+	}
+	results, local := make(chan result), make(chan []string, 1)
+	running, tried := make(map[string]bool), make(map[string]bool)
+	try := func(addresses []string) {
+		for _, a := range addresses {
+			if tried[a] || len(tried) >= 10*protocol.MaxAddresses {
+				continue
+			}
+			tried[a], running[a] = true, true
+			go func() {
+				r := result{Peer: &Peer{Address: a, certificate: c.Certificate, has: make(map[string]bool)}}
+				r.told, r.err = v.pull(ctx, c, r.Peer)
+				results <- r
+			}()
+		}
+	}
+	defer func() { // so that nothing changes the vault after Pull has returned
+		cancel()
+		for range len(running) {
+			<-results
+		}
+	}()
+	peers := make(map[protocol.ServerID]*Peer)
+	best, _ := v.candidates(c.Keys)
+	try(best)
+	wider, wide, called, calling := time.After(headStart), false, false, false
+	var giveUp <-chan time.Time
+	for {
+		missing, majority := v.missing(c, peers)
+		if missing == 0 {
+			return peers
+		}
+		if wide = wide || len(running) == 0; wide {
+			_, all := v.candidates(c.Keys)
+			try(all)
+			if !called && slices.ContainsFunc(all, func(a string) bool { return ipOf(a).IsPrivate() }) {
+				called, calling = true, true
+				go func() { local <- callAround(ctx) }()
+			}
+		}
+		waits := calling || !wide
+		for a := range running {
+			waits = waits || !majority || !isSilent(a)
+		}
+		switch {
+		case waits:
+			giveUp = nil
+		case len(running) == 0:
+			return peers
+		case giveUp == nil:
+			giveUp = time.After(headStart)
+		}
+		select {
+		case r := <-results:
+			delete(running, r.Address)
+			if r.err == nil && peers[r.ID] == nil && r.ID != c.Self && v.reached(r.Peer, r.told) {
+				peers[r.ID] = r.Peer
+			}
+		case found := <-local:
+			calling = false
+			try(found)
+		case <-wider:
+			wide = true
+		case <-giveUp:
+			return peers
+		}
+	}
+}
+
+// pull adds the news of one server, and returns its addresses.
+func (v *Vault) pull(ctx context.Context, c Caller, p *Peer) (told []string, err error) {
+	err = p.Read(ctx, c.Port, func(news *protocol.News) bool {
+		v.Add(c.Now, true, news.Items...)
+		for _, i := range news.Items {
+			p.has[itemID(i)] = true
+		}
+		told = news.Addresses
+		return true
+	})
+	var slow net.Error
+	if errors.As(err, &slow) && slow.Timeout() && ctx.Err() == nil {
+		silent.LoadOrStore(p.Address, time.Now())
+	} else if err == nil {
+		silent.Delete(p.Address)
+	}
+	return told, err
+}
+
+func itemID(i protocol.Item) string {
+	hash := protocol.KeyHash(protocol.Encode(&i))
+	return string(hash[:16])
+}
+
+// reached notes the address of a server, and reports whether somebody has chosen this server.
+func (v *Vault) reached(p *Peer, told []string) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	owners := v.owners(p.ID)
+	for _, key := range owners {
+		set(&v.s.Book.Reached, key, p.Address)
+		set(&v.s.Book.Told, key, tidy(protocol.MaxAddresses, told...))
+	}
+	return len(owners) > 0
+}
+
+// missing returns how many servers the caller has not reached yet, and whether it has reached those of most friends.
+func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, majority bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	lacks := func(key protocol.PublicKey) bool {
+		s := v.server(key)
+		return s == nil || peers[s.ID()] == nil && s.ID() != c.Self
+	}
+	for _, f := range v.list().Friends {
+		if lacks(f.Key) {
+			n++
+		}
+	}
+	majority = 2*n < len(v.list().Friends)
+	for _, key := range c.Keys {
+		if v.server(key) != nil && lacks(key) {
+			n++
+		}
+	}
+	return n, majority
+}
+
+// Push sends each server the items that it lacks. It returns how many servers have got them all. A laptop passes its
+// owner key, which signs the requests. Then its own server also gets addresses.
+func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, owner ed25519.PrivateKey, addresses []string) (n int) {
+	items, errs := v.Items(), make(chan error)
+	var own protocol.ServerID
+	if owner != nil {
+		own, _ = v.Server(protocol.Public(owner), time.Time{})
+	}
+	for _, p := range peers {
+		go func() {
+			lacks := slices.DeleteFunc(slices.Clone(items), func(i protocol.Item) bool {
+				return p.has[itemID(i)] || i.List != nil && i.List.List.Number <= p.Status.List
+			})
+			var err error
+			for more := len(lacks) > 0 || p.ID == own; more && err == nil; more = len(lacks) > 0 {
+				t := &protocol.Tell{Items: lacks[:min(len(lacks), protocol.MaxItems)], Skip: math.MaxUint32}
+				if lacks = lacks[len(t.Items):]; p.ID == own {
+					t.Addresses = addresses
+				}
+				if owner != nil {
+					t.Sign(owner, p.ID)
+				}
+				err = p.Call(ctx, protocol.PathNews, t, new(protocol.News))
+			}
+			errs <- err
+		}()
+	}
+	for range peers {
+		if <-errs == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// Hear handles a request to the server self. from is the caller's address, and caller the id of its TLS key, or zero.
+// Hear reports whether the server has learnt something, and whether the caller is the server of another friend.
+func (v *Vault) Hear(now time.Time, t *protocol.Tell, self, caller protocol.ServerID, from netip.Addr) (changed, member bool) {
+	sender := t.Sender(self)
+	changed = v.Add(now, v.List().Has(sender), t.Items[:min(len(t.Items), protocol.MaxItems)]...)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	b := &v.s.Book
+	if typed := tidy(protocol.MaxAddresses, t.Addresses...); len(typed) > 0 && !slices.Equal(typed, b.Typed) && slices.Contains(v.owners(self), sender) {
+		b.Typed, changed = typed, true
+	}
+	if caller == self || t.Port == 0 {
+		return changed, false
+	}
+	for _, key := range v.owners(caller) {
+		address, friend := Join(from, t.Port), v.list().Has(key)
+		changed, member = changed || friend && b.Seen[key] != address, member || friend
+		set(&b.Seen, key, address)
+	}
+	return changed, member
+}

@@ -1,0 +1,130 @@
+package friends
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+// List returns the present list. Do not change it.
+func (v *Vault) List() *protocol.List {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.list()
+}
+
+// Lists returns the newest lists that were in force, for [New].
+func (v *Vault) Lists() []protocol.SignedList {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(v.s.Lists[max(0, len(v.s.Lists)-protocol.MaxItems):])
+}
+
+// Admits reports whether an owner key may have a box.
+func (v *Vault) Admits(key protocol.PublicKey) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	_, ok := v.roots[key]
+	return ok
+}
+
+// Name returns the name of a key that is in the list, or has used a line. It is "" for other keys.
+func (v *Vault) Name(key protocol.PublicKey) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.name(key)
+}
+
+// Spelling returns a name as the friends have written it before, ignoring case. It is "" for a new name.
+func (v *Vault) Spelling(name string) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, f := range v.list().Friends {
+		if strings.EqualFold(f.Name, name) {
+			return f.Name
+		}
+	}
+	for _, i := range v.s.Invitations {
+		if strings.EqualFold(i.Name, name) {
+			return i.Name
+		}
+	}
+	return ""
+}
+
+// Users returns the keys that have used a line, and whether the line admits keys.
+func (v *Vault) Users(line protocol.PublicKey) (users []protocol.PublicKey, open bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	users, open = v.users[line]
+	return slices.Clone(users), open
+}
+
+// Words returns the newest invitation or removal of a friend for each name.
+func (v *Vault) Words(by protocol.PublicKey) (all []protocol.Invitation) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, i := range v.words(by) {
+		all = append(all, *i)
+	}
+	return all
+}
+
+// Backers returns the friends whose lines count for making this key a friend.
+func (v *Vault) Backers(key protocol.PublicKey) []protocol.Friend {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.backers(v.name(key), key)
+}
+
+// Server returns the server that a key has chosen, or zero. next is the number for its next choice.
+func (v *Vault) Server(owner protocol.PublicKey, now time.Time) (id protocol.ServerID, next uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if s := v.server(owner); s != nil {
+		return s.ID(), max(s.Number+1, firstNumber(now))
+	}
+	return id, firstNumber(now)
+}
+
+// Reached returns the address at which this machine has last reached a server of this person, or "".
+func (v *Vault) Reached(owner protocol.PublicKey) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.s.Book.Reached[owner]
+}
+
+// Member is a friend in the present list, with his server.
+type Member struct {
+	protocol.Friend
+	Server  protocol.ServerID
+	Address string // at which this machine has last reached a server of this friend; may be empty
+}
+
+// Members returns the friends whose servers this machine knows. It names no server twice.
+func (v *Vault) Members() []Member {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.members()
+}
+
+func (v *Vault) members() (all []Member) {
+	for _, f := range v.list().Friends {
+		if s := v.server(f.Key); s != nil && !slices.ContainsFunc(all, func(m Member) bool { return m.Server == s.ID() }) {
+			all = append(all, Member{f, s.ID(), v.s.Book.Reached[f.Key]})
+		}
+	}
+	return all
+}
+
+// owners returns the keys that have chosen a server.
+func (v *Vault) owners(id protocol.ServerID) (all []protocol.PublicKey) {
+	for _, s := range v.s.Servers {
+		if s.ID() == id {
+			all = append(all, s.Signed.By)
+		}
+	}
+	return all
+}

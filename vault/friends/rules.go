@@ -1,0 +1,130 @@
+// Package friends decides who belongs to a vault. Laptops and servers run the same code: each has a [Vault] with all
+// public facts, verifies every fact itself, and passes on what others lack. Read rules.go first: it contains the rules
+// about lists.
+package friends
+
+import (
+	"crypto/ed25519"
+	"slices"
+	"strings"
+
+	"coffer/ppss"
+	"coffer/vault/protocol"
+)
+
+// maxJump limits how far above the present list a friend signs. Otherwise, a hostile friend could propose the largest
+// number, and no list could follow.
+const maxJump = 1000
+
+// replaces reports whether next, which these keys have signed, replaces the present list.
+func replaces(next, present *protocol.List, signed func(protocol.PublicKey) bool) bool {
+	votes := 0
+	for _, f := range present.Friends {
+		if signed(f.Key) {
+			votes++
+		}
+	}
+	return next.Number > present.Number && 2*votes > len(present.Friends)
+}
+
+// maySign reports whether a friend who wants exactly these friends signs next. He may sign several lists that compete.
+func maySign(next, present *protocol.List, wanted []protocol.Friend) bool {
+	return slices.Equal(next.Friends, wanted) && inRange(next, present)
+}
+
+func inRange(next, present *protocol.List) bool {
+	return next.Number > present.Number && next.Number-present.Number <= maxJump
+}
+
+// Vote signs lists with all changes that this friend has made, if there are any.
+func (v *Vault) Vote(friend ed25519.PrivateKey) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	me := protocol.Public(friend)
+	for present := v.list(); present.Has(me); present = v.list() {
+		next := protocol.List{Vault: present.Vault, Number: present.Number + 1, Friends: v.wanted(me)}
+		if !next.Valid() || slices.Equal(next.Friends, present.Friends) {
+			return
+		}
+		for _, s := range v.s.Proposed { // be above the earlier votes of this friend, so that they cannot undo the change
+			if signedBy(&s)(me) && !slices.Equal(s.List.Friends, next.Friends) {
+				next.Number = max(next.Number, min(s.List.Number+1, present.Number+maxJump))
+			}
+		}
+		lists := []protocol.List{next}
+		for _, s := range v.s.Proposed {
+			if s.List.Number > next.Number {
+				lists = append(lists, s.List)
+			}
+		}
+		for _, l := range lists {
+			if v.list() == present && maySign(&l, present, next.Friends) {
+				v.addList(&protocol.SignedList{List: l, Votes: []protocol.Signed{l.Vote(friend)}})
+			}
+		}
+		if v.list() == present {
+			return
+		}
+	}
+}
+
+// wanted returns the present friends with all changes that one of them has made. A change is a removal, or the
+// invitation of a person who has a server and lines from more than half of the friends. An invitation or a removal only
+// affects the key that had the name at that time.
+func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
+	present := v.list()
+	all := slices.Clone(present.Friends)
+	var added []protocol.Friend
+	for _, i := range v.words(by) {
+		key := v.user(i)
+		joins := v.server(key) != nil && !present.Has(key) && 2*len(v.backers(i.Name, key)) > len(present.Friends)
+		if old := present.Named(i.Name); old != (protocol.PublicKey{}) && (old != i.List.Named(i.Name) || !joins && !i.Removes()) {
+			continue
+		}
+		all = slices.DeleteFunc(all, func(f protocol.Friend) bool { return f.Name == i.Name })
+		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == key }) {
+			added = append(added, protocol.Friend{Name: i.Name, Key: key})
+		}
+	}
+	if len(present.Friends) == 1 && len(all) == 1 && len(added) == 1 {
+		return all // wait for a third friend, because with two, no server may fail
+	}
+	all = append(all, added[:min(len(added), ppss.MaxNodes-len(all))]...)
+	slices.SortFunc(all, func(a, b protocol.Friend) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// words returns the newest invitation or removal of a friend for each name, sorted by name.
+func (v *Vault) words(by protocol.PublicKey) (newest []*protocol.Invitation) {
+	for k := range v.s.Invitations {
+		i := &v.s.Invitations[k]
+		if i.Signed.By != by {
+			continue
+		}
+		at, found := slices.BinarySearchFunc(newest, i.Name, func(o *protocol.Invitation, name string) int { return strings.Compare(o.Name, name) })
+		if !found {
+			newest = slices.Insert(newest, at, i)
+		} else if i.Number > newest[at].Number {
+			newest[at] = i
+		}
+	}
+	return newest
+}
+
+// user returns the key that has used a line. It is zero if there is none, or if there are two: then one is a thief.
+func (v *Vault) user(i *protocol.Invitation) protocol.PublicKey {
+	if users := v.users[i.Line]; len(users) == 1 {
+		return users[0]
+	}
+	return protocol.PublicKey{}
+}
+
+// backers returns the friends whose newest line for this name was used by this key.
+func (v *Vault) backers(name string, key protocol.PublicKey) (all []protocol.Friend) {
+	for _, f := range v.list().Friends {
+		if slices.ContainsFunc(v.words(f.Key), func(i *protocol.Invitation) bool { return i.Name == name && v.user(i) == key }) {
+			all = append(all, f)
+		}
+	}
+	return all
+}

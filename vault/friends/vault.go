@@ -1,0 +1,300 @@
+package friends
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+// Limits, so that a hostile friend cannot fill the disks of the others.
+const (
+	maxVotes      = 8   // of one friend, for lists that are not in force
+	maxLines      = 100 // of one friend, and as many removals
+	maxKeys       = 10  // that one line or one friend admits
+	serversPerDay = 10  // that one person chooses
+)
+
+// Vault is what one machine knows about a vault. It is safe for concurrent use.
+type Vault struct {
+	mu sync.Mutex
+	s  stored
+
+	// These follow from s.
+	roots map[protocol.PublicKey]protocol.PublicKey   // for each open line and admitted key: the line or friend that it comes from
+	users map[protocol.PublicKey][]protocol.PublicKey // for each line: the keys that have used it
+	keys  map[protocol.PublicKey]int                  // for each root: how many admissions come from it
+}
+
+type stored struct {
+	_           struct{}              `cbor:",toarray"`
+	Lists       []protocol.SignedList // that were in force; the last one is the present list
+	Proposed    []protocol.SignedList // with too few votes
+	Invitations []protocol.Invitation
+	Admissions  []protocol.Admission
+	Servers     []protocol.Server
+	Book        book
+}
+
+var errList = errors.New("the list of friends is not valid")
+
+// New begins with lists that the caller trusts, because a line, a pairing or a record proves them. The last one is the
+// present list. Machines that have missed the others may need them.
+func New(lists ...protocol.SignedList) (*Vault, error) {
+	v := &Vault{s: stored{Lists: lists}}
+	return v, v.check()
+}
+
+func (v *Vault) check() error {
+	if len(v.s.Lists) == 0 || !v.list().Valid() {
+		return errList
+	}
+	v.rebuild()
+	return nil
+}
+
+// MarshalBinary returns all facts and addresses.
+func (v *Vault) MarshalBinary() ([]byte, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return protocol.Encode(&v.s), nil
+}
+
+// UnmarshalBinary reads what this machine has stored. It verifies no signatures.
+func (v *Vault) UnmarshalBinary(b []byte) error {
+	if err := protocol.DecodeOwn(b, &v.s); err != nil {
+		return err
+	}
+	return v.check()
+}
+
+// list returns the present list. The pointer changes only when another list is in force.
+func (v *Vault) list() *protocol.List { return &v.s.Lists[len(v.s.Lists)-1].List }
+
+// rebuild drops the facts that do not count any more, after a new list or a removal.
+func (v *Vault) rebuild() {
+	present := v.list()
+	v.roots, v.users, v.keys = make(map[protocol.PublicKey]protocol.PublicKey), make(map[protocol.PublicKey][]protocol.PublicKey), make(map[protocol.PublicKey]int)
+	for _, f := range present.Friends {
+		v.roots[f.Key] = f.Key
+	}
+	v.s.Invitations = slices.DeleteFunc(v.s.Invitations, func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) })
+	for _, i := range v.s.Invitations {
+		v.open(&i)
+	}
+	admissions := v.s.Admissions
+	v.s.Admissions = nil
+	for _, a := range admissions {
+		if v.mayAdmit(&a) {
+			v.admit(&a)
+		}
+	}
+	v.s.Servers = slices.DeleteFunc(v.s.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
+}
+
+// Add verifies items, and keeps those that are new and count. It reports whether there were any.
+//
+// An admission does not say when it was signed. So Add accepts one for a line that has ended only if late is set: the
+// items come from a friend or a server, who may have accepted it in time.
+func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, i := range items {
+		switch {
+		case i.List != nil:
+			changed = v.addList(i.List) || changed
+		case i.Invitation != nil:
+			changed = v.addInvitation(i.Invitation) || changed
+		case i.Admission != nil:
+			changed = v.addAdmission(i.Admission, now, late) || changed
+		case i.Server != nil:
+			changed = v.addServer(i.Server, now) || changed
+		}
+	}
+	return changed
+}
+
+func signedBy(s *protocol.SignedList) func(protocol.PublicKey) bool {
+	return func(key protocol.PublicKey) bool {
+		return slices.ContainsFunc(s.Votes, func(vote protocol.Signed) bool { return vote.By == key })
+	}
+}
+
+// addList adds the votes of present friends to those that this machine has for the same list.
+func (v *Vault) addList(s *protocol.SignedList) bool {
+	present := v.list()
+	if s.List.Vault != present.Vault || !inRange(&s.List, present) || !s.List.Valid() {
+		return false
+	}
+	sum := protocol.SignedList{List: s.List}
+	at := slices.IndexFunc(v.s.Proposed, func(o protocol.SignedList) bool {
+		return o.List.Number == s.List.Number && slices.Equal(o.List.Friends, s.List.Friends)
+	})
+	if at >= 0 {
+		sum.Votes = slices.Clone(v.s.Proposed[at].Votes)
+	}
+	before := len(sum.Votes)
+	for _, vote := range s.Votes[:min(len(s.Votes), 2*len(present.Friends)+7)] {
+		if present.Has(vote.By) && !signedBy(&sum)(vote.By) && s.List.Verify(vote) {
+			sum.Votes = append(sum.Votes, vote)
+		}
+	}
+	if len(sum.Votes) == before {
+		return false
+	}
+	if replaces(&sum.List, present, signedBy(&sum)) {
+		proposed := v.s.Proposed
+		v.s.Lists, v.s.Proposed = append(slices.Clip(v.s.Lists), sum), nil
+		v.rebuild()
+		for _, p := range proposed {
+			v.addList(&p)
+		}
+		return true
+	}
+	if at >= 0 {
+		v.s.Proposed = slices.Delete(v.s.Proposed, at, at+1)
+	}
+	// Keep the highest votes of each friend. So nobody can displace the votes of another friend.
+	all, kept := append(v.s.Proposed, sum), make(map[protocol.PublicKey]int)
+	slices.SortStableFunc(all, func(a, b protocol.SignedList) int { return cmp.Compare(b.List.Number, a.List.Number) })
+	v.s.Proposed = slices.DeleteFunc(all, func(p protocol.SignedList) bool {
+		drop := true
+		for _, vote := range p.Votes {
+			kept[vote.By]++
+			drop = drop && kept[vote.By] > maxVotes
+		}
+		return drop
+	})
+	return true
+}
+
+func (v *Vault) addInvitation(i *protocol.Invitation) bool {
+	count := 0
+	for _, o := range v.s.Invitations {
+		if o.Signed == i.Signed {
+			return false
+		}
+		if o.Signed.By == i.Signed.By && o.Removes() == i.Removes() {
+			count++
+		}
+	}
+	if present := v.list(); count >= maxLines || i.List.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
+		return false
+	}
+	v.s.Invitations = append(v.s.Invitations, *i)
+	if v.open(i); i.Removes() {
+		v.rebuild()
+	}
+	return true
+}
+
+// open lets a line admit keys, unless its friend has removed the name since.
+func (v *Vault) open(i *protocol.Invitation) {
+	_, taken := v.roots[i.Line]
+	if !taken && !i.Removes() && !slices.ContainsFunc(v.s.Invitations, func(o protocol.Invitation) bool {
+		return o.Removes() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
+	}) {
+		v.roots[i.Line], v.users[i.Line] = i.Line, nil
+	}
+}
+
+func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
+	_, line := v.users[a.Signed.By]
+	inTime := func(i protocol.Invitation) bool { return i.Line == a.Signed.By && now.Before(i.End()) }
+	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.s.Invitations, inTime) || !a.Verify(v.list().Vault) {
+		return false
+	}
+	v.admit(a)
+	return true
+}
+
+// mayAdmit reports whether an admission is new, and within the limits. A line admits a second key only so that all
+// machines learn that a thief has used it, whichever key they saw first.
+func (v *Vault) mayAdmit(a *protocol.Admission) bool {
+	root, known := v.roots[a.Signed.By]
+	if !known || v.keys[root] >= maxKeys || a.Owner == (protocol.PublicKey{}) {
+		return false
+	}
+	if users, line := v.users[a.Signed.By]; line {
+		return len(users) < 2 && !slices.Contains(users, a.Owner)
+	}
+	_, admitted := v.roots[a.Owner]
+	return !admitted
+}
+
+func (v *Vault) admit(a *protocol.Admission) {
+	root := v.roots[a.Signed.By]
+	v.s.Admissions = append(v.s.Admissions, *a)
+	v.keys[root]++
+	if users, line := v.users[a.Signed.By]; line {
+		v.users[a.Signed.By] = append(users, a.Owner)
+	}
+	if _, admitted := v.roots[a.Owner]; !admitted {
+		v.roots[a.Owner] = root
+	}
+}
+
+// mayChoose reports whether a key may choose a server: it is in the list, or has used a line.
+func (v *Vault) mayChoose(key protocol.PublicKey) bool { return v.name(key) != "" }
+
+// name returns the name of a key in the list, or in the newest line that it has used. It is "" for other keys.
+func (v *Vault) name(key protocol.PublicKey) (name string) {
+	if i := v.list().Find(key); i >= 0 {
+		return v.list().Friends[i].Name
+	}
+	var newest uint64
+	for _, i := range v.s.Invitations {
+		if i.Number >= newest && slices.Contains(v.users[i.Line], key) {
+			name, newest = i.Name, i.Number
+		}
+	}
+	return name
+}
+
+// firstNumber returns the first number of a day for a [protocol.Server].
+func firstNumber(now time.Time) uint64 { return uint64(now.Unix()/(24*60*60)) * serversPerDay }
+
+func (v *Vault) addServer(s *protocol.Server, now time.Time) bool {
+	old := v.server(s.Signed.By)
+	if old != nil && cmp.Or(cmp.Compare(s.Number, old.Number), slices.Compare(s.Confirmation.Info, old.Confirmation.Info)) <= 0 {
+		return false // all machines choose the same one of two servers with one number
+	}
+	if s.Number >= firstNumber(now.Add(25*time.Hour)) || !v.mayChoose(s.Signed.By) || !s.Verify(v.list().Vault) {
+		return false
+	}
+	if old != nil {
+		*old = *s
+	} else {
+		v.s.Servers = append(v.s.Servers, *s)
+	}
+	return true
+}
+
+func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
+	if i := slices.IndexFunc(v.s.Servers, func(s protocol.Server) bool { return s.Signed.By == owner }); i >= 0 {
+		return &v.s.Servers[i]
+	}
+	return nil
+}
+
+// Items returns all facts, in an order in which [Vault.Add] accepts them.
+func (v *Vault) Items() (all []protocol.Item) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, s := range slices.Concat(v.s.Lists, v.s.Proposed) {
+		all = append(all, protocol.Item{List: &s})
+	}
+	for _, i := range v.s.Invitations {
+		all = append(all, protocol.Item{Invitation: &i})
+	}
+	for _, a := range v.s.Admissions {
+		all = append(all, protocol.Item{Admission: &a})
+	}
+	for _, s := range v.s.Servers {
+		all = append(all, protocol.Item{Server: &s})
+	}
+	return all
+}

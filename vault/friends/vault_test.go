@@ -1,0 +1,160 @@
+package friends
+
+import (
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"fmt"
+	"testing"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+func init() { protocol.CardMemory = 64 }
+
+func newKey() ed25519.PrivateKey {
+	_, key, _ := ed25519.GenerateKey(nil)
+	return key
+}
+
+// circle is a vault of Anna, Ben and Mallory, as one machine sees it.
+type circle struct {
+	*Vault
+	t                  *testing.T
+	anna, ben, mallory ed25519.PrivateKey
+	number             uint64 // of the last invitation
+}
+
+func newCircle(t *testing.T) *circle {
+	c := &circle{t: t, anna: newKey(), ben: newKey(), mallory: newKey()}
+	c.Vault, _ = New(protocol.SignedList{List: protocol.List{Number: 1, Friends: []protocol.Friend{
+		{Name: "Anna", Key: protocol.Public(c.anna)}, {Name: "Ben", Key: protocol.Public(c.ben)}, {Name: "Mallory", Key: protocol.Public(c.mallory)},
+	}}})
+	return c
+}
+
+func (c *circle) add(i protocol.Item) bool { return c.Add(time.Now(), false, i) }
+
+func (c *circle) say(by ed25519.PrivateKey, name string, line *protocol.Line) bool {
+	c.number = protocol.NextNumber(time.Now(), c.number)
+	return c.add(protocol.Item{Invitation: protocol.NewInvitation(by, c.List(), name, c.number, line)})
+}
+
+func (c *circle) admit(by, key ed25519.PrivateKey) bool {
+	return c.add(protocol.Item{Admission: protocol.NewAdmission(by, c.List().Vault, protocol.Public(key))})
+}
+
+// invite lets the keys use a new line, and choose a server.
+func (c *circle) invite(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.Line {
+	line := protocol.LineKeys(protocol.NewCode())
+	c.say(by, name, line)
+	for _, key := range keys {
+		c.admit(line.Key, key)
+		c.choose(key, c.confirm(key))
+	}
+	return line
+}
+
+func (c *circle) confirm(owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	confirmation.Info, _ = x509.MarshalPKIXPublicKey(key.Public())
+	confirmation.Sig, _ = ecdsa.SignASN1(rand.Reader, key, protocol.Confirmed(c.List().Vault, protocol.Public(owner)))
+	return confirmation
+}
+
+func (c *circle) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
+	_, number := c.Server(protocol.Public(owner), time.Now())
+	return c.add(protocol.Item{Server: protocol.NewServer(owner, c.List().Vault, number, confirmation)})
+}
+
+// settle lets the laptops vote, and checks the friends afterwards.
+func (c *circle) settle(after string, want ...ed25519.PrivateKey) {
+	c.t.Helper()
+	for _, key := range []ed25519.PrivateKey{c.anna, c.ben, c.mallory, c.anna} {
+		c.Vote(key)
+	}
+	for _, key := range want {
+		if list := c.List(); !list.Has(protocol.Public(key)) || len(list.Friends) != len(want) {
+			c.t.Fatalf("after %s: %+v", after, list.Friends)
+		}
+	}
+}
+
+// Mallory tries to get a second vote with the help of Anna's lines.
+func TestHostileFriendGetsNoSecondVote(t *testing.T) {
+	c, dora, puppet := newCircle(t), newKey(), newKey()
+	c.invite(c.anna, "Dora", dora)
+	c.invite(c.mallory, "Ben", dora)
+	c.settle("lines for two names", c.anna, c.ben, c.mallory)
+	c.invite(c.anna, "Emil", puppet, newKey())
+	c.invite(c.mallory, "Emil", puppet)
+	c.settle("a line that two people have used", c.anna, c.ben, c.mallory)
+
+	// Anna's line for Ben is from the time before he joined. Only the thief's use of it reaches this machine.
+	line, before := protocol.LineKeys(protocol.NewCode()), &protocol.List{Friends: c.List().Friends[:1]}
+	c.add(protocol.Item{Invitation: protocol.NewInvitation(c.anna, before, "Ben", c.number, line)})
+	c.admit(line.Key, puppet)
+	c.invite(c.mallory, "Ben", puppet)
+	c.settle("an old line", c.anna, c.ben, c.mallory)
+
+	next := protocol.List{Number: 2, Friends: c.List().Friends[2:]}
+	forged := next.Vote(c.mallory)
+	forged.By = protocol.Public(c.anna)
+	c.add(protocol.Item{List: &protocol.SignedList{List: next, Votes: []protocol.Signed{next.Vote(c.mallory), next.Vote(c.mallory), next.Vote(puppet), forged}}})
+	c.settle("false votes", c.anna, c.ben, c.mallory)
+}
+
+// Mallory floods the machines with lists, up to the highest number. She is removed, and her old lines do not bring her
+// back.
+func TestRemovalDuringFlood(t *testing.T) {
+	c := newCircle(t)
+	c.invite(c.anna, "Mallory", c.mallory)
+	c.invite(c.ben, "Mallory", c.mallory)
+	c.say(c.anna, "Mallory", nil)
+	for number := range uint64(50) {
+		for _, friends := range [][]protocol.Friend{c.List().Friends[1:], c.List().Friends[:1]} {
+			l := protocol.List{Number: 20*number + 21, Friends: friends}
+			c.add(protocol.Item{List: &protocol.SignedList{List: l, Votes: []protocol.Signed{l.Vote(c.mallory)}}})
+		}
+		c.Vote(c.anna)
+	}
+	if n := len(c.s.Proposed); n > maxVotes+1 {
+		t.Errorf("the machine keeps %d proposals", n)
+	}
+	c.say(c.ben, "Mallory", nil)
+	c.settle("the removal", c.anna, c.ben)
+	if c.Admits(protocol.Public(c.mallory)) {
+		t.Error("Mallory may still have a box")
+	}
+}
+
+func TestLimits(t *testing.T) {
+	c := newCircle(t)
+	count := func(what string, least, most int, f func(i int) bool) {
+		t.Helper()
+		n := 0
+		for n <= most && f(n) {
+			n++
+		}
+		if n < least || n > most {
+			t.Errorf("%d %s are accepted", n, what)
+		}
+	}
+	key := c.invite(c.mallory, "Guest").Key
+	count("keys of one line", 10, 10, func(int) bool {
+		old := key
+		key = newKey()
+		return c.admit(old, key)
+	})
+	count("more lines", 99, 99, func(i int) bool { return c.say(c.mallory, fmt.Sprint(i), &protocol.Line{Key: newKey()}) })
+	count("servers of today and tomorrow", 10, 20, func(int) bool { return c.choose(c.mallory, c.confirm(c.mallory)) })
+	if c.admit(newKey(), newKey()) || c.say(newKey(), "Guest", nil) || c.choose(c.ben, c.confirm(c.anna)) {
+		t.Error("the machine accepts an item of a stranger, or a server that belongs to another friend")
+	}
+	if !c.say(c.mallory, "Anna", nil) {
+		t.Error("a friend without lines cannot vote any more")
+	}
+}

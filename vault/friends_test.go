@@ -1,0 +1,248 @@
+package vault_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/internal/testvault"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+func (w *world) remove(name string, by ...*client.Client) {
+	w.t.Helper()
+	for _, c := range by {
+		_, err := c.Remove(w.t.Context(), name)
+		w.must(err)
+	}
+}
+
+func (w *world) wantNames(want string) {
+	w.t.Helper()
+	w.CheckAll()
+	if got := strings.TrimSpace(w.names(w.anna)); got != want {
+		w.t.Fatalf("the friends are %s, want %s", got, want)
+	}
+}
+
+// A vault grows from one friend to three, to four, and shrinks to two. Nobody types a password again.
+func TestGrowAndShrink(t *testing.T) {
+	w := newWorld(t, 1)
+	add := func(name string, by ...*client.Client) *client.Joined {
+		c, s := w.NewLaptop(), w.NewServer()
+		for _, friend := range by {
+			w.Join(c, w.Line(friend, name))
+		}
+		w.Laptops, w.Servers = append(w.Laptops, c), append(w.Servers, s)
+		return w.Join(c, s.Line())
+	}
+	add("ben", w.anna)
+	ben := w.Laptops[1]
+	card := w.register(ben, "Ben's")
+	w.wantNames("Anna")
+	add("Cleo", w.anna)
+	w.wantNames("Anna Ben Cleo")
+	if p := w.check(ben).Password; p.Needed != 2 || p.Working != 3 {
+		t.Errorf("Ben's laptop has not renewed the record: %+v", p)
+	}
+
+	if j := add("Dora", w.anna); j.Listed || !slices.Equal(j.Backers, []string{"Anna"}) {
+		t.Errorf("with one line: %+v", j.Report)
+	}
+	w.wantNames("Anna Ben Cleo")
+	w.Join(w.Laptops[3], w.Line(ben, "dora"))
+	w.wantNames("Anna Ben Cleo Dora")
+
+	w.Servers[2].Stop() // the laptops use the spare server
+	w.Wait(day)
+	if r := w.check(ben); r.Password.Needed != 2 || r.Password.Working != 3 || !r.Friends[3].Key || r.Friends[2].Silent.IsZero() {
+		t.Errorf("%+v, %+v", r, r.Password)
+	}
+	w.remove("Cleo", w.anna, ben)
+	w.wantNames("Anna Ben Cleo Dora")
+	if r := w.check(w.Laptops[3]); len(r.Removals) != 2 {
+		t.Errorf("Dora sees %v", r.Removals)
+	}
+	w.remove("Cleo", w.Laptops[3])
+	w.wantNames("Anna Ben Dora")
+	w.remove("Anna", ben, w.Laptops[3]) // she has invited Ben, but he stays
+	w.wantNames("Ben Dora")
+	w.Servers[0].Stop()
+	card.Address = w.Servers[3].Address()
+	w.opens(ben, card, "Ben's")
+}
+
+func TestAskBeforeFewerCanGuess(t *testing.T) {
+	w := newWorld(t, 5)
+	w.remove("Emil", w.Laptops[:3]...)
+	if p := w.check(w.anna).Password; !errors.Is(p.Renewal, client.ErrFewer) || p.Needed != 3 {
+		t.Errorf("%+v", p)
+	}
+	w.must(w.anna.Renew(t.Context()))
+	if p := w.check(w.anna).Password; p.Renewal != nil || p.Needed != 2 || p.Working != 3 {
+		t.Errorf("%+v", p)
+	}
+}
+
+// Ben's server is dead, and Cleo's takes no part in any log. Ben agrees to remove her two days after Anna.
+func TestRemovalNeedsNoLog(t *testing.T) {
+	w := newWorld(t, 3)
+	guest := w.NewLaptop()
+	w.Join(guest, w.Line(w.Laptops[2], "Guest"))
+	w.register(guest, "right")
+	w.Servers[1].Stop()
+	w.Servers[2].Stop()
+	w.remove("Cleo", w.anna)
+	w.Wait(2 * day)
+	if r := w.check(w.Laptops[1]); !slices.Equal(r.Removals, []client.Removal{{By: "Anna", Name: "Cleo"}}) {
+		t.Errorf("Ben sees %v", r.Removals)
+	}
+	w.remove("Cleo", w.Laptops[1])
+	w.Replace(1)
+	w.wantNames("Anna Ben")
+	w.works(w.anna, 2)
+	w.opens(w.anna, w.card, "right")
+	if _, err := guest.Register(t.Context(), "new", true); !errors.Is(err, client.ErrNotAdmitted) {
+		t.Errorf("Cleo's guest: %v", err)
+	}
+}
+
+// All servers are lost, and the new ones have other addresses. The friends tell each other one address.
+func TestAllServersAreLost(t *testing.T) {
+	w := newWorld(t, 3)
+	cards := []client.Card{w.card, w.register(w.Laptops[1], "right"), w.register(w.Laptops[2], "right")}
+	w.wrong(w.find(w.card), "a guess")
+	w.CheckAll()
+	for _, s := range w.Servers {
+		s.Stop()
+	}
+	w.Wait(100 * day) // all lines have ended
+	for i, c := range w.Laptops {
+		w.Replace(i)
+		w.must(c.Hint(t.Context(), w.Servers[0].Address()))
+	}
+	for i, c := range w.Laptops {
+		w.works(c, 3)
+		cards[i].Address = w.Servers[2].Address()
+		if got := w.opens(c, cards[i], "right"); got.Strangers != (i == 0) {
+			t.Errorf("%s: strangers is %v", testvault.Names[i], got.Strangers)
+		}
+	}
+}
+
+// Each server gets a new address, one after the other. Nobody does anything.
+func TestNewAddresses(t *testing.T) {
+	w := newWorld(t, 3)
+	for _, s := range w.Servers {
+		s.Move()
+		w.works(w.anna, 3)
+	}
+	forge(w.Servers[0], protocol.PathNews, func(n *protocol.News) { n.Addresses = []string{"127.0.0.1:1"} })
+	w.opens(w.anna, w.check(w.anna).Password.Card, "right")
+}
+
+// Ben's laptop is stolen. His new key is admitted at once, and gets his vote after lines from the two others.
+func TestNewKeyGetsVote(t *testing.T) {
+	w := newWorld(t, 3)
+	thief, ben := w.Laptops[1], w.NewLaptop()
+	ben.Keys = append(ben.Keys, thief.Keys...)
+	if j := w.Join(ben, w.Servers[1].Line()); !j.Listed || j.Replaced { // as after a recovery with the paper key
+		t.Errorf("with the old key: %+v", j)
+	}
+	card := w.register(ben, "new")
+	w.Join(ben, w.Line(w.anna, "Ben"))
+	w.Join(ben, w.Line(w.Laptops[2], "Ben"))
+	w.Join(ben, w.Servers[1].Line())
+	w.wantNames("Anna Ben Cleo")
+	w.wantNames("Anna Ben Cleo") // Anna's first line for Ben does not bring the old key back
+	if _, err := thief.Remove(t.Context(), "Anna"); !errors.Is(err, client.ErrNoVote) {
+		t.Errorf("the old key: %v", err)
+	}
+	if ben.Keys = ben.Keys[:1]; !w.check(ben).Listed {
+		t.Error("the new key is not in the list")
+	}
+	w.opens(ben, card, "new")
+}
+
+func TestLines(t *testing.T) {
+	w := newWorld(t, 1)
+	fails := func(c *client.Client, line client.Card, want string) {
+		t.Helper()
+		if _, err := c.Join(t.Context(), line, "Zoe", false); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	used, old, ben := w.Line(w.anna, "Ben"), w.Line(w.anna, "Cleo"), w.NewLaptop()
+	w.Join(ben, used)
+	w.Join(ben, used)
+	fails(w.NewLaptop(), used, "this line was used. Tell Anna")
+	fails(w.NewLaptop(), client.Card{Address: used.Address, Code: protocol.NewCode()}, "does not know this line")
+	fails(w.NewLaptop(), w.Servers[0].Line(), "belongs to another vault")
+	fails(ben, w.Servers[0].Line(), "another friend")
+	forge(w.Servers[0], protocol.PathNews, func(n *protocol.News) { // a false server signs the invitation itself
+		for _, item := range n.Items {
+			if i := item.Invitation; i != nil {
+				i.List.Vault[0]++
+			}
+		}
+	})
+	fails(w.NewLaptop(), old, "does not know this line")
+	w.Servers[0].Fault.Store(nil)
+
+	pairing := w.NewServer().Line()
+	w.Wait(32 * day)
+	fails(w.NewLaptop(), pairing, "does not know this line")
+	fails(w.NewLaptop(), old, "does not work any more")
+	slow := w.NewLaptop() // a thief changes his clock
+	slow.Now = nil
+	w.Join(slow, old)
+	if _, err := slow.Register(t.Context(), "right", true); err == nil {
+		t.Error("the server accepts a line that has ended")
+	}
+	w.remove("Ben", w.anna)
+	if _, err := ben.Register(t.Context(), "right", true); !errors.Is(err, client.ErrNotAdmitted) {
+		t.Errorf("a removed guest: %v", err)
+	}
+}
+
+// Anna changes to another vault while the first one is offline. When that is back, her box there is deleted.
+func TestAnotherVault(t *testing.T) {
+	w, other := newWorld(t, 1), testvault.New(t, 1)
+	w.Servers[0].Stop()
+	line := other.Line(other.Laptops[0], "Anne")
+	if _, err := w.anna.Join(t.Context(), line, "", false); !errors.Is(err, client.ErrOtherVault) {
+		t.Errorf("a line changes the vault without a question: %v", err)
+	}
+	_, err := w.anna.Join(t.Context(), line, "", true)
+	w.must(err)
+	w.opens(w.anna, w.register(w.anna, "new"), "new")
+	w.Servers[0].Start()
+	w.opens(w.anna, w.card, "right")
+	w.check(w.anna)
+	files, _ := filepath.Glob(w.anna.Path + ".old-*")
+	if _, err := client.Find(t.Context(), w.card); !errors.Is(err, client.ErrCard) || len(files) > 0 {
+		t.Errorf("the old card: %v; files: %q", err, files)
+	}
+}
+
+// The disk of a server cannot store the log. The server takes part as soon as it can.
+func TestLogCannotBegin(t *testing.T) {
+	w := newWorld(t, 1)
+	s := w.Servers[0]
+	s.Stop()
+	log := filepath.Join(s.Dir, "log")
+	w.must(errors.Join(os.RemoveAll(log), os.WriteFile(log, nil, 0o600)))
+	s.Start()
+	w.eventually("the server reports the problem", func() error {
+		if s.Status().Trouble == "" {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	w.must(os.Remove(log))
+	w.opens(w.anna, w.card, "right")
+}

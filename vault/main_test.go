@@ -1,0 +1,238 @@
+// These tests run whole vaults: laptops, and real servers with Raft and SoftHSM.
+package vault_test
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"coffer/hsm"
+	"coffer/internal/testvault"
+	"coffer/ppss"
+	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+func TestMain(m *testing.M) {
+	client.Cost, protocol.CardMemory = ppss.Argon{Time: 1, Memory: 64, Threads: 1}, 64
+	dir, err := os.MkdirTemp("", "token")
+	pin := hsm.NewPIN()
+	c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "test", Durable: filepath.Join(dir, "token"), RunDir: dir, PIN: slices.Clone(pin)}
+	if err == nil {
+		err = hsm.Provision(context.Background(), c)
+	}
+	if c.PIN = pin; err == nil {
+		testvault.Token, err = hsm.Open(context.Background(), c)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	code := m.Run()
+	os.RemoveAll(dir)
+	os.Exit(code)
+}
+
+const day = 24 * time.Hour
+
+// world is a vault in which Anna has the password "right".
+type world struct {
+	*testvault.Vault
+	t    *testing.T
+	anna *client.Client
+	card client.Card
+}
+
+func newWorld(t *testing.T, friends int) *world {
+	t.Helper()
+	t.Parallel()
+	w := &world{Vault: testvault.New(t, friends), t: t}
+	w.anna = w.Laptops[0]
+	w.card = w.register(w.anna, "right")
+	return w
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) eventually(what string, f func() error) {
+	w.t.Helper()
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		if err := f(); err == nil {
+			return
+		} else if time.Now().After(end) {
+			w.t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
+
+func (w *world) register(c *client.Client, password string) client.Card {
+	w.t.Helper()
+	r, err := c.Register(w.t.Context(), password, false)
+	w.must(err)
+	return r.Card
+}
+
+func (w *world) check(c *client.Client) *client.Report {
+	w.t.Helper()
+	r, err := c.Check(w.t.Context())
+	w.must(err)
+	return r
+}
+
+// works checks until so many servers protect a password. The servers may have to find each other first.
+func (w *world) works(c *client.Client, servers int) {
+	w.t.Helper()
+	w.eventually("the laptop finds the servers, and renews the record", func() error {
+		if r := w.check(c); r.Password.Working != servers {
+			return fmt.Errorf("%+v, %+v", r.Friends, r.Password)
+		}
+		return nil
+	})
+}
+
+func (w *world) names(c *client.Client) (all string) {
+	w.t.Helper()
+	for _, f := range w.check(c).Friends {
+		all += f.Name + " "
+	}
+	return all
+}
+
+func (w *world) find(card client.Card) *client.Recovery {
+	w.t.Helper()
+	r, err := client.Find(w.t.Context(), card)
+	w.must(err)
+	return r
+}
+
+// try types a password until enough servers answer. They may have to elect a leader first.
+func (w *world) try(r *client.Recovery, password string) (got *client.Recovered, err error) {
+	w.t.Helper()
+	w.eventually("the servers answer", func() error {
+		if got, err = r.Try(w.t.Context(), password); errors.As(err, new(*client.Unreachable)) {
+			return err
+		}
+		return nil
+	})
+	return got, err
+}
+
+func (w *world) opens(c *client.Client, card client.Card, password string) *client.Recovered {
+	w.t.Helper()
+	got, err := w.try(w.find(card), password)
+	if err != nil || got.Key != c.Keys[0] || got.Warning != nil {
+		w.t.Fatalf("the password %q: %+v, %v", password, got, err)
+	}
+	return got
+}
+
+// wrong types a wrong password, and returns how many tries are left.
+func (w *world) wrong(r *client.Recovery, password string) *client.WrongPassword {
+	w.t.Helper()
+	var wrong *client.WrongPassword
+	if _, err := w.try(r, password); !errors.As(err, &wrong) {
+		w.t.Fatalf("the password %q: %v", password, err)
+	}
+	return wrong
+}
+
+func (w *world) ask(s *testvault.Server, path string, request, answer any) error {
+	return (&friends.Peer{ID: s.ID, Address: s.Address()}).Call(w.t.Context(), path, request, answer)
+}
+
+func refused(err error, why protocol.Reason) bool {
+	r := new(protocol.Refusal)
+	return errors.As(err, &r) && r.Reason == why
+}
+
+// box reads the box of a card from a server.
+func (w *world) box(s *testvault.Server, card client.Card) *protocol.Contents {
+	w.t.Helper()
+	var c protocol.Contents
+	w.must(w.ask(s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(card.Code))}, &c))
+	return &c
+}
+
+// owner returns the owner key of a laptop.
+func (w *world) owner(c *client.Client) ed25519.PrivateKey {
+	w.t.Helper()
+	var news protocol.News
+	w.must(w.ask(w.Servers[0], protocol.PathNews, &protocol.Tell{}, &news))
+	return protocol.OwnerKey(c.Keys[0], news.Items[0].List.List.Vault)
+}
+
+func element() protocol.Element {
+	_, e := ppss.GenerateKey()
+	return e
+}
+
+// steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have answered.
+func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
+	w.t.Helper()
+	key := protocol.CardKey(card.Code)
+	var box protocol.Contents
+	if refused(w.ask(servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box), protocol.Unknown) {
+		return 0
+	}
+	var all sync.WaitGroup
+	var mu sync.Mutex
+	answers := make(map[*protocol.Guess]int)
+	for range n {
+		g := protocol.NewGuess(key, box.Owner.BoxID(), box.State.Numbers.At(), element())
+		for _, s := range servers {
+			all.Go(func() {
+				var err error = &protocol.Refusal{Reason: protocol.Busy}
+				for ; refused(err, protocol.Busy) || refused(err, protocol.Unavailable); time.Sleep(10 * time.Millisecond) {
+					err = w.ask(s, protocol.PathGuess, g, new(protocol.Evaluation))
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				if err == nil {
+					if answers[g]++; answers[g] == enough {
+						useful++
+					}
+				}
+			})
+		}
+	}
+	all.Wait()
+	return useful
+}
+
+// forge lets a server change its answers for one path.
+func forge[A any](s *testvault.Server, path string, change func(*A)) {
+	f := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
+		if r.URL.Path == path {
+			w = forger[A]{w, change}
+		}
+		h.ServeHTTP(w, r)
+	}
+	s.Fault.Store(&f)
+}
+
+type forger[A any] struct {
+	http.ResponseWriter
+	change func(*A)
+}
+
+func (f forger[A]) Write(b []byte) (int, error) {
+	if answer := new(A); protocol.Decode(b, answer) == nil {
+		f.change(answer)
+		b = protocol.Encode(answer)
+	}
+	return f.ResponseWriter.Write(b)
+}

@@ -1,0 +1,137 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/durable"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+const exchangeEvery = time.Minute
+
+func (n *Node) newsFile() string { return filepath.Join(n.c.Dir, "news") }
+
+func (n *Node) load() error {
+	b, err := os.ReadFile(n.newsFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	v := new(friends.Vault)
+	if err == nil {
+		err = v.UnmarshalBinary(b)
+	}
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", n.newsFile(), err)
+	}
+	n.vault.Store(v)
+	return nil
+}
+
+// save writes the news if they have changed. They are in force even if it fails, so that a full disk cannot delay the
+// removal of a friend. The next exchange tries again.
+func (n *Node) save(v *friends.Vault) error {
+	n.saving.Lock()
+	defer n.saving.Unlock()
+	b, _ := v.MarshalBinary()
+	if old, err := os.ReadFile(n.newsFile()); err == nil && bytes.Equal(old, b) {
+		return nil
+	}
+	err := durable.WriteFile(n.newsFile(), b, 0o600)
+	if err != nil {
+		n.c.Log.Warn("saving the list of friends", zap.Error(err))
+	}
+	return err
+}
+
+func (n *Node) admits(owner protocol.PublicKey) bool {
+	v := n.vault.Load()
+	return v != nil && v.Admits(owner)
+}
+
+func (n *Node) wakeUp() {
+	select {
+	case n.wake <- struct{}{}:
+	default:
+	}
+}
+
+// exchange gets news and addresses from the other servers, and sends them what they lack, until ctx is done.
+func (n *Node) exchange(ctx context.Context) {
+	for {
+		wait := exchangeEvery
+		if v := n.vault.Load(); v != nil {
+			peers := v.Pull(ctx, friends.Caller{Now: n.c.Now(), Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
+			n.save(v)
+			v.Push(ctx, peers, nil, nil)
+			s := n.Status()
+			if len(peers) == 0 || s.Owner == "" {
+				n.called.Store(time.Now().Unix())
+			}
+			if s.Owner != "" && !s.Leader {
+				wait /= 20
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(wait):
+		case <-n.wake:
+			sleep(ctx, look) // a hostile friend can send news without end
+		}
+	}
+}
+
+// news answers laptops and other servers.
+func (n *Node) news(r *http.Request, t *protocol.Tell) (*protocol.News, error) {
+	v := n.vault.Load()
+	if v == nil {
+		return nil, &protocol.Refusal{Reason: protocol.Unknown}
+	}
+	var caller protocol.ServerID
+	if certs := r.TLS.PeerCertificates; len(certs) > 0 {
+		caller = protocol.KeyHash(certs[0].RawSubjectPublicKeyInfo)
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	changed, member := v.Hear(n.c.Now(), t, n.id, caller, from.Addr())
+	if member {
+		n.called.Store(time.Now().Unix())
+	}
+	if changed {
+		n.save(v)
+		n.wakeUp()
+	}
+	items := v.Items()
+	items = items[min(uint32(len(items)), t.Skip):]
+	return &protocol.News{Items: items[:min(len(items), protocol.MaxItems)], Addresses: v.Addresses(n.address()), Status: n.Status().Status}, nil
+}
+
+func (n *Node) port() uint16 { return n.c.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }
+
+// address returns the address in the settings, or the present one in the home network.
+func (n *Node) address() string {
+	if n.c.Address != "" {
+		return n.c.Address
+	}
+	ip := n.c.Listener.Addr().(*net.TCPAddr).AddrPort().Addr()
+	if ip.IsUnspecified() {
+		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+		if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil { // sends nothing; the system only chooses a route
+			ip = conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
+			conn.Close()
+		}
+	}
+	return friends.Join(ip, n.port())
+}

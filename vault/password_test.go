@@ -1,0 +1,386 @@
+package vault_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coffer/internal/exhaustive"
+	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+func TestRecover(t *testing.T) {
+	for _, n := range []int{1, 3, 5} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			w := newWorld(t, n)
+			w.must(w.anna.UpdateNote(t.Context(), func([]byte) ([]byte, error) { return []byte("the bucket"), nil }))
+			r := w.find(w.card)
+			for _, s := range w.Servers { // the client sends the same bytes again
+				s.Mute(protocol.PathGuess, 1)
+			}
+			if first, again := w.wrong(r, "wrong"), w.wrong(r, "wrong"); first.Left != 9 || again.Left != 9 {
+				t.Errorf("the same wrong password twice: %v, %v", first, again)
+			}
+			got, err := w.try(r, "right")
+			if err != nil || got.Key != w.anna.Keys[0] || string(got.Note) != "the bucket" || got.Strangers || got.Warning != nil {
+				t.Fatalf("%+v, %v", got, err)
+			}
+			if left := w.find(w.card).Left(); left != 10 {
+				t.Errorf("%d tries left after the right password", left)
+			}
+		})
+	}
+}
+
+func TestChangePassword(t *testing.T) {
+	w := newWorld(t, 3)
+	r := w.find(w.card)
+	w.Servers[2].Stop()
+	var missing *client.Unreachable
+	if _, err := w.anna.Register(t.Context(), "new", false); !errors.As(err, &missing) || !missing.Enough || !slices.Equal(missing.Missing, []string{"Cleo"}) {
+		t.Fatalf("without a spare server: %v", err)
+	}
+	w.opens(w.anna, w.card, "right")
+	set, err := w.anna.Register(t.Context(), "new", true)
+	if err != nil || set.Card != w.card || !slices.Equal(set.Missing, []string{"Cleo"}) {
+		t.Fatalf("%+v, %v", set, err)
+	}
+	w.wrong(r, "right") // this recovery has read the old record
+	w.Servers[2].Start()
+	if p := w.check(w.anna).Password; p.Working != 3 || p.Guesses != 1 {
+		t.Errorf("the laptop does not renew the record for Cleo's server, or clears the count: %+v", p)
+	}
+	if err := w.anna.Try(t.Context(), "right"); !errors.Is(err, client.ErrWrongPassword) {
+		t.Errorf("the old password: %v", err)
+	}
+	w.must(w.anna.Try(t.Context(), "new"))
+	w.Servers[0].Stop()
+	if w.opens(w.anna, w.card, "new").Strangers {
+		t.Error("the right password on the laptop does not clear the count")
+	}
+}
+
+// A laptop from a drawer knows the old password. It renews nothing until the new one was typed there.
+func TestLaptopFromDrawer(t *testing.T) {
+	w := newWorld(t, 3)
+	r, second := w.find(w.card), w.NewLaptop()
+	second.Keys = w.anna.Keys
+	_, err := w.try(r, "right")
+	w.must(errors.Join(err, r.Save(second)))
+	w.register(second, "new")
+	w.Servers[1].LoseKeys()
+	if p := w.check(w.anna).Password; !errors.Is(p.Renewal, client.ErrUnknownPassword) || p.Working != 2 {
+		t.Errorf("%+v", p)
+	}
+	if wrong := w.wrong(w.find(w.card), "right"); len(wrong.Missing) > 0 {
+		t.Errorf("it is useless to wait for a server without its key: %v", wrong)
+	}
+	w.eventually("typing the password", func() error { return w.anna.Try(t.Context(), "new") })
+	if p := w.check(w.anna).Password; p.Renewal != nil || p.Working != 3 || p.Guesses != 0 {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestRestoredServer(t *testing.T) {
+	w := newWorld(t, 1)
+	s, image := w.Servers[0], filepath.Join(t.TempDir(), "image")
+	s.Stop()
+	w.must(exec.Command("cp", "-a", s.Dir, image).Run())
+	s.Start()
+	w.register(w.anna, "new")
+	w.wrong(w.find(w.card), "a guess")
+	w.check(w.anna)
+	s.Stop()
+	w.must(errors.Join(os.RemoveAll(s.Dir), os.Rename(image, s.Dir)))
+	s.Start()
+	w.check(w.anna)
+	if wrong := w.wrong(w.find(w.card), "right"); wrong.Left != 8 {
+		t.Errorf("the restored server has forgotten a guess: %v", wrong)
+	}
+	w.opens(w.anna, w.card, "new")
+}
+
+// TestInterruptedRenewal ends a renewal before and after each request, with the laptop's file as it was at that moment.
+func TestInterruptedRenewal(t *testing.T) {
+	w := newWorld(t, 3)
+	for step, ended := int32(1), true; ended; step++ {
+		w.Servers[step%3].LoseKeys()
+		ctx, kill := context.WithCancel(t.Context())
+		var count atomic.Int32
+		var file atomic.Pointer[[]byte]
+		alive := func() bool {
+			if count.Add(1) == step {
+				b, _ := os.ReadFile(w.anna.Path)
+				file.Store(&b)
+				kill()
+			}
+			return count.Load() < step
+		}
+		fault := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+			if change := r.URL.Path == protocol.PathKey || r.URL.Path == protocol.PathPut; change && !alive() {
+				panic(http.ErrAbortHandler)
+			} else if h.ServeHTTP(out, r); change {
+				alive()
+			}
+		}
+		for _, s := range w.Servers {
+			s.Fault.Store(&fault)
+		}
+		err := w.anna.Renew(ctx)
+		kill()
+		for _, s := range w.Servers {
+			s.Fault.Store(nil)
+		}
+		if ended = file.Load() != nil; ended {
+			w.must(os.WriteFile(w.anna.Path, *file.Load(), 0o600))
+		} else if err != nil || step < 12 {
+			t.Fatalf("step %d: %v", step, err)
+		}
+		w.opens(w.anna, w.card, "right")
+		w.must(w.anna.Renew(t.Context()))
+		if p := w.check(w.anna).Password; p.Working != 3 {
+			t.Fatalf("step %d: %+v", step, p)
+		}
+		if step%6 == 0 { // a box has 100 changes a day
+			w.Wait(day)
+		}
+	}
+}
+
+func TestTenthTryIsRight(t *testing.T) {
+	w := newWorld(t, 3)
+	r := w.find(w.card)
+	for i := range 9 {
+		if wrong := w.wrong(r, fmt.Sprint("wrong", i)); wrong.Left != 9-i {
+			t.Fatalf("try %d: %v", i+1, wrong)
+		}
+	}
+	w.Servers[2].Stop()
+	if got, err := w.try(r, "right"); err != nil || got.Warning != nil || got.Strangers {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	w.opens(w.anna, w.card, "right")
+}
+
+// A thief reads each new card, and uses all tries. The laptop replaces the card by itself only once a year.
+func TestThiefReadsEachCard(t *testing.T) {
+	w := newWorld(t, 3)
+	first, guesses := w.card, 0
+	for range 5 {
+		guesses += w.steal(w.card, 12, 2, w.Servers...)
+		w.card = w.check(w.anna).Password.Card
+		w.Wait(70 * day)
+	}
+	if p := w.check(w.anna).Password; guesses != 20 || p.Guesses != 10 || !p.NewCard {
+		t.Errorf("the thief got %d guesses: %+v", guesses, p)
+	}
+	if _, err := client.Find(t.Context(), first); !errors.Is(err, client.ErrCard) {
+		t.Errorf("the first card: %v", err)
+	}
+	w.must(w.anna.Try(t.Context(), "right"))
+	if _, err := w.try(w.find(w.card), "right"); !errors.Is(err, client.ErrSpent) {
+		t.Errorf("the right password on the laptop gives the thief new tries: %v", err)
+	}
+	next, err := w.anna.Card(t.Context(), true)
+	w.must(err)
+	w.opens(w.anna, next, "right")
+}
+
+func TestNewPasswordAfterTenTries(t *testing.T) {
+	w := newWorld(t, 1)
+	w.steal(w.card, 10, 1, w.Servers...)
+	next := w.register(w.anna, "new")
+	if n := w.steal(w.card, 10, 1, w.Servers...); n != 0 {
+		t.Errorf("the old card gets %d guesses", n)
+	}
+	w.opens(w.anna, next, "new")
+}
+
+// Cleo replaces her server again and again, and claims that its key is lost. She answers each guess of a thief, who tries
+// each other server. The renewals give him no new guesses.
+func TestFriendHelpsThief(t *testing.T) {
+	w := newWorld(t, 3)
+	guesses, records := 0, make(map[uint64]bool)
+	days := exhaustive.Rounds(8, 365)
+	for range days {
+		forge(w.Replace(2), protocol.PathRead, func(c *protocol.Contents) { c.State.Key = false })
+		for range 3 {
+			p := w.check(w.anna).Password
+			records[w.box(w.Servers[0], p.Card).State.Numbers[protocol.KindRecord]] = true
+		}
+		guesses += w.steal(w.card, 1, 1, w.Servers[0]) + w.steal(w.card, 1, 1, w.Servers[1])
+		w.Wait(day)
+	}
+	if guesses < 10 || guesses > 20 || len(records) < days || len(records) > days+1 {
+		t.Errorf("%d guesses and %d records in %d days", guesses, len(records), days)
+	}
+	w.opens(w.anna, w.check(w.anna).Password.Card, "right")
+}
+
+// Each server is replaced in turn, so only the laptop can tell the last one of the first guesses.
+func TestNewServersKnowGuesses(t *testing.T) {
+	w := newWorld(t, 1)
+	guesses := 0
+	for range 3 {
+		guesses += w.steal(w.card, 3, 1, w.Servers...)
+		w.check(w.anna)
+		w.Replace(0)
+	}
+	if guesses += w.steal(w.card, 10, 1, w.Servers...); guesses != 10 {
+		t.Errorf("the thief got %d guesses", guesses)
+	}
+}
+
+// Each day, another server is offline and misses the log. Then the thief tries to give the servers guesses directly.
+func TestGuessesOnSeveralDays(t *testing.T) {
+	w := newWorld(t, 3)
+	guesses := 0
+	for i, off := range w.Servers {
+		off.Stop()
+		w.Wait(day)
+		if i > 0 {
+			w.Servers[i-1].Start()
+		}
+		guesses += w.steal(w.card, 5, 2, w.Servers[(i+1)%3], w.Servers[(i+2)%3])
+	}
+	if guesses != 10 {
+		t.Errorf("the thief got %d guesses", guesses)
+	}
+	w.Servers[2].Start()
+	card := w.register(w.anna, "new")
+	box := w.box(w.Servers[0], card)
+	p := &protocol.Puts{Owner: box.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(protocol.CardKey(card.Code), box.Owner.BoxID(), box.State.Numbers.At(), element())}}
+	if err := w.ask(w.Servers[0], protocol.PathPut, p, new(protocol.State)); !refused(err, protocol.Malformed) {
+		t.Errorf("a guess that avoids the log: %v", err)
+	}
+	p.Owner = protocol.Public(w.owner(w.Laptops[2]))
+	p.Sign(w.owner(w.Laptops[2]))
+	if w.ask(w.Servers[0], protocol.PathPut, p, new(protocol.State)); len(w.box(w.Servers[0], card).State.Guesses) > 0 {
+		t.Error("the owner of another box can avoid the log")
+	}
+}
+
+// A new round has reached only one server. The others must count a guess in this round all the same.
+func TestGuessBringsItsRound(t *testing.T) {
+	w := newWorld(t, 3)
+	s, owner := w.Servers[0], w.owner(w.anna)
+	for _, o := range w.Servers[1:] {
+		o.Stop()
+	}
+	w.must(w.ask(s, protocol.PathPut, &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewPart(owner, protocol.KindRound, 9, nil)}}, new(protocol.State)))
+	s.Stop() // forgets to pass the round on
+	w.Wait(day)
+	s.Start()
+	w.Servers[1].Start()
+	w.steal(w.card, 1, 1, s)
+	w.eventually("Ben's server counts the guess", func() error {
+		if state := w.box(w.Servers[1], w.card).State; len(state.Guesses) != 1 {
+			return fmt.Errorf("%+v", state)
+		}
+		return nil
+	})
+}
+
+func TestTooFewServers(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Servers[1].LoseKeys()
+	w.Servers[2].Stop()
+	r := w.find(w.card)
+	var away *client.Unreachable
+	if _, err := r.Try(t.Context(), "right"); !errors.As(err, &away) || w.find(w.card).Left() != 10 {
+		t.Fatalf("a try counts in vain: %v", err)
+	}
+	w.Servers[2].Start()
+	if _, err := w.try(r, "right"); err != nil {
+		t.Errorf("after the server is back: %v", err)
+	}
+	w.Servers[1].LoseKeys()
+	w.Servers[2].LoseKeys()
+	if _, err := w.try(w.find(w.card), "right"); !errors.Is(err, client.ErrLost) {
+		t.Errorf("without keys: %v", err)
+	}
+}
+
+// While one server lies and another one is offline, the right password looks wrong. It counts once.
+func TestOneServerLies(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Servers[0].Lies.Store(true)
+	forge(w.Servers[0], protocol.PathPut, func(s *protocol.State) { s.Numbers[protocol.KindRecord]++ })
+	w.Servers[1].Stop()
+	r := w.find(w.card)
+	for range 2 {
+		if wrong := w.wrong(r, "right"); wrong.Left != 9 || !slices.Equal(wrong.Missing, []string{"Ben"}) {
+			t.Fatal(wrong)
+		}
+	}
+	w.Servers[1].Start()
+	w.eventually("the right password", func() error {
+		_, err := r.Try(t.Context(), "right")
+		return err
+	})
+	w.opens(w.anna, w.register(w.anna, "new"), "new")
+}
+
+// The first address on the card belongs to another vault, and the second server gives a false box. One server hangs, and
+// the client waits for it only once.
+func TestBadAddressesOnCard(t *testing.T) {
+	w := newWorld(t, 3)
+	forge(w.Servers[0], protocol.PathRead, func(c *protocol.Contents) { c.Owner[0]++ })
+	w.Servers[2].Hangs.Store(true)
+	w.Servers[2].Stop()
+	w.card.Address = w.NewServer().Address() + "," + w.Servers[0].Address()
+	w.find(w.card)
+	begin := time.Now()
+	w.opens(w.anna, w.card, "right")
+	if w.check(w.anna); time.Since(begin) > 10*friends.Timeout {
+		t.Errorf("this took %v", time.Since(begin))
+	}
+}
+
+func TestServerRefuses(t *testing.T) {
+	w := newWorld(t, 1)
+	s, anna, stranger := w.Servers[0], w.owner(w.anna), w.owner(w.NewLaptop())
+	number := protocol.NextNumber(time.Now().Add(time.Hour), 0)
+	for why, q := range map[protocol.Reason]*protocol.KeyRequest{
+		protocol.Malformed: protocol.NewKeyRequest(anna, protocol.ServerID{1}, number, element()), // a hostile server passes it on
+		protocol.Invite:    protocol.NewKeyRequest(stranger, s.ID, number, element()),
+		protocol.Early:     protocol.NewKeyRequest(anna, s.ID, protocol.NextNumber(time.Now().Add(2*day), 0), element()),
+	} {
+		if err := w.ask(s, protocol.PathKey, q, new(protocol.KeyAnswer)); !refused(err, why) {
+			t.Errorf("got %v, want reason %d", err, why)
+		}
+	}
+	p := &protocol.Puts{Owner: protocol.Public(stranger), Parts: []protocol.Part{protocol.NewPart(stranger, protocol.KindRound, 1, nil)}}
+	if err := w.ask(s, protocol.PathPut, p, new(protocol.State)); !refused(err, protocol.Invite) {
+		t.Errorf("a box without an admission: %v", err)
+	}
+	// All clocks were years ahead when the last record was made.
+	p = &protocol.Puts{Owner: protocol.Public(anna), Parts: []protocol.Part{protocol.NewPart(anna, protocol.KindRecord, protocol.NextNumber(time.Now().Add(3000*day), 0), nil)}}
+	w.must(w.ask(s, protocol.PathPut, p, new(protocol.State)))
+	w.opens(w.anna, w.register(w.anna, "new"), "new")
+}
+
+// Deleting a box also destroys a copy of its keys from an interrupted write.
+func TestNoCopyOfDestroyedKey(t *testing.T) {
+	w := newWorld(t, 1)
+	pattern := filepath.Join(w.Servers[0].Dir, "keys", "*", "*")
+	files, _ := filepath.Glob(pattern)
+	w.must(os.Link(files[0], filepath.Join(filepath.Dir(files[0]), "."+filepath.Base(files[0])+".tmp1")))
+	w.must(w.anna.Delete(t.Context()))
+	w.eventually("the keys are gone", func() error {
+		if files, _ = filepath.Glob(pattern); len(files) > 0 {
+			return fmt.Errorf("the server has %q", files)
+		}
+		return nil
+	})
+}

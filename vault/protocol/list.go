@@ -1,0 +1,234 @@
+package protocol
+
+import (
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"coffer/ppss"
+)
+
+// VaultID is random, and the same in all lists of a vault.
+type VaultID [16]byte
+
+// ServerID is the SHA-256 hash of the SubjectPublicKeyInfo of a server's TLS certificate.
+type ServerID = [32]byte
+
+// List names the friends of a vault. Each of them has one vote, and chooses one server.
+type List struct {
+	_       struct{} `cbor:",toarray"`
+	Vault   VaultID
+	Number  uint64
+	Friends []Friend // sorted by name
+}
+
+// Friend is a person in a [List].
+type Friend struct {
+	_    struct{} `cbor:",toarray"`
+	Name string
+	Key  PublicKey // owner key
+}
+
+// Valid reports whether the list has one to seven friends, in order, with different names and keys.
+func (l *List) Valid() bool {
+	for i, f := range l.Friends {
+		if CheckName(f.Name) != nil || l.Find(f.Key) != i || i > 0 && l.Friends[i-1].Name >= f.Name {
+			return false
+		}
+	}
+	return len(l.Friends) > 0 && len(l.Friends) <= ppss.MaxNodes
+}
+
+// Find returns the index of the friend with this key, or -1.
+func (l *List) Find(key PublicKey) int {
+	return slices.IndexFunc(l.Friends, func(f Friend) bool { return f.Key == key })
+}
+
+// Has reports whether the list has a friend with this key.
+func (l *List) Has(key PublicKey) bool { return l.Find(key) >= 0 }
+
+// Named returns the key of the friend with this name, or zero.
+func (l *List) Named(name string) PublicKey {
+	for _, f := range l.Friends {
+		if f.Name == name {
+			return f.Key
+		}
+	}
+	return PublicKey{}
+}
+
+// Shares returns how many servers a record uses. Of four or six servers, one is a spare, because it would raise the
+// threshold, and not the number of servers that may fail.
+func (l *List) Shares() int {
+	n := len(l.Friends)
+	if n > 2 && n%2 == 0 {
+		return n - 1
+	}
+	return n
+}
+
+// Threshold returns how many servers of a record are needed to recover the key.
+func (l *List) Threshold() int { return l.Shares()/2 + 1 }
+
+const maxName = 40
+
+// CheckName returns an error unless programs can print a name. Control characters could hide a warning.
+func CheckName(s string) error {
+	if s == "" || len(s) > maxName || s != strings.ToValidUTF8(s, "") || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return fmt.Errorf("%q is not a name: it needs 1 to %d bytes of printable characters", s, maxName)
+	}
+	return nil
+}
+
+// Signed is a signature with its key.
+type Signed struct {
+	_   struct{} `cbor:",toarray"`
+	By  PublicKey
+	Sig Signature
+}
+
+// message returns the bytes that a signature covers: a label, and the fields as an array.
+func message(label string, fields ...any) []byte {
+	return append([]byte("coffer vault "+label+"\n"), Encode(fields)...)
+}
+
+func sign(key ed25519.PrivateKey, message []byte) Signed {
+	return Signed{By: Public(key), Sig: Signature(ed25519.Sign(key, message))}
+}
+
+func (s *Signed) covers(message []byte) bool { return s.By.verify(message, s.Sig) }
+
+// SignedList is a list with the votes for it.
+type SignedList struct {
+	_     struct{} `cbor:",toarray"`
+	List  List
+	Votes []Signed
+}
+
+// Vote signs the list.
+func (l *List) Vote(friend ed25519.PrivateKey) Signed { return sign(friend, message("list", l)) }
+
+// Verify reports whether the vote is for this list.
+func (l *List) Verify(vote Signed) bool { return vote.covers(message("list", l)) }
+
+// Server says which server a person has chosen. The one with the highest number counts.
+type Server struct {
+	_            struct{} `cbor:",toarray"`
+	Number       uint64
+	Confirmation Confirmation
+	Signed       Signed // by the owner key
+}
+
+// Confirmation is a server's signature of the vault and of its owner. So nobody can claim the server of another friend.
+type Confirmation struct {
+	_    struct{} `cbor:",toarray"`
+	Info []byte   // SubjectPublicKeyInfo of the TLS key
+	Sig  []byte   // ECDSA of [Confirmed], in ASN.1
+}
+
+// Confirmed returns the hash that a server signs in a [Confirmation].
+func Confirmed(vault VaultID, owner PublicKey) []byte {
+	hash := sha256.Sum256(message("confirmation", vault, owner))
+	return hash[:]
+}
+
+// NewServer signs the choice of a server.
+func NewServer(owner ed25519.PrivateKey, vault VaultID, number uint64, c Confirmation) *Server {
+	return &Server{Number: number, Confirmation: c, Signed: sign(owner, message("server", vault, number, c))}
+}
+
+// ID returns the id of the server.
+func (s *Server) ID() ServerID { return KeyHash(s.Confirmation.Info) }
+
+// Verify reports whether both the owner and the server have signed.
+func (s *Server) Verify(vault VaultID) bool {
+	c := s.Confirmation
+	parsed, _ := x509.ParsePKIXPublicKey(c.Info)
+	key, ok := parsed.(*ecdsa.PublicKey)
+	return ok && ecdsa.VerifyASN1(key, Confirmed(vault, s.Signed.By), c.Sig) && s.Signed.covers(message("server", vault, s.Number, c))
+}
+
+// Invitation is a friend's word about a name: a line for this person, or a removal. Of a friend's words about one name,
+// the one with the highest number counts.
+type Invitation struct {
+	_      struct{} `cbor:",toarray"`
+	List   List     // the present list of the friend. A new person begins with it
+	Name   string
+	Number uint64    // see [NextNumber]
+	Line   PublicKey // zero for a removal
+	MAC    [32]byte  // by the key of the line, so that a false server cannot invite into a false vault
+	Signed Signed
+}
+
+// Line contains the keys that follow from the code of an invitation.
+type Line struct {
+	Key ed25519.PrivateKey
+	mac []byte
+}
+
+// LineKeys derives the keys of a line. It is as slow as [CardKey].
+func LineKeys(c Code) *Line {
+	b := stretchCode(c, "coffer vault line", 2*ed25519.SeedSize)
+	return &Line{ed25519.NewKeyFromSeed(b[:ed25519.SeedSize]), b[ed25519.SeedSize:]}
+}
+
+func (l *Line) sum(i *Invitation, by PublicKey) [32]byte {
+	h := hmac.New(sha256.New, l.mac)
+	h.Write(message("line", i.List, i.Name, i.Number, by))
+	return [32]byte(h.Sum(nil))
+}
+
+// Opens reports whether the friend who made this line has signed the invitation.
+func (l *Line) Opens(i *Invitation) bool {
+	want := l.sum(i, i.Signed.By)
+	return i.Line == Public(l.Key) && hmac.Equal(want[:], i.MAC[:]) && i.Verify()
+}
+
+// NewInvitation signs an invitation. If line is nil, it signs a removal.
+func NewInvitation(friend ed25519.PrivateKey, list *List, name string, number uint64, line *Line) *Invitation {
+	i := &Invitation{List: *list, Name: name, Number: number}
+	if line != nil {
+		i.Line, i.MAC = Public(line.Key), line.sum(i, Public(friend))
+	}
+	i.Signed = sign(friend, i.signed())
+	return i
+}
+
+func (i *Invitation) signed() []byte {
+	return message("invitation", i.List, i.Name, i.Number, i.Line, i.MAC)
+}
+
+// Verify reports whether the invitation is well-formed and signed.
+func (i *Invitation) Verify() bool {
+	return i.List.Valid() && CheckName(i.Name) == nil && i.Signed.covers(i.signed())
+}
+
+// Removes reports whether this is a removal.
+func (i *Invitation) Removes() bool { return i.Line == PublicKey{} }
+
+// End returns the time until which the line can be used.
+func (i *Invitation) End() time.Time { return NumberTime(i.Number).Add(31 * 24 * time.Hour) }
+
+// Admission permits a box for an owner key.
+type Admission struct {
+	_      struct{} `cbor:",toarray"`
+	Owner  PublicKey
+	Signed Signed // by the key of a line, or by an older owner key of the same person
+}
+
+// NewAdmission signs an admission.
+func NewAdmission(by ed25519.PrivateKey, vault VaultID, owner PublicKey) *Admission {
+	return &Admission{Owner: owner, Signed: sign(by, message("admission", vault, owner))}
+}
+
+// Verify reports whether the admission is signed.
+func (a *Admission) Verify(vault VaultID) bool {
+	return a.Signed.covers(message("admission", vault, a.Owner))
+}

@@ -1,0 +1,92 @@
+package protocol
+
+import (
+	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
+)
+
+// Item is one signed, public fact about a vault. Exactly one field is set.
+type Item struct {
+	_          struct{} `cbor:",toarray"`
+	List       *SignedList
+	Invitation *Invitation
+	Admission  *Admission
+	Server     *Server
+}
+
+const (
+	// MaxItems is how many items fit into a message.
+	MaxItems = 32
+	// MaxAddresses is how many addresses a message may contain.
+	MaxAddresses = 24
+)
+
+// Tell sends a server items, and asks for the server's items.
+type Tell struct {
+	_         struct{} `cbor:",toarray"`
+	Items     []Item
+	Skip      uint32   // how many of the server's items the sender does not want
+	Port      uint16   // at which the sender listens, if it is a server
+	Addresses []string // at which the sender expects servers
+	Signed    Signed   // by an owner key, or zero
+}
+
+// Sign signs the message for one server.
+func (t *Tell) Sign(owner ed25519.PrivateKey, to ServerID) {
+	t.Signed = sign(owner, message("news", to, t.Items, t.Addresses))
+}
+
+// Sender returns the key that has signed the message, or zero.
+func (t *Tell) Sender(to ServerID) PublicKey {
+	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(message("news", to, t.Items, t.Addresses)) {
+		return PublicKey{}
+	}
+	return t.Signed.By
+}
+
+// News answers [Tell]. If it has [MaxItems] items, the server may have more.
+type News struct {
+	_         struct{} `cbor:",toarray"`
+	Items     []Item
+	Addresses []string // hints, at which the server expects itself and the others
+	Status    Status
+}
+
+// Status is what a server says about itself. It never says anything about other servers, because that could be a lie
+// that harms an honest friend.
+type Status struct {
+	_         struct{} `cbor:",toarray"`
+	List      uint64   // number of its present list
+	Time      int64    // of its clock, in seconds since 1970
+	Leader    bool     // its log has a leader, so it can count guesses
+	Full      bool     // its disk is full
+	Unreached bool     // it reaches other servers, but none of them reaches it
+}
+
+// Pair asks a server that shows a code whether it belongs to a vault. With lists, it also asks the server to join their
+// vault, and to confirm its owner.
+type Pair struct {
+	_         struct{}     `cbor:",toarray"`
+	Proof     [32]byte     // [PairingProof] of the client
+	Lists     []SignedList // the newest lists; the last one is the present list
+	Owner     PublicKey
+	Addresses []string // of the other servers
+}
+
+// Paired answers [Pair].
+type Paired struct {
+	_            struct{} `cbor:",toarray"`
+	Proof        [32]byte // [PairingProof] of the server
+	Vault        VaultID  // zero: the server has none
+	Name         string   // of its owner, for the first list of a new vault; may be empty
+	Confirmation Confirmation
+}
+
+// PairingProof proves that the client or the server knows the code. A man in the middle has another TLS key, so he
+// cannot pass on the proof.
+func PairingProof(c Code, id ServerID, server bool) [32]byte {
+	h := hmac.New(sha256.New, []byte(c))
+	h.Write(message("pairing", id, server))
+	return [32]byte(h.Sum(nil))
+}
