@@ -91,8 +91,8 @@ func (d *outDir) hasDatabase(name string) bool {
 	return is
 }
 
-// database plans a file with its logs, if it is a database. It also returns true for these logs. name is the name of the
-// file in the snapshot.
+// database plans a file with its logs, if it is a database. It also returns true for these logs. name is the name
+// of the file in the snapshot.
 func (x *restorer) database(d *outDir, e *tree.Entry, name string, l logs) (is bool, err error) {
 	db, isLog := osfs.DatabaseOf(e.Name)
 	if x.databases[tree.Join(d.path, e.Name)] || isLog && x.databases[tree.Join(d.path, db)] {

@@ -52,7 +52,8 @@ type step struct {
 	Time      tree.Time `json:",omitzero"`
 	Log       bool      `json:",omitempty"` // the earlier file is a log of a database
 
-	// Database changes nothing. It describes the files of the SQLite database at Path by their suffixes, for [wholeDatabases].
+	// Database changes nothing. It describes the files of the SQLite database at Path by their suffixes, for
+	// [wholeDatabases].
 	Database map[string]step `json:",omitempty"`
 }
 

@@ -16,10 +16,10 @@ import (
 	"coffer/backup/tree"
 )
 
-// An SQLite database X is incomplete without X-wal and X-journal. So one reader reads X and these logs, again and again,
-// until [dbState.sound] proves that they fit together. The logs have no slots in their directory. They are kept in
-// dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of another time.
-// X-shm is never saved.
+// An SQLite database X is incomplete without X-wal and X-journal. So one reader reads X and these logs, again and
+// again, until [dbState.sound] proves that they fit together. The logs have no slots in their directory. They are
+// kept in dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of
+// another time. X-shm is never saved.
 
 const databaseAttempts = 10
 
@@ -170,7 +170,8 @@ func (s *dbState) hasWAL() bool { return bytes.HasPrefix(s.header, osfs.Magic[os
 // sound reports whether files that were read between two states form a sound database.
 //
 // Without a log, nothing may change. With a log, X may change. Until SQLite overwrites the log from its start, it only
-// copies pages from the log to X. The log was read after X, so it contains these pages, and SQLite takes them from there.
+// copies pages from the log to X. The log was read after X, so it contains these pages, and SQLite takes them from
+// there.
 func (s *dbState) sound(after *dbState) bool {
 	for i, suffix := range dbFiles {
 		a, b := &s.files[i], &after.files[i]
@@ -238,8 +239,8 @@ type dbCopy struct {
 	sound   bool
 }
 
-// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be sound any more.
-// The lock is no part of the proof. It only makes success likely.
+// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be sound any
+// more. The lock is no part of the proof. It only makes success likely.
 func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 	name, dir := t.n.entries[t.slot].Name, t.n.dir.(gatedDir)
 	if lock {

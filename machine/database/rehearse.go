@@ -24,8 +24,8 @@ var (
 var ErrRefused = errors.New("an empty server refuses the dump")
 
 // Rehearse loads a dump of size bytes into a new, empty server, and returns the number of its tables. It uses the
-// installed programs, or the image of the server's container without a network. Errors other than [ErrRefused] say nothing
-// about the dump.
+// installed programs, or the image of the server's container without a network. Errors other than [ErrRefused] say
+// nothing about the dump.
 func (s Server) Rehearse(ctx context.Context, run Run, dump io.Reader, size int64) (tables int, err error) {
 	if s.try == "" {
 		return 0, fmt.Errorf("coffer cannot start %s", s.Name)

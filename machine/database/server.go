@@ -39,7 +39,8 @@ var kinds = []*Kind{
 		"mysqldump" + mysqlDump, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
 }
 
-// Run runs a program as a user, and returns its output without spaces at both ends. "" is the current user. in may be nil.
+// Run runs a program as a user, and returns its output without spaces at both ends. "" is the current user. in may
+// be nil.
 type Run func(ctx context.Context, user string, in io.Reader, args ...string) (string, error)
 
 // Server is a database server on this machine.
