@@ -392,6 +392,30 @@ func TestDisk(t *testing.T) {
 	})
 }
 
+// TestSecondEntry: nobody waits for the first backup with a new key, but its disk is not safe to remove.
+func TestSecondEntry(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(b bench, c *Config) {
+			bothTargets(b, c)
+			c.Targets = []Target{c.Targets[1], {Name: "home", Disk: usbDisk.UUID, Of: "usb"}}
+			b.home.takes["docs"] = time.Hour
+		}, testFolder("docs"))
+		time.Sleep(time.Minute)
+		b.disks.plug(usbDisk)
+		time.Sleep(time.Minute)
+		if events, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil || len(events) != 1 {
+			t.Errorf("%+v, %v", events, err)
+		}
+		wantHeadline(t, b, "ok", "Everything is backed up, ")
+		if st := b.Status().Targets; len(st) != 1 || st[0].SafeToRemove || !strings.HasPrefix(st[0].NewKey, "backing up") {
+			t.Errorf("%+v", st)
+		}
+		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		time.Sleep(time.Hour)
+		b.told.want(t, `news: Done. You can unplug "usb".`)
+	})
+}
+
 // TestDiskBeforeBackup: after a restart, the disk is not safe to remove while the first backup waits.
 func TestDiskBeforeBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {

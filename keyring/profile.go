@@ -38,8 +38,8 @@ var (
 	ErrVersion = errors.New("the target belongs to a newer version of coffer")
 )
 
-// Profile is the public description of a repository: which key opens it, and how its owner keeps the key. [Profile.Verify]
-// detects a change that was made without the backup key.
+// Profile is the public description of a repository: which key opens it, and how its owner keeps the key.
+// [Profile.Verify] detects a change that was made without the backup key.
 type Profile struct {
 	header
 	Store   seal.StoreID `json:"store"`

@@ -14,8 +14,8 @@ import (
 // nextTime is how long an unused key is offered again. An older one may have been seen meanwhile.
 const nextTime = 24 * time.Hour
 
-// Next returns a key that is not in use yet, for [Ring.UseNext]. After an interruption, it returns the same key, because
-// it may be on paper already.
+// Next returns a key that is not in use yet, for [Ring.UseNext]. After an interruption, it returns the same key,
+// because it may be on paper already.
 func (r *Ring) Next() (key seal.Key, err error) {
 	err = r.change(func() error {
 		info, missing := os.Stat(filepath.Join(r.dir, nextFile))

@@ -109,7 +109,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
 	own := make([][]*backup.Snapshot, using+1)
 	for i := 0; using > 0 && i < len(own); i++ {
 		all, err := repos[i].Snapshots(ctx)
-		if err != nil && !errors.Is(err, backup.ErrRollback) && !errors.Is(err, backup.ErrBadSnapshot) {
+		if unreadable(err) {
 			return err
 		}
 		own[i] = repos[i].Own(all)
@@ -139,8 +139,8 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
 	return err
 }
 
-// missing compares this machine's backups in two repositories. complete means that next has a complete backup of each
-// folder in the settings that old has one of. size is about the number of bytes that next still needs.
+// missing compares this machine's backups in two repositories. It looks only at the folders of the settings that old
+// has. complete means that next has them, too. size is about the number of bytes that next still needs.
 func (m *Machine) missing(old, next []*backup.Snapshot) (size int64, complete bool) {
 	complete = true
 	for _, f := range m.Settings.Folders {

@@ -68,7 +68,10 @@ func (t *Target) Repositories(ctx context.Context) ([]*Repository, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := t.ownKeys(ctx, id); err != nil {
+	if _, err = t.reach(ctx, id, t.state().Using); err == nil {
+		_, err = t.ownKeys(ctx, id)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
 	return t.repositories(t.open)
@@ -110,8 +113,8 @@ func (t *Target) All(ctx context.Context, stolen time.Time) (*History, error) {
 	return t.gather(repos, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Rewind(ctx, stolen) })
 }
 
-// gather returns the backups that list finds in repos. It leaves out the parts of a first backup with a new key, because
-// the backups with the old key contain all their files.
+// gather returns the backups that list finds in repos. It leaves out the parts of a first backup with a new key,
+// because the backups with the old key contain all their files.
 func (t *Target) gather(repos []*Repository, list func(*backup.Repo) ([]*backup.Snapshot, error)) (*History, error) {
 	h := &History{Target: t, repos: repos, in: make(map[*backup.Snapshot]*Repository)}
 	var complete []*backup.Snapshot
@@ -120,7 +123,7 @@ func (t *Target) gather(repos []*Repository, list func(*backup.Repo) ([]*backup.
 		if err != nil {
 			h.Problem = errors.Join(h.Problem, fmt.Errorf("%s: %w", r.Name, err))
 		}
-		if err != nil && len(all) == 0 && !errors.Is(err, backup.ErrRollback) && !errors.Is(err, backup.ErrBadSnapshot) {
+		if len(all) == 0 && unreadable(err) {
 			return nil, h.Problem // this repository may have the newest backup
 		}
 		for _, s := range all {
@@ -144,6 +147,13 @@ func (t *Target) gather(repos []*Repository, list func(*backup.Repo) ([]*backup.
 		return nil, h.Problem
 	}
 	return h, nil
+}
+
+// unreadable reports whether err is an error that does not come from the content of a repository. A thief with an old
+// key controls the content of the old repository, so damage there must not block the others.
+func unreadable(err error) bool {
+	content := []error{nil, backup.ErrRollback, backup.ErrBadSnapshot, backup.ErrCorrupt, backup.ErrVersion}
+	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
 
 // sameFolder reports whether a and b are backups of the same folder of one machine, or of a machine and its successor.

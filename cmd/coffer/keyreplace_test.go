@@ -106,8 +106,8 @@ func TestReplaceKey(t *testing.T) {
 	other.says("has this key already", exitFailed, "recover", "--paper-key", old)
 }
 
-// A machine is lost when only one of its folders has a backup with the new key. Both keys return the files of the last minute.
-// Backups with the old key contain no access keys.
+// A machine is lost when only one of its folders has a backup with the new key. Both keys return the files of the
+// last minute. Backups with the old key contain no access keys.
 func TestLostWithNewKey(t *testing.T) {
 	p := ready(t)
 	p.saves("dear")
