@@ -38,6 +38,9 @@ func (r *Ring) Pending() (_ seal.Key, ok bool) {
 	return next[0], true
 }
 
+// DropNext deletes the key of [Ring.Next].
+func (r *Ring) DropNext() error { return durable.Remove(filepath.Join(r.dir, nextFile)) }
+
 // UseNext makes key, the result of [Ring.Next], the newest key. p describes it. All other keys become older ones.
 func (r *Ring) UseNext(key seal.Key, p Profile) error {
 	return r.change(func() error {
@@ -63,8 +66,7 @@ func (r *Ring) Enter(p Profile, keys []seal.Key) error {
 		case len(own) == 0:
 			return seal.ErrKey
 		}
-		// An unfinished key must not open a newer one.
-		if err := durable.Remove(filepath.Join(r.dir, nextFile)); err != nil {
+		if err := r.DropNext(); err != nil { // an unfinished key must not open a newer one
 			return err
 		}
 		return saveKeys(r.dir, readFile, Union(read, keys...))

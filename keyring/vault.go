@@ -75,32 +75,56 @@ func (t NoteTarget) same(o NoteTarget) bool {
 	return t.Disk == o.Disk && t.Path == o.Path && t.URL == o.URL
 }
 
-// UpdateNote adds missing targets to the vault's note. It replaces an existing entry only if replace returns true,
-// because another machine may have stored better access keys.
+// Note is what the vault returns together with the key.
+type Note struct {
+	Targets []NoteTarget `json:"targets"`
+	Older   [][]byte     `json:"older,omitempty"` // older keys, the newest first, for disks that have no newer backups
+}
+
+// maxOlder limits the keys in a note, which has about 2,000 bytes.
+const maxOlder = 8
+
+// UpdateNote adds missing targets and older keys to the vault's note. It replaces an existing target only if replace
+// returns true, because another machine may have stored better access keys.
 func UpdateNote(ctx context.Context, v *client.Client, targets []NoteTarget, replace func(old NoteTarget) bool) error {
 	return v.UpdateNote(ctx, func(old []byte) ([]byte, error) {
-		all, err := ParseNote(old)
+		n, err := ParseNote(old)
 		if err != nil {
 			return nil, err
 		}
 		for _, t := range targets {
-			if i := slices.IndexFunc(all, t.same); i < 0 {
-				all = append(all, t)
-			} else if all[i] != t && replace(all[i]) {
-				all[i] = t
+			if i := slices.IndexFunc(n.Targets, t.same); i < 0 {
+				n.Targets = append(n.Targets, t)
+			} else if n.Targets[i] != t && replace(n.Targets[i]) {
+				n.Targets[i] = t
 			}
 		}
-		return json.Marshal(all)
+		for i := len(n.Older) + 1; i < len(v.Keys) && i <= maxOlder; i++ {
+			n.Older = append(n.Older, v.Keys[i][:])
+		}
+		return json.Marshal(n)
 	})
 }
 
 // ParseNote reads the note that a recovery returns.
-func ParseNote(content []byte) (targets []NoteTarget, err error) {
-	if len(content) == 0 {
-		return nil, nil
+func ParseNote(content []byte) (n Note, err error) {
+	if len(content) > 0 && json.Unmarshal(content, &n) != nil {
+		return Note{}, errors.New("the vault's note is not readable by this version of coffer")
 	}
-	if err := json.Unmarshal(content, &targets); err != nil {
-		return nil, errors.New("the vault's note is not readable by this version of coffer")
+	return n, nil
+}
+
+// WithOlder returns key, followed by the older keys in the note that came with it. got may be nil.
+func WithOlder(key seal.Key, got *client.Recovered) []seal.Key {
+	keys := []seal.Key{key}
+	if got == nil {
+		return keys
 	}
-	return targets, nil
+	n, _ := ParseNote(got.Note) // the key works without its note
+	for _, raw := range n.Older {
+		if older, err := seal.KeyFromBytes(raw); err == nil {
+			keys = Union(keys, older)
+		}
+	}
+	return keys
 }

@@ -21,7 +21,7 @@ func TestNote(t *testing.T) {
 	err := errors.Join(UpdateNote(t.Context(), c, []NoteTarget{bucket}, never), UpdateNote(t.Context(), c, []NoteTarget{worse, disk}, never))
 	err = errors.Join(err, c.UpdateNote(t.Context(), func(note []byte) ([]byte, error) {
 		all, err := ParseNote(note)
-		if !slices.Equal(all, []NoteTarget{bucket, disk}) {
+		if !slices.Equal(all.Targets, []NoteTarget{bucket, disk}) {
 			t.Errorf("the note has %+v", all)
 		}
 		return note, err

@@ -89,8 +89,7 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 			o.SkipUnchanged = !slices.ContainsFunc(setAside(h), func(s *backup.Snapshot) bool { return s.Source == f.Name })
 		}
 	}
-	_, pending := t.m.Ring.Pending()
-	oldKey := i > 0 || pending || t.m.Outdated()
+	oldKey := i > 0 || t.m.keyEnds()
 	if oldKey { // a thief with this key must not get the new access keys
 		o.Private = slices.Concat(o.Private, t.m.Settings.Private(f.Path, filepath.Join(filepath.Dir(t.m.File), secretsFolder)))
 	}

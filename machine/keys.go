@@ -197,11 +197,17 @@ func (m *Machine) newerKey() (n keyring.Newer) {
 // Outdated reports whether a newer key than this machine's is known to exist.
 func (m *Machine) Outdated() bool { return !m.newerKey().Since.IsZero() }
 
+// keyEnds reports whether the newest key of this machine is being replaced, here or on another machine.
+func (m *Machine) keyEnds() bool {
+	_, pending := m.Ring.Pending()
+	return pending || m.Outdated()
+}
+
 // KeyFindings says what remains to be done about keys. It sends no request to a target.
 func (m *Machine) KeyFindings() []Finding {
 	f := &findings{Machine: m}
 	if _, ok := m.Ring.Pending(); ok {
-		f.warn("next key", "To finish: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
+		f.warn("next key", "To finish, or to keep the old key: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
 	}
 	if n := m.newerKey(); m.Outdated() {
 		f.warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",

@@ -47,6 +47,9 @@ func (m *Machine) keepCard(ctx context.Context, card client.Card, trust time.Dur
 		failed = errors.Join(failed, err)
 		targets = append(targets, n)
 	}
+	if m.keyEnds() { // a thief with this key can read its note
+		return failed
+	}
 	return errors.Join(failed, keyring.UpdateNote(ctx, v, targets, func(old keyring.NoteTarget) bool {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
 		return old.URL != "" && testAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
@@ -110,7 +113,7 @@ func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
 // settings in file.
 func TargetsOfNote(file string, content []byte) (targets []config.Target, err error) {
 	all, err := keyring.ParseNote(content)
-	for _, n := range all {
+	for _, n := range all.Targets {
 		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
 		if n.AccessKey != "" {
 			err = errors.Join(err, saveAccessKeys(file, &t, n.AccessKey, n.SecretKey))

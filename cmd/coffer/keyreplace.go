@@ -76,8 +76,10 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
 			a.printText("  But with it, he could also act as you among the friends who protect your password.\n  This only ends when most of them send you new lines, after you have a new key.")
 		}
-		if sure, err := a.sure(ctx, "Make a new key?"); err != nil || !sure {
+		if sure, err := a.sure(ctx, "Make a new key?"); err != nil {
 			return err
+		} else if !sure {
+			return m.Ring.DropNext()
 		}
 	}
 	if err := a.newKey(ctx, m, f); err != nil {

@@ -82,6 +82,7 @@ func TestReplaceKey(t *testing.T) {
 	x.Reads(`Make a new key\? \[y/N\] `)
 	x.Types("")
 	x.Ends(exitOK)
+	p.sees("paper key since …", "key")
 	next := p.replacesKey()
 	p.says("the key that is in use", exitOK, "key", "replace", "--paper-key", next)
 	p.says("is an old paper key", exitFailed, "key", "try", "--paper-key", old)

@@ -89,7 +89,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 			return err
 		}
 	}
-	r, err := machine.OpenRecovery(ctx, a.configFile, settings, []seal.Key{key}, stolen)
+	r, err := machine.OpenRecovery(ctx, a.configFile, settings, keyring.WithOlder(key, f.password.got), stolen)
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 	}
 	var keys []seal.Key
 	if known {
-		keys = append(keys, key)
+		keys = keyring.WithOlder(key, f.password.got)
 	}
 	t, err := a.chooseBackups(ctx, f, settings, places, keys)
 	if err != nil || known {

@@ -195,6 +195,26 @@ func TestOwnServer(t *testing.T) {
 	found.coffer(exitOK, "friends", "invite", "Ben") // the old key still has the vote
 }
 
+// The new card also opens a disk that was in a drawer while the key was replaced. The old card still does, too.
+func TestNewCardOpensOldDisk(t *testing.T) {
+	v, disk, drawer, c := testvault.New(t, 3), t.TempDir(), t.TempDir(), newComputer(t)
+	c.setUp(v, disk)
+	if err := os.CopyFS(drawer, os.DirFS(disk)); err != nil {
+		t.Fatal(err)
+	}
+	var answer keyReplaced
+	const password = "violet-umbrella-forty-two"
+	if err := json.Unmarshal([]byte(c.coffer(exitOK, "key", "replace", "--json", "--password-file", c.write("password", password))), &answer); err != nil {
+		t.Fatal(err)
+	}
+	found := newComputer(t)
+	found.coffer(exitOK, "recover", "--yes", "--target", drawer, "--card", found.write("card", answer.Card), "--password-file", found.write("password", password))
+	found.hasCake()
+	found = newComputer(t)
+	found.coffer(exitOK, "recover", "--yes", "--target", drawer, "--password-file", found.write("password", vaultPassword))
+	found.hasCake()
+}
+
 // TestOldCardOnDisk lets a thief use all tries while the disk is unplugged. The status names the disk until it is back.
 func TestOldCardOnDisk(t *testing.T) {
 	v, disk, c, thief := testvault.New(t, 1), filepath.Join(t.TempDir(), "Travel"), newComputer(t), newComputer(t)
