@@ -64,12 +64,13 @@ check-fast:
 	$(TOOLS)/staticcheck ./...
 
 .PHONY: cross
-cross: tools ## coffer for Windows, macOS and FreeBSD, and both programs for Linux on arm64
+cross: tools ## coffer for Windows, macOS and FreeBSD, and for Linux on arm64
 	CGO_ENABLED=0 GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=freebsd go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=windows go build -o /dev/null ./cmd/coffer
-	CGO_ENABLED=0 GOOS=windows $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 $$(go list -deps ./cmd/coffer | grep ^coffer)
+	export CGO_ENABLED=0; for system in windows/amd64 darwin/arm64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; \
+	  $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 $$(go list -deps ./cmd/coffer | grep ^coffer); done
 
 .PHONY: need-demo need-test
 need-demo:

@@ -111,6 +111,26 @@ func (c *Client) LoginURL(ctx context.Context) (string, error) {
 	return ask[string](ctx, c.http, answerTimeout, "POST login", nil)
 }
 
+// Stop ends the service, and waits until its process has ended. Running backups write a checkpoint first. It is no error
+// if the service does not run.
+func (c *Client) Stop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkpointTime+answerTimeout)
+	defer cancel()
+	resp, err := do(ctx, c.http, "POST stop", nil)
+	if errors.Is(err, ErrNotRunning) {
+		return nil
+	}
+	if err == nil {
+		defer resp.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body) // Windows reports the end of the process as an error
+		err = ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("stopping the service: %w", err)
+	}
+	return nil
+}
+
 // Backup calls [Daemon.Backup] in the service.
 func (c *Client) Backup(ctx context.Context, q BackupRequest, fn func(Event)) (last []Event, err error) {
 	resp, err := do(ctx, c.http, "POST backup", q)

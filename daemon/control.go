@@ -33,6 +33,7 @@ import (
 //	POST /v1/bucket  bucketRequest  number of restored objects
 //	POST /v1/objects ObjectCheck    names of lost objects of the S3 endpoint
 //	POST /v1/login                  URL that opens the local page, once
+//	POST /v1/stop                   an empty body that ends when the process ends
 //
 // An error has the status 400 and the body refusal.
 const (
@@ -98,34 +99,11 @@ func (d *Daemon) listen() (net.Listener, error) {
 		c.Close()
 		return nil, fmt.Errorf("%w (control socket %s)", ErrRunning, path)
 	}
-	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
-		_ = os.Remove(path) // left by a killed service; if this fails, Listen reports it
-	}
-	l, err := withShortName(path, func(short string) (net.Listener, error) { return net.Listen("unix", short) })
+	l, err := listenAt(path)
 	if err != nil {
-		return nil, fmt.Errorf("control socket: %w", err)
-	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false) // the short name is no longer valid
-	if err := os.Chmod(path, 0o600); err != nil { // until now, only onlyOwner refuses other users
-		l.Close()
 		return nil, fmt.Errorf("control socket: %w", err)
 	}
 	return l, nil
-}
-
-// withShortName calls use with another name of the socket at path, because the kernel accepts at most 107 bytes.
-func withShortName[T any](path string, use func(short string) (T, error)) (result T, err error) {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return result, err
-	}
-	defer dir.Close()
-	return use(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
-}
-
-// dial connects to the socket at path.
-func dial(ctx context.Context, path string) (net.Conn, error) {
-	return withShortName(path, func(short string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", short) })
 }
 
 // serveControl answers requests until ctx is done.
@@ -197,7 +175,23 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 		return d.c.CheckObjects(r.Context(), q)
 	})
 	mux.HandleFunc("POST /v1/backup", func(w http.ResponseWriter, r *http.Request) { d.streamBackup(w, r, stop) })
+	mux.HandleFunc("POST /v1/stop", d.stop)
 	return mux
+}
+
+// stop ends the service. Only the end of the process closes the connection, so the client knows when all files and ports
+// are free.
+func (d *Daemon) stop(w http.ResponseWriter, _ *http.Request) {
+	c, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	d.mu.Lock()
+	d.stoppers = append(d.stoppers, c)
+	d.mu.Unlock()
+	_, _ = io.WriteString(c, "HTTP/1.0 200 OK\r\n\r\n") // a client that left needs no answer
+	d.c.Stop()
 }
 
 // savedStatus returns the status. It returns an error if the last change was not saved, because a restart would undo

@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -113,6 +114,7 @@ type Config struct {
 
 	Control string // path of the control socket; "": the service has none
 	Started func() // called when the control socket is open
+	Stop    func() // ends the process, for [Client.Stop]; must not block
 
 	Log     *zap.Logger
 	Metrics prometheus.Registerer
@@ -145,6 +147,7 @@ type Daemon struct {
 
 	mu       sync.Mutex    // never held during slow calls; locked after state.mu, and before the locks of targets and jobs
 	pauseEnd time.Duration // end of the pause, in time since the machine started; or untilResumed
+	stoppers []net.Conn    // see stop; the garbage collector must not close them
 
 	configured Configured
 	reloading  sync.Mutex // locked before mu

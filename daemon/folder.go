@@ -3,9 +3,12 @@ package daemon
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"go.uber.org/zap"
 
 	"coffer/backup/ignore"
 	"coffer/internal/calendar"
@@ -38,7 +41,9 @@ func newFolder(d *Daemon, c Folder) *folder {
 	return f
 }
 
-func (f *folder) watches() bool { return !f.c.ScanOnly && len(f.c.Command) == 0 }
+func (f *folder) watches() bool {
+	return !f.c.ScanOnly && len(f.c.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
+}
 
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
@@ -59,6 +64,14 @@ func (f *folder) changed(path string, op change) {
 			j.changed(path, op)
 		}
 	}
+}
+
+// overflowed requests a backup, because the system has dropped events.
+func (f *folder) overflowed() {
+	f.d.metrics.overflows.Inc()
+	f.d.log.Warn("events lost, the folder is scanned", zap.String("folder", f.c.Name))
+	f.d.events.publish(Event{Kind: Overflow, Folder: f.c.Name})
+	f.changed("", written)
 }
 
 // change says what happened to a path.

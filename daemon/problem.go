@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"runtime"
 	"slices"
 	"time"
 
@@ -232,7 +233,7 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 	if !f.busy.Version.IsZero() {
 		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.", config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
 	}
-	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) {
+	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
 		p.Hint = fmt.Sprintf("Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' --after 'systemctl start APP' && coffer skip --folder %s %s",
 			human.ShellWord(dir), human.ShellWord(f.Path), human.ShellWord(path.Join("/", dir[len(f.Path):])))
 	}

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -31,9 +30,4 @@ func device(info os.FileInfo) uint64 {
 		return st.Dev
 	}
 	return 0
-}
-
-// nobodyListens reports whether err means that there is no service.
-func nobodyListens(err error) bool {
-	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
 }

@@ -60,12 +60,7 @@ func BackedUpIn(settings *config.User, path string) string {
 		if !inside || f.Bucket != "" || len(f.Command) > 0 {
 			continue
 		}
-		rules := ignore.Folder(f.Path, f.Exclude)
-		saved := rel == "." || !rules.Match(rel, false)
-		for i := range len(rel) {
-			saved = saved && (rel[i] != '/' || !rules.Match(rel[:i], true))
-		}
-		if saved {
+		if rel == "." || !ignore.Folder(f.Path, f.Exclude).Excludes(rel, false) {
 			return f.Name
 		}
 	}

@@ -5,8 +5,9 @@ import "os"
 // shell runs the command lines in the settings, for example the one before a backup.
 var shell = []string{"cmd.exe", "/c"}
 
-// homeJunk is excluded from the backup of a home folder: caches, and files that Windows keeps locked.
-var homeJunk = []string{"/AppData/Local/Temp/", "/AppData/Local/Microsoft/Windows/", "/NTUSER.DAT*", "/ntuser.dat*"}
+// homeJunk is excluded from the backup of a home folder: caches, the copy of coffer.exe, and files that Windows keeps
+// locked.
+var homeJunk = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppData/Local/Microsoft/Windows/", "/NTUSER.DAT*", "/ntuser.dat*"}
 
 // readable returns an error if this user cannot read path.
 func readable(path string) error {

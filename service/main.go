@@ -1,5 +1,5 @@
 // Package service watches folders and backs them up, shows the local page, and serves the S3 endpoint. It reads
-// coffer.toml, which "coffer setup" writes. The program coffer runs it if it is called through the link cofferd.
+// coffer.toml, which "coffer setup" writes. "coffer service" runs it, and so does the link cofferd.
 //
 //	cofferd [--config FILE]
 //	cofferd [--config FILE] --tell
@@ -7,6 +7,8 @@
 // It runs in the foreground. SIGINT and SIGTERM stop it, and SIGHUP makes it read the settings again.
 // With --tell, it only notifies people that the service has failed. Exit status: 0 stopped, 1 failed,
 // 2 wrong usage, 75 already running, 78 wrong settings.
+//
+// [Start] makes the system run the service: with systemd, or on Windows and macOS at each login.
 package service
 
 import (
@@ -127,7 +129,7 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	if s.tell {
-		return tell(ctx, s)
+		return tell(ctx, s, failure())
 	}
 	c, log, reg := s.c, s.log, s.reg
 	ring, err := keyring.Load(c.StateDir)
@@ -148,6 +150,8 @@ func run(ctx context.Context, args []string) error {
 	supply := power.New(powerConfig(c), log.Named("power"))
 	reload := &reloader{start: s, gateway: gateway, repo: repo, people: people, supply: supply, systemd: systemd}
 	reload.seen.Store(s.read + certificateState(c))
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	started := func() {
 		systemd.Ready()
@@ -161,7 +165,7 @@ func run(ctx context.Context, args []string) error {
 			return slices.Concat(repo.problems(), listen.problems(), gateway.problems(), vault.problems())
 		},
 		Notify: people.Tell, Notified: people.Channels, TestNotify: people.Test,
-		Control: c.Control, Endpoint: gateway.url, CheckObjects: gateway.checkObjects, Login: page.login, Started: started,
+		Control: c.Control, Endpoint: gateway.url, CheckObjects: gateway.checkObjects, Login: page.login, Started: started, Stop: stop,
 		Log: log.Named("daemon"), Metrics: telemetry.Prefix(reg, ""),
 	})
 	reload.d, repo.reload = d, func() { d.ReloadSettings() }

@@ -1,15 +1,16 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"coffer/daemon"
 	"coffer/internal/serve"
@@ -63,7 +64,8 @@ func (p *ports) problems() []daemon.Problem {
 	if len(all) == 0 {
 		return nil
 	}
-	return []daemon.Problem{{Kind: "listen", Minor: true, Text: strings.Join(all, "; "), General: "another program uses a port of the service", Hint: "To see which program uses it: sudo ss -ltnp"}}
+	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS], "sudo lsof -iTCP -sTCP:LISTEN")
+	return []daemon.Problem{{Kind: "listen", Minor: true, Text: strings.Join(all, "; "), General: "another program uses a port of the service", Hint: "To see which program uses it: " + list}}
 }
 
 func on(address string) func(context.Context) ([]net.Listener, error) {
@@ -89,12 +91,14 @@ func onLoopback(address string) func(context.Context) ([]net.Listener, error) {
 		}
 		_, port, _ = net.SplitHostPort(v4.Addr().String()) // the port may have been 0
 		v6, err := lc.Listen(ctx, "tcp6", net.JoinHostPort("::1", port))
-		switch {
-		case err == nil:
+		if err == nil {
 			return []net.Listener{v4, v6}, nil
-		case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT): // this machine has no IPv6
+		}
+		other, noIPv6 := lc.Listen(ctx, "tcp6", "[::1]:0") // the error numbers for this differ between systems
+		if noIPv6 != nil {
 			return []net.Listener{v4}, nil
 		}
+		other.Close()
 		return nil, errors.Join(err, v4.Close())
 	}
 }

@@ -17,11 +17,11 @@ import (
 // tellTimeout is shorter than TimeoutStartSec in coffer-notify.service.
 const tellTimeout = 100 * time.Second
 
-// tell notifies people that the service has failed. systemd runs it, because the failed service cannot do this itself.
-func tell(ctx context.Context, s start) error {
+// tell notifies people that the service has failed. Another process runs it, because the failed service cannot.
+func tell(ctx context.Context, s start, p daemon.Problem) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
-	all := notify.New(s.c, s.log.Named("notify")).Send(ctx, daemon.Notice{Change: daemon.Began, Problems: []daemon.Problem{failure()}})
+	all := notify.New(s.c, s.log.Named("notify")).Send(ctx, daemon.Notice{Change: daemon.Began, Problems: []daemon.Problem{p}})
 	var errs []error
 	if len(all) == 0 {
 		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: [notify] in %s names no receiver, and there is no desktop", s.file))

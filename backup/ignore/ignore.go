@@ -72,6 +72,16 @@ func (r Rules) Match(file string, dir bool) bool {
 	return false
 }
 
+// Excludes reports whether a file or a directory above it is left out.
+func (r Rules) Excludes(file string, dir bool) bool {
+	for i := range len(file) {
+		if file[i] == '/' && r.Match(file[:i], true) {
+			return true
+		}
+	}
+	return r.Match(file, dir)
+}
+
 // matchPath matches names against segments. After a mismatch, it tries again only from the last "**",
 // so its time is at most quadratic.
 func matchPath(segments, names []string) bool {

@@ -4,6 +4,7 @@ package local
 
 import (
 	"bufio"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"os"
@@ -42,7 +43,7 @@ type place struct {
 // the id of a node.
 func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 	p := &Trees{sum: sum, at: make(map[chunk.ID]place)}
-	p.f, _ = os.Open(path)
+	p.f, _ = os.OpenInRoot(filepath.Split(path)) // after os.Open, Windows would not let Commit rename the file
 	p.grow(path)
 	return p
 }
@@ -162,12 +163,22 @@ func (t *TreeWriter) Commit() error {
 	}
 	t.f, t.w = nil, nil
 	if err == nil {
-		err = os.Rename(t.path+unfinished, t.path)
+		err = replace(t.path+unfinished, t.path)
 	}
 	if err != nil {
 		return fmt.Errorf("writing the cache of directories: %w", err)
 	}
 	return nil
+}
+
+// replace is like [os.Rename]. Windows cannot replace a file that is open, so then it moves that file away first.
+func replace(from, to string) error {
+	err := os.Rename(from, to)
+	if old := to + rand.Text() + unfinished; err != nil && os.Rename(to, old) == nil {
+		defer os.Remove(old)
+		return os.Rename(from, to)
+	}
+	return err
 }
 
 // Abort deletes the new cache.

@@ -15,6 +15,9 @@ import (
 // File is an open regular file.
 type File struct{ fd int }
 
+// InUse reports false, because locks do not prevent reading here.
+func InUse(error) bool { return false }
+
 // File opens a file for reading. It does not wait if the file is a FIFO. It does not change the access
 // time, if the system allows that.
 func (d *Dir) File(name string) (*File, error) {

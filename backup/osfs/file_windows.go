@@ -15,6 +15,11 @@ type File struct{ *file }
 
 type file = os.File // unexported, so that File does not export the embedded field
 
+// InUse reports whether err means that another program has locked the file, or a part of it.
+func InUse(err error) bool {
+	return errors.Is(err, windows.ERROR_SHARING_VIOLATION) || errors.Is(err, windows.ERROR_LOCK_VIOLATION)
+}
+
 // File opens a file for reading.
 func (d *Dir) File(name string) (*File, error) {
 	return d.openFile(name, func(dir handle) (handle, error) { return open(dir, name, windows.FILE_GENERIC_READ) })

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"time"
 
+	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )
 
@@ -119,6 +120,8 @@ func (r *reader) describe(e, now *tree.Entry, size int64) {
 	}
 }
 
+var errInUse = errors.New("it is in use by another program, and is saved after you close that program")
+
 // unreadable completes a file that could not be read. If the file has vanished, the snapshot leaves it out. Otherwise,
 // the file stays as in the last backup.
 func (r *reader) unreadable(t task, err error) error {
@@ -127,6 +130,9 @@ func (r *reader) unreadable(t task, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		*e = tree.Entry{}
 	} else {
+		if osfs.InUse(err) {
+			err = errInUse
+		}
 		r.log.Failed(tree.Join(t.n.path, e.Name), err)
 		r.asBefore(e, t.old)
 		r.allBytes.Add(e.Size)

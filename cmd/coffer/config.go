@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -72,8 +73,12 @@ func (a *app) configEdit(ctx context.Context) error {
 	if _, err := os.Stat(a.configFile); err != nil {
 		return a.explainSettings(err)
 	}
-	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), "editor") // "editor" is the default editor on Debian
+	usual := map[string]string{"linux": "editor", "darwin": "nano", "windows": "notepad"} // "editor" is Debian's name
+	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), usual[runtime.GOOS], "vi")
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", a.configFile)
+	if runtime.GOOS == "windows" {
+		cmd = exec.CommandContext(ctx, editor, a.configFile)
+	}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.in, a.out, a.err
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("running %s: %w", editor, err)

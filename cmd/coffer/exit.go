@@ -15,6 +15,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/service"
 	"coffer/upstream"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
@@ -227,9 +228,4 @@ func wrongArgument(err error) error {
 }
 
 // startService says how to start the service.
-func startService() string {
-	if !machine.HasService {
-		return "It exists on Linux only. Here, back up with: coffer backup"
-	}
-	return "Start the service: " + machine.ServiceCommand("start")
-}
+func startService() string { return "Start the service: " + service.Command("start") }

@@ -20,6 +20,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/service"
 	"coffer/upstream"
 )
 
@@ -188,11 +189,11 @@ func (a *app) applied(ctx context.Context, u *config.User) error {
 	case errors.Is(err, daemon.ErrNotRunning):
 		return nil
 	case err != nil:
-		return hint(fmt.Errorf("the settings are saved, but the service did not read them: %w", err), machine.ServiceCommand("restart"))
+		return hint(fmt.Errorf("the settings are saved, but the service did not read them: %w", err), service.Command("restart"))
 	case now.Error != "":
 		return hint(fmt.Errorf("the service still uses the old settings: %s", now.Error), "coffer config test")
 	case len(now.Restart) > 0:
-		a.note("  Restart the service for this change: %s", machine.ServiceCommand("restart"))
+		a.note("  Restart the service for this change: %s", service.Command("restart"))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/inconshreveable/mousetrap"
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
@@ -25,7 +26,12 @@ func main() {
 	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
 		os.Exit(service.Main(os.Args[1:]))
 	}
-	os.Exit(run(os.Args[1:], &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}))
+	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
+	cobra.MousetrapHelpText = "" // otherwise, cobra refuses a double-click
+	if len(os.Args) == 1 && mousetrap.StartedByExplorer() {
+		os.Exit(a.doubleClick())
+	}
+	os.Exit(run(os.Args[1:], a))
 }
 
 // run executes one command and returns the exit status.

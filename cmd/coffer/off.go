@@ -9,6 +9,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/machine"
+	"coffer/service"
 )
 
 func (a *app) offCommand() *cobra.Command {
@@ -46,7 +47,7 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 			return errors.New("nothing was changed")
 		}
 	}
-	if err := machine.StopService(ctx); err != nil {
+	if err := service.Stop(ctx, m.Settings); err != nil {
 		return err
 	}
 	_, err := daemon.NewClient(m.Settings.Control).Lock(ctx)

@@ -40,7 +40,7 @@ var like = map[string]string{
 }
 
 // silent are the commands that print no JSON.
-var silent = map[string]bool{"man": true, "config edit": true, "s3 off": true, "s3 key remove": true}
+var silent = map[string]bool{"man": true, "config edit": true, "s3 off": true, "s3 key remove": true, "service start": true}
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {

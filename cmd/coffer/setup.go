@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/service"
 	"coffer/upstream"
 )
 
@@ -202,10 +204,10 @@ func explainMissing(err error) error {
 
 // begin starts the service. Without a service, it tells the user how to start backups.
 func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	err := machine.StartService(ctx)
 	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
 		return err
 	}
+	err := a.startService(ctx, m)
 	if a.json {
 		answer := setUp{Settings: a.configFile, Service: err == nil}
 		switch {
@@ -223,14 +225,16 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) e
 		return a.printJSON(answer)
 	}
 	switch {
-	case !machine.HasService:
-		a.printText("✓ Ready. To back up now: coffer backup\n  To back up every hour: %s", machine.ScheduleCommand())
-	case errors.Is(err, machine.ErrNoSystemd):
-		a.printText("✓ Ready. This machine has no systemd, so start the service yourself: cofferd")
+	case errors.Is(err, service.ErrNoSystemd):
+		a.printText("✓ Ready. This machine has no systemd, so start the service yourself: %s", service.Command("start"))
 	case err != nil:
 		a.printText("! The service did not start: %v", err)
 	default:
-		a.printText("✓ coffer now runs by itself, even after a restart.")
+		a.printText("%s", runsByItself())
+	}
+	if runtime.GOOS == "darwin" { // this process has the permissions of the terminal, so it cannot test those of the service
+		program, _ := os.Executable()
+		a.printText(fullDiskAccess, program)
 	}
 	return nil
 }

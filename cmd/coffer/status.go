@@ -15,6 +15,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/service"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -63,11 +64,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))
 		return err
 	}
-	if machine.HasService {
-		s.headline()
-	} else if err := s.lastBackup(ctx, m); err != nil {
-		return err
-	}
+	s.headline()
 	for _, t := range m.Targets() {
 		if deleted := t.Deleted(); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems
 			s.OK, s.Findings = false, append(s.Findings, deleted...)
@@ -87,7 +84,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 // headline sets OK and Text to what the service reports.
 func (s *status) headline() {
 	if s.Service == nil {
-		s.OK, s.Text = false, "! The service does not run, so new changes are not backed up. Earlier backups are safe.\n  Start it: "+machine.ServiceCommand("enable --now")
+		s.OK, s.Text = false, "! The service does not run, so new changes are not backed up. Earlier backups are safe.\n  Start it: "+service.Command("enable --now")
 		return
 	}
 	h := s.Service.Headline
@@ -96,28 +93,6 @@ func (s *status) headline() {
 	if h.Hint != "" {
 		s.Text += "\n  " + h.Hint
 	}
-}
-
-// late is the age at which the last backup needs attention, on a system without the service.
-const late = 48 * time.Hour
-
-// lastBackup replaces headline on a system without the service. It sets OK and Text from the time of the last backup.
-func (s *status) lastBackup(ctx context.Context, m *machine.Machine) error {
-	h, err := m.History(ctx, machine.From{})
-	if errors.Is(err, machine.ErrNoBackups) {
-		s.OK, s.Text = false, "! Nothing is backed up yet.\n  coffer backup"
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	now := time.Now()
-	_, _, last := h.Newest()
-	s.Text = "✓ The last backup was made " + human.Ago(last, now) + "."
-	if now.Sub(last) > late {
-		s.OK, s.Text = false, "! The last backup was made "+human.Ago(last, now)+".\n  coffer backup"
-	}
-	return nil
 }
 
 func (a *app) printStatus(m *machine.Machine, s status) error {

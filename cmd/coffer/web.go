@@ -7,11 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 
 	"github.com/spf13/cobra"
 
 	"coffer/daemon"
 	"coffer/machine"
+	"coffer/service"
 )
 
 // pageLink is the output of "web" with --json.
@@ -42,7 +44,12 @@ func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
 	if !print && !a.json && isTerminal(a.out) {
 		// The URL is a secret, and all users can see the arguments of a process, so the browser opens a file that redirects.
 		text := `<!doctype html><meta charset="utf-8"><meta http-equiv="refresh" content="0; url=` + html.EscapeString(url) + `"><title>coffer</title>`
-		if _, err := openFile(ctx, "login.html", []byte(text)); err != nil {
+		if service.AtLogin { // these systems have no folder in memory, but the link is soon worthless
+			err = showFile(ctx, filepath.Join(m.Settings.StateDir, "login.html"), []byte(text))
+		} else {
+			_, err = openFile(ctx, "login.html", []byte(text))
+		}
+		if err != nil {
 			a.note("Open the link in a browser.")
 		}
 	}
@@ -58,11 +65,22 @@ func openFile(ctx context.Context, name string, content []byte) (remove func(), 
 	}
 	file := filepath.Join(run, "coffer", name)
 	remove = func() { _ = os.Remove(file) } // it disappears with the session in any case
+	return remove, showFile(ctx, file, content)
+}
+
+// showFile writes a file that only this user can read, and opens it in the program that the desktop uses for it.
+func showFile(ctx context.Context, file string, content []byte) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return remove, err
+		return err
 	}
 	if err := os.WriteFile(file, content, 0o600); err != nil {
-		return remove, err
+		return err
 	}
-	return remove, exec.CommandContext(ctx, "xdg-open", file).Run()
+	switch runtime.GOOS {
+	case "windows":
+		return exec.CommandContext(ctx, "rundll32", "url.dll,FileProtocolHandler", file).Run()
+	case "darwin":
+		return exec.CommandContext(ctx, "open", file).Run()
+	}
+	return exec.CommandContext(ctx, "xdg-open", file).Run()
 }

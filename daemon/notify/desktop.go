@@ -1,10 +1,16 @@
 package notify
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"html"
+	"os"
+	"os/exec"
+	"runtime"
 	"strings"
 
 	"github.com/godbus/dbus/v5"
@@ -12,8 +18,63 @@ import (
 	"coffer/internal/config"
 )
 
-// sendDesktop shows a message on the user's desktop, with org.freedesktop.Notifications.
+// sendDesktop shows a message on the user's desktop.
 func sendDesktop(ctx context.Context, _ *config.Notify, m Message) error {
+	title, body, _ := strings.Cut(m.Text, "\n")
+	urgent := m.Event == "problem" || m.Event == "reminder" // the message stays until somebody closes it
+	var cmd *exec.Cmd
+	switch runtime.GOOS {
+	case "windows":
+		cmd = toast(ctx, title, body, urgent)
+	case "darwin":
+		cmd = banner(ctx, title, body)
+	default:
+		return callBus(ctx, title, body, urgent)
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("asking the desktop: %w: %s", err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// toastScript shows the notification in $COFFER_TOAST. It uses the name of PowerShell, because Windows shows only the
+// notifications of installed programs.
+const toastScript = `$ErrorActionPreference = 'Stop'; ` +
+	`$xml = [Windows.Data.Xml.Dom.XmlDocument, Windows.Data.Xml.Dom, ContentType = WindowsRuntime]::new(); ` +
+	`$xml.LoadXml($env:COFFER_TOAST); ` +
+	`$toast = [Windows.UI.Notifications.ToastNotification, Windows.UI.Notifications, ContentType = WindowsRuntime]::new($xml); ` +
+	`[Windows.UI.Notifications.ToastNotificationManager, Windows.UI.Notifications, ContentType = WindowsRuntime]::` +
+	`CreateToastNotifier('{1AC14E77-02E7-4E5D-B744-2EB1AE5198B7}\WindowsPowerShell\v1.0\powershell.exe').Show($toast)`
+
+// toast returns the command that shows a message on Windows. The text is not part of the script, because it contains
+// names of files.
+func toast(ctx context.Context, title, body string, urgent bool) *exec.Cmd {
+	begin, end := `<toast>`, `</toast>`
+	if urgent { // a reminder stays only if it has a button
+		begin, end = `<toast scenario="reminder">`, `<actions><action activationType="system" arguments="dismiss" content=""/></actions></toast>`
+	}
+	b := bytes.NewBufferString(begin + `<visual><binding template="ToastGeneric">`)
+	for _, line := range []string{"coffer", title, body} {
+		_ = xml.NewEncoder(b).EncodeElement(line, xml.StartElement{Name: xml.Name{Local: "text"}}) // never fails for a string
+	}
+	cmd := exec.CommandContext(ctx, "powershell.exe", "-NoProfile", "-NonInteractive", "-Command", toastScript)
+	cmd.Env = append(os.Environ(), "COFFER_TOAST="+b.String()+`</binding></visual>`+end)
+	return cmd
+}
+
+// banner returns the command that shows a message on macOS. The text is not in the arguments, which all users can see.
+func banner(ctx context.Context, title, body string) *exec.Cmd {
+	texts, _ := json.Marshal([]string{title, body}) // never fails for strings
+	cmd := exec.CommandContext(ctx, "/usr/bin/osascript", "-l", "JavaScript")
+	cmd.Stdin = strings.NewReader("var texts = " + string(texts) + `
+var app = Application.currentApplication()
+app.includeStandardAdditions = true
+app.displayNotification(texts[1], {withTitle: "coffer", subtitle: texts[0]})`)
+	return cmd
+}
+
+// callBus shows a message with org.freedesktop.Notifications.
+func callBus(ctx context.Context, title, body string, urgent bool) error {
 	address := config.SessionBus()
 	if address == "" {
 		return &refused{errors.New("no desktop: there is no session bus")}
@@ -23,10 +84,9 @@ func sendDesktop(ctx context.Context, _ *config.Notify, m Message) error {
 		return fmt.Errorf("asking the desktop: %w", err)
 	}
 	defer conn.Close()
-	title, body, _ := strings.Cut(m.Text, "\n")
 	urgency := byte(1)
-	if m.Event == "problem" || m.Event == "reminder" {
-		urgency = 2 // the message stays until somebody closes it
+	if urgent {
+		urgency = 2
 	}
 	call := conn.Object("org.freedesktop.Notifications", "/org/freedesktop/Notifications").CallWithContext(ctx,
 		"org.freedesktop.Notifications.Notify", 0, "coffer", uint32(0), "drive-harddisk", title, html.EscapeString(body),

@@ -2,6 +2,8 @@ package notify
 
 import (
 	"bufio"
+	"encoding/json"
+	"encoding/xml"
 	"os/exec"
 	"strings"
 	"testing"
@@ -67,5 +69,25 @@ func TestDesktop(t *testing.T) {
 	}
 	if strings.ContainsAny(got[2].(string), "<>") {
 		t.Errorf("markup in %q", got[2])
+	}
+}
+
+// On Windows and macOS, the name of a file stays text, and is not in the arguments of a process.
+func TestDesktopQuoting(t *testing.T) {
+	const name = `'"; $(calc) <b>&`
+	var shown struct {
+		Lines []string `xml:"visual>binding>text"`
+	}
+	windows, mac := toast(t.Context(), "title", name, true), banner(t.Context(), "title", name)
+	err := xml.Unmarshal([]byte(strings.TrimPrefix(windows.Env[len(windows.Env)-1], "COFFER_TOAST=")), &shown)
+	if err != nil || strings.Join(shown.Lines, "|") != "coffer|title|"+name {
+		t.Errorf("Windows shows %q, %v", shown.Lines, err)
+	}
+	line, _ := bufio.NewReader(mac.Stdin).ReadString('\n')
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(line, "var texts = ")), &shown.Lines); err != nil || strings.Join(shown.Lines, "|") != "title|"+name {
+		t.Errorf("macOS shows %q, %v", shown.Lines, err)
+	}
+	if args := windows.String() + mac.String(); strings.Contains(args, "calc") {
+		t.Errorf("the name is in the arguments: %s", args)
 	}
 }

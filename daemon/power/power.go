@@ -4,16 +4,12 @@ package power
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/godbus/dbus/v5"
 	"go.uber.org/zap"
 )
 
@@ -25,11 +21,8 @@ type Config struct {
 
 const (
 	look    = 30 * time.Second // time between two checks
-	timeout = 5 * time.Second  // for an answer on the system bus
+	timeout = 5 * time.Second  // for an answer of the system
 )
-
-// supplies is the folder with the kernel's power supplies. Tests replace it.
-var supplies = "/sys/class/power_supply"
 
 // Watcher checks battery and network regularly.
 type Watcher struct {
@@ -67,7 +60,7 @@ func (w *Watcher) Reload(c Config) {
 func (w *Watcher) Run(ctx context.Context, busy func() bool) error {
 	tick := time.NewTicker(look)
 	defer tick.Stop()
-	var lock *os.File // of logind; nil: the machine may sleep
+	var allow func() // lets the machine sleep again; nil: it may sleep
 	for {
 		select {
 		case <-ctx.Done():
@@ -77,14 +70,14 @@ func (w *Watcher) Run(ctx context.Context, busy func() bool) error {
 		w.look(ctx)
 		_, battery := onBattery()
 		switch want := busy() && !battery; {
-		case want && lock == nil:
+		case want && allow == nil:
 			var err error
-			if lock, err = inhibitSleep(ctx); err != nil {
+			if allow, err = inhibitSleep(ctx); err != nil {
 				w.log.Debug("the machine may sleep during a backup", zap.Error(err)) // servers often have no logind
 			}
-		case !want && lock != nil:
-			lock.Close()
-			lock = nil
+		case !want && allow != nil:
+			allow()
+			allow = nil
 		}
 	}
 }
@@ -110,86 +103,15 @@ func (w *Watcher) look(ctx context.Context) {
 	w.mu.Unlock()
 }
 
-// onBattery returns the charge in percent. ok is false if there is no battery, or if the machine is
-// plugged in.
-func onBattery() (level int, ok bool) {
-	entries, err := os.ReadDir(supplies)
-	if err != nil {
+// discharging finds the charge in the output of macOS's "pmset -g batt", if the machine is not plugged in.
+var discharging = regexp.MustCompile(`(?s)'Battery Power'.*?InternalBattery.*?(\d+)%`)
+
+// parsePmset is onBattery for the output of pmset. It is in this file so that tests on Linux can call it.
+func parsePmset(out string) (level int, ok bool) {
+	m := discharging.FindStringSubmatch(out)
+	if m == nil {
 		return 0, false
 	}
-	sum, n, discharging := 0, 0, false
-	for _, e := range entries {
-		read := func(name string) string {
-			b, err := os.ReadFile(filepath.Join(supplies, e.Name(), name))
-			if err != nil {
-				return ""
-			}
-			return strings.TrimSpace(string(b))
-		}
-		switch read("type") {
-		case "Battery":
-			level, err := strconv.Atoi(read("capacity"))
-			if err != nil || read("scope") == "Device" { // for example, the battery of a mouse
-				continue
-			}
-			sum, n = sum+level, n+1
-			discharging = discharging || read("status") == "Discharging"
-		case "Mains", "USB", "Wireless":
-			if read("online") == "1" {
-				return 0, false
-			}
-		}
-	}
-	if n == 0 || !discharging {
-		return 0, false
-	}
-	return sum / n, true
-}
-
-// Values of NetworkManager's NMMetered that mean "metered".
-const (
-	meteredYes     = 1
-	meteredGuessed = 3
-)
-
-// isMetered asks NetworkManager whether the network is metered. It does not start NetworkManager.
-func isMetered(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
-	if err != nil {
-		return false, fmt.Errorf("asking NetworkManager: %w", err)
-	}
-	defer conn.Close()
-	var v dbus.Variant
-	err = conn.Object("org.freedesktop.NetworkManager", "/org/freedesktop/NetworkManager").CallWithContext(ctx,
-		"org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, "org.freedesktop.NetworkManager", "Metered").Store(&v)
-	if err != nil {
-		return false, fmt.Errorf("asking NetworkManager: %w", err)
-	}
-	state, ok := v.Value().(uint32)
-	if !ok {
-		return false, errors.New("asking NetworkManager: unexpected answer")
-	}
-	return state == meteredYes || state == meteredGuessed, nil
-}
-
-// inhibitSleep gets a lock from logind. It lasts until the file is closed.
-func inhibitSleep(ctx context.Context) (*os.File, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
-	if err != nil {
-		return nil, fmt.Errorf("asking logind: %w", err)
-	}
-	defer conn.Close()
-	login := conn.Object("org.freedesktop.login1", "/org/freedesktop/login1")
-	for _, what := range []string{"sleep:idle", "idle"} { // without a session, only "idle" is allowed
-		var fd dbus.UnixFD
-		err = login.CallWithContext(ctx, "org.freedesktop.login1.Manager.Inhibit", 0, what, "coffer", "A backup is running", "block").Store(&fd)
-		if err == nil {
-			return os.NewFile(uintptr(fd), "inhibitor"), nil
-		}
-	}
-	return nil, fmt.Errorf("asking logind: %w", err)
+	level, err := strconv.Atoi(m[1])
+	return level, err == nil
 }

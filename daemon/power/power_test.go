@@ -119,3 +119,12 @@ func TestMetered(t *testing.T) {
 		t.Errorf("not asked for, got %q", got)
 	}
 }
+
+func TestPmset(t *testing.T) {
+	const battery = "\n -InternalBattery-0 (id=4653155)\t12%; discharging; 0:41 remaining present: true\n"
+	for source, want := range map[string]int{"'Battery Power'" + battery: 12, "'AC Power'" + battery: 0, "'AC Power'\n": 0} {
+		if level, ok := parsePmset("Now drawing from " + source); level != want || ok != (want > 0) {
+			t.Errorf("%s: %d, %v", source, level, ok)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 
@@ -108,7 +109,7 @@ func describeTarget(t daemon.TargetStatus, now time.Time) targetRow {
 	case failed:
 		row.State, row.Tone = "Needs attention", "bad"
 	case t.SafeToRemove:
-		row.State, row.Tone, row.Eject = "Safe to remove", "ok", true
+		row.State, row.Tone, row.Eject = "Safe to remove", "ok", runtime.GOOS == "linux" // elsewhere, people eject on their desktop
 	case t.Saved.IsZero():
 		row.State = "No backup yet"
 	default:

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +37,18 @@ type chosen struct {
 	whole string // Path with the home folder instead of "~"
 }
 
+// onDrive matches a path of Windows, such as D:\Photos.
+var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
+
 func choose(r *http.Request) (c chosen, err error) {
 	c.Machine, c.Path = r.FormValue("machine"), r.FormValue("path")
+	drive := onDrive.MatchString(c.Path)
+	if drive { // the page uses slashes on all systems
+		c.Path = path.Clean(strings.ReplaceAll(c.Path, `\`, "/"))
+		if len(c.Path) == len("D:") {
+			c.Path += "/"
+		}
+	}
 	if at := r.FormValue("at"); at != "" {
 		if c.At, err = time.Parse(time.RFC3339Nano, at); err != nil {
 			if c.At, err = time.Parse(time.DateOnly, at); err != nil {
@@ -46,7 +57,7 @@ func choose(r *http.Request) (c chosen, err error) {
 			c.At = calendar.At(c.At, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
 		}
 	}
-	if c.Path != "" && c.Path[0] != '/' && c.Path[0] != '~' {
+	if c.Path != "" && c.Path[0] != '/' && c.Path[0] != '~' && !drive {
 		return c, &problem{http.StatusBadRequest, "A path begins with ~ or /.", ""}
 	}
 	c.whole, err = config.Expand("/", c.Path)

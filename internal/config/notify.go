@@ -5,6 +5,7 @@ import (
 	"net/mail"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 )
 
@@ -45,7 +46,7 @@ func (n *Notify) OnDesktop() bool {
 	if n.Desktop != nil {
 		return *n.Desktop
 	}
-	return SessionBus() != ""
+	return runtime.GOOS == "windows" || runtime.GOOS == "darwin" || SessionBus() != ""
 }
 
 // SessionBus returns the address of the user's D-Bus session, or "".

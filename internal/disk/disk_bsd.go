@@ -3,8 +3,6 @@
 package disk
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -13,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shares returns no network disks. Only the service looks for them.
+// Shares returns nil: coffer treats network disks like other disks here.
 func Shares() []string { return nil }
 
 // List returns the mounted external disks. Their UUID is the mount point, because macOS and FreeBSD derive it from the
@@ -54,9 +52,6 @@ func Drives(path string) []string {
 }
 
 func syncFS(int) error { return unix.Sync() }
-
-// Watch is not supported, because the service runs only on Linux.
-func Watch(context.Context, func()) error { return errors.ErrUnsupported }
 
 // Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
 func Unportable(path string) string {

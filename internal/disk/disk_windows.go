@@ -2,8 +2,6 @@ package disk
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,7 +11,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Shares returns no network disks. Only the service looks for them.
+// Shares returns nil: coffer treats network disks like other disks here.
 func Shares() []string { return nil }
 
 // List returns the drives with a file system, without network drives and CDs. A disk has the same UUID as on Linux.
@@ -93,9 +91,6 @@ func Room(path string) (free, size int64, err error) {
 
 // Flush does nothing, because Windows writes to external disks without a delay by default.
 func Flush(string) error { return nil }
-
-// Watch is not supported, because the service does not run on Windows.
-func Watch(context.Context, func()) error { return errors.ErrUnsupported }
 
 // Unportable returns why other computers cannot read the disk at path, or "". It does not recognise BitLocker.
 func Unportable(path string) string {

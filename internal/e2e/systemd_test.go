@@ -144,7 +144,7 @@ func removeGroups(t *testing.T, name string) {
 	}
 }
 
-func copyFile(t *testing.T, from, to string, perm os.FileMode) {
+func copyFile(t testing.TB, from, to string, perm os.FileMode) {
 	t.Helper()
 	data, err := os.ReadFile(from)
 	if err == nil {

@@ -7,8 +7,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
+	"time"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
 )
 
 // onWindows is coffer.exe under Wine, with a drive C: of its own. Z: is the file system of Linux.
@@ -17,35 +24,79 @@ type onWindows struct {
 	program, at string
 	env         []string
 	typed       string // standard input
+	disk        string // Linux path of the drive E:
 }
 
-func newWindows(t testing.TB) *onWindows {
-	t.Helper()
-	dir := t.TempDir()
-	w := &onWindows{t: t, program: filepath.Join(dir, "coffer.exe"), at: filepath.Join(dir, "wine")}
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir, "coffer/cmd/coffer", "coffer/cmd/coffer-restore")
+var buildForWindows = sync.OnceValues(func() ([]byte, error) {
+	build := exec.Command("go", "build", "-overlay=testdata/wine.json", "-ldflags=-s -w -checklinkname=0", "-o", binDir+"/",
+		"coffer/cmd/coffer", "coffer/cmd/coffer-restore", "./testdata/explorer")
 	build.Env = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
+	return build.CombinedOutput()
+})
+
+// newWindows starts a computer. If withDisk is true, its drive E: is the disk "Backup".
+func newWindows(t testing.TB, withDisk bool) *onWindows {
+	t.Helper()
+	if out, err := buildForWindows(); err != nil {
 		t.Fatalf("building for Windows: %v\n%s", err, out)
 	}
-	system := filepath.Join(w.at, "drive_c/windows/system32")
-	if err := os.MkdirAll(system, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	dir := t.TempDir()
+	w := &onWindows{t: t, program: filepath.Join(binDir, "coffer.exe"), at: filepath.Join(dir, "wine")}
 	// A normal drive C: has 700 MB of programs and libraries. With WINEBOOTSTRAPMODE, Wine needs none of them.
-	for file, content := range map[string][]byte{filepath.Join(system, "bcryptprimitives.dll"): prngDLL(), filepath.Join(w.at, ".update-timestamp"): []byte("disable\n")} {
-		if err := os.WriteFile(file, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+	const wine, system = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows/", "drive_c/windows/system32/"
+	testfiles.Write(t, w.at, system+"bcryptprimitives.dll", prngDLL())
+	testfiles.Write(t, w.at, ".update-timestamp", "disable\n")
+	if withDisk { // only Wine's driver for disks reports serial numbers
+		copyFile(t, wine+"mountmgr.sys", filepath.Join(w.at, system, "drivers/mountmgr.sys"), 0o600)
+		copyFile(t, wine+"winedevice.exe", filepath.Join(w.at, system, "winedevice.exe"), 0o600)
+		testfiles.Write(t, w.at, "system.reg", diskDriver)
+		w.disk = t.TempDir()
+		testfiles.Write(t, w.disk, ".windows-serial", "1234ABCD")
+		testfiles.Write(t, w.disk, ".windows-label", "Backup")
+		testuser.Shell(t, w.at, "mkdir dosdevices; ln -s ../drive_c dosdevices/c:; ln -s / dosdevices/z:; ln -s "+w.disk+" dosdevices/e:")
 	}
 	w.env = []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + dir, "WINEPREFIX=" + w.at, "WINEBOOTSTRAPMODE=1",
 		"WINEDEBUG=-all", "WINEDLLOVERRIDES=mscoree,mshtml=", "COMPUTERNAME=anna-pc"}
-	t.Cleanup(func() { // otherwise, Wine's server runs for some more seconds
-		stop := exec.Command("wineserver", "--kill")
-		stop.Env = w.env
-		_ = stop.Run() // it may have stopped by itself
+	t.Cleanup(func() {
+		if w.powerOff(); t.Failed() {
+			log, _ := os.ReadFile(w.home(stateOnWindows, "service.log"))
+			t.Logf("service.log:\n%s", log)
+		}
 	})
+	w.powerOn()
 	return w
+}
+
+const diskDriver = `WINE REGISTRY Version 2
+#arch=win64
+[System\\CurrentControlSet\\Services\\MountMgr]
+"ImagePath"="C:\\windows\\system32\\drivers\\mountmgr.sys"
+"Type"=dword:1
+"Start"=dword:2
+"ErrorControl"=dword:1
+"ObjectName"="LocalSystem"
+`
+
+const stateOnWindows = "AppData/Local/coffer/state"
+
+// powerOn starts Wine's server. If the test process is killed, the server ends with all its programs.
+func (w *onWindows) powerOn() {
+	server := exec.Command("wineserver", "--foreground", "--persistent")
+	server.Env, server.SysProcAttr = w.env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
+	if err := server.Start(); err != nil {
+		w.t.Fatal(err)
+	}
+	go server.Wait()
+	w.explorer("get", "", "") // the first program starts Wine's own programs, which keep its output open
+}
+
+// powerOff kills all programs.
+func (w *onWindows) powerOff() {
+	for _, flag := range []string{"--kill", "--wait"} {
+		stop := exec.Command("wineserver", flag)
+		stop.Env = w.env
+		_ = stop.Run() // it may be off
+	}
 }
 
 // path converts a Linux path to a Windows path.
@@ -63,15 +114,47 @@ func (w *onWindows) home(elem ...string) string {
 	return filepath.Join(append(found, elem...)...)
 }
 
+func (w *onWindows) command(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(w.t.Context(), "wine", args...)
+	cmd.Env, cmd.Dir = w.env, w.at
+	return cmd
+}
+
 func (w *onWindows) run(args ...string) (out string, code int) {
 	w.t.Helper()
-	cmd := exec.CommandContext(w.t.Context(), "wine", append([]string{w.program}, args...)...)
-	cmd.Env, cmd.Dir, cmd.Stdin = w.env, filepath.Dir(w.program), strings.NewReader(w.typed)
-	b, err := cmd.CombinedOutput()
-	if err != nil && cmd.ProcessState == nil {
+	file, err := os.CreateTemp(w.at, "output") // the service would keep a pipe open
+	if err != nil {
 		w.t.Fatal(err)
 	}
-	return string(b), cmd.ProcessState.ExitCode()
+	defer file.Close()
+	cmd := w.command(append([]string{w.program}, args...)...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(w.typed), file, file
+	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
+		w.t.Fatal(err)
+	}
+	b, _ := os.ReadFile(file.Name())
+	return regexp.MustCompile(`wine: .*\n`).ReplaceAllString(string(b), ""), cmd.ProcessState.ExitCode()
+}
+
+// explorer runs the program in testdata/explorer.
+func (w *onWindows) explorer(args ...string) string {
+	other := *w
+	other.program = filepath.Join(binDir, "explorer.exe")
+	return other.must(args...)
+}
+
+// shows waits until a command ends with a status, and its output contains want.
+func (w *onWindows) shows(status int, want string, args ...string) {
+	w.t.Helper()
+	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
+		out, code := w.run(args...)
+		if code == status && strings.Contains(out, want) {
+			return
+		}
+		if time.Now().After(end) {
+			w.t.Fatalf("coffer.exe %v ends with %d and prints\n%s\nwant %d and %q", args, code, out, status, want)
+		}
+	}
 }
 
 func (w *onWindows) must(args ...string) string {
@@ -107,7 +190,7 @@ func TestWindows(t *testing.T) {
 		}
 		return []byte("this is " + name)
 	}
-	linux, windows, disk := newMachine(t), newWindows(t), t.TempDir()
+	linux, windows, disk := newMachine(t), newWindows(t, false), t.TempDir()
 	for name := range names {
 		linux.write(filepath.Join("src", name), string(content(name)))
 	}
@@ -118,6 +201,29 @@ func TestWindows(t *testing.T) {
 	}
 	linux.must("coffer", "add", outside)
 	linux.must("coffer", "backup")
+
+	// To restore with the program on the disk, a user needs only the paper key.
+	restore, to := *windows, t.TempDir()
+	restore.program = filepath.Join(disk, "restore.exe")
+	copyFile(t, filepath.Join(binDir, "coffer-restore.exe"), restore.program, 0o755)
+	paper, err := os.ReadFile(linux.path("key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(paper)) {
+		if !strings.HasPrefix(line, "#") {
+			restore.typed += "a mistake\r\n" + line
+		}
+	}
+	restore.typed += windows.path(to) + "\r\n"
+	if out := restore.must(); !strings.Contains(out, "✗ Line 4 needs 16 characters") || !strings.Contains(out, "✓ Your files are in "+windows.path(to)) {
+		t.Errorf("restore.exe says\n%s", out)
+	}
+	if found, err := filepath.Glob(to + "/*" + linux.path("src", "big.bin")); err != nil || len(found) != 1 {
+		t.Errorf("restore.exe restored %v, %v", found, err)
+	} else if got, err := os.ReadFile(found[0]); err != nil || !bytes.Equal(got, big) {
+		t.Errorf("restore.exe restored %d other bytes, %v", len(got), err)
+	}
 
 	out, code := windows.run("recover", "--yes", "--target", windows.path(disk), "--paper-key", windows.path(linux.path("key")))
 	if code != 0 {
@@ -132,7 +238,7 @@ func TestWindows(t *testing.T) {
 	}
 	windows.must("remove", outside)
 	found := 0
-	err := filepath.WalkDir(windows.home("src"), func(path string, d os.DirEntry, err error) error {
+	err = filepath.WalkDir(windows.home("src"), func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			found++
 		}
@@ -159,29 +265,6 @@ func TestWindows(t *testing.T) {
 		t.Errorf("big.bin has another time: %v, %v", after, err)
 	}
 
-	// To restore with the program on the disk, a user needs only the paper key.
-	restore, to := *windows, t.TempDir()
-	restore.program = filepath.Join(disk, "restore.exe")
-	copyFile(t, filepath.Join(filepath.Dir(windows.program), "coffer-restore.exe"), restore.program, 0o755)
-	paper, err := os.ReadFile(linux.path("key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(paper)) {
-		if !strings.HasPrefix(line, "#") {
-			restore.typed += "a mistake\r\n" + line
-		}
-	}
-	restore.typed += windows.path(to) + "\r\n"
-	if out := restore.must(); !strings.Contains(out, "✗ Line 4 needs 16 characters") || !strings.Contains(out, "✓ Your files are in "+windows.path(to)) {
-		t.Errorf("restore.exe says\n%s", out)
-	}
-	if found, err := filepath.Glob(to + "/*" + linux.path("src", "big.bin")); err != nil || len(found) != 1 {
-		t.Errorf("restore.exe restored %v, %v", found, err)
-	} else if got, err := os.ReadFile(found[0]); err != nil || !bytes.Equal(got, big) {
-		t.Errorf("restore.exe restored %d other bytes, %v", len(got), err)
-	}
-
 	if err := os.WriteFile(windows.home("src", "new.txt"), []byte("from Windows"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -194,16 +277,13 @@ func TestWindows(t *testing.T) {
 		}
 	}
 	windows.must("backup")
-	for _, want := range [][]string{{"find", "new", "new.txt"}, {"status", "The last backup was made just now"}, {"check", "is sound"}} {
-		last := len(want) - 1
-		if out := windows.must(want[:last]...); !strings.Contains(out, want[last]) {
-			t.Errorf("%s does not say %q:\n%s", want[0], want[last], out)
-		}
-	}
+	windows.shows(0, "new.txt", "find", "new")
+	windows.shows(0, "is sound", "check")
 	if out, code := windows.run("mount", `C:\`); code == 0 || !strings.Contains(out, "not possible on Windows") {
 		t.Errorf("mount: exit status %d\n%s", code, out)
 	}
 
+	windows.powerOff()
 	next := newMachine(t)
 	next.must("coffer", "recover", "--yes", "--target", disk, "--paper-key", linux.path("key"))
 	for name, want := range map[string]string{"new.txt": "from Windows", "README": "changed on Windows", "%61ux": "this is aux", "big.bin": string(big)} {

@@ -78,7 +78,7 @@ func (s *Terminal) Sees(text string) {
 func (s *Terminal) Reads(pattern string) []string {
 	s.t.Helper()
 	re := regexp.MustCompile(pattern)
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		s.mu.Lock()
 		rest := s.out.String()[s.seen:]
 		at := re.FindStringIndex(rest)

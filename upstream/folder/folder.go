@@ -266,7 +266,8 @@ func (f *Bucket) open(ctx context.Context, name string) (*os.File, upstream.Info
 func (f *Bucket) openPath(p string) (*os.File, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
 	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
-	if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) {
+	missing := errors.Is(err, fs.ErrNotExist) // on Windows, a missing folder is also ENOTDIR
+	if !missing && (errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)) {
 		return nil, upstream.Info{}, fmt.Errorf("%s: %w", err, upstream.ErrDamaged)
 	}
 	if err != nil {

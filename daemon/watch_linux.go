@@ -210,7 +210,8 @@ func (w *watcher) run(ctx context.Context) {
 			return
 		case <-w.trouble:
 			if w.lost.Load() {
-				w.overflowed()
+				w.sync()
+				w.f.overflowed()
 			}
 		case e, ok := <-events:
 			if ok {
@@ -230,15 +231,6 @@ func (w *watcher) ended(events <-chan fsnotify.Event) {
 	if w.fs != nil && w.fs.Events == events {
 		w.close()
 	}
-}
-
-// overflowed adds all watches again and requests a backup, because unknown events were lost.
-func (w *watcher) overflowed() {
-	w.f.d.metrics.overflows.Inc()
-	w.f.d.log.Warn("events lost, the folder is scanned", zap.String("folder", w.f.c.Name))
-	w.f.d.events.publish(Event{Kind: Overflow, Folder: w.f.c.Name})
-	w.sync()
-	w.f.changed("", written)
 }
 
 // handle tells the jobs about a change. It watches new directories, and forgets removed ones.

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"coffer/daemon"
+	"coffer/internal/config"
+	"coffer/machine"
+	"coffer/service"
+)
+
+func (a *app) serviceCommand() *cobra.Command {
+	var supervise bool
+	cmd := group("service", "Run the service in the foreground", &cobra.Command{
+		Use:   "start",
+		Short: "Start the service, now and after each restart",
+		Long:  "On Windows and macOS, this also replaces a service that runs, for example after an update.",
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			err := a.startService(ctx, m)
+			if errors.Is(err, service.ErrNoSystemd) {
+				return hint(err, startService())
+			}
+			if err == nil {
+				a.printText("%s", runsByItself())
+			}
+			return err
+		}),
+	})
+	cmd.Hidden = runtime.GOOS == "linux" // people use cofferd and systemctl
+	cmd.Flags().BoolVar(&supervise, "supervise", false, "write service.log, and start again after a crash")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !supervise {
+			os.Exit(service.Main([]string{"--config", a.configFile}))
+		}
+		return service.Supervise(cmd.Context(), a.configFile)
+	}
+	return cmd
+}
+
+func (a *app) startService(ctx context.Context, m *machine.Machine) error {
+	return service.Start(ctx, absolute(a.configFile), m.Settings)
+}
+
+// runsByItself says when the service runs.
+func runsByItself() string {
+	switch runtime.GOOS {
+	case "windows":
+		return "✓ coffer now runs by itself, whenever you are logged in."
+	case "darwin":
+		return "✓ coffer now runs by itself, whenever you are logged in. It looks for changes every hour."
+	}
+	return "✓ coffer now runs by itself, even after a restart."
+}
+
+const fullDiskAccess = `! macOS hides some of your files from coffer. To back them up, too:
+  1. Open System Settings, Privacy & Security, Full Disk Access.
+  2. Click +, press Cmd-Shift-G, and type %s
+  3. Turn coffer on, then type: coffer service start`
+
+// doubleClick sets this machine up, and later opens the page. It returns the exit status.
+func (a *app) doubleClick() int {
+	ctx := context.Background()
+	status, last := exitOK, "  You can close this window. "
+	if _, err := os.Lstat(config.UserFile()); err == nil {
+		if service.Outdated() || !serviceRuns(ctx) {
+			status = run([]string{"service", "start"}, a)
+		}
+		if status == exitOK {
+			status = run([]string{"web"}, a)
+		}
+		if status == exitOK {
+			return status
+		}
+	} else {
+		n, err := a.choose(ctx, "What should coffer do?", "back up this computer", "get the files of a lost computer back")
+		if err != nil {
+			return a.finish(err)
+		}
+		if status = run([][]string{{"setup"}, {"recover"}}[n], a); status == exitOK {
+			last = "  To see your backups, double-click coffer.exe again. You can close this window. "
+		}
+	}
+	_, _ = a.ask(ctx, last) // the window disappears with the process
+	return status
+}
+
+func serviceRuns(ctx context.Context) bool {
+	c, err := config.LoadUser(config.UserFile())
+	if err == nil {
+		_, err = daemon.NewClient(c.Control).Status(ctx)
+	}
+	return err == nil
+}

@@ -1,0 +1,28 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"strconv"
+)
+
+// onBattery returns the charge in percent. ok is false if there is no battery, or if the machine is plugged in.
+func onBattery() (level int, ok bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	out, _ := exec.CommandContext(ctx, "/usr/bin/pmset", "-g", "batt").Output() // without an answer, backups continue
+	return parsePmset(string(out))
+}
+
+func isMetered(context.Context) (bool, error) { return false, errors.ErrUnsupported }
+
+// inhibitSleep prevents automatic sleep until allow is called, or this process ends.
+func inhibitSleep(context.Context) (allow func(), err error) {
+	cmd := exec.Command("/usr/bin/caffeinate", "-i", "-w", strconv.Itoa(os.Getpid()))
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }, nil
+}

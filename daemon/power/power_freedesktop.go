@@ -1,0 +1,103 @@
+//go:build !windows && !darwin
+
+package power
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/godbus/dbus/v5"
+)
+
+// supplies is the folder with the kernel's power supplies. Tests replace it.
+var supplies = "/sys/class/power_supply"
+
+// onBattery returns the charge in percent. ok is false if there is no battery, or if the machine is
+// plugged in.
+func onBattery() (level int, ok bool) {
+	entries, err := os.ReadDir(supplies)
+	if err != nil {
+		return 0, false
+	}
+	sum, n, discharging := 0, 0, false
+	for _, e := range entries {
+		read := func(name string) string {
+			b, err := os.ReadFile(filepath.Join(supplies, e.Name(), name))
+			if err != nil {
+				return ""
+			}
+			return strings.TrimSpace(string(b))
+		}
+		switch read("type") {
+		case "Battery":
+			level, err := strconv.Atoi(read("capacity"))
+			if err != nil || read("scope") == "Device" { // for example, the battery of a mouse
+				continue
+			}
+			sum, n = sum+level, n+1
+			discharging = discharging || read("status") == "Discharging"
+		case "Mains", "USB", "Wireless":
+			if read("online") == "1" {
+				return 0, false
+			}
+		}
+	}
+	if n == 0 || !discharging {
+		return 0, false
+	}
+	return sum / n, true
+}
+
+// Values of NetworkManager's NMMetered that mean "metered".
+const (
+	meteredYes     = 1
+	meteredGuessed = 3
+)
+
+// isMetered asks NetworkManager whether the network is metered. It does not start NetworkManager.
+func isMetered(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
+	if err != nil {
+		return false, fmt.Errorf("asking NetworkManager: %w", err)
+	}
+	defer conn.Close()
+	var v dbus.Variant
+	err = conn.Object("org.freedesktop.NetworkManager", "/org/freedesktop/NetworkManager").CallWithContext(ctx,
+		"org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, "org.freedesktop.NetworkManager", "Metered").Store(&v)
+	if err != nil {
+		return false, fmt.Errorf("asking NetworkManager: %w", err)
+	}
+	state, ok := v.Value().(uint32)
+	if !ok {
+		return false, errors.New("asking NetworkManager: unexpected answer")
+	}
+	return state == meteredYes || state == meteredGuessed, nil
+}
+
+// inhibitSleep gets a lock from logind. It lasts until allow is called.
+func inhibitSleep(ctx context.Context) (allow func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
+	if err != nil {
+		return nil, fmt.Errorf("asking logind: %w", err)
+	}
+	defer conn.Close()
+	login := conn.Object("org.freedesktop.login1", "/org/freedesktop/login1")
+	for _, what := range []string{"sleep:idle", "idle"} { // without a session, only "idle" is allowed
+		var fd dbus.UnixFD
+		err = login.CallWithContext(ctx, "org.freedesktop.login1.Manager.Inhibit", 0, what, "coffer", "A backup is running", "block").Store(&fd)
+		if err == nil {
+			lock := os.NewFile(uintptr(fd), "inhibitor")
+			return func() { lock.Close() }, nil
+		}
+	}
+	return nil, fmt.Errorf("asking logind: %w", err)
+}

@@ -1,0 +1,42 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/windows"
+)
+
+var (
+	kernel                  = windows.NewLazySystemDLL("kernel32.dll")
+	getSystemPowerStatus    = kernel.NewProc("GetSystemPowerStatus")
+	setThreadExecutionState = kernel.NewProc("SetThreadExecutionState")
+)
+
+// onBattery returns the charge in percent. ok is false if there is no battery, or if the machine is plugged in.
+func onBattery() (level int, ok bool) {
+	var s struct { // SYSTEM_POWER_STATUS; 255 means unknown
+		pluggedIn, _, percent, _ uint8
+		_, _                     uint32
+	}
+	done, _, _ := getSystemPowerStatus.Call(uintptr(unsafe.Pointer(&s)))
+	return int(s.percent), done != 0 && s.pluggedIn == 0 && s.percent <= 100
+}
+
+func isMetered(context.Context) (bool, error) { return false, errors.ErrUnsupported }
+
+// inhibitSleep prevents automatic sleep until allow is called.
+func inhibitSleep(context.Context) (allow func(), err error) {
+	const continuous, systemRequired = 0x80000000, 1
+	allowed := make(chan struct{})
+	go func() {
+		runtime.LockOSThread() // the request belongs to a thread
+		defer runtime.UnlockOSThread()
+		_, _, _ = setThreadExecutionState.Call(continuous | systemRequired) // fails only for wrong flags
+		<-allowed
+		_, _, _ = setThreadExecutionState.Call(continuous)
+	}()
+	return func() { close(allowed) }, nil
+}

@@ -1,0 +1,70 @@
+//go:build unix
+
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"syscall"
+)
+
+// listenAt opens the control socket at path.
+func listenAt(path string) (net.Listener, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
+		_ = os.Remove(path) // left by a killed service; if this fails, Listen reports it
+	}
+	l, err := withShortName(path, func(short string) (net.Listener, error) { return net.Listen("unix", short) })
+	if err != nil {
+		return nil, err
+	}
+	l.(*net.UnixListener).SetUnlinkOnClose(false) // the short name is no longer valid
+	if err := os.Chmod(path, 0o600); err != nil { // until now, only onlyOwner refuses other users
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// withShortName calls use with another name of the socket at path, because the kernel accepts at most 107 bytes.
+func withShortName[T any](path string, use func(short string) (T, error)) (result T, err error) {
+	if runtime.GOOS != "linux" { // only Linux has such a name
+		return use(path)
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return result, err
+	}
+	defer dir.Close()
+	return use(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
+}
+
+// dial connects to the socket at path.
+func dial(ctx context.Context, path string) (net.Conn, error) {
+	return withShortName(path, func(short string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", short) })
+}
+
+// peer returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
+// because some file systems ignore them.
+func peer(c net.Conn) (uid uint32, err error) {
+	u, ok := c.(*net.UnixConn)
+	if !ok {
+		return 0, errors.New("not a unix socket")
+	}
+	raw, err := u.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var inner error
+	err = raw.Control(func(fd uintptr) { uid, inner = peerOf(int(fd)) })
+	return uid, errors.Join(err, inner)
+}
+
+// nobodyListens reports whether err means that there is no service.
+func nobodyListens(err error) bool {
+	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
+}

@@ -1,0 +1,93 @@
+package daemon
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/big"
+	"net"
+	"os"
+	"time"
+
+	"coffer/internal/durable"
+)
+
+// On Windows, the control socket is a port of this computer, with TLS. The file at its path contains the address and a
+// secret, which both sides must know. Only this user can read the file, because Windows protects each user's folders.
+
+// handshakeTimeout limits the wait for another program that has the port of a killed service.
+const handshakeTimeout = 4 * time.Second
+
+// listenAt opens a port, and writes the file at path.
+func listenAt(path string) (net.Listener, error) {
+	secret := make([]byte, ed25519.SeedSize)
+	_, _ = rand.Read(secret) // it cannot fail
+	config, err := sharing(secret)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	if err := durable.WriteFile(path, fmt.Appendf(nil, "%s %x\n", l.Addr(), secret), 0o600); err != nil {
+		l.Close()
+		return nil, err
+	}
+	return tls.NewListener(l, config), nil
+}
+
+// dial connects to the service that the file at path names.
+func dial(ctx context.Context, path string) (net.Conn, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var address string
+	var secret []byte
+	if _, err := fmt.Sscanf(string(b), "%s %x", &address, &secret); err != nil || len(secret) != ed25519.SeedSize {
+		return nil, ErrNotRunning
+	}
+	config, err := sharing(secret)
+	if err != nil {
+		return nil, err
+	}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: handshakeTimeout}, Config: config}
+	c, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil { // the port is closed, or belongs to another program now
+		return nil, ErrNotRunning
+	}
+	return c, nil
+}
+
+// sharing returns settings with which each side proves that it knows the secret. Both sides derive the same
+// certificate from it, and trust no other.
+func sharing(secret []byte) (*tls.Config, error) {
+	key := ed25519.NewKeyFromSeed(secret)
+	about := &x509.Certificate{DNSNames: []string{"coffer"}, IsCA: true, BasicConstraintsValid: true,
+		SerialNumber: big.NewInt(1), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	der, err := x509.CreateCertificate(nil, about, about, key.Public(), key)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	pool.AddCert(cert)
+	return &tls.Config{ServerName: "coffer", RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, MinVersion: tls.VersionTLS13}, nil
+}
+
+// peer returns this user, because only this user knows the secret.
+func peer(net.Conn) (uid uint32, err error) { return uint32(os.Geteuid()), nil }
+
+// nobodyListens reports whether err means that there is no service.
+func nobodyListens(err error) bool {
+	return errors.Is(err, os.ErrNotExist) || errors.Is(err, ErrNotRunning)
+}

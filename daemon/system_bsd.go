@@ -1,0 +1,36 @@
+//go:build darwin || freebsd
+
+package daemon
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// uptime returns the time since the machine started, including sleep.
+func uptime() time.Duration {
+	var up unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &up) // it cannot fail for this clock
+	return time.Duration(up.Nano())
+}
+
+// peerOf returns the user at the other end of a Unix socket.
+func peerOf(fd int) (uid uint32, err error) {
+	cred, err := unix.GetsockoptXucred(fd, 0, unix.LOCAL_PEERCRED) // 0 is SOL_LOCAL
+	if err != nil {
+		return 0, err
+	}
+	return cred.Uid, nil
+}
+
+// watcher watches nothing, because kqueue needs an open file for each watched file. The regular scan finds the changes.
+type watcher struct{ lost atomic.Bool }
+
+func newWatcher(*folder) *watcher { return new(watcher) }
+
+func (*watcher) sync() {}
+
+func (*watcher) run(context.Context) {}

@@ -1,0 +1,187 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"go.uber.org/zap"
+	"golang.org/x/sys/windows"
+)
+
+// watcher watches a whole folder through one handle. fsnotify would open each directory, and Windows does not let users
+// rename the parents of open directories.
+type watcher struct {
+	f    *folder
+	lost atomic.Bool // the watch has failed; the next scan starts another one
+
+	mu    sync.Mutex
+	stop  func() // ends the current watch
+	ended bool   // run has returned
+}
+
+func newWatcher(f *folder) *watcher { return &watcher{f: f, stop: func() {}} }
+
+// sync starts a new watch, because the path may lead to another folder now. It is called before each scan. When it
+// returns, Windows records all changes.
+func (w *watcher) sync() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ended {
+		return
+	}
+	defer w.stop() // after the new watch has begun, so that no change falls in between
+	w.stop = func() {}
+	t, err := watchTree(w.f.c.Path)
+	w.lost.Store(err != nil)
+	st := WatchStatus{Mode: "watching", Directories: 1}
+	if err != nil {
+		st = WatchStatus{Mode: "failed", Error: err.Error()}
+	} else {
+		var reading sync.WaitGroup
+		reading.Go(func() { w.read(t) })
+		w.stop = func() { t.cancel(); reading.Wait(); t.close() }
+	}
+	w.f.mu.Lock()
+	w.f.watch = st
+	w.f.mu.Unlock()
+}
+
+// run ends the watch when ctx is done.
+func (w *watcher) run(ctx context.Context) {
+	<-ctx.Done()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ended = true
+	w.stop()
+}
+
+// read handles the changes in t until the watch ends.
+func (w *watcher) read(t *treeWatch) {
+	for {
+		var n uint32
+		err := windows.GetOverlappedResult(t.dir, &t.request, &n, true)
+		if errors.Is(err, windows.ERROR_NOTIFY_ENUM_DIR) || err == nil && n == 0 {
+			w.f.overflowed()
+			err, n = nil, 0
+		}
+		for at := uint32(0); err == nil && at < n; {
+			e := (*windows.FileNotifyInformation)(unsafe.Add(unsafe.Pointer(&t.buffer), at))
+			w.handle(t, windows.UTF16ToString(unsafe.Slice(&e.FileName, e.FileNameLength/2)), e.Action)
+			at += cmp.Or(e.NextEntryOffset, n)
+		}
+		if err == nil {
+			err = t.ask()
+		}
+		if err == nil {
+			continue
+		}
+		if !errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
+			w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
+			w.lost.Store(true)
+			w.f.changed("", written)
+		}
+		return
+	}
+}
+
+// handle tells the jobs about a change. name is relative to the root of t.
+func (w *watcher) handle(t *treeWatch, name string, action uint32) {
+	if t.only != "" {
+		if strings.EqualFold(name, t.only) {
+			w.f.changed(w.f.c.Path, written)
+		}
+		return
+	}
+	full := filepath.Join(t.root, name)
+	info, err := os.Lstat(full)
+	dir := err == nil && info.IsDir()
+	if w.f.ignore.Excludes(filepath.ToSlash(name), dir) {
+		return
+	}
+	w.f.d.metrics.events.Inc()
+	switch {
+	case dir && action == windows.FILE_ACTION_MODIFIED: // a file in it has its own event, or is excluded
+	case dir:
+		w.f.changed(full, directory)
+	case action == windows.FILE_ACTION_ADDED, action == windows.FILE_ACTION_RENAMED_NEW_NAME:
+		w.f.changed(full, created)
+	case action == windows.FILE_ACTION_MODIFIED:
+		w.f.changed(full, written)
+	default:
+		w.f.changed(full, removed)
+	}
+}
+
+// treeWatch is a request for the changes below a directory. Windows writes to request and buffer until it is complete.
+type treeWatch struct {
+	root    string // path of the folder, or of its parent if it is a file
+	only    string // name of that file
+	dir     windows.Handle
+	request windows.Overlapped
+	buffer  [16 << 10]uint32 // aligned; network disks accept at most 64 KiB
+
+	mu        sync.Mutex
+	cancelled bool
+}
+
+// watchTree makes the first request for the folder or file at path.
+func watchTree(path string) (*treeWatch, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	t := &treeWatch{root: path}
+	if !info.IsDir() {
+		t.root, t.only = filepath.Split(path)
+	}
+	name, err := windows.UTF16PtrFromString(t.root)
+	if err != nil {
+		return nil, err
+	}
+	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
+	t.dir, err = windows.CreateFile(name, windows.FILE_LIST_DIRECTORY, share, nil, windows.OPEN_EXISTING,
+		windows.FILE_FLAG_BACKUP_SEMANTICS|windows.FILE_FLAG_OVERLAPPED, 0)
+	if err != nil {
+		return nil, err
+	}
+	if t.request.HEvent, err = windows.CreateEvent(nil, 1, 0, nil); err == nil {
+		err = t.ask()
+	}
+	if err != nil {
+		t.close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// ask requests the next changes. Between two requests, Windows collects them.
+func (t *treeWatch) ask() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cancelled {
+		return windows.ERROR_OPERATION_ABORTED
+	}
+	const what = windows.FILE_NOTIFY_CHANGE_FILE_NAME | windows.FILE_NOTIFY_CHANGE_DIR_NAME | windows.FILE_NOTIFY_CHANGE_SIZE |
+		windows.FILE_NOTIFY_CHANGE_LAST_WRITE
+	return windows.ReadDirectoryChanges(t.dir, (*byte)(unsafe.Pointer(&t.buffer)), uint32(unsafe.Sizeof(t.buffer)), t.only == "", what, nil, &t.request, 0)
+}
+
+// cancel ends the current request and all later ones with ERROR_OPERATION_ABORTED.
+func (t *treeWatch) cancel() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cancelled = true
+	_ = windows.CancelIoEx(t.dir, &t.request) // it may be complete
+}
+
+func (t *treeWatch) close() {
+	windows.CloseHandle(t.request.HEvent)
+	windows.CloseHandle(t.dir)
+}

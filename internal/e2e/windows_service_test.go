@@ -1,0 +1,195 @@
+package e2e
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// write writes a file in the home folder.
+func (w *onWindows) write(name, text string) { testfiles.Write(w.t, w.home(), name, text) }
+
+// logged counts a message in the log of the service.
+func (w *onWindows) logged(message string) int {
+	log, _ := os.ReadFile(w.home(stateOnWindows, "service.log"))
+	return strings.Count(string(log), `"message":"`+message+`"`)
+}
+
+// doubleClick starts the program in a window. Wine makes the terminal raw only when a program reads, which is too late
+// for a fast answer.
+func (w *onWindows) doubleClick() *testuser.Terminal {
+	cmd := exec.Command("sh", "-c", `stty raw -echo; exec wine "$0" open "$1"`, filepath.Join(binDir, "explorer.exe"), w.path(w.program))
+	cmd.Env = w.env
+	return testuser.Start(w.t, cmd)
+}
+
+// TestWindowsService follows a new user from the download to the day on which the computer is lost.
+func TestWindowsService(t *testing.T) {
+	t.Parallel()
+	w := newWindows(t, true)
+	w.write("Letters/2025/old.txt", "Dear Ben")
+	w.program = w.home("Downloads", "coffer.exe")
+	copyFile(t, filepath.Join(binDir, "coffer.exe"), w.program, 0o755)
+	inHome := `C:\users\` + filepath.Base(w.home()) + `\`
+
+	window := w.doubleClick()
+	answer := func(question, line string) { t.Helper(); window.Reads(`(?s)` + question); window.Types(line) }
+	answer(`computer.*>`, "1")
+	answer(`1  Backup +disk.*>`, "1")
+	answer(`Enter: none`, "")
+	answer(`writing down:`, "w")
+	var paper []string
+	for range 4 {
+		paper = append(paper, window.Reads(`Line \d +([^\r]+)\r`)[1])
+	}
+	window.Types(paper[window.Reads(`Type line (\d)`)[1][0]-'1'])
+	answer(`runs by itself, whenever you are logged in.*double-click coffer.exe again`, "")
+	window.Reads(`Ended:.*<nil>`)
+
+	testfiles.Must(t, os.Remove(w.program))
+	w.program = w.home("AppData/Local/coffer/coffer.exe")
+	const runKey = `Software\Microsoft\Windows\CurrentVersion\Run`
+	if got, want := w.explorer("get", runKey, "coffer"), `conhost.exe --headless `+inHome+`AppData\Local\coffer\coffer.exe service --supervise`; got != want {
+		t.Errorf("at login, Windows runs\n%s\nwant\n%s", got, want)
+	}
+	w.shows(0, "Everything is backed up", "status")
+	w.write("Letters/2025/new.txt", "Dear Anna")
+	w.shows(0, "Dear Anna", "restore", "~/Letters/2025/new.txt", "--to", "-")
+	w.explorer("rename", inHome+"Letters", inHome+"Post")
+	w.shows(0, "Dear Anna", "restore", "~/Post/2025/new.txt", "--to", "-")
+
+	w.must("s3", "on", "--listen", freeAddress(t))
+	var access map[string]string
+	testfiles.Must(t, json.Unmarshal([]byte(w.must("s3", "env", "--json")), &access))
+	s3, err := minio.New(strings.TrimPrefix(access["endpoint"], "http://"), &minio.Options{Creds: credentials.NewStaticV4(access["access_key"], access["secret_key"], "")})
+	testfiles.Must(t, err)
+	eventually(t, "the S3 endpoint makes a bucket", 2*time.Minute, func() bool {
+		_ = s3.MakeBucket(t.Context(), "notes", minio.MakeBucketOptions{})
+		_, err := s3.PutObject(t.Context(), "notes", "a/b", strings.NewReader("milk"), 4, minio.PutObjectOptions{})
+		return err == nil
+	})
+	got := filepath.Join(t.TempDir(), "b")
+	testfiles.Must(t, s3.FGetObject(t.Context(), "notes", "a/b", got, minio.GetObjectOptions{}))
+	if b, _ := os.ReadFile(got); string(b) != "milk" {
+		t.Errorf("the S3 endpoint returns %q", b)
+	}
+
+	// After a power cut, another program has the port of the service.
+	w.powerOff()
+	w.powerOn()
+	stranger, err := net.Listen("tcp", "127.0.0.1:0")
+	testfiles.Must(t, err)
+	defer stranger.Close()
+	go http.Serve(stranger, nil)
+	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
+	w.shows(1, "Earlier backups are safe.\n  Start it: coffer service start", "status")
+	w.doubleClick().Reads(`(?s)runs by itself.*http://coffer.localhost.*Ended:.*<nil>`)
+
+	// A newer program replaces the copy, although it runs.
+	newer := *w
+	newer.program = filepath.Join(t.TempDir(), "coffer.exe")
+	copyFile(t, w.program, newer.program, 0o755)
+	released := time.Now().Add(time.Hour).Truncate(time.Second)
+	testfiles.Must(t, os.Chtimes(newer.program, released, released))
+	newer.must("service", "start")
+	if info, err := os.Stat(w.program); err != nil || !info.ModTime().Equal(released) || w.logged("control socket") != 3 {
+		t.Errorf("after the update: %v, %v, %d starts", info, err, w.logged("control socket"))
+	}
+
+	w.shows(0, "Everything is backed up", "status")
+	page := w.openPage()
+	page("/", "Safe to remove", "Eject")
+	page("/restore?find=new.txt", "~/Post/2025/new.txt", "never saved")
+	page("/restore/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
+
+	w.must("off", "--yes")
+	if _, err := os.Stat(w.home(stateOnWindows, "control.sock")); err == nil || w.explorer("get", runKey, "coffer") != "" {
+		t.Error("the service runs after coffer off, or starts at the next login")
+	}
+	w.powerOff()
+	linux := newMachine(t)
+	linux.write("key", strings.Join(paper, "\n"))
+	linux.must("coffer", "recover", "--yes", "--target", filepath.Join(w.disk, "coffer"), "--paper-key", linux.path("key"))
+	if b, err := os.ReadFile(linux.path("Post/2025/new.txt")); string(b) != "Dear Anna" {
+		t.Errorf("recovered on Linux: %q, %v", b, err)
+	}
+}
+
+// openPage signs in with Chromium. The result waits until a view shows one text and not another one.
+func (w *onWindows) openPage() func(path, want, not string) {
+	link := strings.TrimSpace(w.must("web", "--print"))
+	base, _, _ := strings.Cut(link, "/login")
+	ctx := browse(w.t.(*testing.T))
+	_ = chromedp.Do(ctx, chromedp.Navigate(link)) // the script of the page may interrupt this
+	eventually(w.t, "the login", time.Minute, func() bool {
+		done, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](`location.pathname === "/" && document.readyState === "complete"`))
+		return done
+	})
+	return func(path, want, not string) {
+		w.t.Helper()
+		eventually(w.t, path+" shows "+want+", and not "+not, time.Minute, func() bool {
+			err := chromedp.Do(ctx, chromedp.Navigate(base+path))
+			text, _ := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.innerText"))
+			return err == nil && strings.Contains(text, want) && !strings.Contains(text, not)
+		})
+	}
+}
+
+// TestWindowsDisk backs up a whole home folder to a disk that comes and goes, while a program locks files.
+func TestWindowsDisk(t *testing.T) {
+	t.Parallel()
+	w := newWindows(t, true)
+	w.write("mail.pst", "first")
+	w.must("setup", "--yes", "--target", `E:\`, "--paper-key", `C:\key`)
+	w.shows(0, "Everything is backed up", "status")
+	time.Sleep(7 * time.Second) // a backup would follow 5 seconds after a change
+	if n := w.logged("backup began"); n != 1 {
+		t.Errorf("%d backups without a change: the service has noticed its own files", n)
+	}
+
+	testuser.Shell(t, w.at, "mv dosdevices/e: .")
+	w.shows(0, "not plugged in", "status")
+	w.write("mail.pst", "second")
+	w.write("always.pst", "third")
+	lock := w.command(filepath.Join(binDir, "explorer.exe"), "lock", w.path(w.home("mail.pst")), w.path(w.home("always.pst")))
+	release, err := lock.StdinPipe()
+	testfiles.Must(t, err)
+	out, err := lock.StdoutPipe()
+	testfiles.Must(t, errors.Join(err, lock.Start()))
+	_, err = bufio.NewReader(out).ReadString('\n')
+	testfiles.Must(t, err)
+	testuser.Shell(t, w.at, "mv e: dosdevices")
+	w.shows(0, "except 2 files that cannot be read", "status")
+	w.shows(3, "! ~/mail.pst: it is in use by another program", "backup")
+	w.shows(0, "first", "restore", "~/mail.pst", "--to", "-")
+	w.shows(3, "never saved", "find", "always")
+	w.shows(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
+	page := w.openPage()
+	page("/", "except 2 files that cannot be read", "Eject")
+	page("/restore?find=always", "never saved", "1 version")
+	page("/restore/file?path=~/always.pst", "never saved", "Download")
+
+	testfiles.Must(t, errors.Join(release.Close(), lock.Wait()))
+	w.must("backup")
+	w.must("forget", "--now")
+	w.shows(0, "secondthird", "restore", "~/mail.pst", "~/always.pst", "--to", "-")
+	if w.logged("directories could not be cached: the next run fetches them") > 0 {
+		t.Error("the page prevents backups from replacing their cache")
+	}
+}

@@ -1,0 +1,77 @@
+//go:build unix
+
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"html"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"coffer/internal/durable"
+)
+
+// Only macOS uses this file. Linux compiles it, so that it can be tested.
+
+// agent is the file that makes launchd run a command at each login. ExitTimeOut leaves time for a checkpoint.
+const agent = `<?xml version="1.0" encoding="UTF-8"?>
+<!DOCTYPE plist PUBLIC "-//Apple//DTD PLIST 1.0//EN" "http://www.apple.com/DTDs/PropertyList-1.0.dtd">
+<plist version="1.0">
+<dict>
+	<key>Label</key><string>coffer</string>
+	<key>ProgramArguments</key><array>%s</array>
+	<key>RunAtLoad</key><true/>
+	<key>ProcessType</key><string>Background</string>
+	<key>ExitTimeOut</key><integer>90</integer>
+</dict>
+</plist>
+`
+
+func agentFile() string { return filepath.Join(os.Getenv("HOME"), "Library/LaunchAgents/coffer.plist") }
+
+func domain() string { return fmt.Sprintf("gui/%d", os.Getuid()) }
+
+// addLogin runs this program with args, now and at each login.
+func addLogin(ctx context.Context, args []string) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	list := ""
+	for _, arg := range append([]string{program}, args...) {
+		list += "<string>" + html.EscapeString(arg) + "</string>"
+	}
+	if err := errors.Join(removeLogin(ctx), os.MkdirAll(filepath.Dir(agentFile()), 0o755)); err != nil {
+		return err
+	}
+	if err := durable.WriteFile(agentFile(), fmt.Appendf(nil, agent, list), 0o644); err != nil {
+		return err
+	}
+	for range 5 { // launchd refuses until it has removed the old agent
+		if err = command(ctx, "launchctl", "bootstrap", domain(), agentFile()); err == nil {
+			break
+		}
+		time.Sleep(time.Second)
+	}
+	return err
+}
+
+// removeLogin undoes addLogin.
+func removeLogin(ctx context.Context) error {
+	_ = command(ctx, "launchctl", "bootout", domain()+"/coffer") // it may not be loaded
+	if err := os.Remove(agentFile()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Outdated reports false, because the service runs this program, and not a copy.
+func Outdated() bool { return false }
+
+// inBackground changes nothing, because launchd sets the priority.
+func inBackground(*exec.Cmd) {}

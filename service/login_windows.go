@@ -1,0 +1,139 @@
+package service
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/windows"
+	"golang.org/x/sys/windows/registry"
+
+	"coffer/internal/durable"
+)
+
+// runKey lists the programs that Windows starts when this user logs in.
+const runKey = `Software\Microsoft\Windows\CurrentVersion\Run`
+
+// installed returns the path of the program that the service runs. It is a copy, because people empty "Downloads".
+func installed() string { return filepath.Join(os.Getenv("LocalAppData"), "coffer", "coffer.exe") }
+
+// addLogin runs the copy of this program with args, now and at each login.
+func addLogin(_ context.Context, args []string) error {
+	if err := install(); err != nil {
+		return fmt.Errorf("copying coffer.exe: %w", err)
+	}
+	if err := addToPath(filepath.Dir(installed())); err != nil {
+		return fmt.Errorf("adding coffer to the variable Path: %w", err)
+	}
+	key, _, err := registry.CreateKey(registry.CURRENT_USER, runKey, registry.SET_VALUE)
+	if err == nil {
+		defer key.Close()
+		// Without conhost, a black window would stay open.
+		err = key.SetStringValue("coffer", "conhost.exe --headless "+windows.ComposeCommandLine(append([]string{installed()}, args...)))
+	}
+	if err != nil {
+		return fmt.Errorf("adding coffer to the programs that start at login: %w", err)
+	}
+	cmd := exec.Command(installed(), args...)
+	cmd.Dir = filepath.Dir(installed()) // nobody can remove the current folder of a process, or its disk
+	inBackground(cmd)
+	return cmd.Start()
+}
+
+// removeLogin undoes addLogin. The copy stays, because the user may need it to restore files.
+func removeLogin(context.Context) error {
+	key, err := registry.OpenKey(registry.CURRENT_USER, runKey, registry.SET_VALUE)
+	if err == nil {
+		defer key.Close()
+		err = key.DeleteValue("coffer")
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Outdated reports whether this program is newer than the copy that the service runs. [Start] then replaces the copy.
+// The programs of a release have the time of its commit.
+func Outdated() bool {
+	_, this, err := executable()
+	copied, missing := os.Stat(installed())
+	return err != nil || missing != nil || this.ModTime().After(copied.ModTime())
+}
+
+func executable() (path string, info fs.FileInfo, err error) {
+	if path, err = os.Executable(); err == nil {
+		info, err = os.Stat(path)
+	}
+	return path, info, err
+}
+
+// install replaces an outdated copy by this program.
+func install() error {
+	if !Outdated() {
+		return nil
+	}
+	path, info, err := executable()
+	if err != nil {
+		return err
+	}
+	program, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	to, dir := installed(), filepath.Dir(installed())
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := durable.WriteFile(to+".new", program, 0o700); err != nil {
+		return err
+	}
+	if err := os.Chtimes(to+".new", info.ModTime(), info.ModTime()); err != nil {
+		return err
+	}
+	programs := os.DirFS(filepath.Join(filepath.Dir(path), "restore")) // for backup disks
+	if _, err := fs.Stat(programs, "restore.sh"); err == nil {
+		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "restore")), os.CopyFS(filepath.Join(dir, "restore"), programs)); err != nil {
+			return err
+		}
+	}
+	// Windows can rename a running program, but not replace it.
+	if err := os.Rename(to, to+".old-"+rand.Text()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.Rename(to+".new", to); err != nil {
+		return err
+	}
+	old, _ := fs.Glob(os.DirFS(dir), "coffer.exe.old-*") // the pattern is valid
+	for _, name := range old {
+		_ = os.Remove(filepath.Join(dir, name)) // if it still runs, the next update removes it
+	}
+	return nil
+}
+
+// addToPath lets the user type "coffer" in a terminal, after the next login.
+func addToPath(dir string) error {
+	key, _, err := registry.CreateKey(registry.CURRENT_USER, "Environment", registry.QUERY_VALUE|registry.SET_VALUE)
+	if err != nil {
+		return err
+	}
+	defer key.Close()
+	path, _, err := key.GetStringValue("Path")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) || slices.Contains(filepath.SplitList(path), dir) {
+		return err
+	}
+	return key.SetExpandStringValue("Path", strings.TrimPrefix(strings.TrimSuffix(path, ";")+";"+dir, ";"))
+}
+
+// inBackground gives cmd a low priority, and no window.
+func inBackground(cmd *exec.Cmd) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NO_WINDOW | windows.BELOW_NORMAL_PRIORITY_CLASS}
+}

@@ -1,0 +1,90 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+const (
+	restartAfter = time.Minute
+	toldFailure  = 3        // the user is told of this failure in a row
+	maxLog       = 10 << 20 // bytes; at a start, a longer log replaces service.log.old
+)
+
+func logFile(c *config.User) string { return filepath.Join(c.StateDir, "service.log") }
+
+// Supervise does the work of systemd on other systems. It runs the service in another process, with a log file. After a
+// failure, it starts the service again. It returns when the service was stopped, or cannot work with the settings in
+// file.
+func Supervise(ctx context.Context, file string) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	return supervise(ctx, file, restartAfter, program, "service", "--config", file)
+}
+
+func supervise(ctx context.Context, file string, pause time.Duration, program string, args ...string) error {
+	report := func(why error) error {
+		p := failure()
+		p.Hint = human.Sentence(why.Error())
+		return tell(ctx, start{file: file, c: config.LoadNotify(file), log: zap.NewNop()}, p)
+	}
+	for failures := 1; ; failures++ {
+		c, err := config.LoadUser(file)
+		if errors.Is(err, fs.ErrNotExist) { // after "coffer off"
+			return err
+		}
+		if err != nil {
+			return errors.Join(err, report(err))
+		}
+		began := time.Now()
+		cmd := exec.CommandContext(ctx, program, args...)
+		err = runLogged(cmd, logFile(c))
+		status := cmd.ProcessState.ExitCode()
+		if err == nil || ctx.Err() != nil || status == exitRunning {
+			return nil
+		}
+		err = fmt.Errorf("the log says why: %s (%w)", logFile(c), err)
+		if status == exitConfig {
+			return errors.Join(err, report(err))
+		}
+		if time.Since(began) > time.Hour {
+			failures = 1
+		}
+		if failures == toldFailure {
+			_ = report(err) // there is no other way to reach the user
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+// runLogged runs cmd, and appends its messages to the file at path.
+func runLogged(cmd *exec.Cmd, path string) error {
+	if info, err := os.Stat(path); err == nil && info.Size() > maxLog {
+		_ = os.Rename(path, path+".old") // on Windows, it fails while another service runs
+	}
+	if log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil { // backups matter more than their log
+		defer log.Close()
+		cmd.Stderr = log
+	}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // Windows has no such signal, and ends both processes at logout
+	inBackground(cmd)
+	return cmd.Run()
+}
