@@ -43,7 +43,7 @@ func (m *Machine) CheckVault(ctx context.Context, patience time.Duration) (*clie
 	f.servers(r, patience)
 	f.votes(r)
 	if r.Password == nil {
-		f.ok("vault", "you have no password yet. To set one: coffer password")
+		f.ok("vault", "you can use the vault, and have no password there yet")
 	}
 	return r, f.all
 }
@@ -57,14 +57,6 @@ func (m *Machine) VaultUsed() time.Time {
 	return info.ModTime()
 }
 
-// Names joins names with commas and a last word, as in "Anna, Ben and Cleo".
-func Names(all []string, last string) string {
-	if len(all) < 2 {
-		return strings.Join(all, "")
-	}
-	return strings.Join(all[:len(all)-1], ", ") + " " + last + " " + all[len(all)-1]
-}
-
 var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
 // Protection says who protects the password, and who could guess it.
@@ -75,7 +67,7 @@ func Protection(r *client.Report) string {
 	}
 	switch {
 	case len(names) > 1:
-		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", Names(names, "and"), numbers[r.Threshold], numbers[r.Threshold-1])
+		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", human.And(names), numbers[r.Threshold], numbers[r.Threshold-1])
 	case r.Listed:
 		return "Your server protects your password. But a thief of this server can try passwords without a limit."
 	}
@@ -94,7 +86,7 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 		}
 		fix := "Then make a new card: coffer password --new-card"
 		if len(disks) > 0 {
-			fix = "The card is on " + Names(disks, "and") + ". Who can read it there? " + fix
+			fix = "The card is on " + human.And(disks) + ". Who can read it there? " + fix
 		}
 		f.fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
 	case p.NewCard:
@@ -136,14 +128,14 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 		if mine {
 			whose, call = "your server", "Look at it: sudo coffer-vault status"
 		}
-		switch silent := time.Since(o.Silent); {
+		switch silent, p := time.Since(o.Silent), r.Password; {
 		case !o.Silent.IsZero() && silent < patience:
 		case !o.Silent.IsZero():
 			text := whose + " does not answer"
 			if days := int(silent / (24 * time.Hour)); days > 0 {
 				text = whose + " has been silent for " + human.Count(days, "day")
 			}
-			if r.Password != nil && r.Password.Working == r.Password.Needed {
+			if p != nil && p.Working == p.Needed {
 				text += ". Until it is back, no other server may fail"
 			}
 			f.warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
@@ -157,6 +149,8 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			f.warn("vault", "In your router, forward TCP port "+port+" to "+host+".", "your friends cannot reach your server")
 		case o.Unreached:
 			f.warn("vault", call, "the other servers cannot reach %s", whose)
+		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+			f.warn("vault", "coffer tries to change this once a day. If it lasts: "+call, "%s says that it has no part of your password", whose)
 		}
 	}
 }
@@ -164,6 +158,10 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 // votes reports changes of the list that are not in force yet.
 func (f *findings) votes(r *client.Report) {
 	for _, o := range r.Removals {
+		if o.By == r.Name {
+			f.ok("vault", "you have voted to remove %s. This takes %d of the %d friends. To take it back, invite %[1]s again", o.Name, len(r.Friends)/2+1, len(r.Friends))
+			continue
+		}
 		f.warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
 	}
 	for _, l := range r.Lines {
@@ -182,12 +180,12 @@ func (f *findings) votes(r *client.Report) {
 	}
 	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
 	case lacks > 1:
-		f.ok("vault", "your server needs %d more lines, from %s. Type each one: coffer friends join", lacks, Names(others, "or"))
+		f.ok("vault", "your server needs %d more lines, from %s. Type each one: coffer friends join", lacks, strings.Join(others, " or "))
 	case lacks == 1:
-		f.ok("vault", "your server needs a line from %s, too. Type it: coffer friends join", Names(others, "or"))
+		f.ok("vault", "your server needs a line from %s, too. Type it: coffer friends join", strings.Join(others, " or "))
 	case len(r.Friends) == 1:
 		f.ok("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
 	default:
-		f.ok("vault", "your server is ready. It takes part when the laptops of %s are on", Names(r.Backers, "and"))
+		f.ok("vault", "your server is ready. It takes part when the laptops of %s are on", human.And(r.Backers))
 	}
 }

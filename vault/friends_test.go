@@ -23,7 +23,7 @@ func (w *world) remove(name string, by ...*client.Client) {
 
 func (w *world) wantNames(want string) {
 	w.t.Helper()
-	w.CheckAll()
+	w.Meet()
 	if got := strings.TrimSpace(w.names(w.anna)); got != want {
 		w.t.Fatalf("the friends are %s, want %s", got, want)
 	}

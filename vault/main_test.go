@@ -180,6 +180,11 @@ func element() protocol.Element {
 	return e
 }
 
+// again reports whether the same request may succeed later.
+func again(err error) bool {
+	return err != nil && !errors.As(err, new(*protocol.Refusal)) || refused(err, protocol.Busy) || refused(err, protocol.Unavailable)
+}
+
 // steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have answered.
 func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
 	w.t.Helper()
@@ -190,13 +195,14 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 	}
 	var all sync.WaitGroup
 	var mu sync.Mutex
+	end := time.Now().Add(2 * time.Minute)
 	answers := make(map[*protocol.Guess]int)
 	for range n {
 		g := protocol.NewGuess(key, box.Owner.BoxID(), box.State.Numbers.At(), element())
 		for _, s := range servers {
 			all.Go(func() {
-				var err error = &protocol.Refusal{Reason: protocol.Busy}
-				for ; refused(err, protocol.Busy) || refused(err, protocol.Unavailable); time.Sleep(10 * time.Millisecond) {
+				err := errors.New("not sent yet")
+				for ; again(err) && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 					err = w.ask(s, protocol.PathGuess, g, new(protocol.Evaluation))
 				}
 				mu.Lock()

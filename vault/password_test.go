@@ -214,6 +214,7 @@ func TestFriendHelpsThief(t *testing.T) {
 	days := exhaustive.Rounds(8, 365)
 	for range days {
 		forge(w.Replace(2), protocol.PathRead, func(c *protocol.Contents) { c.State.Key = false })
+		w.Meet()
 		for range 3 {
 			p := w.check(w.anna).Password
 			records[w.box(w.Servers[0], p.Card).State.Numbers[protocol.KindRecord]] = true

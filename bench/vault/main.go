@@ -76,6 +76,7 @@ func with(ctx context.Context, dir, keys string, measure func(*vault) (float64, 
 			return 0, err
 		}
 	}
+	time.Sleep(time.Second) // the last server calls the others
 	if _, err := v.laptops[0].Check(ctx); err != nil {
 		return 0, err
 	}
@@ -109,7 +110,7 @@ func (v *vault) join(ctx context.Context, home string) error {
 
 // admit returns the owner keys of n new boxes, and the list. Each line admits ten keys.
 func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.List, err error) {
-	err = v.servers[0].Read(ctx, 0, func(news *protocol.News) bool {
+	err = v.servers[0].Read(ctx, func(news *protocol.News) bool {
 		list = news.Items[1].List.List
 		return false
 	})

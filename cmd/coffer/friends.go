@@ -30,7 +30,6 @@ he has twenty. Two of three friends together can try without a limit.`,
 		RunE: show,
 	}
 	var f passwordFlags
-	var fresh bool
 	join := &cobra.Command{
 		Use:   "join",
 		Short: "Type a line from a friend, or from your server",
@@ -41,10 +40,10 @@ without a code says where a server is now. In a script, write the line to standa
 			if _, err := os.Lstat(a.configFile); errors.Is(err, os.ErrNotExist) && a.interactive() {
 				return a.setup(cmd.Context(), new(setupFlags))
 			}
-			return a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.join(ctx, m, &f, fresh) })(cmd, args)
+			return a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.join(ctx, m, &f) })(cmd, args)
 		},
 	}
-	join.Flags().BoolVar(&fresh, "new", false, "leave your vault for the one of this line, or begin a new one with your server")
+	join.Flags().BoolVar(&f.fresh, "new", false, "leave your vault for the one of this line, or begin a new one with your server")
 	f.addFile(join)
 	cmd.AddCommand(&cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}, join, &cobra.Command{
 		Use:   "invite NAME",
@@ -132,14 +131,14 @@ func (a *app) printFriends(found []machine.Finding) {
 	}
 }
 
-func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags, fresh bool) error {
+func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
 	v, err := m.Vault()
 	switch {
 	case err != nil:
 	case a.interactive():
-		f.joined, err = a.askLine(ctx, v, "", fresh)
+		f.joined, err = a.askLine(ctx, v, "", f.fresh)
 	default:
-		f.joined, err = a.readLine(ctx, v, "-", fresh)
+		f.joined, err = a.readLine(ctx, v, "-", f.fresh)
 	}
 	if err != nil {
 		return err
@@ -253,9 +252,7 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
-		a.printText("✓ You have voted to remove %s. This takes %d of the %d friends. To take it back, invite %s again.", name, len(r.Friends)/2+1, len(r.Friends), name)
-	} else {
+	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
 		a.printText("✓ %s is removed.", name)
 	}
 	return a.showFriends(ctx, m, false)

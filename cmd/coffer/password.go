@@ -24,6 +24,7 @@ type passwordFlags struct {
 	file  string
 	vault string // file with a line from a friend, or from the user's own server
 	card  string // file with the line on a card
+	fresh bool   // the line may be from another vault than the one of this machine
 
 	joined   *client.Joined
 	recovery *client.Recovery
@@ -111,12 +112,12 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	switch {
 	case f.joined != nil:
 	case f.vault != "":
-		f.joined, err = a.readLine(ctx, v, f.vault, false)
+		f.joined, err = a.readLine(ctx, v, f.vault, f.fresh)
 	case v.Joined():
 	case !a.interactive():
 		err = hint(usagef("which vault?"), "coffer password --vault FILE")
 	default:
-		f.joined, err = a.askLine(ctx, v, "", false)
+		f.joined, err = a.askLine(ctx, v, "", f.fresh)
 	}
 	if err != nil {
 		return way, err

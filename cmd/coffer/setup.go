@@ -247,9 +247,10 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 		}
 	}
 	byPassword := f.password.vault != ""
+	f.password.fresh = true // an earlier setup may have left another vault
 	if !byPassword && f.paperKey == "" && !f.yes && a.interactive() {
 		a.note("\nIf this machine is lost, a key on paper opens your backups. So does a password, if servers count its tries.")
-		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: none)", false); err != nil {
+		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: none)", true); err != nil {
 			return nil, err
 		}
 		byPassword = f.password.joined != nil

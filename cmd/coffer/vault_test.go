@@ -252,4 +252,6 @@ func TestSetupAgain(t *testing.T) {
 	v.Servers[2].Start()
 	c.coffer(exitOK, args...)
 	c.coffer(exitOK, "check")
+	c.coffer(exitOK, "off", "--yes")
+	c.setUp(testvault.New(t, 1), t.TempDir()) // with another key and another vault
 }

@@ -116,11 +116,13 @@ func newVault(t *testing.T, names ...string) *vault {
 		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
 	v.client = v.laptops[0]
-	r, err := v.client.Register(t.Context(), "right", false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	v.card = r.Card
+	v.eventually("the first friend sets a password", func() error {
+		r, err := v.client.Register(t.Context(), "right", false)
+		if err == nil {
+			v.card = r.Card
+		}
+		return err
+	})
 	return v
 }
 

@@ -60,7 +60,10 @@ func startVault(t *testing.T) *vault {
 		}
 		v.laptops = append(v.laptops, m)
 	}
-	v.laptops[0].must("coffer", "friends")
+	eventually(t, "Anna's laptop reaches all servers", time.Minute, func() bool {
+		out := v.laptops[0].must("coffer", "friends", "--json")
+		return strings.Count(out, `"answers": true`) == 3
+	})
 	return v
 }
 
@@ -126,6 +129,7 @@ func TestFamily(t *testing.T) {
 	talk(ben, "recover", "paper key: ", address+" "+strings.Fields(card)[1], "tries left): ", password, "press Enter: ", "", "[Y/n] ", "", "✓ Your files are back.")
 	talk(ben, "friends join", join, v.up("Ben"), "✓ This server replaces your old one.")
 	says(ben, three)
+	says(anna, three)
 
 	talk(anna, "friends remove cleo", "✓ You have voted to remove Cleo. This takes 2 of the 3 friends.")
 	says(ben, "! Anna wants to remove Cleo.\n  Do you, too? coffer friends remove Cleo")

@@ -16,6 +16,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -71,7 +72,7 @@ func New(t testing.TB, n int) *Vault {
 		v.Join(laptop, server.Line())
 		v.Laptops, v.Servers = append(v.Laptops, laptop), append(v.Servers, server)
 		if i >= 2 {
-			v.CheckAll()
+			v.Meet()
 		}
 	}
 	return v
@@ -125,6 +126,25 @@ func (v *Vault) CheckAll() {
 	}
 }
 
+// Meet checks on all laptops until each has reached all servers that run. A new server needs a moment to call the others.
+func (v *Vault) Meet() {
+	v.t.Helper()
+	v.CheckAll() // the votes
+	end := time.Now().Add(2 * time.Minute)
+	for _, c := range v.Laptops {
+		for lacks := true; lacks; {
+			r, err := c.Check(v.t.Context())
+			v.must(err)
+			lacks = slices.ContainsFunc(r.Friends, func(f client.Friend) bool {
+				return !f.Silent.IsZero() && !v.Servers[slices.Index(Names, f.Name)].stopped.Load()
+			})
+			if time.Now().After(end) {
+				v.t.Fatalf("a laptop does not find the servers: %+v", r.Friends)
+			}
+		}
+	}
+}
+
 // Replace stops the server of a friend for good, and lets him pair a new one.
 func (v *Vault) Replace(friend int) *Server {
 	v.t.Helper()
@@ -149,6 +169,7 @@ type Server struct {
 	port        net.Listener
 	door        atomic.Pointer[door]
 	stop        func()
+	stopped     atomic.Bool
 }
 
 // NewServer starts a server that belongs to no vault yet. It has the clock of v.
@@ -217,7 +238,9 @@ func (s *Server) Start() {
 	done := make(chan error)
 	go func() { done <- n.Run(ctx) }()
 	s.door.Store(d)
+	s.stopped.Store(false)
 	s.Node, s.stop = n, sync.OnceFunc(func() {
+		s.stopped.Store(true)
 		cancel()
 		if err := <-done; err != nil {
 			s.v.t.Errorf("a server has ended: %v", err)

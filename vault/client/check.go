@@ -14,7 +14,7 @@ type Report struct {
 	Friends   []Friend
 	Threshold int // how many of their servers a new record needs
 	Lines     []Line
-	Removals  []Removal // that other friends want, and this person has not agreed to
+	Removals  []Removal // that are not in force: his own, and those of others that he has not answered
 
 	Name     string   // of this person; "": no present friend has invited him
 	Listed   bool     // he is in the list
@@ -43,7 +43,7 @@ type Line struct {
 	Server bool // its user has a server
 }
 
-// Removal says that a friend wants to remove another one.
+// Removal says that a friend wants to remove a friend.
 type Removal struct{ By, Name string }
 
 // Password is the state of a box.
@@ -52,6 +52,7 @@ type Password struct {
 	NewCard bool // all tries were used up, so this machine has made a card that the owner has not seen yet
 	Guesses int  // that the card has signed, at most ten. If the owner did not make them, a thief has the card
 	Needed  int  // how many servers are needed to return the key
+	Shares  int  // how many should have a part
 	Working int  // how many can return their part now
 	// Renewal is why the record was not renewed, although it should be: for example [ErrUnknownPassword] or [ErrFewer].
 	Renewal error
@@ -149,7 +150,7 @@ func (s *session) report(renewal error) *Report {
 	if s.box != nil && s.box.record() != nil {
 		b, record := s.box, s.box.record()
 		working = s.working(record)
-		r.Password = &Password{Card: s.card(), NewCard: b.Unseen, Guesses: len(b.Guesses), Needed: record.List.Threshold(), Working: len(working), Renewal: renewal}
+		r.Password = &Password{Card: s.card(), NewCard: b.Unseen, Guesses: len(b.Guesses), Needed: record.List.Threshold(), Shares: list.Shares(), Working: len(working), Renewal: renewal}
 	}
 	silent := make(map[protocol.PublicKey]int64)
 	for _, f := range list.Friends {
@@ -178,7 +179,7 @@ func (s *session) report(renewal error) *Report {
 	return r
 }
 
-// addWords adds the lines of this friend, and the removals of the others.
+// addWords adds the lines of this friend, and the removals.
 func (r *Report) addWords(s *session, me protocol.PublicKey) {
 	v, list := s.Vault, s.Vault.List()
 	removes := func(i protocol.Invitation) bool { return i.Removes() && list.Has(i.List.Named(i.Name)) }
@@ -198,7 +199,7 @@ func (r *Report) addWords(s *session, me protocol.PublicKey) {
 	for _, f := range list.Friends {
 		for _, i := range v.Words(f.Key) {
 			answered := slices.ContainsFunc(mine, func(o protocol.Invitation) bool { return o.Name == i.Name && (removes(o) || o.Number > i.Number) })
-			if removes(i) && !answered && i.Name != r.Name {
+			if removes(i) && (f.Key == me || !answered && i.Name != r.Name) {
 				r.Removals = append(r.Removals, Removal{f.Name, i.Name})
 			}
 		}

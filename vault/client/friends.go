@@ -71,7 +71,7 @@ func (c *Client) Join(ctx context.Context, line Card, name string, fresh bool) (
 }
 
 func findInvitation(ctx context.Context, p *friends.Peer, keys *protocol.Line) (found *protocol.Invitation, err error) {
-	err = p.Read(ctx, 0, func(news *protocol.News) bool {
+	err = p.Read(ctx, func(news *protocol.News) bool {
 		for _, item := range news.Items {
 			if item.Invitation != nil && keys.Opens(item.Invitation) {
 				found = item.Invitation
@@ -192,7 +192,7 @@ func (s *session) pair(ctx context.Context, p *friends.Peer, code protocol.Code,
 // paper needs this.
 func (s *session) rejoin(ctx context.Context, p *friends.Peer) error {
 	var v *friends.Vault
-	err := p.Read(ctx, 0, func(news *protocol.News) bool {
+	err := p.Read(ctx, func(news *protocol.News) bool {
 		for _, item := range news.Items {
 			if item.List != nil && item.List.List.Number == news.Status.List && item.List.List.Valid() {
 				v, _ = friends.New(*item.List)
@@ -277,7 +277,7 @@ func (c *Client) Hint(ctx context.Context, address string) error {
 		s.Vault.Hint(address)
 		s.pull(ctx)
 		p := &friends.Peer{Address: address}
-		if err := p.Read(ctx, 0, func(*protocol.News) bool { return false }); err != nil {
+		if err := p.Read(ctx, func(*protocol.News) bool { return false }); err != nil {
 			return fmt.Errorf("%s does not answer: %w", address, err)
 		}
 		if s.peers[p.ID] == nil {
@@ -316,6 +316,7 @@ func (c *Client) Invite(ctx context.Context, name string, public func() (string,
 	out := &Invitation{Line: Card{Code: protocol.NewCode()}}
 	err = c.do(ctx, func(s *session) error {
 		s.Public = cmp.Or(address, s.Public)
+		s.Vault.Hint(address) // for this laptop, when it is not at home
 		i, err := s.say(ctx, name, protocol.LineKeys(out.Line.Code))
 		if err == nil {
 			out.Name, out.End, out.Line.Address, out.Replaces = i.Name, i.End(), s.addresses(), i.List.Named(i.Name) != protocol.PublicKey{}

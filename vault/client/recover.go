@@ -81,7 +81,7 @@ func Find(ctx context.Context, card Card) (*Recovery, error) {
 		}
 		all = errors.Join(all, err)
 		if errors.Is(err, ErrCard) && i < onCard { // a new server may lack the box, but knows the others
-			p.Read(ctx, 0, func(news *protocol.News) bool {
+			p.Read(ctx, func(news *protocol.News) bool {
 				for _, a := range news.Addresses[:min(len(news.Addresses), ppss.MaxNodes)] {
 					if !slices.Contains(addresses, a) && a != news.Addresses[0] {
 						addresses = append(addresses, a)

@@ -259,7 +259,7 @@ func (c *Client) Delete(ctx context.Context) error {
 		if s.box.record() != nil {
 			return s.change(ctx, protocol.NewPart(s.owner(), protocol.KindRecord, protocol.NextNumber(s.now(), s.box.numbers()[protocol.KindRecord]), nil))
 		}
-		if err := s.reachable("Nothing has changed."); !errors.Is(err, ErrNone) {
+		if err := s.reachable("Nothing has changed."); !errors.Is(err, ErrNone) && !errors.Is(err, ErrNotAdmitted) {
 			return err
 		}
 		return nil

@@ -44,8 +44,9 @@ type Peer struct {
 	Address string
 	Status  protocol.Status
 
-	certificate *tls.Certificate
-	has         map[string]bool // its items, encoded
+	certificate *tls.Certificate // of the caller, if it is a server
+	port        uint16           // at which this caller listens
+	has         map[string]bool  // its items, encoded
 }
 
 // Call sends one request. It waits longer than a server waits for Raft.
@@ -87,14 +88,13 @@ func (p *Peer) dial(ctx context.Context) (net.Conn, error) {
 	return conn, err
 }
 
-// Read calls f with each page of the server's news, until f returns false. Nothing is verified. port is zero unless the
-// caller is a server.
-func (p *Peer) Read(ctx context.Context, port uint16, f func(*protocol.News) bool) error {
+// Read calls f with each page of the server's news, until f returns false. Nothing is verified.
+func (p *Peer) Read(ctx context.Context, f func(*protocol.News) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
 	defer cancel()
 	for page := range uint32(maxPages) {
 		var news protocol.News
-		if err := p.Call(ctx, protocol.PathNews, &protocol.Tell{Skip: page * protocol.MaxItems, Port: port}, &news); err != nil {
+		if err := p.Call(ctx, protocol.PathNews, &protocol.Tell{Skip: page * protocol.MaxItems, Port: p.port}, &news); err != nil {
 			return err
 		}
 		if p.Status = news.Status; !f(&news) || len(news.Items) < protocol.MaxItems {
@@ -136,7 +136,7 @@ func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer 
 			}
 			tried[a], running[a] = true, true
 			go func() {
-				r := result{Peer: &Peer{Address: a, certificate: c.Certificate, has: make(map[string]bool)}}
+				r := result{Peer: &Peer{Address: a, certificate: c.Certificate, port: c.Port, has: make(map[string]bool)}}
 				r.told, r.err = v.pull(ctx, c, r.Peer)
 				results <- r
 			}()
@@ -197,7 +197,7 @@ func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer 
 
 // pull adds the news of one server, and returns its addresses.
 func (v *Vault) pull(ctx context.Context, c Caller, p *Peer) (told []string, err error) {
-	err = p.Read(ctx, c.Port, func(news *protocol.News) bool {
+	err = p.Read(ctx, func(news *protocol.News) bool {
 		v.Add(c.Now, true, news.Items...)
 		for _, i := range news.Items {
 			p.has[itemID(i)] = true
@@ -268,7 +268,7 @@ func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, own
 			})
 			var err error
 			for more := len(lacks) > 0 || p.ID == own; more && err == nil; more = len(lacks) > 0 {
-				t := &protocol.Tell{Items: lacks[:min(len(lacks), protocol.MaxItems)], Skip: math.MaxUint32}
+				t := &protocol.Tell{Items: lacks[:min(len(lacks), protocol.MaxItems)], Skip: math.MaxUint32, Port: p.port}
 				if lacks = lacks[len(t.Items):]; p.ID == own {
 					t.Addresses = addresses
 				}

@@ -137,10 +137,14 @@ func (v *Vault) addList(s *protocol.SignedList) bool {
 		sum.Votes = slices.Clone(v.s.Proposed[at].Votes)
 	}
 	before := len(sum.Votes)
-	for _, vote := range s.Votes[:min(len(s.Votes), 2*len(present.Friends)+7)] {
-		if present.Has(vote.By) && !signedBy(&sum)(vote.By) && s.List.Verify(vote) {
-			sum.Votes = append(sum.Votes, vote)
+	for _, vote := range s.Votes {
+		if !present.Has(vote.By) || signedBy(&sum)(vote.By) {
+			continue
 		}
+		if !s.List.Verify(vote) {
+			return false
+		}
+		sum.Votes = append(sum.Votes, vote)
 	}
 	if len(sum.Votes) == before {
 		return false

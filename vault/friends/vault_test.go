@@ -103,7 +103,9 @@ func TestHostileFriendGetsNoSecondVote(t *testing.T) {
 	next := protocol.List{Number: 2, Friends: c.List().Friends[2:]}
 	forged := next.Vote(c.mallory)
 	forged.By = protocol.Public(c.anna)
-	c.add(protocol.Item{List: &protocol.SignedList{List: next, Votes: []protocol.Signed{next.Vote(c.mallory), next.Vote(c.mallory), next.Vote(puppet), forged}}})
+	for _, second := range []protocol.Signed{next.Vote(c.mallory), next.Vote(puppet), forged} {
+		c.add(protocol.Item{List: &protocol.SignedList{List: next, Votes: []protocol.Signed{next.Vote(c.mallory), second}}})
+	}
 	c.settle("false votes", c.anna, c.ben, c.mallory)
 }
 
