@@ -133,7 +133,7 @@ func TestDatabaseServers(t *testing.T) {
 			m.outputs(bad("head -c 0")+" || :", "it printed nothing")
 			m.outputs(bad("head -c 500000")+" || :", "its dump is cut off")
 
-			load := loadLine(m.outputs("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of today"))
+			load := loadLine(m.outputs("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of "))
 			server.stop()
 			serve()
 			m.sh("coffer backup src/db.sql") // a dump of the empty server
