@@ -111,8 +111,8 @@ func (c *Client) LoginURL(ctx context.Context) (string, error) {
 	return ask[string](ctx, c.http, answerTimeout, "POST login", nil)
 }
 
-// Stop ends the service, and waits until its process has ended. Running backups write a checkpoint first. It is no error
-// if the service does not run.
+// Stop ends the service, and waits until its process has ended. Running backups write a checkpoint first. It is no
+// error if the service does not run.
 func (c *Client) Stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkpointTime+answerTimeout)
 	defer cancel()

@@ -179,8 +179,8 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 	return mux
 }
 
-// stop ends the service. Only the end of the process closes the connection, so the client knows when all files and ports
-// are free.
+// stop ends the service. Only the end of the process closes the connection, so the client knows when all files and
+// ports are free.
 func (d *Daemon) stop(w http.ResponseWriter, _ *http.Request) {
 	c, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
