@@ -3,7 +3,7 @@
 
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
-.DEFAULT_GOAL := build
+.DEFAULT_GOAL := all
 
 BIN     := bin
 TOOLS   := .cache/bin
@@ -17,6 +17,9 @@ unexport AWS_CA_BUNDLE
 
 # Debian packages that "make release" needs. gcc-aarch64 compiles coffer-vault for arm64.
 RELEASE_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross openssh-client zip
+
+.PHONY: all
+all: build restore
 
 .PHONY: build
 build: ## the programs, into bin/
@@ -67,6 +70,7 @@ check-fast:
 cross: tools ## coffer for Windows, macOS and FreeBSD, and for Linux on arm64
 	CGO_ENABLED=0 GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/coffer
+	GOOS=js GOARCH=wasm go vet ./cmd/coffer-restore
 	CGO_ENABLED=0 GOOS=freebsd go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=windows go build -o /dev/null ./cmd/coffer
 	export CGO_ENABLED=0; for system in windows/amd64 darwin/arm64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; \

@@ -74,7 +74,7 @@ var mayImport = map[string][]string{
 	"machine/database":    {"backup/osfs"},
 	"configs":             {},
 	"cmd/coffer":          {"machine", "machine/database", ".", "backup", "backup/ignore", "configs", "daemon", "keyring", "proxy", "seal", "service", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
-	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "vault/client"},
+	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout", "vault/client"},
 	"service":             {"machine", ".", "backup", "backup/osfs", "backup/scan", "daemon", "daemon/notify", "daemon/power", "daemon/upkeep", "daemon/web", "keyring", "proxy", "proxy/objects", "proxy/sign", "proxy/source", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
 	"cmd/coffer-vault":    {".", "hsm", "vault/friends", "vault/node", "vault/protocol"},
 }

@@ -8,9 +8,37 @@ import (
 	"strings"
 	"time"
 
+	"codeberg.org/go-pdf/fpdf"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
 )
+
+// LetterFolder is at the top of a folder that is backed up. It contains LetterFile, the owner's letter to the heirs.
+const LetterFolder, LetterFile = "For my family", "Letter.txt"
+
+// Letter is the text of LetterFile until the owner answers its questions.
+const Letter = `Dear family,
+
+The PIN of my phone, and of its SIM card:
+
+The password of my computer:
+
+The password of my password manager, and of my e-mail:
+
+My banks and insurances:
+
+Contracts and subscriptions to cancel:
+
+My will and my other papers are here:
+
+Please tell these people:
+
+What else I want to say:
+
+
+(While you fill this in: any two of the three people can read this file today, if they get the disk.
+If a password must stay secret until then, write where its paper is.)
+`
 
 // HeirPage is the text on the printed sheets of the heirs.
 type HeirPage struct {
@@ -41,8 +69,20 @@ func latin(text string) string {
 	return strings.Join(words, " ")
 }
 
-// PDF returns one page of A4 with the numbers of s. Letter paper is shorter, so the last 25 mm stay empty.
+// PDF returns one page of A4 with the numbers of s, in the largest type that fits.
 func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
+	for size := 13.5; size >= 12; size -= 0.5 {
+		if f := h.draw(s, size); f.PageNo() == 1 && f.GetY() < 272 { // letter paper is 279 mm long
+			var b bytes.Buffer
+			err := f.Output(&b)
+			return b.Bytes(), err
+		}
+	}
+	return nil, errors.New("the names and the place of the disk are too long for one page")
+}
+
+// draw draws a sheet with text of size points.
+func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
 	f := newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Made)
 	f.SetMargins(16, 14, 16)
 	f.SetY(12)
@@ -51,13 +91,13 @@ func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
 		f.SetX(16 + indent)
 		f.MultiCell(0, points*0.44, latin(fmt.Sprintf(format, args...)), "", "L", false)
 	}
-	head := func(format string, args ...any) { f.Ln(3); write("B", 14, 0, format, args...) }
-	text := func(format string, args ...any) { write("", 12, 0, format, args...) }
+	head := func(format string, args ...any) { f.Ln(3); write("B", size+2, 0, format, args...) }
+	text := func(format string, args ...any) { write("", size, 0, format, args...) }
 	step := func(n int, format string, args ...any) {
 		f.Ln(1)
-		f.SetFont(sheetFont, "B", 12)
-		f.Cell(7, 12*0.44, fmt.Sprintf("%d.", n))
-		write("", 12, 7, format, args...)
+		f.SetFont(sheetFont, "B", size)
+		f.Cell(7, size*0.44, fmt.Sprintf("%d.", n))
+		write("", size, 7, format, args...)
 	}
 	folder := ""
 	if len(h.Folders) > 0 {
@@ -72,28 +112,29 @@ func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
 	f.Ln(1)
 	for i, p := range h.People {
 		if i+1 != s.Person() {
-			write("B", 13, 7, "%s", p)
+			write("B", size, 7, "%s", p)
 		}
 	}
 	head("What to do now")
 	text("Nothing. Keep this sheet with your own important papers.")
 	head("If %s has died, or needs you to take over", h.Owner)
-	text("There is no hurry, but do it within a year, because disks age. Until then, keep %s’s phone, its number and the computers. "+
+	text("There is no hurry, but do it within a year, because disks age. Until then, keep %s’s phone, its contract and the computers. "+
 		"Many accounts send a code to the phone.", h.Owner)
-	step(1, "Call one of the two people above. You need only one of them, with his or her sheet.")
+	step(1, "Call one of the two people above. One is enough. Meet, and bring both sheets.")
 	step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
 	step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
-	write("B", 12, 7, "If the computer offers to format, erase or repair the disk, or to use it for Time Machine, say NO.")
-	step(4, "Open the disk in Explorer or Finder%s. Double-click the file “recover” or “recover.html”. A page appears, and guides you.", folder)
+	write("B", size, 7, "If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
+	step(4, "Open the disk%s. Double-click the file “recover” or “recover.html”. A page appears, and guides you. "+
+		"You cannot break anything, and someone you trust may help you.", folder)
 	step(5, "The page asks for the nine numbers of two sheets. These are yours:")
 	for i := range SheetNumbers {
 		if i%3 == 0 {
 			f.Ln(2.5)
 		}
 		f.SetFont(sheetFont, "", 12)
-		f.CellFormat(22, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
+		f.CellFormat(25, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
 		f.SetFont(sheetFont, "B", 21)
-		f.CellFormat(36, 11, s.Number(i+1), "1", i%3/2, "C", false, 0, "")
+		f.CellFormat(34, 11, s.Number(i+1), "1", i%3/2, "C", false, 0, "")
 	}
 	head("If somebody asks you for these numbers")
 	text("Give them only to the two people above: face to face, or when you have called them yourself. Voices can be faked. "+
@@ -102,10 +143,5 @@ func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
 	head("Good to know")
 	text("This sheet alone opens nothing. Two sheets and the disk open everything, also today. "+
 		"This sheet is not a will: it does not say who may keep what. If you lose it, tell %s.", h.Owner)
-	if f.PageNo() > 1 || f.GetY() > 297-25 {
-		return nil, errors.New("the names and the place of the disk are too long for one page")
-	}
-	var b bytes.Buffer
-	err := f.Output(&b)
-	return b.Bytes(), err
+	return f
 }

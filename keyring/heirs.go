@@ -22,10 +22,6 @@ import (
 const (
 	Heirs        = 3 // people with a sheet; any two sheets open the backup key
 	SheetNumbers = 9 // numbers on a sheet
-
-	// LetterFolder is in a folder that is backed up. It contains LetterFile, the owner's letter to the heirs.
-	LetterFolder = "For my family"
-	LetterFile   = "Letter.txt"
 )
 
 // A Kit is the public part of the heirs' sheets. FORMAT.md specifies it.

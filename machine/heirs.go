@@ -173,29 +173,6 @@ func (m *Machine) RememberHeir(person int, now time.Time) error {
 	return durable.WriteFile(filepath.Join(m.Settings.StateDir, askedFile), raw, 0o600)
 }
 
-const letter = `Dear family,
-
-The PIN of my phone, and of its SIM card:
-
-The password of my computer:
-
-The password of my password manager, and of my e-mail:
-
-My banks and insurances:
-
-Contracts and subscriptions to cancel:
-
-My will and my other papers are here:
-
-Please tell these people:
-
-What else I want to say:
-
-
-(While you fill this in: any two of the three people can read this file today, if they get the disk.
-If a password must stay secret until then, write where its paper is.)
-`
-
 // WriteLetter creates the letter to the heirs, unless it exists, and returns its path. It is at the top of a folder that
 // is backed up, where recover.html looks for it. The path is "" if there is no such folder.
 func (m *Machine) WriteLetter() (string, error) {
@@ -218,5 +195,5 @@ func (m *Machine) WriteLetter() (string, error) {
 	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return "", err
 	}
-	return file, durable.WriteFile(file, []byte(letter), 0o600)
+	return file, durable.WriteFile(file, []byte(keyring.Letter), 0o600)
 }

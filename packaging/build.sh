@@ -67,6 +67,7 @@ client() {
 	done
 	file configs/coffer.toml usr/share/doc/coffer/examples/coffer.toml
 	for f in docs/json/*.json; do file "$f" "usr/share/doc/coffer/json/${f##*/}"; done
+	packaging/restore.sh "$root/usr/lib/coffer/restore" ${RESTORE:-linux/amd64 darwin/amd64 darwin/arm64 windows/amd64}
 	[[ $GOOS == linux ]] || return 0
 	ln -s coffer "$root/usr/bin/cofferd"
 	page man/cofferd.8
@@ -75,7 +76,6 @@ client() {
 	printf 'disable %s\n' coffer.service | text usr/lib/systemd/system-preset/90-coffer.preset
 	printf 'disable %s\n' coffer.service | text usr/lib/systemd/user-preset/90-coffer.preset
 	for f in configs/monitoring/coffer{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer/monitoring/${f##*/}"; done
-	packaging/restore.sh "$root/usr/lib/coffer/restore" ${RESTORE:-linux/amd64 darwin/amd64 darwin/arm64 windows/amd64}
 	services=coffer.service users=coffer.service
 	links="-name coffer.service"
 }
@@ -121,11 +121,12 @@ package() {
 	(cd "$work" && "$tools/nfpm" package --config "$OLDPWD/packaging/$1.yaml" --packager "$2" --target "$out/$1_$GOARCH.$2")
 }
 
-# archive NAME writes a tar.gz to unpack in /usr/local, or for Windows a zip with the program. The
+# archive NAME writes a tar.gz to unpack in /usr/local, or for Windows a zip with the programs. The
 # tar.gz contains no entries for folders, because they would change the owners of existing folders.
 archive() {
 	if [[ $GOOS == windows ]]; then
 		(cd "$root/usr/bin" && zip -qX "$out/$1_windows_$GOARCH.zip" "$1.exe")
+		(cd "$root/usr/lib/coffer" && find restore -type f | sort | zip -qX -@ "$out/$1_windows_$GOARCH.zip")
 		return
 	fi
 	(cd "$root/usr" && find . ! -type d -printf '%P\n' | sort |

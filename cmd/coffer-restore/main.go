@@ -1,9 +1,5 @@
-// Coffer-restore restores all files from the disk that it is on. It needs only the paper key, two sheets of the heirs,
-// or the password if the disk also contains the card.
-//
-//	restore [-paper-key FILE] [-from FOLDER] [DESTINATION]
-//
-// Without DESTINATION, it asks for a folder. It is smaller than coffer, because a disk contains one for each system.
+//go:build !js
+
 package main
 
 import (

@@ -1,0 +1,58 @@
+package osfs
+
+import (
+	"errors"
+
+	"coffer/backup/tree"
+)
+
+// A browser has no file system. This file exists so that recover.html can use package backup to read backups.
+
+type (
+	handle = int
+	File   struct{}
+)
+
+const closed = -1
+
+var errNone = errors.ErrUnsupported
+
+func openTop(string) (handle, error)          { return closed, errNone }
+func openDir(handle, string) (handle, error)  { return closed, errNone }
+func closeDir(handle)                         {}
+func identify(handle) (uint64, uint64, error) { return 0, 0, errNone }
+func Snapshots(string, uint64) bool           { return false }
+func InUse(error) bool                        { return false }
+
+func (*Dir) File(string) (*File, error)          { return nil, errNone }
+func (*Dir) Create(string) (*File, error)        { return nil, errNone }
+func (*Dir) Reopen(string) (*File, error)        { return nil, errNone }
+func (*Dir) Mkdir(string) error                  { return errNone }
+func (*Dir) Make(*tree.Entry) error              { return errNone }
+func (*Dir) Link(string, *Dir, string) error     { return errNone }
+func (*Dir) Names() ([]string, error)            { return nil, errNone }
+func (*Dir) Rename(string, *Dir, string) error   { return errNone }
+func (*Dir) Move(string, *Dir, string) error     { return errNone }
+func (*Dir) Exchange(string, *Dir, string) error { return errNone }
+func (*Dir) Remove(string) error                 { return errNone }
+func (*Dir) Stat(string, *tree.Entry) error      { return errNone }
+func (*Dir) Sync() error                         { return errNone }
+func (*Dir) Chmod(uint32) error                  { return errNone }
+func (*Dir) Mine() bool                          { return false }
+func (*Dir) OwnsNew() bool                       { return false }
+func (*Dir) Allow() uint32                       { return 0 }
+func (*Dir) Apply(string, *tree.Entry) error     { return errNone }
+func (*Dir) Details(string, *tree.Entry) error   { return errNone }
+func (*File) Stat(*tree.Entry) error             { return errNone }
+func (*File) Details(*tree.Entry) error          { return errNone }
+func (*File) Inode() uint64                      { return 0 }
+func (*File) Holes(int64) ([]tree.Hole, error)   { return nil, errNone }
+func (*File) NextData(off int64) int64           { return off }
+func (*File) Apply(*tree.Entry, bool) error      { return errNone }
+func (*File) Close() error                       { return errNone }
+func (*File) Read([]byte) (int, error)           { return 0, errNone }
+func (*File) ReadAt([]byte, int64) (int, error)  { return 0, errNone }
+func (*File) Seek(int64, int) (int64, error)     { return 0, errNone }
+func (*File) WriteAt([]byte, int64) (int, error) { return 0, errNone }
+func (*File) Truncate(int64) error               { return errNone }
+func (*File) Sparse()                            {}

@@ -1,0 +1,195 @@
+package main
+
+import (
+	"archive/zip"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"path"
+	"strings"
+	"syscall/js"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// page is this program in a browser. The script in packaging/recover.html calls its methods, and shows the results.
+type page struct {
+	ctx     context.Context
+	targets []*files
+	kits    keyring.Kits
+	entries []*backup.Child // all that the script knows; an id is an index
+}
+
+func main() {
+	p := &page{ctx: context.Background()}
+	js.Global().Call("started", map[string]any{
+		"choose": export(p.choose), "number": export(p.number), "sheet": export(p.sheet), "sheets": export(p.sheets),
+		"paper": export(p.paper), "list": export(p.list), "read": export(p.read), "zip": export(p.zip),
+	})
+	select {}
+}
+
+// choose takes the Files of a folder, and returns the dates of the sheets that open backups in it.
+func (p *page) choose(a []js.Value) (any, error) {
+	p.targets, p.kits = targetsIn(a[0]), nil
+	if len(p.targets) == 0 {
+		return nil, errors.New("there are no backups in this folder")
+	}
+	for _, t := range p.targets {
+		p.kits = append(p.kits, keyring.FindKits(p.ctx, t)...)
+	}
+	return p.kits.Dates(), nil
+}
+
+// number checks one number of a sheet. It takes its position, from 1, and its text.
+func (p *page) number(a []js.Value) (any, error) {
+	return nil, new(keyring.HeirSheet).Set(a[0].Int(), a[1].String())
+}
+
+// sheet checks the nine numbers of a sheet.
+func (p *page) sheet(a []js.Value) (any, error) {
+	_, err := p.parse(a[0])
+	return nil, err
+}
+
+func (p *page) parse(numbers js.Value) (s keyring.HeirSheet, err error) {
+	for i := range s {
+		if err := s.Set(i+1, numbers.Index(i).String()); err != nil {
+			return s, err
+		}
+	}
+	return s, p.kits.Check(s)
+}
+
+// sheets opens the backups with the numbers of two sheets.
+func (p *page) sheets(a []js.Value) (_ any, err error) {
+	var both [2]keyring.HeirSheet
+	for i := range both {
+		if both[i], err = p.parse(a[i]); err != nil {
+			return nil, err
+		}
+	}
+	return p.open(p.kits.Open(both[0], both[1]))
+}
+
+// paper opens the backups with the text of a paper key.
+func (p *page) paper(a []js.Value) (any, error) { return p.open(keyring.ParsePaper(a[0].String())) }
+
+// entry describes a file or folder to the script.
+type entry struct {
+	ID      int    `json:"id"`
+	Name    string `json:"name"`
+	Dir     bool   `json:"dir"`
+	Size    int64  `json:"size"`
+	Time    int64  `json:"time"`              // milliseconds since 1970; for the top of a backup, when it was made
+	Machine string `json:"machine,omitempty"` // only for the top of a backup
+}
+
+func (p *page) add(c *backup.Child) entry {
+	p.entries = append(p.entries, c)
+	return entry{ID: len(p.entries) - 1, Name: c.Name, Dir: c.Dir(), Size: c.Size, Time: c.ModTime.UnixMilli()}
+}
+
+// open returns the tops of the newest backups as JSON, unless failed is an error.
+func (p *page) open(key seal.Key, failed error) (any, error) {
+	if failed != nil {
+		return nil, failed
+	}
+	for _, t := range p.targets {
+		all, err := openBackups(p.ctx, t, key)
+		var tops []entry
+		for _, s := range all {
+			e := p.add(s.repo.Top(s.Snapshot))
+			e.Name, e.Size, e.Time, e.Machine = path.Base(s.Place()), s.Stats.Bytes, s.Time.UnixMilli(), s.machine
+			tops = append(tops, e)
+		}
+		if failed = err; tops != nil {
+			return toJSON(map[string]any{"tops": tops, "damaged": err != nil, "letter": []string{keyring.LetterFolder, keyring.LetterFile}, "unanswered": keyring.Letter})
+		}
+	}
+	return nil, failed
+}
+
+// list returns the files and folders in the folder with an id, as JSON.
+func (p *page) list(a []js.Value) (any, error) {
+	children, err := p.entries[a[0].Int()].Children(p.ctx)
+	if err != nil {
+		return nil, err
+	}
+	all := []entry{}
+	for _, c := range children {
+		if c.Dir() || c.Type == "file" {
+			all = append(all, p.add(c))
+		}
+	}
+	return toJSON(all)
+}
+
+// read returns the file with an id as a Blob, and only if all of it is verified. It passes the number of bytes of each
+// piece to a function.
+func (p *page) read(a []js.Value) (any, error) {
+	f, err := p.entries[a[0].Int()].Open(p.ctx)
+	if err != nil {
+		return nil, err
+	}
+	var b blobWriter
+	buf := make([]byte, min(f.Size(), pieceSize))
+	for off := int64(0); off < f.Size(); off += pieceSize {
+		piece := buf[:min(f.Size()-off, pieceSize)]
+		if n, err := f.ReadAt(p.ctx, piece, off); n < len(piece) {
+			return nil, err
+		}
+		_, _ = b.Write(piece) // never fails
+		a[1].Invoke(len(piece))
+	}
+	return b.blob(), nil
+}
+
+// zip takes objects with path, time and blob, and returns a ZIP file as a Blob. A path that ends with a slash is a
+// folder. It does not compress, because that is slow here.
+func (p *page) zip(a []js.Value) (any, error) {
+	var b blobWriter
+	z, buf := zip.NewWriter(&b), make([]byte, pieceSize)
+	for i := range a[0].Length() {
+		f := a[0].Index(i)
+		w, err := z.CreateHeader(&zip.FileHeader{Name: f.Get("path").String(), Modified: time.UnixMilli(int64(f.Get("time").Float()))})
+		if content := (blob{f.Get("blob")}); err == nil {
+			_, err = io.CopyBuffer(w, io.NewSectionReader(content, 0, content.size()), buf)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	err := z.Close()
+	return b.blob(), err
+}
+
+func toJSON(v any) (any, error) {
+	b, err := json.Marshal(v)
+	return string(b), err
+}
+
+// export makes fn a function of JavaScript that returns a promise. An error becomes a text for people. fn runs in a
+// goroutine, because it waits for promises itself.
+func export(fn func(a []js.Value) (any, error)) js.Func {
+	return js.FuncOf(func(_ js.Value, a []js.Value) any {
+		run := js.FuncOf(func(_ js.Value, settle []js.Value) any {
+			go func() {
+				if v, err := fn(a); err != nil {
+					settle[1].Invoke(strings.TrimSpace(human.Sentence(err.Error()) + " " + upstream.Hint(err)))
+				} else {
+					settle[0].Invoke(v)
+				}
+			}()
+			return nil
+		})
+		defer run.Release()
+		return js.Global().Get("Promise").New(run)
+	})
+}

@@ -1,0 +1,8 @@
+package flock
+
+import (
+	"errors"
+	"os"
+)
+
+func lock(*os.File, bool) error { return errors.ErrUnsupported }
