@@ -385,3 +385,47 @@ func TestNoCopyOfDestroyedKey(t *testing.T) {
 		return nil
 	})
 }
+
+// Anna's server is hostile. It shows a record from the time when she was the only friend, and hides the later lists.
+func TestFirstServerShowsOldRecord(t *testing.T) {
+	w := newWorld(t, 1)
+	var news protocol.News
+	w.must(w.ask(w.Servers[0], protocol.PathNews, &protocol.Tell{}, &news))
+	old := w.box(w.Servers[0], w.card)
+	for _, name := range []string{"Ben", "Cleo"} {
+		c, s := w.NewLaptop(), w.NewServer()
+		w.Join(c, w.Line(w.anna, name))
+		w.Join(c, s.Line())
+		w.Laptops, w.Servers = append(w.Laptops, c), append(w.Servers, s)
+	}
+	w.Meet()
+	card := w.register(w.anna, "new")
+	alone := news.Items[0].List.List
+	alone.Number += 500
+	news.Items = append(news.Items, protocol.Item{List: &protocol.SignedList{List: alone, Votes: []protocol.Signed{alone.Vote(w.owner(w.anna))}}})
+	replay := func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
+		out.Write(protocol.Encode(map[string]any{protocol.PathRead: old, protocol.PathNews: &news}[r.URL.Path]))
+	}
+	w.Servers[0].Fault.Store(&replay)
+	w.opens(w.anna, card, "new")
+}
+
+// Cleo's server claims that its key is lost, and spoils each renewal. This must not use up the changes of the day.
+func TestSpoiledRenewals(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Servers[2].LoseKeys()
+	var requests atomic.Int32
+	forge(w.Servers[2], protocol.PathKey, func(k *protocol.KeyAnswer) {
+		requests.Add(1)
+		k.Public = protocol.Element{}
+	})
+	for range 3 {
+		w.check(w.anna)
+	}
+	if n := requests.Load(); n > 1 {
+		t.Errorf("%d renewals in an hour", n)
+	}
+	w.Servers[2].Fault.Store(nil)
+	w.Wait(time.Hour)
+	w.works(w.anna, 3)
+}

@@ -127,6 +127,7 @@ func (s *session) renew(ctx context.Context, agreed bool) error {
 	}
 	record, err := s.prepare(ctx, b.password(s.Keys[0]), protocol.RenewedNumber(b.numbers()[protocol.KindRecord]), false)
 	if err != nil {
+		b.Renewed = s.now().Add(time.Hour - renewEvery).Unix() // try again in an hour: each try uses up a change of the day
 		return err
 	}
 	b.Renewed = s.now().Unix()

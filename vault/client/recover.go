@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
@@ -68,18 +69,20 @@ type Recovered struct {
 }
 
 // Find looks for the box of a card. It verifies the answers of the servers before anybody enters a password. The address
-// of any one server of the vault is enough.
+// of any one server of the vault is enough. But Find asks all on the card, because a hostile server could show an old
+// record, with a list in which its owner is the only friend.
 func Find(ctx context.Context, card Card) (*Recovery, error) {
 	r := &Recovery{card: protocol.CardKey(card.Code)}
 	addresses := strings.Split(card.Address, ",")
 	var all error
-	for i, onCard := 0, len(addresses); i < len(addresses); i++ {
+	var b *box
+	for i, onCard := 0, len(addresses); i < onCard || b == nil && i < len(addresses); i++ {
 		p := &friends.Peer{Address: addresses[i]}
-		err := r.begin(ctx, p, addresses)
-		if err == nil {
-			return r, nil
+		found, err := r.first(ctx, p)
+		if all = errors.Join(all, err); err == nil {
+			b = cmp.Or(b, found)
+			b.add(found.Parts[:], nil)
 		}
-		all = errors.Join(all, err)
 		if errors.Is(err, ErrCard) && i < onCard { // a new server may lack the box, but knows the others
 			p.Read(ctx, func(news *protocol.News) bool {
 				for _, a := range news.Addresses[:min(len(news.Addresses), ppss.MaxNodes)] {
@@ -91,35 +94,34 @@ func Find(ctx context.Context, card Card) (*Recovery, error) {
 			})
 		}
 	}
-	for _, err := range []error{ErrOldCard, ErrCard} {
-		if errors.Is(all, err) {
-			return nil, err
-		}
+	if b == nil && errors.Is(all, ErrCard) {
+		return nil, ErrCard
+	} else if b == nil {
+		return nil, fmt.Errorf("%s does not answer. No try was counted. The address of any other server of the vault works, too: %w", card.Address, all)
 	}
-	return nil, fmt.Errorf("%s does not answer. No try was counted. The address of any other server of the vault works, too: %w", card.Address, all)
-}
-
-// begin asks one server for the box. The owner has signed the record, and so the list in it.
-func (r *Recovery) begin(ctx context.Context, first *friends.Peer, addresses []string) error {
-	var c protocol.Contents
-	err := first.Call(ctx, protocol.PathRead, &protocol.Read{Card: protocol.Public(r.card)}, &c)
-	if reason(err) == protocol.Unknown {
-		return ErrCard
-	}
+	v, err := friends.New(protocol.SignedList{List: b.record().List}) // the owner has signed the record, and so this list
 	if err != nil {
-		return err
-	}
-	b := &box{Owner: c.Owner}
-	if b.add(c.Parts, nil); !r.fits(b) {
-		return ErrCard
-	}
-	v, err := friends.New(protocol.SignedList{List: b.record().List})
-	if err != nil {
-		return err
+		return nil, err
 	}
 	v.Hint(addresses...)
 	r.s = &session{saved: saved{Vault: v, Boxes: []*box{b}}, box: b}
-	return r.read(ctx)
+	if err := r.read(ctx); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// first asks a server that is not known yet for the box.
+func (r *Recovery) first(ctx context.Context, p *friends.Peer) (*box, error) {
+	var c protocol.Contents
+	if err := p.Call(ctx, protocol.PathRead, &protocol.Read{Card: protocol.Public(r.card)}, &c); err != nil && reason(err) != protocol.Unknown {
+		return nil, err
+	}
+	b := &box{Owner: c.Owner}
+	if b.add(c.Parts, nil); !r.fits(b) {
+		return nil, ErrCard
+	}
+	return b, nil
 }
 
 // read finds the servers again, and reads the box from all of them.

@@ -256,6 +256,8 @@ func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, maj
 // Push sends each server the items that it lacks. It returns how many servers have got them all. A laptop passes its
 // owner key, which signs the requests. Then its own server also gets addresses.
 func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, owner ed25519.PrivateKey, addresses []string) (n int) {
+	ctx, cancel := context.WithTimeout(ctx, 6*Timeout) // a hostile server can lack everything, and answer slowly
+	defer cancel()
 	items, errs := v.Items(), make(chan error)
 	var own protocol.ServerID
 	if owner != nil {

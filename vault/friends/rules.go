@@ -70,14 +70,19 @@ func (v *Vault) Vote(friend ed25519.PrivateKey) {
 
 // wanted returns the present friends with all changes that one of them has made. A change is a removal, or the
 // invitation of a person who has a server and lines from more than half of the friends. An invitation or a removal only
-// affects the key that had the name at that time.
+// affects the key that had the name at that time. The lines of a friend whom he removes do not count. Otherwise, this
+// friend could agree to his guest, so that he wants another list than the others.
 func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 	present := v.list()
 	all := slices.Clone(present.Friends)
 	var added []protocol.Friend
-	for _, i := range v.words(by) {
+	words := v.words(by)
+	removed := func(f protocol.Friend) bool {
+		return slices.ContainsFunc(words, func(i *protocol.Invitation) bool { return i.Removes() && i.List.Named(i.Name) == f.Key })
+	}
+	for _, i := range words {
 		key := v.user(i)
-		joins := v.server(key) != nil && !present.Has(key) && 2*len(v.backers(i.Name, key)) > len(present.Friends)
+		joins := v.server(key) != nil && !present.Has(key) && 2*len(slices.DeleteFunc(v.backers(i.Name, key), removed)) > len(present.Friends)
 		if old := present.Named(i.Name); old != (protocol.PublicKey{}) && (old != i.List.Named(i.Name) || !joins && !i.Removes()) {
 			continue
 		}

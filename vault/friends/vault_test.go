@@ -6,6 +6,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/asn1"
 	"fmt"
 	"testing"
 	"time"
@@ -158,5 +159,25 @@ func TestLimits(t *testing.T) {
 	}
 	if !c.say(c.mallory, "Anna", nil) {
 		t.Error("a friend without lines cannot vote any more")
+	}
+}
+
+// Mallory agrees to Anna's guest, whom Ben has not invited. Anna and Ben must still sign the same list.
+func TestRemovalWhileGuestWaits(t *testing.T) {
+	c, dora := newCircle(t), newKey()
+	c.invite(c.anna, "Dora", dora)
+	c.say(c.anna, "Mallory", nil)
+	c.invite(c.mallory, "Dora", dora)
+	c.say(c.ben, "Mallory", nil)
+	c.settle("the removal", c.anna, c.ben)
+}
+
+// The parser of keys ignores unknown fields. With a long one, the news of honest servers would not fit into a message.
+func TestLongServerKey(t *testing.T) {
+	c := newCircle(t)
+	long := c.confirm(c.mallory)
+	long.Info, _ = asn1.Marshal(asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: append(long.Info[2:], make([]byte, 64_000)...)})
+	if c.choose(c.mallory, long) {
+		t.Error("the machine accepts it")
 	}
 }

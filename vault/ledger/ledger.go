@@ -213,6 +213,9 @@ func (l *Ledger) Apply(entries []*protocol.Puts) error {
 // judgeAll ignores what an honest sender never sends, because the ledger is locked while it verifies signatures.
 func (l *Ledger) judgeAll(p *protocol.Puts) error {
 	for _, part := range p.Parts[:min(len(p.Parts), protocol.Kinds)] {
+		if a := l.accounts[p.Owner.BoxID()]; a != nil && a.left(l.now()) == 0 { // a hostile server writes to the log directly
+			break
+		}
 		if err := l.judge(&entry{Put: &protocol.Put{Owner: p.Owner, Part: part}}); err != nil {
 			return err
 		}

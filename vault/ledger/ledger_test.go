@@ -425,6 +425,10 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())); !errors.As(err, &r) || r.Reason != protocol.Busy {
 		t.Errorf("a key after all changes of a day: %v", err)
 	}
+	size := s.log.size
+	if s.Apply([]*protocol.Puts{{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindRound, maxChanges, nil)}}}); s.log.size > size {
+		t.Error("a hostile server can fill the ledger through the log")
+	}
 	s.ahead += 24 * time.Hour
 	if err := puts(maxChanges, maxChanges); err != nil {
 		t.Errorf("on the next day: %v", err)

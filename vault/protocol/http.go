@@ -93,7 +93,7 @@ func Call(ctx context.Context, c *http.Client, address, path string, request, an
 		}
 		return &refusal
 	}
-	return fmt.Errorf("%s answers %s", host, resp.Status)
+	return fmt.Errorf("%s answers with status %d", host, resp.StatusCode)
 }
 
 // Handle returns a handler that decodes a message, calls f, and encodes its answer. If f returns an error

@@ -152,7 +152,8 @@ func (s *Server) Verify(vault VaultID) bool {
 	c := s.Confirmation
 	parsed, _ := x509.ParsePKIXPublicKey(c.Info)
 	key, ok := parsed.(*ecdsa.PublicKey)
-	return ok && ecdsa.VerifyASN1(key, Confirmed(vault, s.Signed.By), c.Sig) && s.Signed.covers(message("server", vault, s.Number, c))
+	const maxInfo = 200 // the parser ignores unknown fields, and [MaxItems] items must fit into a message
+	return ok && len(c.Info) <= maxInfo && ecdsa.VerifyASN1(key, Confirmed(vault, s.Signed.By), c.Sig) && s.Signed.covers(message("server", vault, s.Number, c))
 }
 
 // Invitation is a friend's word about a name: a line for this person, or a removal. Of a friend's words about one name,
