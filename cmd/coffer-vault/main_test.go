@@ -220,8 +220,8 @@ func TestUpStatusDown(t *testing.T) {
 	pi.registerAlone().recovers()
 }
 
-// TestLostFile starts a server without one of its files. It may refuse to start. It never makes a new token or forgets a
-// guess, and the password works when the file is back.
+// TestLostFile starts a server without one of its files. It may refuse to start. It never makes a new token or forgets
+// a guess, and the password works when the file is back.
 func TestLostFile(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "Anna")

@@ -150,7 +150,7 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 	if err != nil || len(secret) < 8 || login == "" {
 		t.Fatalf("no paper key, no access key of the gateway, or no login token: %v", err)
 	}
-	pin, err := os.ReadFile(filepath.Join(v.dir, "Anna", "pin"))
+	pin, err := os.ReadFile(filepath.Join(v.dir, "0", "pin"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		{what: "a wrong password", needles: written([]byte(wrong)), files: []string{"/wrong"}},
 		{what: "the backup key", needles: append(written(raw[:]), lines[:]...), files: []string{"/key", state + "backup.key"}},
 		{what: "the gateway's secret", needles: written([]byte(secret)), files: []string{"/secrets/gateway-" + access}},
-		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/Anna/pin"}},
+		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/0/pin"}},
 		{what: "the page's login token", needles: []string{login}},
 		{what: "a passkey's secret", needles: written(passkey)},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},

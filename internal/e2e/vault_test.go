@@ -72,8 +72,8 @@ func (v *vault) invite(person string) string {
 	return lastLine(v.laptops[0].must("coffer", "friends", "invite", person))
 }
 
-// TestFamily types the screens of docs/VAULT.md: three friends make a vault. Then a server dies, a house burns down, and a
-// friend leaves.
+// TestFamily types the screens of docs/VAULT.md: three friends make a vault. Then a server dies, a house burns down,
+// and a friend leaves.
 func TestFamily(t *testing.T) {
 	t.Parallel()
 	v := newVault(t)

@@ -1,5 +1,5 @@
-// Package testvault runs a vault in the process of a test. The servers are real, with their ledgers, Raft and TLS. Tests
-// can stop them, move them, and make them lie or lose answers.
+// Package testvault runs a vault in the process of a test. The servers are real, with their ledgers, Raft and TLS.
+// Tests can stop them, move them, and make them lie or lose answers.
 package testvault
 
 import (

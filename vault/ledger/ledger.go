@@ -84,6 +84,7 @@ func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 		turns:    turns{boxes: make(map[protocol.BoxID]*turn)},
 		accounts: make(map[protocol.BoxID]*account), cards: make(map[uint64]int64), seed: maphash.MakeSeed(),
 	}
+	l.rules.Verify = new(verified).verify
 	if err := durable.MkdirAll(l.notes, 0o700); err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
 	}

@@ -1,7 +1,9 @@
 package ledger
 
 import (
+	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coffer/vault/protocol"
@@ -62,4 +64,29 @@ func (m *memory) set(e evaluation, result protocol.Element) {
 		m.all = make(map[evaluation]protocol.Element)
 	}
 	m.all[e] = result
+}
+
+// verified remembers guesses with the key that has signed them. A server verifies a guess before it adds it to the log,
+// and need not do so again when the log returns it.
+type verified [1 << 12]atomic.Pointer[signedGuess]
+
+type signedGuess struct {
+	guess protocol.Guess
+	card  protocol.PublicKey
+}
+
+// verify gives the same results as Standard.Verify.
+func (v *verified) verify(command any, key protocol.PublicKey) bool {
+	g, ok := command.(*protocol.Guess)
+	if !ok {
+		return Standard.Verify(command, key)
+	}
+	slot, signed := &v[int(binary.BigEndian.Uint16(g.Sig[:]))%len(v)], signedGuess{*g, key}
+	if old := slot.Load(); old != nil && *old == signed {
+		return true
+	}
+	if ok = Standard.Verify(g, key); ok {
+		slot.Store(&signed)
+	}
+	return ok
 }

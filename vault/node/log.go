@@ -160,12 +160,13 @@ func (n *Node) order(ctx context.Context, entry []byte) {
 	}
 }
 
-// apply ignores entries that are malformed, or would begin a box that nobody has admitted.
+// apply ignores entries that are malformed, or would begin a box that nobody has admitted. Entries are short, and the
+// ledger verifies their fields, so their encoding does not matter.
 func (n *Node) apply(entries []raftstore.Entry) error {
 	var all []*protocol.Puts
 	for _, e := range entries {
 		p := new(protocol.Puts)
-		if protocol.Decode(e.Data, p) == nil && (n.ledger.Knows(p.Owner.BoxID()) || n.admits(p.Owner)) {
+		if protocol.DecodeOwn(e.Data, p) == nil && (n.ledger.Knows(p.Owner.BoxID()) || n.admits(p.Owner)) {
 			all = append(all, p)
 		}
 	}
