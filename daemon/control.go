@@ -172,7 +172,7 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 		if err := readBody(r, &q); err != nil {
 			return nil, err
 		}
-		return d.c.CheckObjects(r.Context(), q)
+		return d.c.CheckObjects(retry.Long(r.Context()), q)
 	})
 	mux.HandleFunc("POST /v1/backup", func(w http.ResponseWriter, r *http.Request) { d.streamBackup(w, r, stop) })
 	mux.HandleFunc("POST /v1/stop", d.stop)

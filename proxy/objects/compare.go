@@ -123,19 +123,32 @@ func (s *Store) mendBuckets(ctx context.Context, how look) error {
 // Lost returns the first 100 versions that the storage has lost, damaged or replaced by older ones.
 func (s *Store) Lost() ([]index.Name, error) { return s.ix.Lost(100) }
 
-// GiveUp deletes all lost versions.
+// GiveUp deletes all lost versions. It writes a lost delete marker again, or the deleted object would come back.
 func (s *Store) GiveUp(ctx context.Context) error {
 	lost, err := s.ix.Lost(math.MaxInt)
 	for _, n := range lost {
-		_, err := s.Delete(ctx, Deletion{Bucket: n.Bucket, Key: n.Key, ID: index.VersionID(n.Version), Check: func(o *index.Object) error {
-			if !o.Lost {
-				return ErrOther // a client has just replaced it
-			}
-			return nil
-		}})
-		if err != nil && !errors.Is(err, ErrOther) {
+		at, err := s.locate(n.Bucket, n.Key, n.Version)
+		if err == nil {
+			err = s.locked(ctx, at, func() error { return s.giveUp(ctx, at) })
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", n, err)
 		}
 	}
 	return err
+}
+
+func (s *Store) giveUp(ctx context.Context, at location) error {
+	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+	if err != nil || old == nil || !old.Lost { // a client may just have replaced it
+		return err
+	}
+	if !old.Marker {
+		_, err := s.deleteVersion(ctx, at, false)
+		return err
+	}
+	o := *old
+	o.Lost = false
+	return s.write(ctx, at, false, func(ctx context.Context) error { return s.sendMarker(ctx, at, &o) },
+		func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, &o, nil) })
 }

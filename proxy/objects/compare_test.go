@@ -165,3 +165,56 @@ func TestOlderIndex(t *testing.T) {
 		}
 	}
 }
+
+// A deletion also covers a write that the index does not know: one that has failed and arrives late, or one that an
+// older index has not seen yet.
+func TestDeleteUnknown(t *testing.T) {
+	older, newer, fresh := t.TempDir(), t.TempDir(), t.TempDir()
+	s := newStore(t)
+	s.in(older, 1, 1)
+	s.bucket("bucket", "")
+	s.in(newer, 1, 1)
+	s.must(errors.Join(s.put("unseen", nil), s.put("late", nil)))
+	late, arrive := s.stored("late")
+	s.must(s.storage.Delete(t.Context(), late))
+	s.in(older, 1, 2)
+	s.remove("unseen")
+	s.remove("late")
+	s.in(fresh, 1, 2)
+	s.expect("new index", ", lost:")
+	s.in(older, 1, 3)
+	arrive()
+	s.Tidy(t.Context())
+	s.expect("after the late write", ", lost:")
+}
+
+// A deleted object does not come back if its delete marker is lost and given up.
+func TestLostMarker(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "Enabled")
+	s.must(s.put("key", nil))
+	marker, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
+	s.must(err)
+	at, err := s.locate("bucket", "key", marker.Version)
+	s.must(errors.Join(err, s.storage.Delete(ctx, at.name), s.Compare(ctx, false), s.GiveUp(ctx), s.Compare(ctx, true)))
+	s.expect("given up", ", lost:")
+	s.reopen(true)
+	s.expect("new index", ", lost:")
+}
+
+// unlisted is a storage whose listings are empty.
+type unlisted struct{ upstream.ObjectStore }
+
+func (unlisted) List(context.Context, string, string, func(upstream.Info) error) error { return nil }
+
+// An object that a listing lacks is not lost, but a full check still reads it.
+func TestUnlisted(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(errors.Join(s.put("rotten", make([]byte, 1000)), s.put("sound", nil)))
+	_, rotten := s.stored("rotten")
+	rotten(500)
+	s.storage = unlisted{s.storage}
+	s.must(s.Compare(t.Context(), true))
+	s.expect("full check", "rotten sound, lost: rotten")
+}

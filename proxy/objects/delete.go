@@ -81,14 +81,25 @@ func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
 	return Deleted{Version: d.ID, Marker: o != nil && o.Marker}, err
 }
 
-// deleteVersion deletes the version at a location and returns it.
+// deleteVersion deletes the version at a location and returns it. The deletion also covers writes that the index does
+// not know, because it is older than the storage, or because a failed write arrives late.
 func (s *Store) deleteVersion(ctx context.Context, at location, bypass bool) (*index.Object, error) {
 	if err := s.settle(ctx, at); err != nil {
 		return nil, err
 	}
 	o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	if err != nil || o == nil {
+	if err == nil && o == nil {
+		if err = s.learn(ctx, at, look{}); err == nil {
+			o, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+		}
+	}
+	if err != nil {
 		return nil, err
+	}
+	if o == nil {
+		c := s.ix.Change()
+		s.bury(c, at, 0, true)
+		return nil, c.Commit()
 	}
 	if protected(o, s.now(), bypass) {
 		return nil, ErrProtected
@@ -134,13 +145,15 @@ func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Del
 		return Deleted{}, err
 	}
 	o := &index.Object{Marker: true, Modified: s.now().UnixNano()}
-	err = s.replaceLocked(ctx, w, at, o, nil, func(ctx context.Context) error {
-		var sealed bytes.Buffer
-		sw, err := seal.NewWriter(&sealed, s.keys, seal.Options{Footer: true})
-		if err != nil {
-			return err
-		}
-		return s.putSealed(ctx, w, at, o, sw, &sealed)
-	})
+	err = s.replaceLocked(ctx, w, at, o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, o) })
 	return Deleted{Version: o.VersionID(), Marker: true}, err
+}
+
+func (s *Store) sendMarker(ctx context.Context, at location, o *index.Object) error {
+	var sealed bytes.Buffer
+	sw, err := seal.NewWriter(&sealed, s.keys, seal.Options{Footer: true})
+	if err != nil {
+		return err
+	}
+	return s.putSealed(ctx, new(Write), at, o, sw, &sealed)
 }

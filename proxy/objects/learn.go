@@ -62,7 +62,7 @@ func (s *Store) learn(ctx context.Context, at location, how look) (err error) {
 		err = ErrOther
 	}
 	if err == nil && (how.read || known.Lost) {
-		if how.stamp == "" {
+		if how.stamp == "" && !how.read {
 			return nil // only a comparison has the time to read it
 		}
 		err = s.verify(ctx, at, known)

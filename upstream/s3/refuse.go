@@ -78,7 +78,7 @@ func (l locator) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil || !req.URL.Query().Has("location") || !slices.Contains(refusals, resp.StatusCode) {
 		return resp, err
 	}
-	body, err := io.ReadAll(resp.Body)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, err
 	}
