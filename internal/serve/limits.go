@@ -44,8 +44,8 @@ func limit(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		if r.Body != http.NoBody {
-			b := &body{r.Body, control, r.Context().Value(connKey{}).(*conn), time.Now().Add(strangerTime)}
-			if r.ProtoMajor == 1 { // if the handler does not read the body, net/http does
+			b := &body{r.Body, control, r.Context().Value(connKey{}).(*conn), time.Now().Add(strangerTime), r.ProtoMajor == 2}
+			if !b.http2 { // if the handler does not read the body, net/http does
 				_ = control.SetReadDeadline(b.until)
 			}
 			r = r.WithContext(r.Context()) // net/http must see its own body, or it reads all of it before it sends an error
@@ -66,6 +66,7 @@ type body struct {
 	control *http.ResponseController
 	conn    *conn
 	until   time.Time // the deadline for a stranger
+	http2   bool      // then a deadline also ends a request whose handler is busy with something else
 }
 
 func (b *body) Read(p []byte) (int, error) {
@@ -74,13 +75,13 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	_ = b.control.SetReadDeadline(b.until)
 	n, err := b.ReadCloser.Read(p)
-	if err == io.EOF { // net/http now reads only to notice that the client hangs up, and a timeout would look the same
+	if err == io.EOF || b.http2 { // at the end, net/http reads to notice that the client hangs up; a timeout looks the same
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err
 }
 
-// stream is a response with HTTP/2.
+// stream is a response with HTTP/2. It has a deadline only while the handler waits for the client.
 type stream struct {
 	http.ResponseWriter
 	control *http.ResponseController
@@ -88,9 +89,19 @@ type stream struct {
 
 func (s stream) extend() { _ = s.control.SetWriteDeadline(time.Now().Add(maxPause)) }
 
+func (s stream) clear() { _ = s.control.SetWriteDeadline(time.Time{}) }
+
 func (s stream) Write(b []byte) (int, error) {
 	s.extend()
+	defer s.clear()
 	return s.ResponseWriter.Write(b)
+}
+
+// FlushError implements [http.ResponseController.Flush].
+func (s stream) FlushError() error {
+	s.extend()
+	defer s.clear()
+	return s.control.Flush()
 }
 
 // Unwrap lets [http.ResponseController] reach the connection.

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -52,6 +53,11 @@ func onPipes(t *testing.T, conf *tls.Config) (l *pipes, failed <-chan error) {
 				Trust(r)
 			case "read":
 				_, err = io.Copy(io.Discard, r.Body)
+			case "sip":
+				_, err = r.Body.Read(make([]byte, 1))
+			case "flush":
+				_, err = io.WriteString(w, " ")
+				err = errors.Join(err, http.NewResponseController(w).Flush())
 			case "work":
 				time.Sleep(2 * maxPause)
 			case "write":
@@ -120,10 +126,17 @@ func TestLongRequests(t *testing.T) {
 				DialContext: func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil },
 			}
 			defer time.Sleep(time.Hour) // until all connections are closed
-			for path, want := range map[string]error{"trust/work/read/work": nil, "read/write": os.ErrDeadlineExceeded} {
-				res, err := (&http.Client{Transport: transport}).Post("https://a/"+path, "", strings.NewReader("body"))
+			for path, want := range map[string]error{
+				"trust/work/sip/work/read/work": nil, "read/flush/work/flush": nil, "read/write": os.ErrDeadlineExceeded,
+			} {
+				res, err := (&http.Client{Transport: transport}).Post("https://a/"+path, "", bytes.NewReader(make([]byte, 2<<20)))
 				if err != nil || res.ProtoMajor != version {
 					t.Fatalf("%s %s: %v, %v", name, path, res, err)
+				}
+				if want == nil {
+					if _, err := io.Copy(io.Discard, res.Body); err != nil {
+						t.Errorf("%s %s: %v", name, path, err)
+					}
 				}
 				if err := <-failed; (err == nil) != (want == nil) {
 					t.Errorf("%s %s: got %v, want %v", name, path, err, want)
