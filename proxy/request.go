@@ -161,12 +161,12 @@ func (p *Proxy) authenticate(rq *request) error {
 
 // run waits until [admission] lets a verified request run, finds its bucket, and calls its handler.
 func (p *Proxy) run(w http.ResponseWriter, rq *request, handle func(*Proxy, http.ResponseWriter, *request) error) error {
-	serve.Trust(rq.Request)
 	leave, err := p.admit.enter(rq.Context(), rq.who.ID)
 	if err != nil {
 		return err
 	}
 	defer leave()
+	serve.Trust(rq.Request) // only now, or waiting requests with one presigned link could use all connections
 	if rq.store, err = p.store(rq.Context()); err != nil {
 		return err
 	}

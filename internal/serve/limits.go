@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/http"
@@ -22,11 +23,12 @@ const (
 // connKey is the key of a *conn in the context of a request.
 type connKey struct{}
 
-// Trust records that the client of r has proved who it is. Its connection is no longer closed to make room for another
-// one. It may send a body for any time, if it does not pause for a minute.
+// Trust records that the client of r has proved who it is. Until r ends, its connection is not closed to make room for
+// another one. It may send a body for any time, if it does not pause for a minute.
 func Trust(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
-		c.trust()
+		c.trust(1)
+		context.AfterFunc(r.Context(), func() { c.trust(-1) })
 	}
 }
 
@@ -70,7 +72,7 @@ type body struct {
 }
 
 func (b *body) Read(p []byte) (int, error) {
-	if b.conn.trusted.Load() {
+	if b.conn.trusted.Load() > 0 {
 		b.until = time.Now().Add(maxPause)
 	}
 	_ = b.control.SetReadDeadline(b.until)

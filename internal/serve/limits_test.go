@@ -148,6 +148,7 @@ func TestLongRequests(t *testing.T) {
 }
 
 // Strangers who open many connections lock nobody out, and do not interrupt a trusted client.
+// An earlier request earns no trust: whoever has a presigned link can send one.
 func TestFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, failed := onPipes(t, nil)
@@ -161,7 +162,9 @@ func TestFlood(t *testing.T) {
 		const put = "PUT /trust/read HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n"
 		trusted, first := send(put), send("P")
 		for range maxConnections {
-			send("P")
+			go io.Copy(io.Discard, send("GET /trust HTTP/1.1\r\nHost: a\r\n\r\n"))
+			<-failed
+			synctest.Wait()
 		}
 		io.WriteString(trusted, "x")
 		send(put + "x")

@@ -58,33 +58,36 @@ type conn struct {
 	net.Conn
 	l       *listener
 	from    netip.Prefix
-	trusted atomic.Bool // see Trust
+	trusted atomic.Int32 // number of running requests that have called Trust
 	closed  atomic.Bool
 	bound   atomic.Bool // a write deadline is set
 }
 
-func (c *conn) trust() {
-	if !c.trusted.Swap(true) {
-		c.leave(0)
-	}
+// trust adds n to the trusted requests.
+func (c *conn) trust(n int32) {
+	c.trusted.Add(n)
+	c.update(0)
 }
 
 // Close implements [net.Conn].
 func (c *conn) Close() error {
 	if !c.closed.Swap(true) {
-		c.leave(1)
+		c.update(1)
 	}
 	return c.Conn.Close()
 }
 
-// leave removes c from the strangers, and frees places for other connections.
-func (c *conn) leave(places int) {
+// update makes c the newest stranger, unless it is trusted or closed. It also frees places for other connections.
+func (c *conn) update(places int) {
 	l := c.l
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open -= places
-	l.strangers[c.from] = slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
-	if len(l.strangers[c.from]) == 0 {
+	all := slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
+	if c.trusted.Load() == 0 && !c.closed.Load() {
+		all = append(all, c)
+	}
+	if l.strangers[c.from] = all; len(all) == 0 {
 		delete(l.strangers, c.from)
 	}
 }

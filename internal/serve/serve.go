@@ -49,7 +49,7 @@ func (s Server) build() *http.Server {
 	}
 	for name, serve := range s.Other {
 		h.TLSNextProto[name] = func(_ *http.Server, c *tls.Conn, _ http.Handler) {
-			c.NetConn().(*conn).trust()
+			c.NetConn().(*conn).trust(1)
 			serve(c)
 		}
 	}
