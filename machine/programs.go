@@ -9,6 +9,8 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -82,13 +84,15 @@ func (t *Target) CheckPrograms() string {
 	if from == "" || dir == "" {
 		return ""
 	}
-	had := len(programsIn(dir)) > 0
+	had, ours := len(programsIn(dir)) > 0, hasPrograms(dir)
 	if !had && (t.m.Ring.Profile().Heirs().Kit == nil || !t.TakesPrograms() || !exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {
 	case err != nil:
 		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. coffer cannot replace them: %v.", t.Name, err)
+	case changed && had && !ours:
+		return fmt.Sprintf("%q had files with the names of coffer's restore programs. Their names now end with \".old\". Run them only if they are yours.", t.Name)
 	case changed && had:
 		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. This is normal after an update of coffer.", t.Name)
 	}
@@ -117,11 +121,22 @@ func programsIn(dir string) (found []string) {
 	return found
 }
 
+// hasPrograms reports whether dir contains a program that only coffer would put there.
+func hasPrograms(dir string) bool {
+	return slices.ContainsFunc(programsIn(dir), func(name string) bool { return path.Dir(name) == programsFolder })
+}
+
 // copyPrograms makes the programs and programsNote in the folder to equal to those in from. It first removes all that
-// differ, so that none of them stays if the disk is full.
+// differ, so that none of them stays if the disk is full. If coffer has not put programs there before, a file such as
+// restore.sh may belong to the user. Then it only gets another name.
 func copyPrograms(from, to string) (changed bool, err error) {
+	ours := hasPrograms(to)
 	remove := func(name string) {
-		if e := os.Remove(filepath.Join(to, name)); !errors.Is(e, fs.ErrNotExist) {
+		file, away := filepath.Join(to, name), os.Remove
+		if !ours && !hasContent(file, []byte(folderNote)) {
+			away = func(file string) error { return os.Rename(file, file+time.Now().Format(".2006-01-02-150405.old")) }
+		}
+		if e := away(file); !errors.Is(e, fs.ErrNotExist) {
 			changed, err = true, errors.Join(err, e)
 		}
 	}
@@ -132,7 +147,8 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	}
 	same := make(map[string]bool)
 	for _, name := range append(programsIn(to), programsNote) {
-		if same[name] = sameContent(filepath.Join(from, name), filepath.Join(to, name)); !same[name] {
+		own, e := os.ReadFile(filepath.Join(from, name))
+		if same[name] = e == nil && hasContent(filepath.Join(to, name), own); !same[name] {
 			remove(name)
 		}
 	}
@@ -144,14 +160,13 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	return changed, err
 }
 
-// sameContent reports whether other is a regular file with the content of own.
-func sameContent(own, other string) bool {
-	want, err := os.ReadFile(own)
-	info, e := os.Lstat(other)
-	if err != nil || e != nil || !info.Mode().IsRegular() || info.Size() != int64(len(want)) {
+// hasContent reports whether file is a regular file with this content.
+func hasContent(file string, want []byte) bool {
+	info, err := os.Lstat(file)
+	if err != nil || !info.Mode().IsRegular() || info.Size() != int64(len(want)) {
 		return false
 	}
-	got, err := os.ReadFile(other)
+	got, err := os.ReadFile(file)
 	return err == nil && bytes.Equal(got, want)
 }
 
