@@ -68,10 +68,10 @@ func (t *Target) BackupWithNewKey(ctx context.Context, f config.Folder, o backup
 func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.BackupOptions, newKey bool) (s *backup.Snapshot, r backup.Report, err error) {
 	repos, err := t.Writable(ctx)
 	if err != nil {
-		return nil, r, err
+		return nil, r, t.ifFull(f, err)
 	}
 	if err := t.SyncKey(ctx); err != nil && newKey {
-		return nil, r, err
+		return nil, r, t.ifFull(f, err)
 	} else if err != nil { // the paper key opens the backup without these files
 		t.m.options.Log.Warn("the files that describe the key are not up to date", zap.Error(err))
 	}
@@ -100,6 +100,14 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 	return s, r, err
 }
 
+// ifFull shortens the error of a backup if the target is full. It does not matter which object found no room.
+func (t *Target) ifFull(f config.Folder, err error) error {
+	if errors.Is(err, upstream.ErrFull) {
+		return upstream.Reword(err, fmt.Sprintf("%q is full, so %s is not backed up there", t.Name, f.Name))
+	}
+	return err
+}
+
 func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions) (s *backup.Snapshot, r backup.Report, err error) {
 	if f.After != "" {
 		defer func() {
@@ -109,6 +117,7 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 			}
 		}()
 	}
+	defer func() { err = t.ifFull(f, err) }()
 	if f.Before != "" {
 		if err := RunShell(ctx, f.User, f.Before); err != nil {
 			return nil, r, fmt.Errorf("the command before the backup failed: %w", err)

@@ -21,7 +21,7 @@ status=0
 coffer backup 2>message || status=$?
 cat message
 echo "status $status"
-if [ "$status" != 0 ]; then grep -q 'no space left' message; fi
+if [ "$status" != 0 ]; then grep -q '"up" is full, so ~/src is not backed up there.$' message; fi
 coffer restore "$PWD/src" --to earlier || [ "$status" = 0 ]
 rm "$FULL/filler"
 mount -o remount,size=200m "$FULL"
