@@ -50,7 +50,8 @@ type Restored struct {
 	Unowned  bool               `json:"unowned"`   // this system cannot store the owners and modes that the files had
 	InUse    []InUse            `json:"in_use,omitempty"`
 	Failed   []backup.FileError `json:"failed"`
-	Problem  error              `json:"-"` // if not nil, backups are missing at the target, perhaps one with a newer version
+	Warnings []backup.FileError `json:"warnings,omitempty"` // restored files that lack something, such as their owner
+	Problem  error              `json:"-"`                  // if not nil, backups are missing at the target, perhaps one with a newer version
 }
 
 // Unchanged reports whether this machine had the same files already.
@@ -99,6 +100,7 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 	report, err := v.Repo().Restore(ctx, v.Backup, r)
 	done.Files, done.Bytes, done.Same, done.Failed = report.Files, report.Bytes, report.Unchanged, report.Failed
 	done.Replaced, done.KeptIn, done.Renamed, done.Unowned = report.Replaced, report.KeptIn, report.Renamed, report.Unowned
+	done.Warnings = report.Warnings
 	if done.KeptIn != "" || o.Discard && done.Same < done.Files {
 		done.InUse = inUse(done.KeptIn, done.Path)
 	}

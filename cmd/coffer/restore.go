@@ -212,6 +212,20 @@ func (a *app) printLimits(r machine.Restored) {
 	if r.Unowned {
 		a.printText("  Owners and permissions are not restored, because Windows does not have them.")
 	}
+	var kinds []backup.FileError // the first file of each warning, because thousands may have the same
+	count := make(map[string]int)
+	for _, w := range r.Warnings {
+		if count[w.Err]++; count[w.Err] == 1 {
+			kinds = append(kinds, w)
+		}
+	}
+	list(a, kinds, func(w backup.FileError) {
+		name := config.FolderName(w.Path)
+		if more := count[w.Err] - 1; more > 0 {
+			name += fmt.Sprintf(" and %d more", more)
+		}
+		a.note("! %s: %s", name, strings.ReplaceAll(w.Err, "\n", "; "))
+	})
 	list(a, r.Renamed, func(x backup.Rename) {
 		dir, name := path.Split(x.Path)
 		a.note("! \"%s\" in %s is now called %s, because the disk does not allow its name.", name, config.FolderName(filepath.Clean(dir)), x.Name)

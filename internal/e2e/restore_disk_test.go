@@ -99,3 +99,15 @@ func TestDiskRestoresItself(t *testing.T) {
 	t.Cleanup(func() { _ = service.Wait() })
 	eventually(t, "the program is replaced at the start", time.Minute, replaced)
 }
+
+// A restore says what it could not set. In its own user namespace, it cannot give files to other users.
+func TestRestoreWarns(t *testing.T) {
+	m := newMachine(t)
+	m.bash(`mkdir docs up; touch docs/a docs/b docs/c; chown 12345:12345 docs/*`)
+	m.must(program(t, "coffer"), "setup", "--yes", "--folder", m.path("docs"), "--target", m.path("up"), "--paper-key", m.path("paper.key"))
+	m.must(program(t, "coffer"), "backup")
+	out, errOut, code := m.run("unshare", "-r", program(t, "coffer"), "restore", m.path("docs"), "--to", m.path("out"))
+	if code != 0 || !strings.Contains(errOut, " and 2 more: setting the owner 12345:12345") {
+		t.Errorf("exit status %d\n%s%s", code, out, errOut)
+	}
+}
