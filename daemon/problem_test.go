@@ -3,6 +3,8 @@ package daemon
 import (
 	"testing"
 	"time"
+
+	"coffer/internal/config"
 )
 
 // A full disk is one problem, also if a small folder still fits. The text says whether another target has everything.
@@ -21,5 +23,19 @@ func TestOneDiskFull(t *testing.T) {
 		if more := folderProblems(st, &FolderStatus{Name: "photos"}, now); p.Text != want || len(more) > 0 {
 			t.Errorf("got %q and %v, want %q", p.Text, more, want)
 		}
+	}
+}
+
+// A problem such as the yearly call to the heirs gets one message at once, and the next one after Rarely.
+func TestRareReminder(t *testing.T) {
+	const day = 24 * time.Hour
+	s, messages := newState("", nil), 0
+	for n := range 400 {
+		now := clockReading{Wall: time.Unix(0, 0).Add(time.Duration(n) * day)}
+		news, _ := s.note([]Problem{{ID: "heirs", Rarely: 365 * day}}, now, config.Notify{Remind: config.Interval(3 * day)})
+		messages += len(news)
+	}
+	if messages != 2 {
+		t.Errorf("%d messages in 400 days", messages)
 	}
 }
