@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"time"
 
 	"coffer/backup/osfs"
@@ -83,7 +84,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		return false, errors.New("is not a regular file any more")
 	}
 	r.at = newContent(t)
-	size, err := r.content(r.at, f, before.Size)
+	size, err := r.content(r.at, f, before.Size, math.MaxInt64)
 	if err == nil {
 		err = f.Stat(&after)
 	}
@@ -163,8 +164,8 @@ func (f fileReader) Read(b []byte) (int, error) {
 	return n, cmp.Or(context.Cause(f.run.ctx), err)
 }
 
-// content reads a file and returns its size. sizeHint may be wrong on some file systems.
-func (r *reader) content(c *content, f File, sizeHint int64) (at int64, err error) {
+// content reads a file up to the offset end, and returns its size. sizeHint may be wrong on some file systems.
+func (r *reader) content(c *content, f File, sizeHint, end int64) (at int64, err error) {
 	src := fileReader{f, r.run}
 	var holes []tree.Hole
 	s, ok := f.(sparse)
@@ -187,6 +188,6 @@ func (r *reader) content(c *content, f File, sizeHint int64) (at int64, err erro
 		}
 	}
 	c.holes = holes
-	n, err := r.chunker.add(src, c)
+	n, err := r.chunker.add(io.LimitReader(src, end-at), c)
 	return at + n, err
 }

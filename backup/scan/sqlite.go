@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
 	"syscall"
@@ -302,14 +303,14 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 		r.log.Warn(tree.Join(c.n.path, e.Name), err)
 	}
 	if suffix == "" {
-		e.Size, err = r.content(c, f, e.Size)
+		e.Size, err = r.content(c, f, e.Size, math.MaxInt64)
 		return err
 	}
 	var now tree.Entry // a log may grow faster than it is read
 	if err := f.Stat(&now); err != nil {
 		return err
 	}
-	e.Size, err = r.chunker.add(io.LimitReader(fileReader{f, r.run}, now.Size), c)
+	e.Size, err = r.content(c, f, now.Size, now.Size)
 	if magic := osfs.Magic[suffix]; err == nil && suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
 		return errAttached
 	}

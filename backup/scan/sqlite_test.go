@@ -168,3 +168,14 @@ func TestNoDatabase(t *testing.T) {
 	want["db-wal"], want["db-wal/file"] = "/", "d"
 	f.want(f.scan(), want)
 }
+
+// Any user can create a log that consists of a hole, and would take days to read.
+func TestSparseLog(t *testing.T) {
+	f := newFixture(t)
+	f.write("db", string(osfs.Magic[""]))
+	f.write("db-wal", "")
+	must(t, os.Truncate(filepath.Join(f.src, "db-wal"), 1<<40))
+	if r := f.scan(); len(r.Report.Failed)+len(r.Report.Busy) > 0 {
+		t.Errorf("%+v", r.Report)
+	}
+}
