@@ -71,7 +71,7 @@ var mayImport = map[string][]string{
 	"daemon/upkeep":       {"backup", "daemon", "machine/database", "upstream"},
 	"daemon/web":          {"backup", "backup/ignore", "daemon", "keyring", "machine", "upstream", "upstream/retry"},
 	"machine":             {".", "backup", "backup/ignore", "backup/osfs", "backup/scan", "keyring", "machine/database", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3", "vault/client", "vault/protocol"},
-	"machine/database":    {"backup/osfs"},
+	"machine/database":    {"backup/osfs", "backup/tree"},
 	"configs":             {},
 	"cmd/coffer":          {"machine", "machine/database", ".", "backup", "backup/ignore", "configs", "daemon", "keyring", "proxy", "seal", "service", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout", "vault/client"},

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -23,9 +23,9 @@ const askTime = time.Minute
 
 // output implements [database.Run].
 func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
-	var out strings.Builder
+	out := tail{most: 32 << 20} // a container may print without end
 	err := run(ctx, username, args, in, &out)
-	return strings.TrimSpace(out.String()), err
+	return strings.TrimSpace(string(out.b)), err
 }
 
 // Volume is a folder in which a Docker project stores files.
@@ -89,30 +89,39 @@ func (m *Machine) Undumped(ctx context.Context) (all []Finding) {
 	return all
 }
 
-// dumped returns the patterns that leave database servers out of the backup of a folder, by the names of their dumps.
-// They also leave out a file at the path of a dump, because an old restored dump would hide the newer ones.
-func (m *Machine) dumped(folder string) map[string][]string {
-	all := make(map[string][]string)
-	for _, f := range m.Settings.Folders {
-		if s, ok := database.Of(f); ok && s.Exists() {
-			if patterns := config.Patterns(folder, s.Dir, f.Path); len(patterns) > 0 {
-				all[f.Name] = patterns
-			}
-		}
+// dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out a
+// file at the path of the dump, because an old restored dump would hide the newer ones. Links in these paths are not
+// followed, because the server's user could point them at the files of others.
+func dumpPatterns(folder string, dump config.Folder) []string {
+	s, ok := database.Of(dump)
+	if ok && !config.OnShare(folder) {
+		_, folder, _ = config.Existing(folder)
 	}
-	return all
+	rel, err := filepath.Rel(folder, s.Dir)
+	if !ok || err != nil || rel == "." || !filepath.IsLocal(rel) {
+		return nil
+	}
+	return []string{config.Pattern(rel), config.Pattern(rel + ".sql")}
 }
 
-// withoutDumped returns all patterns of [Machine.dumped].
-func (m *Machine) withoutDumped(folder string) []string {
-	return slices.Concat(slices.SortedFunc(maps.Values(m.dumped(folder)), slices.Compare)...)
+// withoutDumped returns the [dumpPatterns] of all dumps.
+func (m *Machine) withoutDumped(folder string) (patterns []string) {
+	for _, f := range m.Settings.Folders {
+		patterns = append(patterns, dumpPatterns(folder, f)...)
+	}
+	return patterns
 }
 
-// copyUndumped lets a backup contain the files of a database server until the repository has a dump of it.
+// copyUndumped lets a backup contain the folder of a database server until the repository has a dump of it, and when the
+// folder no longer contains a server.
 func (m *Machine) copyUndumped(ctx context.Context, repo *backup.Repo, folder string, o *backup.BackupOptions) {
-	for name, patterns := range m.dumped(folder) {
+	for _, f := range m.Settings.Folders {
+		patterns := dumpPatterns(folder, f)
+		if patterns == nil {
+			continue
+		}
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
-		if !slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == name }) {
+		if s, _ := database.Of(f); !s.Exists() || !slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == f.Name }) {
 			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
 		}
 	}

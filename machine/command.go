@@ -57,7 +57,7 @@ func run(ctx context.Context, username string, args []string, in io.Reader, out 
 	if err != nil {
 		return err
 	}
-	var stderr tail
+	stderr := tail{most: 1000}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w%s", err, stderr.text())
@@ -86,7 +86,8 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 		}
 		args = run
 	} else if username != "" {
-		args = append([]string{"runuser", "-u", username, "--"}, args...)
+		// Without setsid, this user could take over the command, and type into root's terminal.
+		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
 		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
 	}
 	path, err := exec.LookPath(args[0])
@@ -100,16 +101,15 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 	return cmd, nil
 }
 
-// tail keeps the last bytes that a command writes to standard error.
-type tail struct{ b []byte }
-
-const tailSize = 1000
+// tail keeps the last bytes that a command writes.
+type tail struct {
+	b    []byte
+	most int
+}
 
 func (t *tail) Write(p []byte) (int, error) {
 	t.b = append(t.b, p...)
-	if extra := len(t.b) - tailSize; extra > 0 {
-		t.b = t.b[extra:]
-	}
+	t.b = t.b[max(len(t.b)-t.most, 0):]
 	return len(p), nil
 }
 

@@ -25,18 +25,18 @@ func (u *User) Own() []string {
 // Private returns patterns for a backup of path. They exclude the folders of [User.Own] and the paths in others,
 // because each backup changes these files, and this would cause the next backup. No pattern of the user can include
 // them again.
-func (u *User) Private(path string, others ...string) []string {
-	return Patterns(path, append(u.Own(), others...)...)
-}
-
-// Patterns returns the patterns that leave other paths out of a backup of path.
-func Patterns(path string, others ...string) (patterns []string) {
-	for _, own := range others {
+func (u *User) Private(path string, others ...string) (patterns []string) {
+	for _, own := range append(u.Own(), others...) {
 		if rel, ok := Within(path, own); ok && rel != "." {
-			patterns = append(patterns, "/"+strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `).Replace(rel))
+			patterns = append(patterns, Pattern(rel))
 		}
 	}
 	return patterns
+}
+
+// Pattern returns the pattern that matches only rel, a path with slashes inside a folder.
+func Pattern(rel string) string {
+	return "/" + strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `, "\r", "[\r]").Replace(rel)
 }
 
 // Apart returns an error if path leads to one of the folders of [User.Own], for example through a symlink. [LoadUser]

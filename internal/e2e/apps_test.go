@@ -96,7 +96,8 @@ create table places as select 1.0::float8 x; create index on places using gist (
 func TestDatabaseServers(t *testing.T) {
 	for _, c := range []struct{ name, user, create, serve, sql, shop, tables string }{{
 		"PostgreSQL", "postgres", "initdb -D src/db --no-sync", "postgres -D src/db -k $HOME/sockets -p 5599 -c listen_addresses= -c fsync=off -c shared_preload_libraries=pg_stat_statements",
-		"runuser -u postgres -- psql -h $HOME/sockets -p 5599 -v ON_ERROR_STOP=1 -At -d", postgresShop, "2 tables",
+		"runuser -u postgres -- psql -h $HOME/sockets -p 5599 -v ON_ERROR_STOP=1 -At -d",
+		postgresShop + "\nselect current_setting('unix_socket_directories') d \\gset\ncreate tablespace t location :'d';", "2 tables",
 	}, {
 		"MariaDB", "mysql", "mariadb-install-db --no-defaults --datadir=$HOME/src/db", "mariadbd --no-defaults --datadir=$HOME/src/db --socket=$HOME/sockets/s --skip-networking",
 		"mariadb -N", mariadbShop, "1 table",
@@ -105,7 +106,7 @@ func TestDatabaseServers(t *testing.T) {
 			m := newServerMachine(t)
 			as := "setpriv --pdeathsig KILL --reuid " + c.user + " --regid " + c.user + " --clear-groups "
 			serve := func() *daemon {
-				m.sh("rm -rf src/db; install -d -m 700 -o " + c.user + " src/db sockets; " + as + c.create)
+				m.sh("rm -rf src/db sockets; install -d -m 700 -o " + c.user + " src/db sockets; " + as + c.create)
 				d := m.background(c.user, as+c.serve)
 				m.waitFor("echo 'select 1' | " + c.sql + " " + c.user)
 				return d

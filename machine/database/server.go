@@ -9,8 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -31,7 +33,7 @@ type Kind struct {
 const mysqlDump = " -u root --single-transaction --all-databases --routines --events --flush-privileges"
 
 var kinds = []*Kind{
-	{"PostgreSQL", "global/pg_control", `PGUSER="${POSTGRES_USER:-postgres}" `,
+	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
 		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres", tryPostgres},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
 		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", "select @@datadir;", "mysql", tryMariaDB},
@@ -90,15 +92,29 @@ func Of(f config.Folder) (s Server, ok bool) {
 
 // Exists reports whether Dir contains the files of the server.
 func (s Server) Exists() bool {
-	_, err := os.Stat(filepath.Join(s.Dir, s.mark))
-	return err == nil
+	_, _, ok := s.look()
+	return ok
+}
+
+// look returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. The mark must belong to
+// this owner. Otherwise, anybody could turn a shared folder into a server, and backups would leave it out.
+func (s Server) look() (owner uint32, pid []string, ok bool) {
+	d, err := osfs.Open(s.Dir)
+	if err != nil {
+		return 0, nil, false
+	}
+	defer d.Close()
+	var dir, mark tree.Entry
+	ok = d.Stat(".", &dir) == nil && d.Stat(s.mark, &mark) == nil && mark.UID == dir.UID
+	b, _ := d.ReadSmall("postmaster.pid", 4096) // it may be a FIFO, or endless
+	return dir.UID, strings.Split(string(b), "\n"), ok
 }
 
 // Load returns the shell line that loads a dump from its standard input into the server.
 func (s Server) Load() string {
 	args := s.command(s.client)
 	if s.runAs != "" {
-		args = append([]string{"runuser", "-u", s.runAs, "--"}, args...)
+		args = append([]string{"setsid", "-w", "runuser", "-u", s.runAs, "--"}, args...) // a dump can run commands
 	}
 	for i := range args {
 		args[i] = human.ShellWord(args[i])
@@ -109,8 +125,7 @@ func (s Server) Load() string {
 // Find returns the running servers whose folders want accepts. Each server works in its folder, so Find looks at the
 // processes, and reads no directory trees.
 func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Server) {
-	var seen []string
-	var containers []Container
+	containers := sync.OnceValue(func() []Container { all, _ := Containers(ctx, run); return all }) // most machines have no Docker
 	names, _ := filepath.Glob("/proc/[0-9]*/comm")
 	for _, file := range names {
 		name, _ := os.ReadFile(file)
@@ -119,21 +134,22 @@ func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Serve
 			continue
 		}
 		dir, err := os.Readlink(process + "/cwd")
-		if err != nil || slices.ContainsFunc(seen, func(p string) bool { return same(p+"/cwd", process+"/cwd") }) {
+		if err != nil || slices.ContainsFunc(all, func(s Server) bool { return same(s.Dir, process+"/cwd") }) {
 			continue
 		}
-		if seen = append(seen, process); len(seen) == 1 {
-			containers, _ = Containers(ctx, run) // most machines have no Docker
-		}
 		var ways []Server
-		for _, c := range containers {
+		for _, c := range containers() {
 			for _, m := range c.Mounts {
-				if rest, ok := strings.CutPrefix(dir+"/", m.Destination+"/"); ok {
-					ways = append(ways, Server{Dir: filepath.Join(m.Source, rest), Container: c.Name})
+				if rest, ok := strings.CutPrefix(dir+"/", m.Destination+"/"); ok && m.RW {
+					real, _ := filepath.EvalSymlinks(filepath.Join(m.Source, rest))
+					ways = append(ways, Server{Dir: real, Container: c.Name})
 				}
 			}
 		}
-		ways = slices.DeleteFunc(append(ways, Server{Dir: dir}), func(s Server) bool { return !same(s.Dir, process+"/cwd") || !want(s.Dir) })
+		if same(process+"/root", "/") { // a container must not choose as which user of this machine commands run
+			ways = append(ways, Server{Dir: dir})
+		}
+		ways = slices.DeleteFunc(ways, func(s Server) bool { return !same(s.Dir, process+"/cwd") || !want(s.Dir) })
 		if s := reach(ctx, run, process, ways); s.Kind != nil {
 			all = append(all, s)
 		}
@@ -146,15 +162,15 @@ func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Serve
 func reach(ctx context.Context, run Run, process string, ways []Server) (first Server) {
 	for _, s := range ways {
 		for _, s.Kind = range kinds {
-			if !s.Exists() {
+			owner, pid, ok := s.look()
+			if !ok {
 				continue
 			}
 			if s.Container != "" {
 				s.variables = s.login
-			} else if pid, _ := os.ReadFile(filepath.Join(s.Dir, "postmaster.pid")); strings.Count(string(pid), "\n") > 4 {
-				lines := strings.Split(string(pid), "\n")
-				owner, _ := osfs.Stat(filepath.Join(s.Dir, "postmaster.pid"))
-				s.runAs, s.variables = cmp.Or(osfs.UserName(owner.UID), "nobody"), "PGHOST="+human.ShellWord(lines[4])+" PGPORT="+human.ShellWord(lines[3])+" "
+			} else if len(pid) > 5 { // with PGREQUIREPEER, no other user can answer while the server is stopped
+				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
+				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) + " PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 			var dir string
 			if dir, s.Err = s.query(ctx, run, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
