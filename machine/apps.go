@@ -89,8 +89,8 @@ func (m *Machine) Undumped(ctx context.Context) (all []Finding) {
 	return all
 }
 
-// dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out a
-// file at the path of the dump, because an old restored dump would hide the newer ones. Links in these paths are not
+// dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out
+// a file at the path of the dump, because an old restored dump would hide the newer ones. Links in these paths are not
 // followed, because the server's user could point them at the files of others.
 func dumpPatterns(folder string, dump config.Folder) []string {
 	s, ok := database.Of(dump)
@@ -112,8 +112,8 @@ func (m *Machine) withoutDumped(folder string) (patterns []string) {
 	return patterns
 }
 
-// copyUndumped lets a backup contain the folder of a database server until the repository has a dump of it, and when the
-// folder no longer contains a server.
+// copyUndumped lets a backup contain the folder of a database server until the repository has a dump of it, and when
+// the folder no longer contains a server.
 func (m *Machine) copyUndumped(ctx context.Context, repo *backup.Repo, folder string, o *backup.BackupOptions) {
 	for _, f := range m.Settings.Folders {
 		patterns := dumpPatterns(folder, f)

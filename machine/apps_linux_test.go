@@ -53,7 +53,7 @@ func TestPlantedServer(t *testing.T) {
 // The user of a server cannot make backups leave out the files of others.
 func TestDumpLeavesOutOnlyItsServer(t *testing.T) {
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
-	testuser.Shell(t, dir, "mkdir bob; ln -s bob db; ln -s bob db.sql; ln -s . link")
+	testuser.Shell(t, dir, "mkdir bob 'bob\r'; touch bob/PG_VERSION 'bob\r/PG_VERSION'; ln -s bob db; ln -s bob db.sql; ln -s . link")
 	for _, name := range []string{"db", "bob\r"} {
 		m := Machine{Settings: &config.User{Folders: []config.Folder{{Path: filepath.Join(dir, name+".sql"), Command: []string{"sh", "-c", "pg_dumpall --clean --if-exists"}}}}}
 		if got := m.withoutDumped(filepath.Join(dir, "link")); ignore.New(got).Match("bob", true) || !ignore.New(got).Match(name, true) {
