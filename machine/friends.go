@@ -149,6 +149,8 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			f.warn("vault", "In your router, forward TCP port "+port+" to "+host+".", "your friends cannot reach your server")
 		case o.Unreached:
 			f.warn("vault", call, "the other servers cannot reach %s", whose)
+		case o.Unconnected:
+			f.warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
 		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
 			f.warn("vault", "coffer tries to change this once a day. If it lasts: "+call, "%s says that it has no part of your password", whose)
 		}
@@ -159,7 +161,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 func (f *findings) votes(r *client.Report) {
 	for _, o := range r.Removals {
 		if o.By == r.Name {
-			f.ok("vault", "you have voted to remove %s. This takes %d of the %d friends. To take it back, invite %[1]s again", o.Name, len(r.Friends)/2+1, len(r.Friends))
+			f.ok("vault", "you have voted to remove %s. This takes %d of the %d friends. If you invite %[1]s again, your vote ends with the next change of the friends", o.Name, len(r.Friends)/2+1, len(r.Friends))
 			continue
 		}
 		f.warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)

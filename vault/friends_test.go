@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/internal/testvault"
 	"coffer/vault/client"
@@ -245,4 +246,14 @@ func TestLogCannotBegin(t *testing.T) {
 	})
 	w.must(os.Remove(log))
 	w.opens(w.anna, w.card, "right")
+}
+
+// The clock of the laptop is a year ahead while Anna chooses a server.
+func TestServerWithWrongClock(t *testing.T) {
+	w := newWorld(t, 1)
+	w.anna.Now = func() time.Time { return w.Now().Add(365 * day) }
+	w.Replace(0)
+	w.anna.Now = w.Now
+	w.Replace(0)
+	w.opens(w.anna, w.check(w.anna).Password.Card, "right")
 }

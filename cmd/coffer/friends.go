@@ -188,7 +188,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 	case err != nil:
 		return nil, err
 	case j.Replaced:
-		a.printText("✓ This server replaces your old one.")
+		a.printText("✓ This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
 	case j.Password != nil:
 	case j.Own:
 		a.printText("✓ %s", machine.Protection(j.Report))

@@ -50,7 +50,7 @@ func hostileServer(ctx context.Context, dir string) error {
 		return err
 	}
 	own := protocol.KeyHash(certificate.Leaf.RawSubjectPublicKeyInfo)
-	v.Pull(ctx, friends.Caller{Now: time.Now(), Self: own})
+	v.Pull(ctx, friends.Caller{Self: own})
 	addresses := make(map[protocol.ServerID]string)
 	for _, m := range v.Members() {
 		addresses[m.Server], _ = protocol.HostPort(m.Address)

@@ -32,7 +32,7 @@ type Friend struct {
 	Full        bool      // its disk is full
 	WrongDate   bool      // it takes no part in the log
 	Unreached   bool      // the other servers cannot reach it
-	Unconnected bool      // it has no leader, so it counts no guesses
+	Unconnected bool      // it has had no leader for minutes, so it counts no guesses
 }
 
 // Line is this person's newest line for somebody who is not in the list.
@@ -155,10 +155,10 @@ func (s *session) report(renewal error) *Report {
 	}
 	silent := make(map[protocol.PublicKey]int64)
 	for _, f := range list.Friends {
-		id, _ := v.Server(f.Key, s.now())
+		id, _ := v.Server(f.Key)
 		o := Friend{Name: f.Name, Address: v.Reached(f.Key), Key: slices.ContainsFunc(working, func(w server) bool { return w.Key == f.Key })}
 		if p := s.peers[id]; p != nil {
-			o.Full, o.Unreached, o.Unconnected = p.Status.Full, p.Status.Unreached, !p.Status.Leader
+			o.Full, o.Unreached, o.Unconnected = p.Status.Full, p.Status.Unreached, p.Status.Stuck
 			o.WrongDate = s.now().Sub(time.Unix(p.Status.Time, 0)).Abs() > time.Hour
 		} else {
 			if silent[f.Key] = s.Silent[f.Key]; silent[f.Key] == 0 {
@@ -192,7 +192,7 @@ func (r *Report) addWords(s *session, me protocol.PublicKey) {
 		}
 		l := Line{Name: i.Name, End: i.End(), Users: len(users)}
 		if len(users) == 1 {
-			id, _ := v.Server(users[0], s.now())
+			id, _ := v.Server(users[0])
 			l.Server = id != protocol.ServerID{}
 		}
 		r.Lines = append(r.Lines, l)

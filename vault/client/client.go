@@ -203,10 +203,7 @@ func (s *session) self() ed25519.PrivateKey {
 
 // pull finds the servers, and gets their news.
 func (s *session) pull(ctx context.Context) {
-	c := friends.Caller{Now: s.now()}
-	if s.Path == "" { // a recovery must work even if the clock of the new machine is years behind
-		c.Now = c.Now.AddDate(1000, 0, 0)
-	}
+	var c friends.Caller
 	for _, key := range s.owners() {
 		c.Keys = append(c.Keys, protocol.Public(key))
 	}

@@ -172,9 +172,9 @@ func (s *session) pair(ctx context.Context, p *friends.Peer, code protocol.Code,
 		if err != nil {
 			return err
 		}
-		if old, number := v.Server(key, s.now()); old != p.ID {
-			if !v.Add(s.now(), true, protocol.Item{Server: protocol.NewServer(owner, v.List().Vault, number, a.Confirmation)}) {
-				return errors.New("you have replaced your server too often today; try tomorrow")
+		if old, number := v.Server(key); old != p.ID {
+			if !v.Add(s.now(), true, protocol.Item{Server: protocol.NewServer(owner, v.List().Vault, protocol.NextNumber(s.now(), number), a.Confirmation)}) {
+				return errors.New("somebody else has your key, and has chosen a server with it. Run \"coffer key replace\", and ask your friends for new lines")
 			}
 			j.Replaced = old != protocol.ServerID{}
 		}

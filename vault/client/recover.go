@@ -335,13 +335,7 @@ func (r *Recovery) finish(ctx context.Context, key [32]byte, g *guess) *Recovere
 // Save makes the vault that has returned the key the vault of c. Call it after [Recovery.Try] has succeeded.
 func (r *Recovery) Save(c *Client) error {
 	return c.locked(func(s *session) error {
-		v, err := friends.New(r.s.Vault.Lists()...)
-		if err != nil {
-			return err
-		}
-		v.Add(s.now(), true, r.s.Vault.Items()...) // the recovery has ignored the clock
-		v.Hint(r.s.Vault.Addresses()...)
-		if err := s.move(v); err != nil {
+		if err := s.move(r.s.Vault); err != nil {
 			return err
 		}
 		b := s.find(r.s.box.Owner)

@@ -27,8 +27,6 @@ const (
 
 // Caller is the machine that contacts servers.
 type Caller struct {
-	Now time.Time
-
 	// For a laptop:
 	Keys []protocol.PublicKey // its owner keys; it also contacts their servers
 
@@ -137,7 +135,7 @@ func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer 
 			tried[a], running[a] = true, true
 			go func() {
 				r := result{Peer: &Peer{Address: a, certificate: c.Certificate, port: c.Port, has: make(map[string]bool)}}
-				r.told, r.err = v.pull(ctx, c, r.Peer)
+				r.told, r.err = v.pull(ctx, r.Peer)
 				results <- r
 			}()
 		}
@@ -196,9 +194,9 @@ func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer 
 }
 
 // pull adds the news of one server, and returns its addresses.
-func (v *Vault) pull(ctx context.Context, c Caller, p *Peer) (told []string, err error) {
+func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
 	err = p.Read(ctx, func(news *protocol.News) bool {
-		v.Add(c.Now, true, news.Items...)
+		v.Add(time.Time{}, true, news.Items...) // the time does not matter for late items
 		for _, i := range news.Items {
 			p.has[itemID(i)] = true
 		}
@@ -261,7 +259,7 @@ func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, own
 	items, errs := v.Items(), make(chan error)
 	var own protocol.ServerID
 	if owner != nil {
-		own, _ = v.Server(protocol.Public(owner), time.Time{})
+		own, _ = v.Server(protocol.Public(owner))
 	}
 	for _, p := range peers {
 		go func() {

@@ -3,7 +3,6 @@ package friends
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"coffer/vault/protocol"
 )
@@ -79,14 +78,14 @@ func (v *Vault) Backers(key protocol.PublicKey) []protocol.Friend {
 	return v.backers(v.name(key), key)
 }
 
-// Server returns the server that a key has chosen, or zero. next is the number for its next choice.
-func (v *Vault) Server(owner protocol.PublicKey, now time.Time) (id protocol.ServerID, next uint64) {
+// Server returns the server that a key has chosen, or zero, and the number of this choice.
+func (v *Vault) Server(owner protocol.PublicKey) (id protocol.ServerID, number uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if s := v.server(owner); s != nil {
-		return s.ID(), max(s.Number+1, firstNumber(now))
+		return s.ID(), s.Number
 	}
-	return id, firstNumber(now)
+	return id, 0
 }
 
 // Reached returns the address at which this machine has last reached a server of this person, or "".

@@ -12,10 +12,9 @@ import (
 
 // Limits, so that a hostile friend cannot fill the disks of the others.
 const (
-	maxVotes      = 8   // of one friend, for lists that are not in force
-	maxLines      = 100 // of one friend, and as many removals
-	maxKeys       = 10  // that one line or one friend admits
-	serversPerDay = 10  // that one person chooses
+	maxVotes = 8   // of one friend, for lists that are not in force
+	maxLines = 100 // of one friend, and as many removals
+	maxKeys  = 10  // that one line or one friend admits
 )
 
 // Vault is what one machine knows about a vault. It is safe for concurrent use.
@@ -111,7 +110,7 @@ func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed b
 		case i.Admission != nil:
 			changed = v.addAdmission(i.Admission, now, late) || changed
 		case i.Server != nil:
-			changed = v.addServer(i.Server, now) || changed
+			changed = v.addServer(i.Server) || changed
 		}
 	}
 	return changed
@@ -258,15 +257,12 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 	return name
 }
 
-// firstNumber returns the first number of a day for a [protocol.Server].
-func firstNumber(now time.Time) uint64 { return uint64(now.Unix()/(24*60*60)) * serversPerDay }
-
-func (v *Vault) addServer(s *protocol.Server, now time.Time) bool {
+func (v *Vault) addServer(s *protocol.Server) bool {
 	old := v.server(s.Signed.By)
 	if old != nil && cmp.Or(cmp.Compare(s.Number, old.Number), slices.Compare(s.Confirmation.Info, old.Confirmation.Info)) <= 0 {
 		return false // all machines choose the same one of two servers with one number
 	}
-	if s.Number >= firstNumber(now.Add(25*time.Hour)) || !v.mayChoose(s.Signed.By) || !s.Verify(v.list().Vault) {
+	if !v.mayChoose(s.Signed.By) || !s.Verify(v.list().Vault) {
 		return false
 	}
 	if old != nil {

@@ -67,8 +67,8 @@ func (c *circle) confirm(owner ed25519.PrivateKey) (confirmation protocol.Confir
 }
 
 func (c *circle) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
-	_, number := c.Server(protocol.Public(owner), time.Now())
-	return c.add(protocol.Item{Server: protocol.NewServer(owner, c.List().Vault, number, confirmation)})
+	_, number := c.Server(protocol.Public(owner))
+	return c.add(protocol.Item{Server: protocol.NewServer(owner, c.List().Vault, number+1, confirmation)})
 }
 
 // settle lets the laptops vote, and checks the friends afterwards.
@@ -153,7 +153,6 @@ func TestLimits(t *testing.T) {
 		return c.admit(old, key)
 	})
 	count("more lines", 99, 99, func(i int) bool { return c.say(c.mallory, fmt.Sprint(i), &protocol.Line{Key: newKey()}) })
-	count("servers of today and tomorrow", 10, 20, func(int) bool { return c.choose(c.mallory, c.confirm(c.mallory)) })
 	if c.admit(newKey(), newKey()) || c.say(newKey(), "Guest", nil) || c.choose(c.ben, c.confirm(c.anna)) {
 		t.Error("the machine accepts an item of a stranger, or a server that belongs to another friend")
 	}

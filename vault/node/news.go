@@ -73,7 +73,7 @@ func (n *Node) exchange(ctx context.Context) {
 	for {
 		wait := exchangeEvery
 		if v := n.vault.Load(); v != nil {
-			peers := v.Pull(ctx, friends.Caller{Now: n.c.Now(), Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
+			peers := v.Pull(ctx, friends.Caller{Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
 			n.save(v)
 			v.Push(ctx, peers, nil, nil)
 			s := n.Status()

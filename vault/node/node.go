@@ -60,6 +60,7 @@ type Node struct {
 
 	log     atomic.Pointer[daily] // nil while there is none
 	trouble atomic.Pointer[error] // why there is no log
+	led     atomic.Int64          // when the log last had a leader, or needed none; Unix time
 }
 
 // New opens a server's ledger and keys.
@@ -75,6 +76,7 @@ func New(c Config) (*Node, error) {
 		fatal: make(chan error, 1), orders: make(chan []byte, 1000), busy: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
 	}
 	n.called.Store(time.Now().Unix())
+	n.led.Store(time.Now().Unix())
 	if err := n.load(); err != nil {
 		return nil, err
 	}
@@ -145,6 +147,7 @@ type Status struct {
 	protocol.Status
 	Friends []string // names in the present list; nil: the server has no vault
 	Owner   string   // name of the friend who has chosen this server; "": none has
+	Leader  bool     // the log has a leader
 	Leading bool
 	Applied uint64 // last entry of the log
 	Boxes   int
@@ -175,5 +178,9 @@ func (n *Node) Status() *Status {
 		log := l.Status()
 		s.Leader, s.Leading, s.Applied = log.Leader != [32]byte{}, log.Leading, log.Applied
 	}
+	if s.Leader || s.Owner == "" { // exchange calls this every minute
+		n.led.Store(time.Now().Unix())
+	}
+	s.Stuck = time.Since(time.Unix(n.led.Load(), 0)) > 5*exchangeEvery
 	return s
 }

@@ -174,8 +174,8 @@ func (r *Record) Names(public Element) bool {
 	return slices.ContainsFunc(r.Shares, func(s RecordShare) bool { return s.Public == public })
 }
 
-// NextNumber returns the number of a new password, note or invitation: the time in milliseconds and 16 random bits. It
-// is at least a second above highest, the highest number that the caller has seen.
+// NextNumber returns the number of a new password, note, invitation or server: the time in milliseconds and 16 random
+// bits. It is at least a second above highest, the highest number that the caller has seen.
 func NextNumber(now time.Time, highest uint64) uint64 {
 	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
 }

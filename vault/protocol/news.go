@@ -59,7 +59,7 @@ type Status struct {
 	_         struct{} `cbor:",toarray"`
 	List      uint64   // number of its present list
 	Time      int64    // of its clock, in seconds since 1970
-	Leader    bool     // its log has a leader, so it can count guesses
+	Stuck     bool     // its log has had no leader for minutes, so it counts no guesses
 	Full      bool     // its disk is full
 	Unreached bool     // it reaches other servers, but none of them reaches it
 }
