@@ -39,8 +39,8 @@ type keyWorld struct {
 
 // kept is a backup that was reported as saved.
 type kept struct {
-	id, history string
-	key         seal.Key
+	*backup.Snapshot
+	key seal.Key
 }
 
 func (w *keyWorld) must(err error) {
@@ -140,7 +140,7 @@ func (w *keyWorld) step(text string) {
 		}
 		w.must(err)
 		own, _ := m.Ring.All()
-		w.last["disk"][name] = &kept{s.ID, s.History, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.state().ID).Store() == t.state().Using })]}
+		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.state().ID).Store() == t.state().Using })]}
 	case "prints":
 		next, err := m.Ring.Next()
 		w.must(err)
@@ -192,15 +192,15 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	}
 	w.must(err)
 	i := slices.IndexFunc(r.Machines, func(h *History) bool {
-		return want != nil && slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == want.id })
+		return want != nil && slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == want.ID })
 	})
 	if i < 0 {
 		if want != nil && slices.ContainsFunc(r.keys, want.key.Equal) {
 			w.Fatalf("the last backup of %s is not offered", lost)
 		}
-		return
+		i, want = 0, &kept{Snapshot: new(backup.Snapshot)} // an old paper key opens only earlier backups
 	}
-	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.id, nil }
+	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.ID, nil }
 	m, _, err := r.Replace(ctx, r.Machines[i])
 	w.must(errors.Join(err, r.Finish()))
 	h, err := m.History(ctx, From{})
@@ -210,7 +210,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	if w.on[name] = true; lost == w.thief && m.Settings.Keep.Daily == 666 {
 		w.Fatal("the new machine has the settings of the thief")
 	}
-	if v.Backup.ID != want.id && (w.thief == "" || lost == w.thief) && v.Backup.History == want.history {
+	if backup.OldestFirst(v.Backup, want.Snapshot) < 0 {
 		w.Fatalf("the last backup of %s is hidden", lost)
 	}
 }
@@ -257,7 +257,7 @@ func (w *keyWorld) check() {
 			}
 			if !slices.ContainsFunc(repos, func(r *Repository) bool {
 				all, _ := r.Snapshots(w.Context())
-				return slices.ContainsFunc(all, func(s *backup.Snapshot) bool { return s.ID == k.id })
+				return slices.ContainsFunc(all, func(s *backup.Snapshot) bool { return s.ID == k.ID })
 			}) {
 				w.Fatalf("the last backup of %s on %s is lost or locked", name, disk)
 			}
