@@ -208,7 +208,7 @@ func RemoveKits(ctx context.Context, b upstream.Bucket, target seal.StoreID, key
 			if err == nil {
 				_, err = SyncProfile(ctx, b, k, p.With(Method{Kind: MethodHeirs}))
 			}
-			if err != nil {
+			if err != nil && !errors.Is(err, ErrVersion) { // a thief with the old key must not stop backups with the new one
 				return err
 			}
 		}

@@ -36,7 +36,10 @@ func decode(b []byte, want header, v any, bad error) error {
 	if h.Version != want.Version {
 		return fmt.Errorf("%s of version %d: %w", h.Format, h.Version, ErrVersion)
 	}
-	if json.Unmarshal(b, v) != nil || !bytes.Equal(encode(v), b) {
+	if json.Unmarshal(b, v) != nil {
+		return bad
+	}
+	if _, err := json.Marshal(v); err != nil || !bytes.Equal(encode(v), b) { // some times can be read, but not written
 		return bad
 	}
 	return nil

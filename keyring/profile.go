@@ -87,11 +87,20 @@ func (m Method) compare(o Method) int {
 // the result is not valid.
 func (p Profile) With(m Method) Profile {
 	for _, old := range p.Methods {
-		if old.Kind == m.Kind && !m.Since.After(old.Since) {
-			m.Since = old.Since.Add(time.Second)
+		if old.Kind == m.Kind {
+			m.Since = After(m.Since, old.Since)
 		}
 	}
 	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
+}
+
+// After returns now, or a time after old if now is not a second later. It ignores an old at the end of the times that
+// JSON can store, because a thief with the key can write one.
+func After(now, old time.Time) time.Time {
+	if next := old.Add(time.Second); next.After(now) && old.Year() < 9999 {
+		return next
+	}
+	return now
 }
 
 // Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
@@ -175,7 +184,8 @@ func SyncProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, p Prof
 		if errors.Is(err, ErrVersion) {
 			return p, err
 		}
-		if there[name] = raw; err == nil && found.Verify(keys) == nil {
+		// A thief with the key must not make the profile so large that this machine cannot read its own copy.
+		if there[name] = raw; err == nil && found.Verify(keys) == nil && len(encode(p.Merge(found))) < maxProfile/2 {
 			p = p.Merge(found)
 		}
 	}

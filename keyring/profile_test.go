@@ -173,3 +173,27 @@ func FuzzParseProfile(f *testing.F) {
 		}
 	})
 }
+
+// What a storage or a thief with the key writes into key.json neither crashes nor stops a machine.
+func TestHostileProfile(t *testing.T) {
+	ctx, target, key := t.Context(), seal.NewStoreID(), testKey(t)
+	keys, end := key.Repository(target), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
+	good := NewProfile(keys, "laptop", time.Now())
+	with := func(m Method) []byte { return encode(NewProfile(keys, "laptop", time.Now(), m)) }
+	sheets := with(Method{Kind: MethodHeirs, Since: end, Kit: NewKit(key)})
+	for name, copies := range map[string][2][]byte{
+		"a wrong zone":    {bytes.Replace(sheets, []byte(`59Z"`), []byte(`59+24:00"`), 1)},
+		"the end of time": {sheets, sheets},
+		"a newer version": {sheets, bytes.Replace(sheets, []byte(`"version": 1`), []byte(`"version": 2`), 1)},
+		"too large":       {with(Method{Kind: strings.Repeat("a", 60<<10)}), with(Method{Kind: strings.Repeat("b", 60<<10)})},
+	} {
+		b := newTarget(t)
+		for i, raw := range copies {
+			must(t, put(ctx, Repository(b, keys.Store()), profileNames[i], raw, upstream.PutOptions{}))
+		}
+		err := RemoveKits(ctx, b, target, []seal.Key{key})
+		if p, _ := SyncProfile(ctx, b, keys, good); err != nil || len(encode(p)) > maxProfile {
+			t.Errorf("%s: %d bytes, %v", name, len(encode(p)), err)
+		}
+	}
+}

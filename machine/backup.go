@@ -86,7 +86,7 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 		h, err := t.gather(repos[i:], func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(ctx) })
 		if err == nil {
 			h.Backups = h.own()
-			o.SkipUnchanged = !slices.ContainsFunc(setAside(h), func(s *backup.Snapshot) bool { return s.Source == f.Name })
+			o.SkipUnchanged = !slices.ContainsFunc(setAside(func(_, _ string) bool { return false }, h), func(s *backup.Snapshot) bool { return s.Source == f.Name })
 		}
 	}
 	oldKey := i > 0 || t.m.keyEnds()

@@ -47,6 +47,7 @@ type History struct {
 	Problem error              // if not nil, backups are missing or damaged, perhaps the newest one
 	Silent  []string           // targets that did not answer, and may have newer backups
 	Away    bool               // the target does not answer; names, sizes and times come from this machine's cache
+	OldKey  bool               // the machine has no backup with the newest key
 
 	// Doubtful are later backups with an older key, oldest first. Only [From.Until] selects one of them.
 	Doubtful []*backup.Snapshot
@@ -85,7 +86,7 @@ func (m *Machine) History(ctx context.Context, f From) (*History, error) {
 	found, errs := histories(ctx, targets, f)
 	var doubtful []*backup.Snapshot
 	if f.Until == "" {
-		doubtful = setAside(slices.DeleteFunc(slices.Clone(found), func(h *History) bool { return h == nil })...)
+		doubtful = setAside(overlap, slices.DeleteFunc(slices.Clone(found), func(h *History) bool { return h == nil })...)
 	}
 	var newest *History
 	var all []*History

@@ -21,10 +21,7 @@ import (
 
 // UseKey switches to key, which [keyring.Ring.Next] has returned. ways say how the user can get it back.
 func (m *Machine) UseKey(key seal.Key, ways []keyring.Method) error {
-	created := time.Now()
-	if old := m.Ring.Profile().Created; !created.After(old.Add(time.Second)) { // a recovery tries the newest card first
-		created = old.Add(time.Second)
-	}
+	created := keyring.After(time.Now(), m.Ring.Profile().Created) // a recovery tries the newest card first
 	return m.Ring.UseNext(key, keyring.NewProfile(key.Repository(m.targets[0].state().ID), m.Settings.Host, created, ways...))
 }
 
@@ -289,6 +286,13 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 		}
 	}
 	return t.useForEndpoint(own[0].Repository(id))
+}
+
+// EndpointHasOldKey reports whether the S3 endpoint is known to use another key than the newest.
+func (t *Target) EndpointHasOldKey() bool {
+	s := t.state()
+	newest, err := t.keyOf(s.ID, none)
+	return err == nil && s.Endpoint != none && s.Endpoint != newest.Store()
 }
 
 func (t *Target) useForEndpoint(keys *seal.Keys) (*seal.Keys, error) {

@@ -20,6 +20,7 @@ import (
 	"coffer/internal/exhaustive"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 // keyWorld has machines that share one folder and one target. There is also a second disk, "spare", which may be a
@@ -303,6 +304,56 @@ func TestKeySchedules(t *testing.T) {
 				w.check()
 			}
 		})
+	}
+}
+
+// A thief with the old key invents a folder inside a real one. Neither his settings nor his files come back.
+func TestInventedFolder(t *testing.T) {
+	w := newKeyWorld(t)
+	inner := w.path("files", "inner")
+	w.must(os.Mkdir(inner, 0o700))
+	for _, step := range []string{"A saves", "B stolen", "A prints", "A uses", "A seals", "A completes", "A saves", "A lost"} {
+		w.step(step)
+	}
+	history, err := os.ReadFile(w.path("A", "state", "history"))
+	w.must(errors.Join(err, os.WriteFile(w.path("B", "state", "history"), history, 0o600)))
+	thief := w.open("B")
+	thief.Settings.Host, thief.Settings.Folders[0].Name, thief.Settings.Folders[0].Path = "A", inner, inner
+	forged, err := w.save(thief, false, nil)
+	w.must(err)
+	w.step("C replaces 1 A")
+	m := w.open("C")
+	h, err := m.History(t.Context(), From{})
+	w.must(err)
+	if m.Settings.Keep.Daily == 666 {
+		t.Error("the new machine has the settings of the thief")
+	}
+	if v, err := h.At(t.Context(), inner, time.Time{}); err != nil || v.Backup.ID == forged.ID {
+		t.Errorf("the new machine gets the files of the thief: %v", err)
+	}
+}
+
+// A thief who makes the S3 endpoint use the old key is noticed.
+func TestEndpointWithOldKey(t *testing.T) {
+	w := newKeyWorld(t)
+	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	target := w.open("A").targets[0]
+	_, err := target.bucket.Put(t.Context(), endpoints+w.papers[0].Repository(target.state().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
+	w.must(err)
+	if _, err := target.MeetEndpoint(t.Context()); err != nil || !target.EndpointHasOldKey() {
+		t.Errorf("the old key is not noticed: %v", err)
+	}
+}
+
+// A note neither replaces access keys that work, nor writes elsewhere, nor runs a command.
+func TestHostileNote(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "coffer.toml")
+	got, err := TargetsOfNote(file, []byte(`{"targets": [{"name": "typed", "access_key": "old"}, {"name": "../x", "access_key": "x"},
+		{"name": "a", "url": "rclone::sftp,ssh=evil:"}, {"name": "b", "url": "rclone:nas,ssh=evil:"}, {"name": "good", "url": "rclone:drive:a,b"}]}`), config.Target{Name: "typed"})
+	if written, _ := os.ReadDir(filepath.Dir(file)); err != nil || len(written) > 0 || len(got) != 1 || got[0].Name != "good" {
+		t.Errorf("got %v, wrote %v: %v", got, written, err)
 	}
 }
 

@@ -169,7 +169,8 @@ func lastOf(all []*History) (last, doubtful *backup.Snapshot) {
 	for _, h := range all {
 		copies = append(copies, &History{Backups: slices.Clone(h.Backups), in: h.in})
 	}
-	if aside := setAside(copies...); len(aside) > 0 {
+	always := func(_, _ string) bool { return true } // the backup of any folder contains the settings
+	if aside := setAside(always, copies...); len(aside) > 0 {
 		doubtful = aside[len(aside)-1]
 	}
 	var rest []*backup.Snapshot
@@ -275,7 +276,7 @@ func (h *History) machines() (found []*History) {
 	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
 	own := h.own()
 	for _, h := range found {
-		h.Name = h.Host
+		h.Name, h.OldKey = h.Host, age(h) > 0
 		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
 			h.Name = h.longName()
 		}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup"
@@ -177,31 +179,48 @@ func (h *History) own() (all []*backup.Snapshot) {
 func (v *Version) Repo() *backup.Repo { return v.In.Repo(v.Backup) }
 
 // setAside removes the doubtful backups from all, and returns them, oldest first. A backup is doubtful if it claims to
-// be later than the last complete backup of its folder with a newer key, because a thief may have forged it. Backups
-// in a repository that this machine is known to use are not doubtful.
-func setAside(all ...*History) (doubtful []*backup.Snapshot) {
-	last := make(map[string]*backup.Snapshot) // by folder: the last complete backup with the newest key that has one
-	ages := make(map[string]int)
+// be later than the last complete backup of its folder with a newer key, because a thief may have forged it. He can
+// also invent a folder. So if the folder has no such backup, those of each folder count for which rivals is true.
+// Backups in a repository that this machine is known to use are not doubtful.
+func setAside(rivals func(a, b string) bool, all ...*History) (doubtful []*backup.Snapshot) {
+	type folder struct{ source, path string }
+	of := func(h *History, s *backup.Snapshot) folder {
+		return folder{s.Source, filepath.Join(h.Top(s), s.File())}
+	}
+	last := make(map[folder]*backup.Snapshot) // the last complete backup with the newest key that has one
+	ages := make(map[folder]int)
 	for _, h := range all {
 		for _, s := range h.Backups {
-			age, other := h.in[s].age, last[s.Source]
-			if !s.Incomplete && (other == nil || age < ages[s.Source] || age == ages[s.Source] && backup.OldestFirst(s, other) > 0) {
-				last[s.Source], ages[s.Source] = s, age
+			f, age := of(h, s), h.in[s].age
+			if other := last[f]; !s.Incomplete && (other == nil || age < ages[f] || age == ages[f] && backup.OldestFirst(s, other) > 0) {
+				last[f], ages[f] = s, age
 			}
 		}
 	}
 	for _, h := range all {
 		h.Backups = slices.DeleteFunc(h.Backups, func(s *backup.Snapshot) bool {
-			r, other := h.in[s], last[s.Source]
-			aside := other != nil && r.age > ages[s.Source] && backup.OldestFirst(s, other) > 0 && r.id != h.using
-			if aside {
-				doubtful = append(doubtful, s)
+			r, own := h.in[s], of(h, s)
+			renewed := last[own] != nil && ages[own] < r.age
+			for f, other := range last {
+				if r.id != h.using && r.age > ages[f] && backup.OldestFirst(s, other) > 0 && (f == own || !renewed && rivals(f.path, own.path)) {
+					doubtful = append(doubtful, s)
+					return true
+				}
 			}
-			return aside
+			return false
 		})
 	}
 	slices.SortFunc(doubtful, backup.OldestFirst)
 	return doubtful
+}
+
+// overlap reports whether one of two paths contains the other. Like [History.inside], it compares only the names.
+func overlap(a, b string) bool {
+	contains := func(dir, path string) bool {
+		rel, err := filepath.Rel(dir, path)
+		return err == nil && !strings.HasPrefix(filepath.ToSlash(rel)+"/", "../")
+	}
+	return contains(a, b) || contains(b, a)
 }
 
 // OldBackups sorts the backups with an older key at a target for "coffer forget --old-key".

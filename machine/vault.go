@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -109,11 +112,20 @@ func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
 	return n, err
 }
 
+// rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
+var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
+
 // TargetsOfNote returns the targets in content, the note from the vault. It writes their access keys next to the
-// settings in file.
-func TargetsOfNote(file string, content []byte) (targets []config.Target, err error) {
+// settings in file. It leaves out the targets in working, because their access keys may be newer.
+//
+// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer write
+// elsewhere or run a command.
+func TargetsOfNote(file string, content []byte, working ...config.Target) (targets []config.Target, err error) {
 	all, err := keyring.ParseNote(content)
 	for _, n := range all.Targets {
+		if !filepath.IsLocal(n.Name) || rcloneOptions.MatchString(n.URL) || slices.ContainsFunc(working, func(t config.Target) bool { return t.Name == n.Name }) {
+			continue
+		}
 		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
 		if n.AccessKey != "" {
 			err = errors.Join(err, saveAccessKeys(file, &t, n.AccessKey, n.SecretKey))

@@ -108,7 +108,7 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 		case "server":
 			a.printText("! Was a machine stolen? First end its access to %q. Otherwise, the thief can delete your backups.", t.Name)
 		case "bucket":
-			a.printText("! Was a machine stolen? First change the access keys of %q at your provider.\n  Then enter them here: coffer target edit %s", t.Name, human.ShellWord(t.Name))
+			a.printText("! Was a machine stolen? First delete the access keys of %q at your provider.\n  Enter new ones only after the new key is ready, or the thief may get them: coffer target edit %s", t.Name, human.ShellWord(t.Name))
 		default:
 			if room, err := t.HasRoom(ctx, size); err == nil && !room {
 				a.printText("! %q has no room, and keeps the old key.", t.Name)

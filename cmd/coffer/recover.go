@@ -89,6 +89,11 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 			return err
 		}
 	}
+	if t := settings.Targets[0]; !stolen.IsZero() && f.password.got != nil && f.target == "" && (t.URL != "" || strings.HasPrefix(filepath.ToSlash(t.Path), "//")) {
+		if err := a.confirmAddress(ctx, f, cmp.Or(t.URL, t.Path)); err != nil {
+			return err
+		}
+	}
 	r, err := machine.OpenRecovery(ctx, a.configFile, settings, keyring.WithOlder(key, f.password.got), stolen)
 	if err != nil {
 		return err
@@ -102,7 +107,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	if f.password.got != nil { // the vault's note has the access keys of the other targets
-		if _, err := machine.TargetsOfNote(a.configFile, f.password.got.Note); err != nil {
+		if _, err := machine.TargetsOfNote(a.configFile, f.password.got.Note, settings.Targets...); err != nil {
 			return err
 		}
 	}
@@ -144,6 +149,17 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		a.printText("  Was the old machine stolen? Then these settings may be the thief's: coffer off; coffer recover --rewind TIME")
 	}
 	return err
+}
+
+// confirmAddress asks whether an address from the vault is the user's. A thief can store his own there, and his storage
+// can claim any time for a backup.
+func (a *app) confirmAddress(ctx context.Context, f *recoverFlags, address string) error {
+	if !f.yes && a.interactive() {
+		if sure, err := a.sure(ctx, fmt.Sprintf("The thief may have changed the address of your backups. Is %q yours?", address)); sure || err != nil {
+			return err
+		}
+	}
+	return hint(usagef("the address %q may be the thief's", address), "Name your own storage: coffer recover --target PLACE")
 }
 
 // parseTheft parses the time when the user last had the old machine. "" means that it was not stolen.
@@ -337,6 +353,9 @@ func (a *app) chooseMachine(ctx context.Context, all []*machine.History, f *reco
 			files, bytes, last := h.Newest()
 			named = append(named, h)
 			described = append(described, fmt.Sprintf("%s, last saved %s: %s (%s) in %s", h.Name, shownTime(last), human.Count(files, "file"), human.Size(bytes), strings.Join(h.Sources(), ", ")))
+			if h.OldKey { // a thief with this key can invent a machine
+				described[len(described)-1] += " (only with an older key)"
+			}
 		}
 	}
 	switch {

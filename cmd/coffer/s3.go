@@ -120,7 +120,11 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 	}
 	soon, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	if err = t.UseEndpoint(soon, false); !errors.Is(err, machine.ErrOtherEndpoint) {
+	err = t.UseEndpoint(soon, false)
+	if t.EndpointHasOldKey() { // anyone who can write to the target can cause this
+		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
+	}
+	if !errors.Is(err, machine.ErrOtherEndpoint) {
 		return nil // after another error, the service tries again
 	}
 	if !yes && !a.interactive() {

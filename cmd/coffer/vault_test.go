@@ -111,6 +111,7 @@ func TestCardAndPassword(t *testing.T) {
 	card := old.setUp(v, minio.Endpoint+"/card-and-password")
 	found := newComputer(t)
 	password := found.write("password", vaultPassword)
+	found.coffer(exitUsage, "recover", "--yes", "--card", found.write("card", card), "--password-file", password, "--rewind", "yesterday") // the address may be the thief's
 	found.coffer(exitOK, "recover", "--yes", "--card", found.write("card", card), "--password-file", password)
 	found.hasCake()
 
