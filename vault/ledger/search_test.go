@@ -19,12 +19,12 @@ import (
 // each honest server gets any command that was ever signed, and some forged ones, in any order, repeatedly, or never.
 // The owner registers record 0, interrupts a change of the password, and then makes record 1. His machines clear
 // guesses and make a new card without seeing each other's parts. The budget is two guesses. At each state of the box,
-// the owner enters the right password and two wrong ones.
+// the owner enters the right password and a wrong one.
 
 const (
 	records, cards, rounds = 2, 2, 3
 	budget                 = 2
-	perView                = budget + 1 // guesses that the owner makes at each state of the box; the first one is right
+	perView                = budget // guesses at each state of the box; the first one is right. Those for both records count together
 	forged                 = records * cards * rounds * perView
 )
 
