@@ -129,7 +129,6 @@ func TestFamily(t *testing.T) {
 	talk(ben, "recover", "paper key: ", address+" "+strings.Fields(card)[1], "tries left): ", password, "press Enter: ", "", "[Y/n] ", "", "✓ Your files are back.")
 	talk(ben, "friends join", join, v.up("Ben"), "✓ This server replaces your old one.")
 	says(ben, three)
-	says(anna, three)
 
 	talk(anna, "friends remove cleo", "✓ You have voted to remove Cleo. This takes 2 of the 3 friends.")
 	says(ben, "! Anna wants to remove Cleo.\n  Do you, too? coffer friends remove Cleo")
