@@ -39,10 +39,11 @@ func TestRestoreDeleteSpares(t *testing.T) {
 		f.write(name, []byte("x"))
 	}
 	f.write("large", make([]byte, 5000))
+	must(t, os.Link(filepath.Join(f.src, "state/other"), filepath.Join(f.src, "link")))
 	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true,
 		Exclude: []string{"/Videos"}, Spare: func(path string, _ bool, size int64) bool { return path == "state/own" || size > 4999 }})
 	must(t, err)
-	want := []string{"gone", "new/file", "state/other"}
+	want := []string{"gone", "link", "new/file", "state/other"}
 	for i := range want {
 		want[i] = filepath.Join(f.src, want[i])
 	}

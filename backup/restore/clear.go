@@ -82,7 +82,7 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 		return false, false, err
 	}
 	dir := e.Type == tree.Dir
-	all = e.Type == 0 || e.Flags&tree.Mounted != 0 || x.isOwn(&e) || x.rules.Match(rel, dir) || x.o.Spare != nil && x.o.Spare(rel, dir, e.Size)
+	all = e.Type == 0 || dir && e.Flags&tree.Mounted != 0 || x.isOwn(&e) || x.rules.Match(rel, dir) || x.o.Spare != nil && x.o.Spare(rel, dir, e.Size)
 	if all || !dir {
 		return all, all, nil
 	}
