@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"syscall"
 
 	"coffer/backup/tree"
 )
@@ -83,6 +84,9 @@ func (d *Dir) ReadSmall(name string, most int) ([]byte, error) {
 	defer f.Close()
 	return io.ReadAll(io.LimitReader(f, int64(most)))
 }
+
+// ErrNameTooLong means that the file system cannot have a name of this length.
+const ErrNameTooLong = syscall.ENAMETOOLONG
 
 // MoveAway moves a file to a name that no other program uses. If this name exists, the error is fs.ErrExist.
 func (d *Dir) MoveAway(name string, to *Dir, as string) error {

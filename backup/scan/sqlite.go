@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"coffer/backup/osfs"
@@ -41,7 +40,7 @@ func (n *dirNode) onDisk() bool {
 // statFile describes a regular file. For anything else, and for a name that does not exist, e has no Type.
 func (n *dirNode) statFile(name string) (e tree.Entry, err error) {
 	err = n.dir.Stat(name, &e)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENAMETOOLONG) || err == nil && e.Type != tree.File {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, osfs.ErrNameTooLong) || err == nil && e.Type != tree.File {
 		return tree.Entry{}, nil
 	}
 	return e, err
