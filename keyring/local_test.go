@@ -118,7 +118,7 @@ func TestLoadRefuses(t *testing.T) {
 		{"profile changed", func(t *testing.T, _, profile string) {
 			raw, err := os.ReadFile(profile)
 			must(t, err)
-			must(t, os.WriteFile(profile, []byte(strings.Replace(string(raw), "home", "evil", 1)), 0o600))
+			must(t, os.WriteFile(profile, []byte(strings.Replace(string(raw), MethodPaper, MethodHeirs, 1)), 0o600))
 		}, "was changed"},
 		{"profile is a folder", func(t *testing.T, _, profile string) { must(t, os.Remove(profile)); must(t, os.Mkdir(profile, 0o700)) }, "directory"},
 	} {
