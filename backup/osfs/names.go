@@ -2,6 +2,7 @@ package osfs
 
 import (
 	"fmt"
+	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -114,8 +115,8 @@ func fold(name string) string {
 
 // FitPath turns an absolute path of any system into a relative one that this system can store:
 // C:/Users/anna becomes C/Users/anna.
-func FitPath(path string) string {
-	names := strings.Split(strings.Trim(path, "/"), "/")
+func FitPath(name string) string {
+	names := strings.Split(path.Clean("/" + name)[1:], "/") // without "..", which a forged snapshot may contain
 	names[0] = strings.TrimSuffix(names[0], ":")
 	if runtime.GOOS == "windows" {
 		for i, name := range names {

@@ -1,14 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/osfs"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -18,7 +21,7 @@ import (
 type saved struct {
 	*backup.Snapshot
 	repo    *backup.Repo
-	machine string // Host; with a number if an earlier element of the list has the same Host and Source
+	machine string // Host; perhaps with a number, see separate
 }
 
 // openBackups returns the newest backups that key opens on the disk b. If there are any, the error names others that
@@ -44,14 +47,27 @@ func openBackups(ctx context.Context, b upstream.Bucket, key seal.Key) (list []s
 	if len(list) == 0 && err == nil {
 		err = errors.New("there are no backups yet")
 	}
-	seen := make(map[[2]string]int)
-	for i, s := range list {
-		id := [2]string{s.Host, s.Source}
-		if seen[id]++; seen[id] > 1 {
-			list[i].machine = fmt.Sprintf("%s %d", s.Host, seen[id])
+	separate(list)
+	return list, err
+}
+
+// separate numbers the machines of backups that must not be restored into the same folder: two backups of one folder,
+// and overlapping folders with different keys. A thief with the older key may have forged one of them.
+func separate(list []saved) {
+	folder := func(s saved) string { return strings.TrimSuffix(path.Clean("/"+s.Place()), "/") + "/" }
+	below := func(a, b saved) bool { return strings.HasPrefix(folder(a), folder(b)) }
+	for i := range list {
+		s := &list[i]
+		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.Host, "/", "_"), "."), "_") // one name, whatever was forged
+		s.machine = host
+		collides := func(o saved) bool {
+			return strings.EqualFold(osfs.FitPath(o.machine), osfs.FitPath(s.machine)) &&
+				(o.Source == s.Source || o.repo != s.repo && (below(o, *s) || below(*s, o)))
+		}
+		for n := 2; slices.ContainsFunc(list[:i], collides); n++ {
+			s.machine = fmt.Sprintf("%s %d", host, n)
 		}
 	}
-	return list, err
 }
 
 // addNewest adds the last complete backup of each folder of each machine in repo to list, which contains those with

@@ -184,3 +184,18 @@ func TestOlderKeys(t *testing.T) {
 		}
 	}
 }
+
+// A backup with an older key may be forged, so it never gets into the folder of a backup with a newer key.
+func TestSeparate(t *testing.T) {
+	newer, older := new(backup.Repo), new(backup.Repo)
+	of := func(repo *backup.Repo, source, path string) saved {
+		return saved{&backup.Snapshot{Host: "pc", Source: source, Paths: []string{path + "/file"}}, repo, "pc"}
+	}
+	list := []saved{of(newer, "home", "/home"), of(newer, "dump", "/home/app"), of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
+	separate(list)
+	for i, want := range []string{"pc", "pc", "pc 2", "pc"} {
+		if list[i].machine != want {
+			t.Errorf("%s is restored as %q, want %q", list[i].Source, list[i].machine, want)
+		}
+	}
+}
