@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
 	"coffer/backup/store"
@@ -82,12 +84,20 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 		return err
 	}
 	w := p.r.st.NewRewriter(ctx, going)
-	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) (err error) {
-		for i := 0; some[n] && err == nil && i < len(rec.Segments); i++ {
-			err = p.copySegment(w, &rec.Segments[i], going)
+	var readers errgroup.Group
+	readers.SetLimit(min(2, p.r.st.Workers())) // one can read while the other waits for the storage
+	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) error {
+		if some[n] {
+			readers.Go(func() error {
+				for i := 0; i < len(rec.Segments) && w.Context().Err() == nil; i++ {
+					w.Fail(p.copySegment(w, &rec.Segments[i], going))
+				}
+				return nil
+			})
 		}
-		return err
+		return nil
 	}))
+	_ = readers.Wait() // Finish returns their first error
 	err = w.Finish()
 	p.copied += w.Uploaded()
 	p.rep.Uploaded += w.Uploaded()
