@@ -22,8 +22,8 @@ import (
 	"coffer/upstream/retry"
 )
 
-// checker is one attempt of a check. It collects the damaged objects. Then it walks the snapshots to find the files that
-// cannot be restored.
+// checker is one attempt of a check. It collects the damaged objects. Then it walks the snapshots to find the files
+// that cannot be restored.
 type checker struct {
 	*survey
 	*reading
@@ -197,8 +197,8 @@ func (c *checker) readPack(ctx context.Context, n int, rec *pack.Record) error {
 	return ctx.Err()
 }
 
-// verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the footer,
-// it must be the record of the index.
+// verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
+// footer, it must be the record of the index.
 func (c *checker) verify(ctx context.Context, rec *pack.Record, segments []pack.Segment, off, end int64) error {
 	body, err := c.r.st.OpenRange(ctx, rec.Name, rec.Size, off, end)
 	if err != nil {

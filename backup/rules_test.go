@@ -167,8 +167,8 @@ func keepStuck(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-// A prune deletes a pack just before a backup reads the removal that names it. Another prune finds the chunk nowhere. If
-// it deleted the removal, the backup would never learn of the loss.
+// A prune deletes a pack just before a backup reads the removal that names it. Another prune finds the chunk nowhere.
+// If it deleted the removal, the backup would never learn of the loss.
 func keepRemovals(s *scene, rule bool) bool {
 	w, x, y, z := s.machine(), s.machine(), s.machine(), s.machine()
 	s.machine().orphan(1)

@@ -44,7 +44,8 @@ func (r *Repo) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) 
 }
 
 // take builds the table. The caller has read the removals. take lists index objects before packs, because a backup
-// writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or deleted.
+// writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
+// deleted.
 func (v *survey) take(ctx context.Context) error {
 	if err := v.r.st.Refresh(ctx); err != nil { // the Store needs its own table to read chunks
 		return err

@@ -27,8 +27,8 @@ var (
 	worldsSeed = flag.Uint64("worlds-seed", 1, "seed of the first world")
 )
 
-// A world simulates a target and five machines that back up, prune, forget, forge and tag. It runs one request at a time
-// and chooses the machine at random. So a machine can pause for any time before each request.
+// A world simulates a target and five machines that back up, prune, forget, forge and tag. It runs one request at a
+// time and chooses the machine at random. So a machine can pause for any time before each request.
 type world struct {
 	kind  worldKind
 	rnd   *rand.Rand

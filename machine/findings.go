@@ -82,8 +82,8 @@ func (f *findings) key() {
 	f.all = append(f.all, f.KeyFindings()...)
 }
 
-// Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request: each
-// backup looks for this.
+// Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request:
+// each backup looks for this.
 func (t *Target) Deleted() []Finding {
 	var ids []string
 	var noticed time.Time

@@ -77,8 +77,8 @@ func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.
 	return err
 }
 
-// syncHeirs completes [Target.SyncKey], which has written p for own[0]. New sheets open the older backups through the newest key.
-// So the sheets of older keys end as soon as the owner has made new sheets, or removed them.
+// syncHeirs completes [Target.SyncKey], which has written p for own[0]. New sheets open the older backups through the
+// newest key. So the sheets of older keys end as soon as the owner has made new sheets, or removed them.
 func (t *Target) syncHeirs(ctx context.Context, id seal.StoreID, own []seal.Key, p keyring.Profile) error {
 	if !p.Has(keyring.MethodHeirs) {
 		return nil
@@ -173,8 +173,8 @@ func (m *Machine) RememberHeir(person int, now time.Time) error {
 	return durable.WriteFile(filepath.Join(m.Settings.StateDir, askedFile), raw, 0o600)
 }
 
-// WriteLetter creates the letter to the heirs, unless it exists, and returns its path. It is at the top of a folder that
-// is backed up, where recover.html looks for it. The path is "" if there is no such folder.
+// WriteLetter creates the letter to the heirs, unless it exists, and returns its path. It is at the top of a folder
+// that is backed up, where recover.html looks for it. The path is "" if there is no such folder.
 func (m *Machine) WriteLetter() (string, error) {
 	var places []string
 	for _, f := range m.Settings.Folders {

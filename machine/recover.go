@@ -253,9 +253,9 @@ func (h *History) folders() (all []config.Folder) {
 	return all
 }
 
-// machines lists the machines that have backups in h: those with the newest key first, and then the last used first. The
-// backups of a machine include those of the machines that it replaced.
-// A replaced machine is listed only if it has made new backups since.
+// machines lists the machines that have backups in h: those with the newest key first, and then the last used first.
+// The backups of a machine include those of the machines that it replaced. A replaced machine is listed only if it has
+// made new backups since.
 func (h *History) machines() (found []*History) {
 	all := h.Backups
 	for _, last := range slices.Backward(all) {

@@ -118,8 +118,8 @@ var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
 // TargetsOfNote returns the targets in content, the note from the vault. It writes their access keys next to the
 // settings in file. It leaves out the targets in working, because their access keys may be newer.
 //
-// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer write
-// elsewhere or run a command.
+// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
+// write elsewhere or run a command.
 func TargetsOfNote(file string, content []byte, working ...config.Target) (targets []config.Target, err error) {
 	all, err := keyring.ParseNote(content)
 	for _, n := range all.Targets {

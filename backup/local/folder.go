@@ -10,8 +10,8 @@ import (
 	"coffer/backup/chunk"
 )
 
-// Folder finds nodes in all caches of a folder: the directories of the last backups, and those that [Keep] has added. So
-// listing a thousand snapshots fetches each directory only once. A Folder is safe for concurrent use.
+// Folder finds nodes in all caches of a folder: the directories of the last backups, and those that [Keep] has added.
+// So listing a thousand snapshots fetches each directory only once. A Folder is safe for concurrent use.
 type Folder struct {
 	Dir string                // empty: there is no cache
 	Sum func([]byte) chunk.ID // computes the id of a node

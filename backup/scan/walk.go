@@ -537,8 +537,8 @@ func sameMeta(e, old *tree.Entry) bool {
 		e.Type == old.Type && old.Flags&(tree.Missing|tree.Changed) == 0
 }
 
-// unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers do
-// not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
+// unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers
+// do not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
 func (s *run) unchanged(e, old *tree.Entry) bool {
 	return e.Size == old.Size && sameMeta(e, old) && s.stored(old)
 }

@@ -211,7 +211,8 @@ func (e *entry) loc(slot int) Loc {
 	return Loc{Pack: int(e.pack), Segment: int(e.seg), Off: e.off, Len: e.ln, Stored: e.stored, Slot: slot}
 }
 
-// compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a chunk.
+// compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a
+// chunk.
 func (t *Table) compare(a, b Loc) int {
 	x, y := &t.packs[a.Pack], &t.packs[b.Pack]
 	return cmp.Or(cmp.Compare(x.state, y.state), x.name.Compare(y.name), cmp.Compare(a.Slot, b.Slot))

@@ -123,8 +123,8 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// The table knows every place of a chunk. The best one depends on the states and names of the packs, and not on the order
-// in which they were added.
+// The table knows every place of a chunk. The best one depends on the states and names of the packs, and not on the
+// order in which they were added.
 func TestSeveralPlaces(t *testing.T) {
 	packs := []*pack.Record{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {

@@ -268,7 +268,8 @@ func TestHostileServer(t *testing.T) {
 		t.Errorf("the thief and one server got %d guesses, want 1 to 20", n)
 	}
 
-	// The key is gone, because the thief has used up the tries. The owner's laptop makes a new card, and renews the record.
+	// The key is gone, because the thief has used up the tries. The owner's laptop makes a new card, and renews the
+	// record.
 	v.remove("Carla")
 	v.servers = honest
 	r, err := v.client.Check(t.Context())

@@ -4,7 +4,7 @@ import "strings"
 
 // Heirs is the text on the sheets of "coffer heirs".
 type Heirs struct {
-	Owner  string   `toml:"owner,omitempty"`  // what the family calls the owner
+	Owner  string   `toml:"owner,omitempty"`  // the owner's name in the family
 	People []string `toml:"people,omitempty"` // three names with telephone numbers, in the order of the sheets
 	Place  string   `toml:"place,omitempty"`  // where the disk is
 }

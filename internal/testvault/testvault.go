@@ -126,7 +126,8 @@ func (v *Vault) CheckAll() {
 	}
 }
 
-// Meet checks on all laptops until each has reached all servers that run. A new server needs a moment to call the others.
+// Meet checks on all laptops until each has reached all servers that run. A new server needs a moment to call the
+// others.
 func (v *Vault) Meet() {
 	v.t.Helper()
 	v.CheckAll() // the votes

@@ -74,8 +74,8 @@ func (s *session) within(d time.Duration, unix int64) bool {
 }
 
 // Check looks after the vault and the password, and returns their state. It signs the changes of the list that this
-// person has made, sends servers what they lack, replaces a card whose tries are used up, and renews the record. Call it
-// every hour. Servers that do not answer are no error.
+// person has made, sends servers what they lack, replaces a card whose tries are used up, and renews the record. Call
+// it every hour. Servers that do not answer are no error.
 func (c *Client) Check(ctx context.Context) (r *Report, err error) {
 	err = c.do(ctx, func(s *session) error {
 		b := s.box
@@ -109,8 +109,8 @@ func (c *Client) Renew(ctx context.Context) error {
 // renew makes a new record for the same password, if more servers can then return the key, or if the record names a
 // server that no friend has any more. A renewal gives a thief no new guesses.
 //
-// More servers than the threshold must take part, or all. So a hostile friend with the old disk of another friend cannot
-// mislead a laptop that has slept for a year.
+// More servers than the threshold must take part, or all. So a hostile friend with the old disk of another friend
+// cannot mislead a laptop that has slept for a year.
 func (s *session) renew(ctx context.Context, agreed bool) error {
 	b, list, old := s.box, s.Vault.List(), s.box.record()
 	working, possible := len(s.working(old)), min(len(s.informed()), list.Shares())
