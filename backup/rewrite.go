@@ -89,9 +89,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) error {
 		if some[n] {
 			readers.Go(func() error {
-				for i := 0; i < len(rec.Segments) && w.Context().Err() == nil; i++ {
-					w.Fail(p.copySegment(w, &rec.Segments[i], going))
-				}
+				w.Fail(p.copyPack(w, rec, going))
 				return nil
 			})
 		}
@@ -104,35 +102,44 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	return err
 }
 
-// copySegment copies the needed chunks of a segment, unless they are lost or readable in a pack that stays.
-func (p *pruner) copySegment(w *store.Writer, s *pack.Segment, going map[pack.Name]bool) error {
-	job := &store.Job{Flat: !s.Compressed}
-	for _, c := range s.Chunks {
-		if !p.needs(c.ID) {
-			continue
+// copyPack copies the needed chunks of a pack, unless they are lost or readable in a pack that stays.
+func (p *pruner) copyPack(w *store.Writer, rec *pack.Record, going map[pack.Name]bool) error {
+	in := p.r.st.NewPackReader(w.Context(), rec)
+	defer in.Close()
+	for i, s := range rec.Segments {
+		job, end := &store.Job{Flat: !s.Compressed}, uint32(0)
+		for _, c := range s.Chunks {
+			if end += c.Len; !p.needs(c.ID) {
+				continue
+			}
+			if err := p.r.st.Verify(w.Context(), c.ID, going); err != nil {
+				return err
+			}
+			if p.r.st.Has(c.ID, going) {
+				continue
+			}
+			data, err := in.Chunk(i, end-c.Len, c)
+			switch {
+			case store.IsLost(err):
+				continue
+			case err != nil:
+			case s.Tree:
+				err = w.Tree(c.ID, data)
+			default:
+				if job.Len() == 0 {
+					job.Raw = w.Buffer(s.Plain())
+				}
+				job.Add(data, nil, nil)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err := p.r.st.Verify(w.Context(), c.ID, going); err != nil {
-			return err
-		}
-		if p.r.st.Has(c.ID, going) {
-			continue
-		}
-		data, err := p.r.st.Chunk(w.Context(), c.ID, true)
-		switch {
-		case store.IsLost(err):
-			continue
-		case err != nil:
-		case s.Tree:
-			err = w.Tree(c.ID, data)
-		default:
-			job.Add(data, nil, nil)
-		}
-		if err != nil {
-			return err
+		if job.Len() > 0 {
+			if err := w.Submit(job); err != nil {
+				return err
+			}
 		}
 	}
-	if job.Len() == 0 {
-		return nil
-	}
-	return w.Submit(job)
+	return nil
 }

@@ -75,3 +75,46 @@ func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.Place) (data 
 	r.plain, err = pack.Decompress(r.plain[:0], r.stored, int(seg.Plain))
 	return r.plain, err
 }
+
+// PackReader reads chunks of one pack in ascending order, with one request. It is not safe for concurrent use.
+type PackReader struct {
+	s      *Store
+	ctx    context.Context
+	rec    *pack.Record
+	places []table.Place
+	body   io.ReadCloser
+	at     int64 // position of body in the pack
+	reader SegmentReader
+	data   []byte // of the segment that ends at the position at
+	err    error  // of body
+}
+
+// NewPackReader makes no request yet. The caller closes the result.
+func (s *Store) NewPackReader(ctx context.Context, rec *pack.Record) *PackReader {
+	return &PackReader{s: s, ctx: ctx, rec: rec, places: table.Places(rec)}
+}
+
+// Chunk returns the chunk c, which begins at off in a segment. The data is valid until the next call. If the request
+// fails, Chunk continues with [Store.Chunk].
+func (r *PackReader) Chunk(segment int, off uint32, c pack.Chunk) ([]byte, error) {
+	seg := r.places[segment]
+	if r.body == nil && r.err == nil {
+		r.at = int64(seg.Off)
+		r.body, r.err = r.s.OpenRange(r.ctx, r.rec.Name, r.rec.Size, r.at, int64(r.rec.Size))
+	}
+	if r.err == nil && r.at <= int64(seg.Off) {
+		r.data, r.err = r.reader.Read(r.body, int64(seg.Off)-r.at, seg)
+		r.at = int64(seg.Off) + int64(seg.Stored)
+	}
+	if r.err == nil && r.s.Sum(r.data[off:off+c.Len]) == c.ID {
+		return r.data[off : off+c.Len], nil
+	}
+	return r.s.Chunk(r.ctx, c.ID, true)
+}
+
+// Close ends the request.
+func (r *PackReader) Close() {
+	if r.body != nil {
+		r.body.Close()
+	}
+}
