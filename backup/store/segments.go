@@ -45,7 +45,11 @@ func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, en
 	if err != nil {
 		return nil, err
 	}
-	return o.NewReader(ctx, off, end-off)
+	body, err := o.NewReader(ctx, off, end-off)
+	if err != nil {
+		return nil, err // not a nil pointer in an interface
+	}
+	return body, nil
 }
 
 // bothClosers closes a reader and the reader below it.
