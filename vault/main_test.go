@@ -185,7 +185,8 @@ func again(err error) bool {
 	return err != nil && !errors.As(err, new(*protocol.Refusal)) || refused(err, protocol.Busy) || refused(err, protocol.Unavailable)
 }
 
-// steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have answered.
+// steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have
+// answered.
 func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
 	w.t.Helper()
 	key := protocol.CardKey(card.Code)

@@ -206,8 +206,8 @@ func TestNewPasswordAfterTenTries(t *testing.T) {
 	w.opens(w.anna, next, "new")
 }
 
-// Cleo replaces her server again and again, and claims that its key is lost. She answers each guess of a thief, who tries
-// each other server. The renewals give him no new guesses.
+// Cleo replaces her server again and again, and claims that its key is lost. She answers each guess of a thief, who
+// tries each other server. The renewals give him no new guesses.
 func TestFriendHelpsThief(t *testing.T) {
 	w := newWorld(t, 3)
 	guesses, records := 0, make(map[uint64]bool)
@@ -332,8 +332,8 @@ func TestOneServerLies(t *testing.T) {
 	w.opens(w.anna, w.register(w.anna, "new"), "new")
 }
 
-// The first address on the card belongs to another vault, and the second server gives a false box. One server hangs, and
-// the client waits for it only once.
+// The first address on the card belongs to another vault, and the second server gives a false box. One server hangs,
+// and the client waits for it only once.
 func TestBadAddressesOnCard(t *testing.T) {
 	w := newWorld(t, 3)
 	forge(w.Servers[0], protocol.PathRead, func(c *protocol.Contents) { c.Owner[0]++ })

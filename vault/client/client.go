@@ -160,7 +160,8 @@ func (c *Client) do(ctx context.Context, f func(s *session) error) error {
 	})
 }
 
-// save must be called before anything that the owner has signed is sent. So after a crash, the same bytes are sent again.
+// save must be called before anything that the owner has signed is sent. So after a crash, the same bytes are sent
+// again.
 func (s *session) save() error {
 	if s.Path == "" || s.Vault == nil {
 		return nil

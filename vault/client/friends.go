@@ -37,8 +37,8 @@ type Joined struct {
 	Replaced bool // this server replaces another one
 }
 
-// Join uses a line from a friend, or from the person's own server. If the machine has no vault yet, the line of a server
-// begins one. name is then the person's name, unless the server has one.
+// Join uses a line from a friend, or from the person's own server. If the machine has no vault yet, the line of a
+// server begins one. name is then the person's name, unless the server has one.
 //
 // With fresh, the machine changes to another vault. It deletes its box in the old vault as soon as the new one has a
 // password.
@@ -253,7 +253,8 @@ func (s *session) move(v *friends.Vault) error {
 	return s.save()
 }
 
-// leave deletes the box in the vaults that this machine used before. If this fails, the next [Client.Check] tries again.
+// leave deletes the box in the vaults that this machine used before. If this fails, the next [Client.Check] tries
+// again.
 func (s *session) leave(ctx context.Context) {
 	files, _ := os.ReadDir(filepath.Dir(s.Path))
 	for _, f := range files {

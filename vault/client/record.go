@@ -12,8 +12,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// stretched is the Argon2id hash of a password. With it, a machine can renew the record without asking. It opens nothing
-// in another vault or box.
+// stretched is the Argon2id hash of a password. With it, a machine can renew the record without asking. It opens
+// nothing in another vault or box.
 type stretched struct {
 	_    struct{} `cbor:",toarray"`
 	Salt [16]byte

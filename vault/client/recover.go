@@ -68,9 +68,9 @@ type Recovered struct {
 	Warning error
 }
 
-// Find looks for the box of a card. It verifies the answers of the servers before anybody enters a password. The address
-// of any one server of the vault is enough. But Find asks all on the card, because a hostile server could show an old
-// record, with a list in which its owner is the only friend.
+// Find looks for the box of a card. It verifies the answers of the servers before anybody enters a password. The
+// address of any one server of the vault is enough. But Find asks all on the card, because a hostile server could show
+// an old record, with a list in which its owner is the only friend.
 func Find(ctx context.Context, card Card) (*Recovery, error) {
 	r := &Recovery{card: protocol.CardKey(card.Code)}
 	addresses := strings.Split(card.Address, ",")

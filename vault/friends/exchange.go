@@ -217,7 +217,7 @@ func itemID(i protocol.Item) string {
 	return string(hash[:16])
 }
 
-// reached notes the address of a server, and reports whether somebody has chosen this server.
+// reached notes the address of a server, and reports whether a friend has chosen this server.
 func (v *Vault) reached(p *Peer, told []string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

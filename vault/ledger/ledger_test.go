@@ -435,8 +435,8 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	}
 }
 
-// After ten guesses, the owner's new record arrives before his new card. The server keeps the new key, and answers none of
-// the old guesses with it.
+// After ten guesses, the owner's new record arrives before his new card. The server keeps the new key, and answers none
+// of the old guesses with it.
 func TestRecordBeforeCard(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
@@ -457,7 +457,8 @@ func TestRecordBeforeCard(t *testing.T) {
 	}
 }
 
-// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the box, so the owner need not wait.
+// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the box, so the owner need not
+// wait.
 func TestRepeatedGuess(t *testing.T) {
 	s, o, e := newServer(t), newOwner(), element()
 	s.register(o, 5)
@@ -526,8 +527,8 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 	}
 }
 
-// TestAuditorReadsLittle checks that PROTOCOL.md lists all files of the ledger, and all others that use or destroy keys.
-// They must be short.
+// TestAuditorReadsLittle checks that PROTOCOL.md lists all files of the ledger, and all others that use or destroy
+// keys. They must be short.
 func TestAuditorReadsLittle(t *testing.T) {
 	text, err := os.ReadFile("../PROTOCOL.md")
 	if err != nil {
