@@ -14,12 +14,8 @@ import (
 	"time"
 )
 
-var (
-	// ErrNotRunning means that no service answers at the control socket.
-	ErrNotRunning = errors.New("the service is not running")
-	// ErrStranger means that another user listens at the control socket, so the key was not sent.
-	ErrStranger = errors.New("the control socket belongs to another user")
-)
+// ErrNotRunning means that no service answers at the control socket.
+var ErrNotRunning = errors.New("the service is not running")
 
 const (
 	answerTimeout  = 30 * time.Second   // for requests that the service answers at once
@@ -29,32 +25,15 @@ const (
 
 // Client talks to a service over its control socket.
 type Client struct {
-	http   *http.Client
-	secret *http.Client // talks only to a service of this user or of root: another user may have opened the socket first, to get the key
+	http *http.Client
 }
 
 // NewClient returns a client for the control socket at path. It does not connect.
 func NewClient(path string) *Client {
-	return &Client{asking(path, nil), asking(path, trusted)}
-}
-
-// asking returns an HTTP client for the socket at path. If check is not nil, it decides whether the user at the other
-// end is trusted.
-func asking(path string, check func(uid uint32) bool) *http.Client {
-	return &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			c, err := dial(ctx, path)
-			if err != nil || check == nil {
-				return c, err
-			}
-			if uid, err := peer(c); err != nil || !check(uid) {
-				c.Close()
-				return nil, errors.Join(ErrStranger, err)
-			}
-			return c, nil
-		},
+	return &Client{&http.Client{Transport: &http.Transport{
+		DialContext:  func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, path) },
 		MaxIdleConns: 1,
-	}}
+	}}}
 }
 
 // Status returns the state of the service.
@@ -70,18 +49,6 @@ func (c *Client) Pause(ctx context.Context, length time.Duration) (Status, error
 // Resume calls [Daemon.Resume] in the service.
 func (c *Client) Resume(ctx context.Context) (Status, error) {
 	return ask[Status](ctx, c.http, answerTimeout, "POST resume", nil)
-}
-
-// Unlock gives the backup key to the service. The service refuses a wrong key. Errors include
-// ErrStranger and ErrNotRunning.
-func (c *Client) Unlock(ctx context.Context, key [32]byte) (Status, error) {
-	defer clear(key[:])
-	return ask[Status](ctx, c.secret, answerTimeout, "POST unlock", key[:])
-}
-
-// Lock makes the service forget the key.
-func (c *Client) Lock(ctx context.Context) (Status, error) {
-	return ask[Status](ctx, c.http, answerTimeout, "POST lock", nil)
 }
 
 // ReloadSettings calls [Daemon.ReloadSettings] in the service.
@@ -172,12 +139,11 @@ func ask[T any](ctx context.Context, via *http.Client, limit time.Duration, what
 	return answer, nil
 }
 
-// do sends a request such as "GET status", and converts an error in the response. A body is sent as JSON, unless it is
-// a slice of bytes.
+// do sends a request such as "GET status", and converts an error in the response. A body is sent as JSON.
 func do(ctx context.Context, via *http.Client, what string, body any) (*http.Response, error) {
 	method, path, _ := strings.Cut(what, " ")
-	raw, ok := body.([]byte)
-	if !ok && body != nil {
+	var raw []byte
+	if body != nil {
 		var err error
 		if raw, err = json.Marshal(body); err != nil {
 			return nil, err

@@ -26,8 +26,6 @@ import (
 //	POST /v1/backup  BackupRequest  lines of Event; a final one for each folder and target, then "done"
 //	POST /v1/pause   pauseRequest   Status
 //	POST /v1/resume                 Status
-//	POST /v1/unlock  32 bytes       Status; the bytes are the key
-//	POST /v1/lock                   Status
 //	POST /v1/reload                 Configured: the settings were read again
 //	POST /v1/notify                 list of Delivery: a test was sent
 //	POST /v1/bucket  bucketRequest  number of restored objects
@@ -84,7 +82,7 @@ func (r *refusal) Error() string { return r.Text }
 func (r *refusal) Unwrap() error { return codes[r.Code] }
 
 // codes are the errors that a client can distinguish.
-var codes = map[string]error{"locked": ErrLocked, "unknown": ErrUnknown, "not-owner": ErrNotOwner}
+var codes = map[string]error{"unknown": ErrUnknown, "not-owner": ErrNotOwner}
 
 // listen opens the control socket. It returns nil if the service has none.
 func (d *Daemon) listen() (net.Listener, error) {
@@ -143,19 +141,6 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 	handle("POST /v1/resume", func(*http.Request) (any, error) {
 		d.Resume()
 		return d.savedStatus()
-	})
-	handle("POST /v1/unlock", func(r *http.Request) (any, error) {
-		var key [32]byte
-		defer clear(key[:])
-		if _, err := io.ReadFull(r.Body, key[:]); err != nil {
-			return nil, errors.New("the body must be the 32 bytes of the key")
-		}
-		err := d.Unlock(r.Context(), key)
-		return d.Status(), err
-	})
-	handle("POST /v1/lock", func(*http.Request) (any, error) {
-		d.Lock()
-		return d.Status(), nil
 	})
 	handle("POST /v1/reload", func(*http.Request) (any, error) { return d.ReloadSettings(), nil })
 	handle("POST /v1/notify", func(r *http.Request) (any, error) { return d.TestNotify(r.Context()), nil })

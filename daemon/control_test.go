@@ -88,17 +88,8 @@ func TestControl(t *testing.T) {
 	if st, err = c.Resume(ctx); err != nil || st.Paused {
 		t.Errorf("got %+v, %v", st, err)
 	}
-	if st, err = c.Lock(ctx); err != nil || !st.Locked {
-		t.Errorf("got %+v, %v", st, err)
-	}
-	if _, err := c.Backup(ctx, BackupRequest{}, nil); !errors.Is(err, ErrLocked) {
-		t.Errorf("got %v, want %v", err, ErrLocked)
-	}
-	if _, err := c.Unlock(ctx, [32]byte{7}); err == nil || !b.key.Locked() || !strings.Contains(err.Error(), "does not open") {
-		t.Errorf("a wrong key: %v", err)
-	}
-	if st, err = c.Unlock(ctx, rightKey); err != nil || st.Locked || st.Version != "1.2.3" || st.PID != os.Getpid() || st.Host != "laptop" {
-		t.Errorf("got %+v, %v", st, err)
+	if st.Version != "1.2.3" || st.PID != os.Getpid() || st.Host != "laptop" {
+		t.Errorf("got %+v", st)
 	}
 	if last, err = c.Backup(ctx, BackupRequest{}, nil); err != nil || len(last) != 2 {
 		t.Errorf("got %+v, %v", last, err)
@@ -248,36 +239,7 @@ func TestPeer(t *testing.T) {
 	}
 }
 
-// TestStrangerGetsNoKey: the client sends the key only to a service of this user or of root.
-func TestStrangerGetsNoKey(t *testing.T) {
-	l, err := net.Listen("unix", filepath.Join(t.TempDir(), "control.sock"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := make(chan string, 2)
-	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		b, _ := io.ReadAll(r.Body)
-		got <- string(b)
-		io.WriteString(w, "{}")
-	})}
-	go s.Serve(l)
-	defer s.Close()
-	c := NewClient(l.Addr().String())
-	key := [32]byte{1, 2, 3}
-	if _, err := c.Unlock(t.Context(), key); err != nil || <-got != string(key[:]) {
-		t.Fatalf("this user's own socket: %v", err)
-	}
-	var uid uint32
-	c.secret = asking(l.Addr().String(), func(u uint32) bool { uid = u; return false })
-	if _, err := c.Unlock(t.Context(), key); !errors.Is(err, ErrStranger) || uid != uint32(os.Geteuid()) || len(got) != 0 {
-		t.Errorf("a stranger's socket: %v (user %d), %d requests arrived", err, uid, len(got))
-	}
-	if trusted(uint32(os.Geteuid())+4242) || !trusted(0) {
-		t.Error("only root and this user must be trusted")
-	}
-}
-
-// TestControlRefusals: an error never contains the request, which may be a key.
+// TestControlRefusals: an error never contains the request.
 func TestControlRefusals(t *testing.T) {
 	_, c, _ := beginReal(t, nil)
 	for _, tt := range []struct {
@@ -289,9 +251,7 @@ func TestControlRefusals(t *testing.T) {
 		{"POST", "pause", `{"until":7}`, 400, "until"},
 		{"POST", "backup", `{`, 400, "reading the request"},
 		{"POST", "backup", `{"folders":["` + strings.Repeat("x", maxBody) + `"]}`, 400, "reading the request"},
-		{"POST", "unlock", "canary", 400, "32 bytes"},
-		{"POST", "unlock", strings.Repeat("canary", 6), 400, "does not open"},
-		{"GET", "unlock", "", 405, ""},
+		{"GET", "pause", "", 405, ""},
 		{"GET", "nothing", "", 404, ""},
 	} {
 		req, err := http.NewRequestWithContext(t.Context(), tt.method, "http://cofferd/v1/"+tt.path, strings.NewReader(tt.body))
@@ -325,7 +285,7 @@ func TestStatusJSON(t *testing.T) {
 	if err := json.NewDecoder(bufio.NewReader(resp.Body)).Decode(&st); err != nil {
 		t.Fatal(err)
 	}
-	for _, k := range []string{"version", "pid", "started", "host", "locked", "paused", "seq", "headline", "folders", "targets", "problems"} {
+	for _, k := range []string{"version", "pid", "started", "host", "paused", "seq", "headline", "folders", "targets", "problems"} {
 		if _, ok := st[k]; !ok {
 			t.Errorf("%s is missing", k)
 		}
@@ -340,13 +300,12 @@ func TestStatusJSON(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
-	b, c, _ := beginReal(t, func(_ bench, c *Config) { c.Metrics = reg })
+	_, c, _ := beginReal(t, func(_ bench, c *Config) { c.Metrics = reg })
 	if _, err := c.Backup(t.Context(), BackupRequest{Folders: []string{"docs"}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.key.Lock()
 	got := gathered(t, reg)
-	if got["backup_runs_total,docs,ok,home"] < 1 || got["backup_last_success_timestamp_seconds,docs,home"] < 1.7e9 || got["locked"] != 1 || got["target_present,home"] != 1 {
+	if got["backup_runs_total,docs,ok,home"] < 1 || got["backup_last_success_timestamp_seconds,docs,home"] < 1.7e9 || got["target_present,home"] != 1 {
 		t.Errorf("got %v", got)
 	}
 }

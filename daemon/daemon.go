@@ -37,8 +37,6 @@ import (
 )
 
 var (
-	// ErrLocked means that the backup key is not in memory.
-	ErrLocked = errors.New("the backups are locked")
 	// ErrUnknown means that no folder or target has the name.
 	ErrUnknown = errors.New("there is no such folder or target")
 	// ErrRunning means that another service uses the same state folder.
@@ -48,15 +46,6 @@ var (
 // Repo is the repository at a target. The daemon runs the commands Before and After of a folder.
 type Repo interface {
 	Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
-}
-
-// Key holds the backup key in memory.
-type Key interface {
-	// Unlock stores the key in memory. It returns an error if the key does not open the backups.
-	Unlock(ctx context.Context, key [32]byte) error
-	// Lock forgets the key.
-	Lock()
-	Locked() bool
 }
 
 // Folder is a directory, a file, or the output of a command. The settings are complete.
@@ -85,11 +74,9 @@ type Config struct {
 	Host     string // name of this machine, for the status
 	Version  string
 
-	// Open opens the repository at a target. The error is ErrLocked while the key is not in memory. If the user can
-	// solve the problem, the error has an [upstream.Hint].
+	// Open opens the repository at a target. If the user can solve a problem, the error has an [upstream.Hint].
 	Open func(ctx context.Context, target string) (Repo, error)
-	Key  Key
-	// Inspect runs whenever a target is connected, even if backups are paused or locked. It returns news for the user,
+	// Inspect runs whenever a target is connected, even if backups are paused. It returns news for the user,
 	// or "". It may be nil.
 	Inspect func(target string) string
 	// Hold returns why backups over the network must wait, such as "on battery", or "".
@@ -215,14 +202,6 @@ func (d *Daemon) Run(ctx context.Context) error {
 // Alive returns an error if the service is stuck and only a restart helps.
 func (d *Daemon) Alive() error { return d.pulse.Check() }
 
-// Ready returns nil if the service can back up.
-func (d *Daemon) Ready() error {
-	if d.c.Key.Locked() {
-		return ErrLocked
-	}
-	return nil
-}
-
 // Busy reports whether a backup runs.
 func (d *Daemon) Busy() bool {
 	return slices.ContainsFunc(d.now.Load().jobs, func(j *job) bool { age, _, _ := j.running(); return age > 0 })
@@ -319,25 +298,6 @@ func find[P any](all []*P, is func(*P) bool) *P {
 	return nil
 }
 
-// Unlock puts the key into memory, and starts the backups and tasks that are due.
-func (d *Daemon) Unlock(ctx context.Context, key [32]byte) error {
-	if err := d.c.Key.Unlock(ctx, key); err != nil {
-		return fmt.Errorf("unlocking: %w", err)
-	}
-	d.log.Info("unlocked")
-	d.events.publish(Event{Kind: Unlocked})
-	d.wakeAll()
-	return nil
-}
-
-// Lock forgets the key and stops the running backups.
-func (d *Daemon) Lock() {
-	d.c.Key.Lock()
-	d.log.Info("locked")
-	d.events.publish(Event{Kind: LockedNow})
-	d.stopAll(ErrLocked)
-}
-
 // Subscribe returns each new event until ctx is done. The channel is never closed. A subscriber that is too slow misses
 // events.
 func (d *Daemon) Subscribe(ctx context.Context) <-chan Event { return d.events.subscribe(ctx) }
@@ -366,9 +326,6 @@ func (d *Daemon) Backup(ctx context.Context, q BackupRequest, fn func(Event)) ([
 	}
 	if err != nil {
 		return nil, err
-	}
-	if d.c.Key.Locked() {
-		return nil, ErrLocked
 	}
 	listening, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -92,41 +92,10 @@ func (r realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOp
 	return r.Repo.Backup(ctx, o)
 }
 
-// fakeKey is a keyring with one right key.
-type fakeKey struct {
-	mu     sync.Mutex
-	locked bool
-}
-
-var rightKey = [32]byte{1, 2, 3}
-
-func (k *fakeKey) Unlock(_ context.Context, key [32]byte) error {
-	if key != rightKey {
-		return errors.New("the key does not open the backups")
-	}
-	k.set(false)
-	return nil
-}
-
-func (k *fakeKey) Lock() { k.set(true) }
-
-func (k *fakeKey) Locked() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.locked
-}
-
-func (k *fakeKey) set(locked bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.locked = locked
-}
-
 // bench is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.
 type bench struct {
 	*Daemon
 	home, usb *fakeRepo
-	key       *fakeKey
 	disks     *fakeDisks
 	told      *told
 	stop      func()
@@ -194,7 +163,7 @@ func testFolder(name string) Folder {
 // alone is a service that nothing else in the process uses.
 func alone(state string) Config {
 	return Config{
-		StateDir: state, Key: &fakeKey{}, Log: zap.NewNop(), Metrics: prometheus.NewRegistry(),
+		StateDir: state, Log: zap.NewNop(), Metrics: prometheus.NewRegistry(),
 		Open: func(context.Context, string) (Repo, error) { return nil, errors.New("not here") },
 		Hold: func() string { return "" }, Problems: func() []Problem { return nil },
 		Notify: func(Notice) {}, Notified: func() []string { return nil }, Endpoint: func() string { return "" }, Started: func() {},
@@ -206,14 +175,11 @@ func alone(state string) Config {
 func begin(t *testing.T, state string, change func(bench, *Config), folders ...Folder) bench {
 	t.Helper()
 	repo := func() *fakeRepo { return &fakeRepo{takes: make(map[string]time.Duration)} }
-	b := bench{home: repo(), usb: repo(), key: &fakeKey{}, disks: &fakeDisks{}, told: &told{}}
+	b := bench{home: repo(), usb: repo(), disks: &fakeDisks{}, told: &told{}}
 	c := alone(state)
 	c.Settings = Settings{Folders: folders, Targets: []Target{{Name: "home", Kind: "folder"}}, Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour)}}
-	c.Key, c.Notify = b.key, b.told.tell
+	c.Notify = b.told.tell
 	c.Open = func(_ context.Context, target string) (Repo, error) {
-		if b.key.Locked() {
-			return nil, ErrLocked
-		}
 		return map[string]Repo{"home": b.home, "usb": b.usb}[target], nil
 	}
 	start := time.Now()
@@ -500,7 +466,7 @@ func TestMissingFolder(t *testing.T) {
 		b := begin(t, state, func(b bench, c *Config) {
 			open := c.Open
 			c.Open = func(ctx context.Context, target string) (Repo, error) {
-				if gone.Load() && !b.key.Locked() {
+				if gone.Load() {
 					return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrAway)
 				}
 				return open(ctx, target)
@@ -535,15 +501,6 @@ func TestMissingFolder(t *testing.T) {
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		if saved := b.at(0).Saved; saved.Before(back) {
 			t.Errorf("saved %v, back since %v", saved, back)
-		}
-		gone.Store(true)
-		time.Sleep(lookPause)
-		for _, when := range []string{"gone", "gone and locked"} { // the service needs the key to see that it is back
-			if b.Status().Targets[0].Here {
-				t.Errorf("%s: the folder is there", when)
-			}
-			b.key.Lock()
-			time.Sleep(time.Minute)
 		}
 	})
 }
@@ -712,32 +669,6 @@ func TestBusy(t *testing.T) {
 		time.Sleep(30 * time.Minute)
 		if n := changes(6); n != 6 {
 			t.Errorf("%d backups of 6 changes after a quiet time", n)
-		}
-	})
-}
-
-// TestLocked: without the key, changes wait. Locking stops a backup, which is no failure.
-func TestLocked(t *testing.T) {
-	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *Config) { b.key.Lock() }, testFolder("docs"))
-		time.Sleep(3 * time.Hour)
-		wantRuns(t, b.home, start)
-		wantHeadline(t, b, "locked", "Backups have been waiting since the restart at "+start.Local().Format("15:04")+".")
-		if _, err := b.Backup(t.Context(), BackupRequest{}, nil); !errors.Is(err, ErrLocked) {
-			t.Errorf("got %v, want %v", err, ErrLocked)
-		}
-		if err := b.Unlock(t.Context(), [32]byte{9}); err == nil || !b.Status().Locked {
-			t.Error("a wrong key was accepted")
-		}
-		b.home.set(func() { b.home.takes["docs"] = time.Hour })
-		if err := b.Unlock(t.Context(), rightKey); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Minute)
-		b.Daemon.Lock()
-		synctest.Wait()
-		if s := b.at(0); s.Failures != 0 || s.State == "running" || s.Reason != "locked" {
-			t.Errorf("got %+v", s)
 		}
 	})
 }

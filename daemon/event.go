@@ -27,8 +27,6 @@ const (
 	Unplugged   Kind = "unplugged"    // Target is not available; Result as for PluggedIn
 	Paused      Kind = "paused"       // backups are paused until Until; zero: until resumed
 	Resumed     Kind = "resumed"      // the pause has ended
-	Unlocked    Kind = "unlocked"     // the key is in memory
-	LockedNow   Kind = "locked"       // the key is no longer in memory
 	Slept       Kind = "slept"        // the machine was suspended for Took
 	Overflow    Kind = "overflow"     // the system lost file events, so the folder is scanned
 	WatchLimit  Kind = "watch-limit"  // a part of the folder is not watched

@@ -11,7 +11,7 @@ import (
 
 // Headline is one sentence about all backups. The command, the page and systemd show the same words.
 type Headline struct {
-	State  string  `json:"state"`            // "ok", "busy", "waiting", "paused", "problem", "locked" or "empty"
+	State  string  `json:"state"`            // "ok", "busy", "waiting", "paused", "problem" or "empty"
 	Text   string  `json:"text"`             // such as "Everything is backed up"
 	Detail string  `json:"detail,omitempty"` // such as "2 minutes ago"
 	Hint   string  `json:"hint,omitempty"`   // what to do
@@ -31,7 +31,7 @@ func (h Headline) String() string {
 // Sign returns the mark in front of the headline: ✓ done, ↻ busy, ○ waiting, ‖ paused,
 // ! needs attention.
 func (h Headline) Sign() string {
-	return map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "locked": "!", "empty": "○"}[h.State]
+	return map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "empty": "○"}[h.State]
 }
 
 // shortTurn is how long a backup runs before the headline mentions it, unless a person asked for the backup.
@@ -41,8 +41,6 @@ func headline(st *Status, now time.Time) Headline {
 	switch {
 	case len(st.Folders) == 0 || len(st.Targets) == 0:
 		return Headline{State: "empty", Text: "Nothing is backed up yet", Hint: "Choose a folder: coffer add PATH"}
-	case st.Locked:
-		return Headline{State: "locked", Text: "Backups have been waiting since the restart " + restart(st.Started, now), Hint: "Open them: coffer recover"}
 	}
 	for _, p := range st.Problems {
 		if !p.Minor {
@@ -201,11 +199,4 @@ func filesWaiting(t *TargetStatus) string {
 		return "1 file is"
 	}
 	return fmt.Sprintf("%d files are", sum)
-}
-
-func restart(t, now time.Time) string {
-	if text, today := strings.CutPrefix(human.When(t, now), "today "); today {
-		return "at " + text
-	}
-	return human.When(t, now)
 }

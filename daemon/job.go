@@ -78,7 +78,7 @@ func (t *turn) halt(why error, limit time.Duration) {
 	}
 	t.why = why
 	close(t.stop)
-	if errors.Is(why, ErrLocked) || errors.Is(why, disk.ErrAway) || t.progress == nil {
+	if errors.Is(why, disk.ErrAway) || t.progress == nil {
 		t.cancel(why)
 		return
 	}
@@ -130,14 +130,12 @@ func (j *job) run(ctx context.Context) {
 
 // due returns the time until the next backup, and the reason for it. If no backup is planned, the reason says why.
 func (j *job) due(now time.Time) (wait time.Duration, reason string) {
-	pause, locked, here, hold := j.d.pauseLeft(), j.d.c.Key.Locked(), j.t.isHere(), j.t.hold()
+	pause, here, hold := j.d.pauseLeft(), j.t.isHere(), j.t.hold()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
 	case len(j.asked) > 0:
 		return 0, "asked" // if it cannot run, the backup fails and says why
-	case locked:
-		return never, "locked"
 	case !here:
 		return never, "away"
 	case hold != "":
@@ -276,7 +274,7 @@ func (j *job) backup(ctx context.Context) {
 	}
 	defer leave()
 	if wait, _ := j.due(time.Now()); wait > 0 {
-		return // paused, locked or unplugged meanwhile
+		return // paused or unplugged meanwhile
 	}
 	run, cancel := context.WithCancelCause(retry.Long(context.WithoutCancel(ctx)))
 	defer cancel(nil)
@@ -370,7 +368,7 @@ func (j *job) end(t *turn, snapshot *backup.Snapshot, report backup.Report, err 
 	log := j.d.log.With(zap.String("folder", e.Folder), zap.String("target", e.Target), zap.Duration("took", e.Took))
 	j.mu.Lock()
 	cause := t.why
-	if cause == nil && (errors.Is(err, ErrLocked) || errors.Is(err, disk.ErrAway)) {
+	if cause == nil && errors.Is(err, disk.ErrAway) {
 		cause = err
 	}
 	j.turn = nil

@@ -67,7 +67,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(name, help string, labels prometheus.Labels, v float64) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
-	gauge("locked", "1 while the backup key is not in memory.", nil, flag(st.Locked))
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
 	gauge("config_last_reload_success", "1 if the settings file had no mistake when it was last read.", nil, flag(st.Settings.Error == ""))
 	problems := map[string]int{"late": 0, "failing": 0} // alerts need these labels before the first problem

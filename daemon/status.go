@@ -18,7 +18,6 @@ type Status struct {
 	Problems    []Problem      `json:"problems"` // the most important first
 	Folders     []FolderStatus `json:"folders"`
 	Targets     []TargetStatus `json:"targets"`
-	Locked      bool           `json:"locked"` // the key is not in memory, so nothing is backed up
 	Paused      bool           `json:"paused"`
 	PausedUntil time.Time      `json:"paused_until,omitzero"` // absent: until resumed
 	Hold        string         `json:"hold,omitempty"`        // why backups over the network wait, such as "on battery"
@@ -87,7 +86,7 @@ type BackupStatus struct {
 	Changed  time.Time        `json:"changed,omitzero"` // the oldest change that is not saved
 	Waiting  int              `json:"waiting"`          // changed files; -1: unknown
 	Next     time.Time        `json:"next,omitzero"`
-	Reason   string           `json:"reason,omitempty"` // why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "locked", "paused", "away", "held"
+	Reason   string           `json:"reason,omitempty"` // why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away", "held"
 	Failures int              `json:"failures"`         // in a row
 	Error    string           `json:"error,omitempty"`
 	Hint     string           `json:"hint,omitempty"`
@@ -106,7 +105,7 @@ func (d *Daemon) Status() Status {
 	now := time.Now()
 	pause := d.pauseLeft()
 	st := Status{
-		Version: d.c.Version, PID: os.Getpid(), Started: d.started, Host: d.c.Host, Locked: d.c.Key.Locked(),
+		Version: d.c.Version, PID: os.Getpid(), Started: d.started, Host: d.c.Host,
 		Paused: pause > 0, Seq: d.events.last(),
 		Folders: []FolderStatus{}, Targets: []TargetStatus{}, Notified: d.c.Notified(), Endpoint: d.c.Endpoint(), Hold: d.c.Hold(),
 	}

@@ -181,9 +181,8 @@ func (t *target) look() {
 		defer close(done)
 		defer t.looking.Unlock()
 		defer func() { t.looked = time.Now() }()
-		if _, err := t.d.c.Open(t.d.ctx, t.c.Name); !errors.Is(err, ErrLocked) { // Open needs the key to look
-			t.found(!errors.Is(err, disk.ErrAway))
-		}
+		_, err := t.d.c.Open(t.d.ctx, t.c.Name)
+		t.found(!errors.Is(err, disk.ErrAway))
 	}()
 	select {
 	case <-done:

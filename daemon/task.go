@@ -157,7 +157,7 @@ func (u *taskScheduler) run(ctx context.Context) {
 
 // next returns the first task that is due.
 func (u *taskScheduler) next() (next Task, due bool) {
-	if u.d.c.Key.Locked() || u.d.pauseLeft() > 0 || !u.t.isHere() || u.t.hold() != "" {
+	if u.d.pauseLeft() > 0 || !u.t.isHere() || u.t.hold() != "" {
 		return next, false
 	}
 	now := u.d.c.clocks().Up
@@ -192,7 +192,7 @@ func (u *taskScheduler) do(ctx context.Context, t Task) {
 		u.t.found(false)
 	}
 	cause := context.Cause(run)
-	if cause == nil && (errors.Is(err, ErrLocked) || errors.Is(err, disk.ErrAway)) {
+	if cause == nil && errors.Is(err, disk.ErrAway) {
 		cause = err
 	}
 	e := u.end(t, round, result, err, cause)

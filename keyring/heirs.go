@@ -2,6 +2,7 @@ package keyring
 
 import (
 	"context"
+	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -71,7 +72,10 @@ func (k *Kit) pair(a, b HeirSheet) (int, cipher.AEAD) {
 	if a.Person() > b.Person() {
 		a, b = b, a
 	}
-	return a.Person() + b.Person() - 3, gcm(k.derive(append(a.secret(), b.secret()...), 32, "pair v1 %d %d", a.Person(), b.Person()))
+	key := k.derive(append(a.secret(), b.secret()...), 32, "pair v1 %d %d", a.Person(), b.Person())
+	block, _ := aes.NewCipher(key) // fails only for a key of another size
+	gcm, _ := cipher.NewGCM(block) // never fails for AES
+	return a.Person() + b.Person() - 3, gcm
 }
 
 func (k *Kit) derive(secret []byte, n int, info string, args ...any) []byte {

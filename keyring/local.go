@@ -202,9 +202,6 @@ func Forget(dir string) error {
 			return err
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(dir, passkeyFolder)); err != nil {
-		return err
-	}
 	if err := durable.SyncDir(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -329,12 +329,6 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	return keys, nil
 }
 
-// Passkeys returns the passkeys that open the newest key. They are stored at the first target.
-func (m *Machine) Passkeys() keyring.Passkeys {
-	p := m.Ring.Profile()
-	return keyring.Passkeys{Dir: m.Settings.StateDir, Profile: p, In: keyring.Repository(m.targets[0].bucket, p.Store)}
-}
-
 // newestFolder returns the folder of the target that belongs to the newest key.
 func (t *Target) newestFolder(ctx context.Context) (upstream.Bucket, error) {
 	id, err := t.identify(ctx, false)

@@ -133,6 +133,9 @@ func run(ctx context.Context, args []string) error {
 	}
 	c, log, reg := s.c, s.log, s.reg
 	ring, err := keyring.Load(c.StateDir)
+	if err == nil {
+		_, err = ring.Key()
+	}
 	if err != nil {
 		return &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
 	}
@@ -159,7 +162,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	d := daemon.New(daemon.Config{
 		Settings: settings(c, c, repo, log), StateDir: c.StateDir, Host: c.Host, Version: coffer.Version(),
-		Open: repo.openToBackUp, Key: repo, Run: machine.RunShell, Hold: supply.Hold, Reload: reload.reload, RestoreBucket: gateway.restoreBucket,
+		Open: repo.openToBackUp, Run: machine.RunShell, Hold: supply.Hold, Reload: reload.reload, RestoreBucket: gateway.restoreBucket,
 		Inspect: repo.checkPrograms,
 		Problems: func() []daemon.Problem {
 			return slices.Concat(repo.problems(), listen.problems(), gateway.problems(), vault.problems())
@@ -171,7 +174,6 @@ func run(ctx context.Context, args []string) error {
 	reload.d, repo.reload = d, func() { d.ReloadSettings() }
 	health := new(telemetry.Health)
 	health.Live("daemon", d.Alive)
-	health.Ready("key", d.Ready)
 	forPeople, forSystemd := d.Subscribe(ctx), d.Subscribe(ctx) // before the first event
 	g.Go(func() error { return running(d.Run(ctx)) })
 	g.Go(func() error { return gateway.run(ctx) })

@@ -476,64 +476,6 @@ func TestHome(t *testing.T) {
 	p.stop()
 }
 
-// TestLocked: without the key, the service runs, and reports that it is locked. It starts to back up when it gets the
-// key, and refuses a wrong one.
-func TestLocked(t *testing.T) {
-	m := newMachine(t)
-	if err := os.Rename(m.path("state", "backup.key"), m.path("away")); err != nil {
-		t.Fatal(err)
-	}
-	m.write("docs/file", "x")
-	p := m.start()
-	s3 := "http://" + p.logged("gateway")["listen"].(string)
-	st := p.until("answer", func(daemon.Status) bool { return true })
-	if !st.Locked {
-		t.Errorf("got %+v", st)
-	}
-	if _, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); !errors.Is(err, daemon.ErrLocked) {
-		t.Errorf("got %v, want %v", err, daemon.ErrLocked)
-	}
-	if _, err := p.Unlock(t.Context(), seal.NewKey().Bytes()); err == nil {
-		t.Error("a wrong key was accepted")
-	}
-	if _, err := p.Unlock(t.Context(), m.key.Bytes()); err != nil {
-		t.Fatal(err)
-	}
-	p.saved(time.Time{})
-	resp, err := http.Get(s3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp.Body.Close()
-	if resp.StatusCode != http.StatusForbidden {
-		t.Errorf("an unsigned request got %s, want 403", resp.Status)
-	}
-	// After locking and unlocking, the metrics of the repository are registered again.
-	if st, err := p.Lock(t.Context()); err != nil || !st.Locked {
-		t.Errorf("got %+v, %v", st, err)
-	}
-	if _, err := p.Unlock(t.Context(), m.key.Bytes()); err != nil {
-		t.Fatal(err)
-	}
-	if last, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); err != nil || last[0].Kind != daemon.Saved {
-		t.Errorf("got %+v, %v", last, err)
-	}
-	// "coffer off" locks the service, which may continue to run. "coffer recover" writes the key and reloads the settings.
-	if _, err := p.Lock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(m.path("away"), m.path("state", "backup.key")); err != nil {
-		t.Fatal(err)
-	}
-	if now, err := p.ReloadSettings(t.Context()); err != nil || now.Error != "" {
-		t.Fatalf("got %+v, %v", now, err)
-	}
-	if last, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); err != nil || last[0].Kind != daemon.Saved {
-		t.Errorf("got %+v, %v", last, err)
-	}
-	p.stop()
-}
-
 // TestMetrics: the metrics have the names that the alerts use.
 func TestMetrics(t *testing.T) {
 	m := newMachine(t)
@@ -553,7 +495,7 @@ func TestMetrics(t *testing.T) {
 	_, text := get("/metrics")
 	for _, want := range []string{
 		`coffer_backup_runs_total{folder="~/docs",result="ok",target="disk"} 1`, `coffer_backup_last_success_timestamp_seconds{folder="~/docs",target="disk"}`,
-		`coffer_backup_uploaded_bytes_total`, `coffer_watch_directories{folder="~/docs"} 1`, `coffer_locked 0`,
+		`coffer_backup_uploaded_bytes_total`, `coffer_watch_directories{folder="~/docs"} 1`,
 		`coffer_build_info{`, `coffer_config_last_reload_success 1`, `coffer_backup_lag_seconds{folder="~/docs",target="disk"} 0`,
 	} {
 		if !strings.Contains(text, want) {
@@ -563,20 +505,11 @@ func TestMetrics(t *testing.T) {
 	if code, text := get("/readyz"); code != 200 {
 		t.Errorf("readyz: %d %s", code, text)
 	}
-	if _, err := p.Lock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if code, _ := get("/readyz"); code != 503 {
-		t.Errorf("readyz while locked: %d", code)
-	}
-	if code, _ := get("/livez"); code != 200 {
-		t.Errorf("livez while locked: %d", code)
-	}
 	p.stop()
 }
 
 // TestAddedTarget: a target that is added while the service runs has metrics, and the metrics of other targets stay.
-// The S3 endpoint still works, and still refuses requests while the key is locked.
+// The S3 endpoint still works.
 func TestAddedTarget(t *testing.T) {
 	m := newMachine(t)
 	m.write("docs/file", "x")
@@ -604,12 +537,6 @@ func TestAddedTarget(t *testing.T) {
 	list := []string{"-sSf", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "anna:" + secretKey, s3}
 	if out, err := m.s3(s3, "curl", list...); err != nil {
 		t.Errorf("the S3 endpoint: %v\n%s", err, out)
-	}
-	if _, err := p.Lock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := m.s3(s3, "curl", list...); err == nil {
-		t.Errorf("the S3 endpoint is open while the key is locked:\n%s", out)
 	}
 	p.stop()
 }

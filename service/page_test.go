@@ -16,11 +16,6 @@ import (
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/testminio"
-	"coffer/internal/testvault"
-	"coffer/keyring"
-	"coffer/ppss"
-	"coffer/upstream/folder"
-	"coffer/vault/client"
 )
 
 // visitor is signed in to the page of a running service.
@@ -207,7 +202,7 @@ func TestSilentTarget(t *testing.T) {
 	p.until("backup", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	v := p.visit("")
 	for path, want := range map[string]string{"/": "silent", "/restore": "~/docs", "/restore?find=cake": "cake.md", "/restore/file?path=~/docs/cake.md": "butter",
-		"/settings": "silent", "/unlock": "Paper key", "/activity": "Activity", "/targets/add": "A disk", "/folders/add": "docs"} {
+		"/settings": "silent", "/activity": "Activity", "/targets/add": "A disk", "/folders/add": "docs"} {
 		began := time.Now()
 		v.get(path, want)
 		if took := time.Since(began); took > 5*time.Second {
@@ -252,32 +247,4 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// TestPassword opens locked backups on the page. The disk contains the card, which names the vault, so the password is
-// enough.
-func TestPassword(t *testing.T) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
-	m := newMachine(t)
-	friends, vault := testvault.New(t, 1), keyring.Vault(m.config.StateDir, m.key)
-	friends.Join(vault, friends.Line(friends.Laptops[0], "Ben"))
-	set, err := vault.Register(t.Context(), "correct-horse-and-a-stapler", false)
-	must(t, err)
-	disk, err := folder.Open(m.path("upstream"))
-	must(t, err)
-	defer disk.Close()
-	profile, err := keyring.ReadProfile(m.config.StateDir)
-	must(t, err)
-	must(t, keyring.SaveCard(t.Context(), keyring.Repository(disk, profile.Store), set.Card))
-	must(t, os.Remove(m.path("state", "backup.key")))
-	m.write("docs/letter", "Dear Anna")
-	p := m.start()
-	p.until("answer", func(st daemonStatus) bool { return st.Locked })
-	v := p.visit("Backups have been waiting")
-	v.get("/unlock", "Your password")
-	v.post("/unlock", "password=incorrect-horse-and-a-stapler", "9 tries left")
-	v.post("/unlock", "password=correct-horse-and-a-stapler", "Your backups are open")
-	p.saved(time.Time{})
-	m.restored("docs")
-	p.stop()
 }

@@ -36,21 +36,6 @@ func newRepository(m *machine.Machine) *repository {
 // machine returns the machine with the current settings.
 func (r *repository) machine() *machine.Machine { return r.now.Load() }
 
-// Unlock implements [daemon.Key].
-func (r *repository) Unlock(_ context.Context, key [32]byte) error {
-	k, err := seal.KeyFromBytes(key[:])
-	if err != nil {
-		return err
-	}
-	return r.machine().Ring.Unlock(k)
-}
-
-// Lock implements [daemon.Key].
-func (r *repository) Lock() { r.machine().Lock() }
-
-// Locked implements [daemon.Key].
-func (r *repository) Locked() bool { return r.machine().Locked() }
-
 // use replaces the settings. All targets open again, because their settings may have changed.
 func (r *repository) use(next *config.User) error {
 	m, err := r.machine().With(next)
@@ -60,7 +45,7 @@ func (r *repository) use(next *config.User) error {
 	return err
 }
 
-// Keys returns the keys of the gateway's target. The gateway must not store them: after Lock, Keys returns an error.
+// Keys returns the keys of the gateway's target.
 func (r *repository) Keys() (*seal.Keys, error) {
 	t, err := r.machine().Gateway()
 	if err != nil {
@@ -124,7 +109,7 @@ func (r *repository) openToBackUp(ctx context.Context, name string) (daemon.Repo
 
 // followKeys reloads the settings if the keys have changed, because a target may need a second entry, or no longer.
 func (r *repository) followKeys() {
-	if now := r.keyState(); !r.Locked() && r.keys.Swap(now) != now {
+	if now := r.keyState(); r.keys.Swap(now) != now {
 		r.reload()
 	}
 }
@@ -201,8 +186,6 @@ func explain(err error, t *machine.Target) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, keyring.ErrLocked):
-		return daemon.ErrLocked
 	case errors.Is(err, upstream.ErrDenied):
 		return upstream.WithHint(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
 	case errors.Is(err, upstream.ErrFull):

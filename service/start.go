@@ -58,13 +58,14 @@ func Start(ctx context.Context, file string, c *config.User) error {
 
 // Stop stops the service for good. Without [AtLogin], it stops only a service of systemd.
 func Stop(ctx context.Context, c *config.User) error {
+	err := daemon.NewClient(c.Control).Stop(ctx) // the user may have started it by hand
 	if AtLogin {
-		return errors.Join(daemon.NewClient(c.Control).Stop(ctx), removeLogin(ctx))
+		return errors.Join(err, removeLogin(ctx))
 	}
 	if !hasSystemd() {
-		return nil
+		return err
 	}
-	return systemctl(ctx, "disable")
+	return errors.Join(err, systemctl(ctx, "disable"))
 }
 
 // Command returns the command that a user types to "start" or "restart" the service.

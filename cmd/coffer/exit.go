@@ -99,7 +99,6 @@ var statuses = []struct {
 	{client.ErrTaken, exitFailed, "To destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up"},
 	{client.ErrNoVote, exitFailed, "coffer friends"},
 	{keyring.ErrLocked, exitLocked, "Open them: coffer recover"},
-	{daemon.ErrLocked, exitLocked, "Open them: coffer recover"},
 	{daemon.ErrUnknown, exitUsage, "coffer status"},
 	{daemon.ErrNotRunning, exitFailed, startService()},
 	{daemon.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},

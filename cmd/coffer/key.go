@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/internal/durable"
-	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 )
@@ -127,8 +125,7 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error
 
 // wayIn is one element in the output of "key list --json".
 type wayIn struct {
-	Kind  string    `json:"kind"` // "paper", "password", "heirs" or "passkey"
-	Name  string    `json:"name,omitempty"`
+	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
 	Since time.Time `json:"since"`
 	Tried time.Time `json:"tried,omitzero"`
 }
@@ -143,21 +140,14 @@ func (a *app) keyList(m *machine.Machine) error {
 		}
 		all = append(all, w)
 	}
-	passkeys, err := m.Passkeys().Here()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, k := range passkeys {
-		all = append(all, wayIn{Kind: "passkey", Name: k.Name, Since: k.Created})
-	}
 	t := a.table()
 	for _, w := range all {
-		name := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family", "passkey": "passkey"}[w.Kind]
+		name := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family"}[w.Kind]
 		tried := ""
 		if !w.Tried.IsZero() {
 			tried = "tried " + w.Tried.Local().Format("2 January 2006")
 		}
-		fmt.Fprintf(t, "%s\tsince %s\t%s\t%s\n", name, w.Since.Local().Format("2 January 2006"), human.Printable(w.Name), tried)
+		fmt.Fprintf(t, "%s\tsince %s\t%s\n", name, w.Since.Local().Format("2 January 2006"), tried)
 	}
 	printFindings(t, m.KeyFindings())
 	return errors.Join(a.answer(all), t.Flush())

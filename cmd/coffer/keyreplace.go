@@ -205,7 +205,8 @@ func (a *app) enterKey(ctx context.Context, m *machine.Machine, f *recoverFlags,
 		return a.applied(ctx, m.Settings)
 	}
 	if locked {
-		return a.continueBackups(ctx, m, key)
+		a.printText("✓ The key is back.")
+		return nil
 	}
 	a.printText("✓ This machine has the new key, too.")
 	a.spreadKey(ctx, m)

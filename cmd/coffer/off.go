@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/machine"
 	"coffer/service"
 )
@@ -49,13 +48,6 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	}
 	if err := service.Stop(ctx, m.Settings); err != nil {
 		return err
-	}
-	_, err := daemon.NewClient(m.Settings.Control).Lock(ctx)
-	if err != nil && !errors.Is(err, daemon.ErrNotRunning) {
-		return fmt.Errorf("taking the key from the service: %w", err)
-	}
-	if err == nil {
-		a.note("! systemd does not run the service, so end it yourself: cofferd")
 	}
 	settings, err := m.Off()
 	if err != nil {

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -469,10 +468,7 @@ func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 	if err != nil {
 		return err
 	}
-	if key, err := m.Ring.Key(); err == nil {
-		if st, err := daemon.NewClient(m.Settings.Control).Status(ctx); err == nil && st.Locked { // an earlier run was interrupted
-			return a.continueBackups(ctx, m, key)
-		}
+	if !m.Locked() {
 		if f.paperKey == "" && f.password.card == "" && f.password.file == "" && !m.Outdated() {
 			return hint(errors.New("this machine is set up, and has its key"), "To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
 		}
@@ -482,21 +478,6 @@ func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	return a.enterKey(ctx, m, f, key)
-}
-
-func (a *app) continueBackups(ctx context.Context, m *machine.Machine, key seal.Key) error {
-	if err := unlockService(ctx, m, key); err != nil {
-		return err
-	}
-	a.printText("✓ The key is back. Backups continue.")
-	return nil
-}
-
-func unlockService(ctx context.Context, m *machine.Machine, key seal.Key) error {
-	if _, err := daemon.NewClient(m.Settings.Control).Unlock(ctx, key.Bytes()); err != nil && !errors.Is(err, daemon.ErrNotRunning) {
-		return fmt.Errorf("giving the key to the service: %w", err)
-	}
-	return nil
 }
 
 // getKey asks for the key that opens the backups at t.

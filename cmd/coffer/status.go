@@ -88,7 +88,7 @@ func (s *status) headline() {
 		return
 	}
 	h := s.Service.Headline
-	s.OK = h.State != "problem" && h.State != "locked"
+	s.OK = h.State != "problem"
 	s.Text = h.Sign() + " " + h.String()
 	if h.Hint != "" {
 		s.Text += "\n  " + h.Hint

@@ -17,13 +17,6 @@ groups:
         annotations:
           summary: "{{ $value }} backups of {{ $labels.folder }} to {{ $labels.target }} on {{ $labels.instance }} failed in a row"
           action: "coffer status --full"
-      - alert: CofferLocked
-        expr: coffer_locked == 1
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: "the backup key is not in memory on {{ $labels.instance }}: nothing is saved"
-          action: "coffer recover, or a passkey on the page"
       - alert: CofferPaused
         expr: coffer_paused == 1
         for: 1d

@@ -7,7 +7,6 @@ tests:
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '0x1200'}
       - {series: 'coffer_backup_failures{folder="docs",target="usb"}', values: '0x1200'}
-      - {series: coffer_locked, values: '0x1200'}
       - {series: coffer_paused, values: '0x1200'}
       - {series: coffer_watch_limit_reached, values: '0x1200'}
       - {series: coffer_config_last_reload_success, values: '1x1200'}
@@ -20,7 +19,6 @@ tests:
     alert_rule_test: &silent
       - {eval_time: 90h, alertname: CofferBackupLate}
       - {eval_time: 90h, alertname: CofferBackupFailing}
-      - {eval_time: 90h, alertname: CofferLocked}
       - {eval_time: 90h, alertname: CofferPaused}
       - {eval_time: 90h, alertname: CofferStorageDamaged}
       - {eval_time: 90h, alertname: CofferWatchLimit}
@@ -35,7 +33,6 @@ tests:
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '1x1200'}
       - {series: 'coffer_backup_failures{folder="docs",target="usb"}', values: '5x1200'}
-      - {series: coffer_locked, values: '1x1200'}
       - {series: coffer_paused, values: '1x1200'}
       - {series: coffer_watch_limit_reached, values: '1x1200'}
       - {series: coffer_config_last_reload_success, values: '0x1200'}
@@ -50,4 +47,4 @@ tests:
         eval_time: 90h
         exp_samples:
           - {labels: '{severity="critical"}', value: 5}
-          - {labels: '{severity="warning"}', value: 7}
+          - {labels: '{severity="warning"}', value: 6}

@@ -288,10 +288,10 @@ func TestRehearseSingleFile(t *testing.T) {
 
 func TestOpenFails(t *testing.T) {
 	h := newHome(t)
-	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return nil, daemon.ErrLocked }
+	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return nil, daemon.ErrUnknown }
 	for _, task := range Tasks(h.c) {
-		if _, err := task.Run(t.Context(), "usb", 0); !errors.Is(err, daemon.ErrLocked) {
-			t.Errorf("%s: got %v, want %v", task.Name, err, daemon.ErrLocked)
+		if _, err := task.Run(t.Context(), "usb", 0); !errors.Is(err, daemon.ErrUnknown) {
+			t.Errorf("%s: got %v, want %v", task.Name, err, daemon.ErrUnknown)
 		}
 	}
 }

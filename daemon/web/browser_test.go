@@ -15,7 +15,7 @@ import (
 var views = map[string]string{
 	"restore": "/restore", "restore-folder": "/restore?path=~/Recipes", "restore-found": "/restore?find=cake", "restore-nothing": "/restore?find=zzz",
 	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/dot.gif", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
-	"folders": "/folders/add", "skip": "/folders/skip?folder=~", "target": "/targets/add", "target-edit": "/targets/edit?target=Backup", "unlock": "/unlock",
+	"folders": "/folders/add", "skip": "/folders/skip?folder=~", "target": "/targets/add", "target-edit": "/targets/edit?target=Backup",
 }
 
 func (b *tab) signIn(s *site) {
@@ -85,7 +85,7 @@ func TestBrowser(t *testing.T) {
 			b.fits(l, name)
 		}
 	}
-	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "locked", "empty", "ok"} {
+	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "empty", "ok"} {
 		s.service.set(state)
 		show("/", "overview-"+state)
 	}

@@ -122,8 +122,7 @@ func describeTarget(t daemon.TargetStatus, now time.Time) targetRow {
 var messages = map[string]string{
 	"saved": "Your settings are saved.", "folder": "The folder is backed up from now on.", "stopped": "The folder is no longer backed up. Its backups stay.",
 	"target": "The first backup to the new target starts now.", "removed": "The target is no longer used. Its backups stay.",
-	"ejected": "You can unplug the disk.", "told": "A test message was sent.", "undone": "The restore is undone.", "open": "Your backups are open.",
-	"passkey": "The passkey opens your backups from now on.", "forgotten": "The passkey no longer opens your backups.",
+	"ejected": "You can unplug the disk.", "told": "A test message was sent.", "undone": "The restore is undone.",
 }
 
 func doneText(r *http.Request) string { return messages[r.FormValue("done")] }

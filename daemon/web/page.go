@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"embed"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"html/template"
@@ -22,7 +21,6 @@ import (
 	"coffer/daemon"
 	"coffer/internal/disk"
 	"coffer/internal/human"
-	"coffer/keyring"
 	"coffer/machine"
 	"coffer/upstream"
 )
@@ -52,7 +50,7 @@ var templates = loadTemplates()
 func loadTemplates() map[string]*template.Template {
 	funcs := template.FuncMap{
 		"hint": splitHint, "icon": icon, "nav": func() []view { return navigation }, "link": link,
-		"size": human.Size, "show": human.Printable, "count": human.Count[int], "base64": base64.RawURLEncoding.EncodeToString,
+		"size": human.Size, "show": human.Printable, "count": human.Count[int],
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
 		"iso":  func(t time.Time) string { return t.Format(time.RFC3339Nano) },
@@ -128,8 +126,6 @@ func (w *Web) explain(err error) *problem {
 	switch {
 	case errors.As(err, &known):
 		return known
-	case errors.Is(err, daemon.ErrLocked), errors.Is(err, keyring.ErrLocked):
-		return &problem{http.StatusLocked, "Your backups have been locked since the last restart.", "Open them below."}
 	case errors.Is(err, disk.ErrAway):
 		return &problem{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
 	case upstream.Hint(err) != "":
@@ -153,10 +149,6 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	}
 	p := w.explain(err)
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
-	if p.status == http.StatusLocked {
-		w.renderUnlock(rw, r, http.StatusLocked, p.text)
-		return
-	}
 	w.render(rw, p.status, "problem", page{Title: "Problem", View: "problem", Live: p.status == http.StatusServiceUnavailable, Body: map[string]string{"Text": p.text, "Hint": p.hint}})
 }
 

@@ -55,7 +55,7 @@ func (w *Web) settings(rw http.ResponseWriter, r *http.Request) error {
 	}
 	w.render(rw, http.StatusOK, "settings", page{Title: "Settings", View: "/settings", Done: doneText(r), Body: map[string]any{
 		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "When": when, "Metered": !*u.Power.Metered, "Rules": rules,
-		"Methods": m.Ring.Profile().Ways(), "Passkeys": w.listPasskeys(r.Context()), "Here": passkeysWork(r), "NewSalt": newSalt(),
+		"Methods": m.Ring.Profile().Ways(),
 	}})
 	return nil
 }

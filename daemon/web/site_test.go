@@ -114,18 +114,14 @@ func (s *site) write(name, text string) {
 	}
 }
 
-// state returns everything that a form can change: the requests to the service, the settings and the passkeys.
+// state returns everything that a form can change: the requests to the service, and the settings.
 func (s *site) state() string {
 	s.t.Helper()
 	settings, err := os.ReadFile(s.machine.Load().File)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	text := strings.Join(s.asked, "\n") + "\n" + string(settings)
-	for _, p := range s.listPasskeys(s.t.Context()) {
-		text += p.Name + "\n"
-	}
-	return text
+	return strings.Join(s.asked, "\n") + "\n" + string(settings)
 }
 
 // backUp saves the home folder, as if it were another time.
@@ -254,8 +250,6 @@ func state(name string, now time.Time) daemon.Status {
 		disk.Free = 2e6
 		st.Problems = []daemon.Problem{{ID: "failing:Backup", Target: "Backup", Text: `"Backup" is full.`, Cause: "full"}}
 		st.Headline = daemon.Headline{State: "problem", Text: `"Backup" is full`, Target: "Backup", Cause: "full"}
-	case "locked":
-		st.Headline = daemon.Headline{State: "locked", Text: "Backups have been waiting since the restart at 18:40"}
 	case "empty":
 		st.Folders, st.Targets = nil, st.Targets[:1]
 		disk.Backups, disk.Saved, disk.SafeToRemove = nil, time.Time{}, false
@@ -314,15 +308,6 @@ func (s *service) Eject(_ context.Context, name string) error { s.note("eject " 
 func (s *service) Note(e daemon.Event) { s.note(e.Result) }
 
 func (s *service) TestNotify(context.Context) []daemon.Delivery { s.note("test"); return nil }
-
-func (s *service) Unlock(_ context.Context, key [32]byte) error {
-	s.note("unlocked")
-	k, err := seal.KeyFromBytes(key[:])
-	if err != nil {
-		return err
-	}
-	return s.machine.Load().Ring.Unlock(k)
-}
 
 func (s *service) ReloadSettings() daemon.Configured {
 	m := s.machine.Load()

@@ -1,5 +1,5 @@
 // Package web is the page of the service. It listens on loopback only, for one user. A small script signs in with the
-// link of "coffer web", talks to passkeys, and keeps an open view up to date. Everything else works without JavaScript.
+// link of "coffer web", and keeps an open view up to date. Everything else works without JavaScript.
 //
 // Other users of the machine and every web site that the user visits can send requests
 // to the port. These checks keep them out:
@@ -40,7 +40,6 @@ type Service interface {
 	Note(daemon.Event) // adds an event, such as a restore
 	ReloadSettings() daemon.Configured
 	TestNotify(ctx context.Context) []daemon.Delivery
-	Unlock(ctx context.Context, key [32]byte) error
 }
 
 // Config describes a page.
@@ -60,7 +59,6 @@ type Web struct {
 	port    string
 	handler http.Handler
 	access  *access
-	tries   machine.Tries
 }
 
 // hostNames are the host names of the page. Login links use coffer.localhost, because browsers also send the cookie to
@@ -118,10 +116,6 @@ func (w *Web) routes() http.Handler {
 	handle("GET /restore/image", w.image)
 	handle("POST /restore", w.putBack)
 	handle("POST /restore/undo", w.undo)
-	handle("POST /unlock", w.unlock)
-	handle("POST /passkeys", w.addPasskey)
-	handle("POST /passkeys/remove", w.removePasskey)
-	inner.HandleFunc("GET /unlock", func(rw http.ResponseWriter, r *http.Request) { w.renderUnlock(rw, r, http.StatusOK, "") })
 	inner.HandleFunc("GET /events", w.events)
 	inner.HandleFunc("POST /logout", w.logout)
 	inner.HandleFunc("/", func(rw http.ResponseWriter, r *http.Request) {

@@ -93,8 +93,7 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 
 	link := m.must("coffer", "web", "--print")
 	_, login, _ := strings.Cut(strings.TrimSpace(link), "#")
-	passkey := []byte("canary: 32 bytes of a passkey ..")
-	visit(t, link, name, passkey)
+	visit(t, link, name)
 	m.say("coffer", "password", "--try", "--password-file", m.path("wrong"))
 	m.say("coffer", "password", "--try", "--password-file", m.path("password"))
 	m.say("coffer", "status", "--full")
@@ -163,7 +162,6 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		{what: "the gateway's secret", needles: written([]byte(secret)), files: []string{"/secrets/gateway-" + access}},
 		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/0/pin"}},
 		{what: "the page's login token", needles: []string{login}},
-		{what: "a passkey's secret", needles: written(passkey)},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},
 		{what: "a name", needles: written([]byte(name))[:3], names: true},
 	}

@@ -2,7 +2,7 @@ package e2e
 
 import "testing"
 
-// Without systemd, the service goes on after "coffer off". A later "recover" continues with it.
+// Without systemd, "coffer off" ends the service, too. A later "recover" continues the backups.
 func TestOffAndOn(t *testing.T) {
 	m := newMachine(t)
 	m.setUp(m.path("up"), "")
@@ -10,6 +10,9 @@ func TestOffAndOn(t *testing.T) {
 	answers(t, m)
 	m.must("coffer", "backup")
 	m.must("coffer", "off", "--yes")
+	if _, _, code := m.run("coffer", "web", "--print"); code == 0 {
+		t.Error("the service still runs, with the key in its memory")
+	}
 	m.must("coffer", "recover", "--yes", "--target", m.path("up"), "--paper-key", m.path("key"))
 	m.must("coffer", "backup")
 }

@@ -2,20 +2,21 @@ package e2e
 
 import (
 	"context"
-	"encoding/base64"
 	"io"
 	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chromedp/chromedp"
 )
 
-// visit opens the views of the page with a link of "coffer web", and adds a passkey with the
-// given secret.
-func visit(t *testing.T, link, name string, passkey []byte) {
+// visit opens the views of the page with a link of "coffer web".
+func visit(t *testing.T, link, name string) {
 	t.Helper()
 	u, err := url.Parse(strings.TrimSpace(link))
 	if err != nil {
@@ -57,9 +58,36 @@ func visit(t *testing.T, link, name string, passkey []byte) {
 			}
 		}
 	}
-	salt := base64.RawURLEncoding.EncodeToString(make([]byte, 32))
 	ask("/login", url.Values{"token": {u.Fragment}}, "Everything is backed up")
-	ask("/passkeys", url.Values{"name": {"blue key"}, "credential": {"AAEC"}, "salt": {salt}, "secret": {base64.RawURLEncoding.EncodeToString(passkey)}})
-	ask("/settings", nil, "Paper key", "Password", "blue key")
+	ask("/settings", nil, "Paper key", "Password")
 	ask("/restore?find="+name, nil, name+".txt")
+}
+
+// answers waits until the daemon of a machine answers.
+func answers(t *testing.T, m *machine) {
+	t.Helper()
+	eventually(t, "the page of the daemon", 30*time.Second, func() bool {
+		_, _, code := m.run("coffer", "web", "--print")
+		return code == 0
+	})
+}
+
+// browse starts a Chromium.
+func browse(t *testing.T) context.Context {
+	t.Helper()
+	opts := []chromedp.ExecAllocatorOption{chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck,
+		chromedp.UserDataDir(filepath.Join(t.TempDir(), "browser"))}
+	for _, name := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-dev-shm-usage"} {
+		opts = append(opts, chromedp.Flag(name, true))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, opts...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
+		t.Fatal(err)
+	}
+	return ctx
 }

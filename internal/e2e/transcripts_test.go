@@ -153,12 +153,6 @@ Where to?`)
 	if err := os.Remove(anna.path(".local/state/coffer/backup.key")); err != nil {
 		t.Fatal(err)
 	}
-	anna.start("cofferd")
-	anna.shows(1, `! Backups have been waiting since the restart at ….
-  Open them: coffer recover
-…
-…
-…`, "status")
 	paper, err := os.ReadFile(key)
 	if err != nil {
 		t.Fatal(err)
@@ -169,6 +163,6 @@ Where to?`)
 		s.Sees(question)
 		s.Types(lines[i])
 	}
-	s.Sees("✓ The key is back. Backups continue.")
+	s.Sees("✓ The key is back.")
 	s.Ends(0)
 }
