@@ -63,7 +63,7 @@ func FindKits(ctx context.Context, targets ...config.Target) (kits keyring.Kits)
 // SetHeirs makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
 // Targets that do not answer follow with their next backup.
 func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.Method) error {
-	if err := config.SetHeirs(m.File, heirs); err != nil {
+	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
 		return err
 	}
 	m.Settings.Heirs = heirs

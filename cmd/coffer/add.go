@@ -246,16 +246,14 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, again bo
 			return useless
 		}
 	}
-	for i, f := range folders {
-		err := config.ChangeExclude(a.configFile, f.Name, func(now []string) ([]string, error) {
-			now = slices.DeleteFunc(now, func(p string) bool { return slices.Contains(patterns, p) })
-			return append(now, add[i]...), nil
-		})
-		if err != nil {
-			return err
+	return config.Edit(a.configFile, func(u *config.User) {
+		for i, f := range u.Folders {
+			if n := slices.IndexFunc(folders, func(o config.Folder) bool { return o.Name == f.Name }); n >= 0 {
+				kept := slices.DeleteFunc(f.Exclude, func(p string) bool { return slices.Contains(patterns, p) })
+				u.Folders[i].Exclude = append(kept, add[n]...)
+			}
 		}
-	}
-	return nil
+	})
 }
 
 // checkPattern returns an error if a new pattern would have no effect in a folder.

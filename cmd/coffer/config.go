@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +11,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 
 	"coffer/daemon"
@@ -36,36 +36,36 @@ func (a *app) configCommand() *cobra.Command {
 	return cmd
 }
 
-// watchSettings returns a function that names the settings file, if the file has changed since the call and is not the
-// usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
+// watchSettings returns a function that says how the settings file has changed since the call. It names the file unless
+// it is the usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
 func (a *app) watchSettings() func() {
-	if absolute(a.configFile) == config.UsualFile() {
-		return func() {}
+	file := absolute(a.configFile)
+	changed := func(file string) func() bool {
+		before, _ := os.ReadFile(file) // a missing file counts as empty
+		return func() bool { after, _ := os.ReadFile(file); return !bytes.Equal(before, after) }
 	}
-	before, _ := os.ReadFile(a.configFile) // a missing file counts as empty
+	settings, comments := changed(file), changed(config.CommentsFile(file))
 	return func() {
-		if after, _ := os.ReadFile(a.configFile); !bytes.Equal(before, after) {
-			a.note("  Changed %s.", config.FolderName(absolute(a.configFile)))
+		if comments() {
+			a.note("! coffer has rewritten the settings. Your comments are now in %s.", shellPath(config.CommentsFile(file)))
+		} else if file != config.UsualFile() && settings() {
+			a.note("  Changed %s.", config.FolderName(file))
 		}
 	}
 }
 
 func (a *app) configShow() error {
-	all, err := config.Settings(a.configFile)
+	u, err := config.LoadUser(a.configFile)
 	if err != nil {
 		return a.explainSettings(err)
 	}
-	t := a.table()
-	for _, s := range all {
-		var v strings.Builder
-		e := json.NewEncoder(&v)
-		e.SetEscapeHTML(false)
-		if err := e.Encode(s.Value); err != nil {
-			return err
-		}
-		fmt.Fprintf(t, "%s = %s\t# %s\n", s.Field, strings.TrimSpace(v.String()), s.Origin)
+	text, err := u.Encode()
+	if err != nil {
+		return err
 	}
-	return errors.Join(a.answer(all), t.Flush())
+	a.printText("# %s, with defaults\n%s", a.configFile, strings.TrimSpace(text))
+	var all map[string]any
+	return errors.Join(toml.Unmarshal([]byte(text), &all), a.answer(all))
 }
 
 // configEdit opens an editor, and tells the service if the result is valid.

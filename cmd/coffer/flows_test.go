@@ -132,6 +132,17 @@ func TestUnusualSettings(t *testing.T) {
 	}
 }
 
+// A command that removes the comments from the settings says where they are now.
+func TestCommentsInSettings(t *testing.T) {
+	p := ready(t)
+	testuser.Shell(t, p.home, "echo '# mine' >>.config/coffer/coffer.toml")
+	for _, want := range []bool{true, false} {
+		if got := p.run(exitOK, "skip", "*.iso"); strings.Contains(got, "now in ~/.config/coffer/coffer.toml.comments.") != want {
+			t.Error(got)
+		}
+	}
+}
+
 // A target on the disk of the files is allowed, with a warning. A symlink does not hide it, and another disk gets none.
 func TestSameDisk(t *testing.T) {
 	p, other := newPerson(t), testuser.PlugIn(t, "Backup")
@@ -1122,7 +1133,7 @@ func TestConfigShowsCommands(t *testing.T) {
 	p := ready(t)
 	p.write("wiki/page", "")
 	p.run(exitOK, "add", p.path("wiki"), "--before", "date > now && sync")
-	if got := p.run(exitOK, "config"); !strings.Contains(got, `before = "date > now && sync"`) {
+	if got := p.run(exitOK, "config"); !strings.Contains(got, `before = 'date > now && sync'`) {
 		t.Error(got)
 	}
 }

@@ -52,7 +52,7 @@ func (p *person) says(want string, status int, args ...string) {
 // open opens the machine of p in this process.
 func (p *person) open() *machine.Machine {
 	p.t.Helper()
-	for _, name := range []string{"XDG_STATE_HOME", "XDG_CACHE_HOME", "STATE_DIRECTORY", "CACHE_DIRECTORY"} {
+	for _, name := range []string{"XDG_STATE_HOME", "XDG_CACHE_HOME"} {
 		p.t.Setenv(name, "")
 	}
 	p.t.Setenv("HOME", p.home)

@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "recreate docs/json")
 
 // answers are what the commands print with --json.
 var answers = map[string]any{
-	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": []config.Setting{}, "config test": configTested{}, "find": []machine.Found{},
+	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": map[string]any{}, "config test": configTested{}, "find": []machine.Found{},
 	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []machine.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends invite": invited{},
 	"mount": mounted{}, "off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []machine.Restored{},

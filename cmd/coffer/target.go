@@ -158,7 +158,7 @@ func (a *app) targetEdit(ctx context.Context, m *machine.Machine, name string) e
 	if err := a.testKeys(ctx, &edited, access, secret); err != nil {
 		return err
 	}
-	if err := config.SetTarget(a.configFile, t.Name, edited); err != nil {
+	if err := config.SetAccessKey(a.configFile, edited); err != nil {
 		return err
 	}
 	return errors.Join(a.applied(ctx, m.Settings), a.answer(targetOf(t)))

@@ -120,7 +120,8 @@ func describeTarget(t daemon.TargetStatus, now time.Time) targetRow {
 
 // messages are the texts above a view after a redirect. The address contains the key of the text.
 var messages = map[string]string{
-	"saved": "Your settings are saved.", "folder": "The folder is backed up from now on.", "stopped": "The folder is no longer backed up. Its backups stay.",
+	"comments": "Your settings are saved. The version with your comments is now in a file next to them that ends with .comments.",
+	"saved":    "Your settings are saved.", "folder": "The folder is backed up from now on.", "stopped": "The folder is no longer backed up. Its backups stay.",
 	"target": "The first backup to the new target starts now.", "removed": "The target is no longer used. Its backups stay.",
 	"ejected": "You can unplug the disk.", "told": "A test message was sent.", "undone": "The restore is undone.",
 }

@@ -30,6 +30,9 @@ const (
 func (w *Web) edit(rw http.ResponseWriter, r *http.Request, view, message string, fn func(context.Context, *machine.Machine) error) error {
 	ctx, cancel := context.WithTimeout(r.Context(), editTimeout)
 	defer cancel()
+	if text, _ := os.ReadFile(w.c.Machine().File); config.HasComments(string(text)) {
+		message = "comments"
+	}
 	if err := fn(ctx, w.c.Machine()); err != nil {
 		return err
 	}
@@ -75,12 +78,21 @@ func (w *Web) renderForm(rw http.ResponseWriter, name, title string, failed erro
 }
 
 func (w *Web) changeSettings(rw http.ResponseWriter, r *http.Request) error {
-	value := r.PostFormValue("value")
-	if value == "at" {
-		value = r.PostFormValue("time")
-	}
+	name, value := r.PostFormValue("name"), r.PostFormValue("value")
+	rule := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
 	return w.edit(rw, r, "/settings", "saved", func(_ context.Context, m *machine.Machine) error {
-		return config.Set(m.File, r.PostFormValue("name"), value)
+		return config.Edit(m.File, func(u *config.User) {
+			switch {
+			case name == "when" && value == "at":
+				u.Schedule = []string{r.PostFormValue("time")}
+			case name == "when":
+				u.Schedule = nil
+			case name == "metered":
+				u.Power.Metered = new(value != "yes")
+			case name == "keep" && rule >= 0: // otherwise, the user has chosen the rule in the file
+				u.Keep = config.KeepRules[rule].Keep
+			}
+		})
 	})
 }
 
@@ -210,7 +222,11 @@ func (w *Web) skip(rw http.ResponseWriter, r *http.Request) error {
 				return &problem{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), use}
 			}
 		}
-		return config.ChangeExclude(m.File, folder, func([]string) ([]string, error) { return patterns, nil })
+		return config.Edit(m.File, func(u *config.User) {
+			if i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == folder }); i >= 0 {
+				u.Folders[i].Exclude = patterns
+			}
+		})
 	})
 	if err != nil {
 		return w.showSkip(rw, folder, lines, err)
@@ -280,7 +296,7 @@ func (w *Web) editTarget(rw http.ResponseWriter, r *http.Request) error {
 		if err := machine.UseAccessKeys(ctx, m.File, &c, typed(r, "access"), typed(r, "secret")); err != nil {
 			return err
 		}
-		return config.SetTarget(m.File, t.Name, c)
+		return config.SetAccessKey(m.File, c)
 	})
 	if err != nil {
 		return w.showTarget(rw, r, err)

@@ -150,7 +150,7 @@ func TestForms(t *testing.T) {
 	c := s.client(t)
 	for _, f := range []struct{ path, form, want string }{ // the new state contains want; after "!", it must not
 		{"/backup", "", "backup"}, {"/pause", "for=1h", "pause 1h0m0s"}, {"/resume", "", "resume"}, {"/eject", "target=Backup", "eject Backup"},
-		{"/settings", "name=when&value=at&time=12:30", `"12:30"`}, {"/settings", "name=when&value=change&time=12:30", `!"12:30"`}, {"/notify", "", "test"},
+		{"/settings", "name=when&value=at&time=12:30", `'12:30'`}, {"/settings", "name=when&value=change&time=12:30", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
 		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
 		{"/targets/add", "folder=" + s.dir + "/second", "'second'"}, {"/targets/remove", "target=second", "!'second'"},

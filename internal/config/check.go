@@ -59,7 +59,7 @@ func (d *document) address(field, v string) {
 		d.fail(field, "%q is not host:port", v)
 		return
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n > 65535 {
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		d.fail(field, "%q: the port must be a number up to 65535", v)
 	}
 }

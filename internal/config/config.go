@@ -1,4 +1,4 @@
-// Package config reads the settings file coffer.toml for coffer and cofferd.
+// Package config reads and writes the settings file coffer.toml. configs/coffer.toml explains each setting.
 //
 // An unknown key or a wrong value is an [*Error], which names the file, line, column and field.
 // The file contains no secrets, only the names of files that contain them.
@@ -8,21 +8,18 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// maxFileSize is the maximum size of a settings file in bytes.
-const maxFileSize = 1 << 20
-
-// Error describes a mistake in a file.
+// Error describes a mistake in the settings.
 type Error struct {
 	File   string // as the caller named it
 	Line   int    // from 1; 0 if the mistake is not in a line, for example a missing key
@@ -33,83 +30,101 @@ type Error struct {
 
 // Error returns "file:line:column: field: message", without unknown parts.
 func (e *Error) Error() string {
-	var b strings.Builder
-	b.WriteString(e.File)
+	place := e.File
 	if e.Line > 0 {
-		fmt.Fprintf(&b, ":%d:%d", e.Line, e.Column)
+		place += fmt.Sprintf(":%d:%d", e.Line, e.Column)
 	}
-	b.WriteString(": ")
 	if e.Field != "" {
-		b.WriteString(e.Field + ": ")
+		place += ": " + e.Field
 	}
-	b.WriteString(e.Err.Error())
-	return b.String()
+	return place + ": " + e.Err.Error()
 }
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// document is a settings file while it is read and checked.
-type document struct {
-	file      string               // for errors
-	dir       string               // relative paths start in this folder
-	positions map[string]textPlace // by field, in the notation of [Error.Field]
-	err       error                // the first mistake in the file
-}
-
-func read(file string) ([]byte, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, fmt.Errorf("reading configuration: %w", err)
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if err != nil {
-		return nil, fmt.Errorf("reading configuration: %w", err)
-	}
-	if len(data) > maxFileSize {
-		return nil, &Error{File: file, Err: fmt.Errorf("larger than %d bytes", maxFileSize)}
-	}
-	return bytes.TrimPrefix(data, []byte(byteOrderMark)), nil
-}
-
 // byteOrderMark begins the files of some editors on Windows, which do not show it.
 const byteOrderMark = "\ufeff"
 
-// decodeText decodes the text of a file into v.
-func decodeText(file string, data []byte, v any) (*document, error) {
-	abs, err := filepath.Abs(file)
-	if err != nil {
-		return nil, fmt.Errorf("reading configuration: %w", err)
-	}
-	d := &document{file: file, dir: filepath.Dir(abs)}
-	dec := toml.NewDecoder(bytes.NewReader(data)).DisallowUnknownFields()
-	if err := dec.Decode(v); err != nil {
-		return nil, d.decodeError(err)
-	}
-	if _, d.positions, err = parse(string(data)); err != nil {
-		return nil, &Error{File: file, Err: err}
-	}
-	return d, nil
+// document is a settings file while it is checked.
+type document struct {
+	file string // for errors
+	text string // "" if the settings do not come from the file
+	dir  string // relative paths start in this folder
+	err  error  // the first mistake
 }
 
-// decodeError converts the first error of the TOML decoder to an [*Error].
-func (d *document) decodeError(err error) error {
-	var missing *toml.StrictMissingError
-	if errors.As(err, &missing) && len(missing.Errors) > 0 {
-		first := &missing.Errors[0]
-		line, column := first.Position()
-		return &Error{d.file, line, column, strings.Join(first.Key(), "."), errors.New("unknown key")}
+func read(file string) (*document, error) {
+	text, err := os.ReadFile(file)
+	dir, absErr := filepath.Abs(filepath.Dir(file))
+	if err = errors.Join(err, absErr); err != nil {
+		return new(document), fmt.Errorf("reading configuration: %w", err)
 	}
-	var de *toml.DecodeError
-	if errors.As(err, &de) {
-		line, column := de.Position()
-		what, key := strings.TrimPrefix(de.Error(), "toml: "), strings.Join(de.Key(), ".")
-		if _, kind, ok := strings.Cut(what, " of type "); ok {
-			what = "this must be " + wanted(kind, key)
-		}
-		return &Error{d.file, line, column, key, errors.New(what)}
+	return &document{file: file, text: strings.TrimPrefix(string(text), byteOrderMark), dir: dir}, nil
+}
+
+// LoadUser reads a settings file, sets the defaults and checks all values.
+func LoadUser(file string) (*User, error) {
+	d, err := read(file)
+	if err != nil {
+		return nil, err
 	}
-	return &Error{File: d.file, Err: err}
+	u, err := d.decode()
+	if err != nil {
+		return nil, err
+	}
+	return d.complete(*u)
+}
+
+// ParseUser parses the text of a settings file from a backup, without defaults and checks.
+func ParseUser(text string) (*User, error) {
+	return (&document{file: "saved settings", text: strings.TrimPrefix(text, byteOrderMark)}).decode()
+}
+
+// Completed returns a copy of u with all defaults, and checks all values. Relative paths start at dir.
+func (u *User) Completed(dir string) (*User, error) {
+	return (&document{file: "configuration", dir: dir}).complete(*u)
+}
+
+// header finds the beginning of each table.
+var header = regexp.MustCompile(`(?m)^[ \t]*\[`)
+
+// LoadNotify reads only [notify] and host from a settings file. It skips tables with a mistake, and returns no error:
+// if the service does not start because of a mistake in the file, people must be told nevertheless.
+func LoadNotify(file string) *User {
+	var told struct {
+		Host   string `toml:"host"`
+		Notify Notify `toml:"notify"`
+	}
+	d, _ := read(file) // if the file cannot be read, use the defaults
+	begin := 0
+	for _, next := range append(header.FindAllStringIndex(d.text, -1), []int{len(d.text)}) {
+		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &told)
+		begin = next[0]
+	}
+	u := &User{Host: told.Host, Notify: told.Notify}
+	u.complete(d) // ignore mistakes here; sending the message will report them
+	return u
+}
+
+// decode returns the settings that the text contains, without defaults.
+func (d *document) decode() (*User, error) {
+	u := new(User)
+	err := toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(u)
+	if err == nil {
+		return u, nil
+	}
+	first, ok := errors.AsType[*toml.DecodeError](err)
+	if !ok {
+		return nil, &Error{File: d.file, Err: err}
+	}
+	what, key := strings.TrimPrefix(first.Error(), "toml: "), strings.Join(first.Key(), ".")
+	if _, unknown := errors.AsType[*toml.StrictMissingError](err); unknown {
+		what = "unknown key"
+	} else if _, kind, ok := strings.Cut(what, " of type "); ok {
+		what = "this must be " + wanted(kind, key)
+	}
+	line, column := first.Position()
+	return nil, &Error{d.file, line, column, key, errors.New(what)}
 }
 
 // wanted says how to write a value of a Go type in TOML.
@@ -117,7 +132,7 @@ func wanted(kind, key string) string {
 	switch kind = strings.TrimPrefix(kind, "*"); {
 	case kind == "bool":
 		return "true or false"
-	case strings.HasPrefix(kind, "int") || strings.HasPrefix(kind, "uint") || strings.HasPrefix(kind, "float"):
+	case kind == "int":
 		return "a number, without quotes"
 	case strings.HasPrefix(kind, "[]config."):
 		return "a section of its own: [[" + key + "]]"
@@ -129,16 +144,51 @@ func wanted(kind, key string) string {
 	return "text in quotes"
 }
 
-// fail records an error, unless there is one already.
-func (d *document) fail(field, format string, args ...any) {
-	if d.err != nil {
-		return
+// complete returns u with all defaults, or the first mistake.
+func (d *document) complete(u User) (*User, error) {
+	if u.complete(d); d.err != nil {
+		return nil, d.err
 	}
-	p := d.positions[field]
-	if p.line == 0 { // for a missing key, use the line of its table
-		if i := strings.LastIndexByte(field, '.'); i > 0 {
-			p = d.positions[field[:i]]
+	return &u, nil
+}
+
+// fail records a mistake, unless there is one already.
+func (d *document) fail(field, format string, args ...any) {
+	if d.err == nil {
+		at := locate(d.text, field)
+		d.err = &Error{d.file, at.Line, at.Column, field, fmt.Errorf(format, args...)}
+	}
+}
+
+// locate finds a field such as "folder[1].path" in a text, because the decoder returns no positions. If the field has
+// no line of its own, locate finds the table that contains it.
+func locate(text, field string) (at unstable.Position) {
+	var p unstable.Parser
+	p.Reset([]byte(text))
+	counts := make(map[string]int) // number of tables in each array so far
+	table := ""
+	for p.NextExpression() {
+		e, name := p.Expression(), table
+		if e.Kind != unstable.KeyValue {
+			name = ""
+		}
+		var last *unstable.Node
+		for key := e.Key(); key.Next(); {
+			last = key.Node()
+			name += "." + string(last.Data)
+			if e.Kind == unstable.ArrayTable && key.IsLast() {
+				counts[name]++
+			}
+			if n := counts[name]; n > 0 {
+				name += fmt.Sprintf("[%d]", n-1)
+			}
+		}
+		if e.Kind != unstable.KeyValue {
+			table = name
+		}
+		if rest, ok := strings.CutPrefix("."+field, name); ok && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+			at = p.Shape(last.Raw).Start
 		}
 	}
-	d.err = &Error{d.file, p.line, p.column, field, fmt.Errorf(format, args...)}
+	return at
 }

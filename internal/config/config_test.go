@@ -30,7 +30,7 @@ func write(t *testing.T, text string) string {
 // plainEnvironment unsets the variables that a service manager or a desktop sets.
 func plainEnvironment(t *testing.T) {
 	t.Helper()
-	for _, v := range []string{"STATE_DIRECTORY", "CACHE_DIRECTORY", "RUNTIME_DIRECTORY", "XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "COFFER_CONFIG"} {
+	for _, v := range []string{"XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "COFFER_CONFIG"} {
 		t.Setenv(v, "")
 	}
 	t.Setenv("HOME", "/home/anna")
@@ -79,22 +79,6 @@ path = "~/Documents"
 	}
 }
 
-func TestDefaultsInUnit(t *testing.T) {
-	plainEnvironment(t)
-	t.Setenv("STATE_DIRECTORY", "/var/lib/coffer/anna:/var/lib/second")
-	t.Setenv("CACHE_DIRECTORY", "/var/cache/coffer/anna")
-	t.Setenv("RUNTIME_DIRECTORY", "/run/coffer/anna")
-	u, err := LoadUser(write(t, minimal))
-	if err != nil {
-		t.Fatal(err)
-	}
-	got := []string{u.StateDir, u.CacheDir, u.Control}
-	want := []string{"/var/lib/coffer/anna", "/var/cache/coffer/anna", "/var/lib/coffer/anna/control.sock"}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 // Only the user decides which file is used, not the files that exist.
 func TestUserFile(t *testing.T) {
 	plainEnvironment(t)
@@ -113,7 +97,7 @@ func TestUserFile(t *testing.T) {
 	is(UserFile(), "/tmp/x.toml")
 
 	for dir, want := range map[string]string{"/etc/coffer": "/var/lib/coffer /var/cache/coffer", "/tmp": "/home/anna/.local/state/coffer /home/anna/.cache/coffer"} {
-		u, _ := new(User).Completed(dir) // the missing target does not matter
+		u, _ := (&User{Targets: []Target{{Name: "a", Path: "/a"}}}).Completed(dir)
 		is(u.StateDir+" "+u.CacheDir, want)
 	}
 }
@@ -143,7 +127,7 @@ func TestFaults(t *testing.T) {
 		{"negative", minimal + "[[folder]]\npath = '/a'\nquiet = '-5s'\n", "is not a duration"},
 		{"size", minimal + "[[folder]]\npath = '/a'\nexclude_larger = '5XB'\n", "is not a size"},
 		{"scan", minimal + "[[folder]]\npath = '/a'\nscan = '1s'\n", ":7:1: folder[0].scan: 1s is too often"},
-		{"wait", minimal + "[[folder]]\npath = '/a'\nquiet = '1h'\nmax_wait = '1m'\n", ":8:1: folder[0].max_wait: 1m0s is less"},
+		{"wait", minimal + "[[folder]]\npath = '/a'\nquiet = '1h'\nmax_wait = '1m'\n", ":8:1: folder[0].max_wait: 1m is less"},
 		{"target as a folder", minimal + "[[folder]]\npath = '/srv/backup/'\n", ":6:1: folder[0].path: coffer writes its own files there"},
 		{"variable", minimal + "[[folder]]\npath = '$HOME/a'\n", ":6:1: folder[0].path: \"$HOME/a\": variables are not replaced"},
 		{"other home", minimal + "[[folder]]\npath = '~bob/a'\n", ":6:1: folder[0].path: "},
@@ -153,7 +137,11 @@ func TestFaults(t *testing.T) {
 		{"plain", minimal + "[gateway]\nlisten = '0.0.0.0:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: gateway.listen: \"0.0.0.0:9000\" can be reached"},
 		{"plain name", minimal + "[gateway]\nlisten = 'laptop.example:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", "allow_plain"},
 		{"half a certificate", minimal + "[gateway]\ntls_cert = '/c'\n", ":6:1: gateway.tls_cert: tls_cert and tls_key belong together"},
-		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:49: gateway.key[0].rights: "},
+		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: gateway.key[0].rights: "},
+		{"page for all", minimal + "[web]\nlisten = '0.0.0.0:9921'\n", ":6:1: web.listen: \"0.0.0.0:9921\" is not a loopback address"},
+		{"page by name", minimal + "[web]\nlisten = 'localhost:9921'\n", "is not a loopback address"},
+		{"bits", minimal + "[[limit]]\nupload = '8Mb/s'\n", "is not a rate"},
+		{"pattern", minimal + "[[folder]]\npath = '/a'\nexclude = ['']\n", ":7:1: folder[0].exclude: "},
 		{"level", minimal + "[log]\nlevel = 'loud'\n", ":6:1: log.level: "},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -174,50 +162,6 @@ func TestFaults(t *testing.T) {
 				t.Errorf("%q shows a password", got)
 			}
 		})
-	}
-}
-
-func TestFileFaults(t *testing.T) {
-	if _, err := LoadUser(filepath.Join(t.TempDir(), "none.toml")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v, want %v", err, os.ErrNotExist)
-	}
-	large := write(t, "# "+strings.Repeat("x", maxFileSize))
-	var e *Error
-	if _, err := LoadUser(large); !errors.As(err, &e) {
-		t.Errorf("got %v, want an *Error", err)
-	}
-}
-
-// TestWriteUser: what setup writes is what the daemon reads.
-func TestWriteUser(t *testing.T) {
-	plainEnvironment(t)
-	u := &User{
-		StateDir: "/s",
-		Targets:  []Target{{Name: "b", URL: "https://s3.example/b"}},
-		Folders:  []Folder{{Path: "/docs", Exclude: []string{"*.o", `a"b`}, ExcludeLarger: 16 << 20, Quiet: Duration(90 * time.Second)}},
-		Gateway:  Gateway{Listen: "127.0.0.1:9421", Keys: []GatewayKey{{AccessKey: "AKX", SecretFile: "/k", Buckets: []string{"x*"}}}},
-		Vault:    VaultClient{CardApart: true},
-	}
-	file := filepath.Join(t.TempDir(), "new", "coffer.toml")
-	if err := WriteUser(file, u); err != nil {
-		t.Fatal(err)
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(string(text), "cache_dir") {
-		t.Errorf("a default was written:\n%s", text)
-	}
-	got, err := LoadUser(file)
-	if err != nil {
-		t.Fatalf("%v in\n%s", err, text)
-	}
-	if err := u.Complete("/"); err != nil {
-		t.Fatal(err)
-	}
-	if !reflect.DeepEqual(got, u) {
-		t.Errorf("got  %+v\nwant %+v\n%s", got, u, text)
 	}
 }
 
@@ -243,7 +187,7 @@ func TestDurationAndSize(t *testing.T) {
 			t.Errorf("duration %q was taken", text)
 		}
 	}
-	for _, text := range []string{"", "MiB", "1.5GiB", "-1", "9000000TiB", "1e3"} {
+	for _, text := range []string{"", "MiB", "1,5GiB", "-1", "9000000TiB", "1e3"} {
 		if err := new(Size).UnmarshalText([]byte(text)); err == nil {
 			t.Errorf("size %q was taken", text)
 		}
@@ -265,7 +209,7 @@ func TestMaintenance(t *testing.T) {
 	for text, want := range map[string]string{
 		"[keep]\ndaily = -1\n":             ":6:1: keep.daily: ",
 		"[keep]\ndayly = 7\n":              ":6:1: keep.dayly: unknown key",
-		"[maintenance]\ncheck = '1m'\n":    ":6:1: maintenance.check: 1m0s is too often",
+		"[maintenance]\ncheck = '1m'\n":    ":6:1: maintenance.check: 1m is too often",
 		"[maintenance]\ncheck = 'often'\n": ":6:9: maintenance.check: ",
 	} {
 		if _, err := LoadUser(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {
@@ -354,35 +298,26 @@ func TestLoadNotify(t *testing.T) {
 	}
 }
 
-// TestGatewayFaults: a fault in the gateway's settings is reported, but the other settings are valid, because
-// backups do not depend on the gateway.
-func TestGatewayFaults(t *testing.T) {
-	for name, gateway := range map[string]string{
-		"unknown key":    "[gateway]\nlisen = \"x\"\n",
-		"wrong type":     "[gateway]\nlisten = 7\n",
-		"wrong value":    "[gateway]\netag = \"secret\"\n",
-		"short key":      "[[gateway.key]]\naccess_key = \"tv\"\nsecret_file = \"x\"\n",
-		"key in a table": "[[gateway.key]]\nbucket = \"x\"\n",
+// Backups do not depend on the gateway, so a wrong value in its settings does not make the other settings invalid.
+func TestGatewayFault(t *testing.T) {
+	file := write(t, minimal+"[gateway]\ntarget = 'gone'\n")
+	if err := Add(file, &User{Folders: []Folder{{Path: "/a"}}}); err != nil {
+		t.Error(err)
+	}
+	if u, err := LoadUser(file); err != nil || u.Gateway.Check() == nil {
+		t.Errorf("got %+v, %v", u, err)
+	}
+}
+
+func TestKeepRules(t *testing.T) {
+	for i, want := range []string{
+		"2 days all, then daily for a month, weekly for a year, monthly for good",
+		"2 days all, then daily for a month, weekly for a year",
+		"2 days all, then daily for a month",
+		"everything",
 	} {
-		file := filepath.Join(t.TempDir(), "coffer.toml")
-		text := "[[target]]\nname = \"disk\"\npath = \"/disk\"\n\n" + gateway + "\n[[folder]]\npath = \"/home/anna\"\n"
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		u, err := LoadUser(file)
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
-		if len(u.Targets) != 1 || len(u.Folders) != 1 {
-			t.Errorf("%s: %d targets, %d folders", name, len(u.Targets), len(u.Folders))
-		}
-		var fault *Error
-		if err := u.Gateway.Check(); !errors.As(err, &fault) || fault.Line < 5 || fault.Line > 8 {
-			t.Errorf("%s: %v", name, err)
-		}
-		if err := Remove(file, "folder", u.Folders[0].Name); err != nil {
-			t.Errorf("%s: editing other settings: %v", name, err)
+		if got := KeepRules[i].Keep.String(); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

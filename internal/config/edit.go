@@ -1,14 +1,14 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -16,153 +16,152 @@ import (
 	"coffer/internal/flock"
 )
 
-// Add appends the folders, targets, gateway keys and vault of u to the settings in file.
-// The rest of the file stays as it is, with its comments. If the result would be invalid,
-// the file does not change, and the error is that of [LoadUser].
-func Add(file string, u *User) error {
-	part := User{Targets: u.Targets, Folders: u.Folders, Gateway: Gateway{Keys: u.Gateway.Keys}, Vault: u.Vault}
-	added, err := encode(&part)
+// heading begins each settings file that coffer writes.
+const heading = `# The settings of coffer. "man coffer.toml" explains them. You may edit this file.
+# When a command or the page rewrites it, your comments move to a copy: *` + commentsSuffix + "\n\n"
+
+const commentsSuffix = ".comments"
+
+// Edit lets change modify the settings in file, and rewrites the file. change gets no defaults, but the folders have
+// their names. If the result is invalid, the file stays as it is. Concurrent calls wait for each other.
+//
+// The new file has no comments of the user, so Edit first calls [SaveComments].
+func Edit(file string, change func(*User)) error {
+	unlock, err := flock.Lock(filepath.Join(filepath.Dir(file), ".coffer.lock"))
 	if err != nil {
-		return fmt.Errorf("editing %s: %w", file, err)
+		return fmt.Errorf("editing configuration: %w", err)
 	}
-	if len(part.Gateway.Keys) > 0 { // the file may contain this header already, and [[gateway.key]] does not need it
-		added = strings.Replace(added, "[gateway]\n", "", 1)
-	}
-	return edit(file, func(text string, _ *User) (string, error) {
-		return strings.TrimRight(text, "\n") + "\n\n" + strings.TrimLeft(added, "\n"), nil
-	})
-}
-
-// Remove deletes a folder, target or access key from the settings in file. array is "folder", "target" or
-// "gateway.key". Comments above the deleted table stay.
-func Remove(file, array, name string) error { return replace(file, array, name, "") }
-
-// SetTarget replaces the settings of a target. Comments in its table are lost.
-func SetTarget(file, name string, t Target) error {
-	table, err := encode(&User{Targets: []Target{t}})
+	defer unlock()
+	d, err := read(file)
 	if err != nil {
 		return err
 	}
-	return replace(file, "target", name, strings.TrimSpace(table)+"\n\n")
+	u, err := d.decode()
+	if err != nil {
+		return err
+	}
+	before, err := d.complete(*u)
+	if err != nil {
+		return err
+	}
+	for i, f := range before.Folders {
+		u.Folders[i].Name = f.Name
+	}
+	change(u)
+	if g := before.Gateway; g.Listen != "" && before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
+		return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", g.Target)
+	}
+	if _, err := u.Completed(d.dir); err != nil {
+		return err
+	}
+	if err := SaveComments(file, d.text); err != nil {
+		return err
+	}
+	return WriteUser(file, u)
 }
 
-// replace replaces the table of a folder, target or access key with the text by.
-func replace(file, array, name, by string) error {
-	return edit(file, func(text string, u *User) (string, error) {
-		var index int
+// HasComments reports whether the user may have written comments into the text of a settings file.
+func HasComments(text string) bool {
+	u, err := ParseUser(text)
+	if err == nil {
+		plain, _ := u.Encode()
+		return strings.Count(strings.TrimPrefix(text, heading), "#") > strings.Count(plain, "#") // values may contain "#"
+	}
+	return false
+}
+
+// CommentsFile returns the file for earlier versions of a settings file that have comments.
+func CommentsFile(file string) string { return file + commentsSuffix }
+
+// SaveComments adds text, a version of the settings in file, to the top of [CommentsFile] if it has comments.
+func SaveComments(file, text string) error {
+	if !HasComments(text) {
+		return nil
+	}
+	older, err := os.ReadFile(CommentsFile(file))
+	if err == nil {
+		text += "\n########## An earlier version:\n" + string(older)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("saving your comments: %w", err)
+	}
+	return writeFile(CommentsFile(file), text)
+}
+
+// WriteUser writes u to file, without empty values. It replaces an existing file.
+func WriteUser(file string, u *User) error {
+	text, err := u.Encode()
+	if err != nil {
+		return err
+	}
+	return writeFile(file, heading+text)
+}
+
+// writeFile keeps a symlink and the permissions of an existing file. Only its owner can read a new file.
+func writeFile(file, text string) error {
+	mode, err := fs.FileMode(0o600), os.MkdirAll(filepath.Dir(file), 0o700)
+	if info, missing := os.Stat(file); missing == nil {
+		mode = info.Mode().Perm()
+		file, err = filepath.EvalSymlinks(file)
+	}
+	if err == nil {
+		err = durable.WriteFile(file, []byte(text), mode)
+	}
+	if err != nil {
+		return fmt.Errorf("writing configuration: %w", err)
+	}
+	return nil
+}
+
+// Encode returns u as TOML.
+func (u *User) Encode() (string, error) {
+	if !utf8.ValidString(fmt.Sprint(*u)) { // the encoder would change such a name
+		return "", errors.New("the settings cannot contain a path that is not valid UTF-8; " +
+			"rename the file or folder, or add the folder that contains it")
+	}
+	text, err := toml.Marshal(u)
+	return string(text), err
+}
+
+// Add appends the folders, targets and gateway keys of more to the settings in file.
+func Add(file string, more *User) error {
+	return Edit(file, func(u *User) {
+		u.Folders, u.Targets = append(u.Folders, more.Folders...), append(u.Targets, more.Targets...)
+		u.Gateway.Keys = append(u.Gateway.Keys, more.Gateway.Keys...)
+	})
+}
+
+// Remove deletes a folder, target or access key from the settings in file, if it exists. array is "folder", "target"
+// or "gateway.key".
+func Remove(file, array, name string) error {
+	return Edit(file, func(u *User) {
 		switch array {
 		case "folder":
-			index = slices.IndexFunc(u.Folders, func(f Folder) bool { return f.Name == name })
+			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Name == name })
 		case "target":
-			if by == "" && u.Gateway.Listen != "" && u.Gateway.Target == name {
-				return "", fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", name)
-			}
-			index = slices.IndexFunc(u.Targets, func(t Target) bool { return t.Name == name })
+			u.Targets = slices.DeleteFunc(u.Targets, func(t Target) bool { return t.Name == name })
 		default:
-			index = slices.IndexFunc(u.Gateway.Keys, func(k GatewayKey) bool { return k.AccessKey == name })
+			u.Gateway.Keys = slices.DeleteFunc(u.Gateway.Keys, func(k GatewayKey) bool { return k.AccessKey == name })
 		}
-		if index < 0 {
-			return "", fmt.Errorf("editing %s: no %s is called %q", file, array, name)
+	})
+}
+
+// SetAccessKey makes the target with the name of t use the access key files of t.
+func SetAccessKey(file string, t Target) error {
+	return Edit(file, func(u *User) {
+		if i := slices.IndexFunc(u.Targets, func(old Target) bool { return old.Name == t.Name }); i >= 0 {
+			u.Targets[i].AccessKeyFile, u.Targets[i].SecretKeyFile = t.AccessKeyFile, t.SecretKeyFile
 		}
-		return replaceTable(text, fmt.Sprintf("%s[%d]", array, index), by)
 	})
 }
 
 // SetGateway sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
 // longer matters. If listen is "", it removes all settings of the gateway, also the access keys.
 func SetGateway(file, listen string) error {
-	return edit(file, func(text string, u *User) (string, error) {
-		if listen != "" {
-			text, err := setKey(text, "gateway", "listen", strconv.Quote(listen))
-			if err != nil || u.Gateway.Target == "" {
-				return text, err
-			}
-			return setKey(text, "gateway", "target", strconv.Quote(u.Gateway.Target))
+	return Edit(file, func(u *User) {
+		if u.Gateway.Listen = listen; listen == "" {
+			u.Gateway = Gateway{}
+		} else if u.Gateway.Target == "" {
+			u.Gateway.Target = u.Targets[0].Name
 		}
-		return removeTable(text, "gateway")
 	})
-}
-
-// ChangeExclude replaces the exclude patterns of a folder in the settings with the result of change. It does not touch
-// other lines. Concurrent calls wait for each other.
-func ChangeExclude(file, folder string, change func(patterns []string) ([]string, error)) error {
-	return edit(file, func(text string, u *User) (string, error) {
-		index := slices.IndexFunc(u.Folders, func(f Folder) bool { return f.Name == folder })
-		if index < 0 {
-			return "", fmt.Errorf("editing %s: no folder is called %q", file, folder)
-		}
-		patterns, err := change(u.Folders[index].Exclude)
-		if err != nil {
-			return "", err
-		}
-		for _, p := range patterns {
-			if strings.TrimSpace(p) == "" || strings.ContainsAny(p, "\n\r\x00") {
-				return "", fmt.Errorf("%q is not a pattern", p)
-			}
-		}
-		value := ""
-		if len(patterns) > 0 {
-			list, _ := toml.Marshal(map[string][]string{"x": patterns}) // never fails for this type
-			value = strings.TrimSpace(strings.TrimPrefix(string(list), "x = "))
-		}
-		return setKey(text, fmt.Sprintf("folder[%d]", index), "exclude", value)
-	})
-}
-
-// edit replaces the text of a settings file with the result of change, if the new settings are valid. u contains the
-// old settings. No other process can edit the file meanwhile. Otherwise, one of two changes could be lost.
-func edit(file string, change func(text string, u *User) (edited string, err error)) error {
-	unlock, err := flock.Lock(filepath.Join(filepath.Dir(file), ".coffer.lock"))
-	if err != nil {
-		return fmt.Errorf("editing configuration: %w", err)
-	}
-	defer unlock()
-	old, err := read(file)
-	if err != nil {
-		return err
-	}
-	u, err := LoadUser(file)
-	if err != nil {
-		return err
-	}
-	ends := bytes.Count(old, []byte("\r\n"))
-	windows := ends > 0 && ends == bytes.Count(old, []byte("\n")) // all lines end with \r\n
-	if windows {
-		old = bytes.ReplaceAll(old, []byte("\r\n"), []byte("\n"))
-	}
-	text, err := change(string(old), u)
-	if err != nil {
-		return err
-	}
-	if windows {
-		text = strings.ReplaceAll(text, "\n", "\r\n")
-	}
-	if toml.Unmarshal([]byte(text), new(map[string]any)) != nil { // the old text was valid, so a new header repeats a table in braces
-		return errBraces
-	}
-	// The new file must be in the same folder, because relative paths start there.
-	trial, err := os.CreateTemp(filepath.Dir(file), ".coffer.toml.trial*")
-	if err != nil {
-		return fmt.Errorf("editing configuration: %w", err)
-	}
-	_, err = trial.WriteString(text)
-	if err = errors.Join(err, trial.Close()); err == nil {
-		_, err = LoadUser(trial.Name())
-	}
-	var fault *Error
-	if errors.As(err, &fault) {
-		fault.File = file
-	}
-	if err := errors.Join(err, os.Remove(trial.Name())); err != nil {
-		return err
-	}
-	target, err := filepath.EvalSymlinks(file) // keep a symlink, and replace the file that it names
-	if err != nil {
-		return fmt.Errorf("editing configuration: %w", err)
-	}
-	info, err := os.Stat(target)
-	if err != nil {
-		return fmt.Errorf("editing configuration: %w", err)
-	}
-	return durable.WriteFile(target, []byte(text), info.Mode().Perm())
 }

@@ -13,13 +13,13 @@ import (
 // Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 gateway.
 type Folder struct {
 	Name           string   `toml:"-"`                         // Path as FolderName shortens it
-	Path           string   `toml:"path"`                      // a directory or file; with Command or Bucket, the path that the backups show
+	Path           string   `toml:"path,omitempty"`            // a directory or file; with Command or Bucket, the path that the backups show
 	Bucket         string   `toml:"bucket,omitempty"`          // back up this bucket of the S3 gateway; then Path is /s3/BUCKET by default
 	Exclude        []string `toml:"exclude,omitempty"`         // patterns as in .gitignore, relative to Path
 	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`  // leave out larger files; 0: no limit
 	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`  // leave out the content of directories with a CACHEDIR.TAG
 	OneFileSystem  bool     `toml:"one_file_system,omitempty"` // leave out other file systems that are mounted below Path
-	Schedule       []string `toml:"schedule,omitempty"`        // overrides User.Schedule
+	Schedule       []string `toml:"schedule,omitzero"`         // overrides User.Schedule, even if it is empty
 	Command        []string `toml:"command,omitempty"`         // back up the output of this program
 	Before         string   `toml:"before,omitempty"`          // shell command to run first; if it fails, there is no backup
 	After          string   `toml:"after,omitempty"`           // shell command that always runs afterwards
@@ -61,6 +61,11 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 		d.fail(at+"path", "%s appears twice", f.Name)
 	}
 	names[f.Name] = true
+	for _, p := range f.Exclude {
+		if strings.TrimSpace(p) == "" || strings.ContainsAny(p, "\n\x00") {
+			d.fail(at+"exclude", "%q is not a pattern", p)
+		}
+	}
 	if f.User != "" && len(f.Command) == 0 && f.Before == "" && f.After == "" {
 		d.fail(at+"user", "needs command, before or after")
 	}

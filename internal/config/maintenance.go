@@ -96,33 +96,3 @@ func (m *Maintenance) complete(d *document) {
 		}
 	}
 }
-
-// Interval is a [Duration] or "never", which is negative.
-type Interval time.Duration
-
-const never Interval = -1
-
-func (i Interval) String() string {
-	if i < 0 {
-		return "never"
-	}
-	return time.Duration(i).String()
-}
-
-func (i Interval) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
-
-// UnmarshalText reads an interval.
-func (i *Interval) UnmarshalText(text []byte) error {
-	if string(text) == "never" {
-		*i = never
-		return nil
-	}
-	var d Duration
-	if err := d.UnmarshalText(text); err != nil {
-		return err
-	}
-	if *i = Interval(d); d == 0 {
-		*i = never
-	}
-	return nil
-}

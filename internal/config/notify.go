@@ -93,14 +93,7 @@ func (n *Notify) complete(d *document) {
 }
 
 func (p *Power) complete(d *document) {
-	if p.Battery == nil {
-		p.Battery = new(int)
-		*p.Battery = 20
-	}
-	if p.Metered == nil {
-		p.Metered = new(bool)
-		*p.Metered = true
-	}
+	p.Battery, p.Metered = cmp.Or(p.Battery, new(20)), cmp.Or(p.Metered, new(true))
 	if *p.Battery < 0 || *p.Battery > 101 {
 		d.fail("power.battery", "%d is not a percentage", *p.Battery)
 	}

@@ -55,12 +55,8 @@ func Expand(dir, path string) (string, error) {
 	return filepath.Clean(path), nil
 }
 
-// The folders of the whole machine. Settings in systemDir keep their state and cache in the other two.
-const (
-	systemDir      = "/etc/coffer"
-	systemStateDir = "/var/lib/coffer"
-	systemCacheDir = "/var/cache/coffer"
-)
+// systemDir contains the settings of the whole machine. Their state and cache are below /var.
+const systemDir = "/etc/coffer"
 
 // SystemFile is the settings file of the whole machine.
 const SystemFile = systemDir + "/coffer.toml"
@@ -78,17 +74,3 @@ func usualFile(uid int) string {
 
 // UserFile returns the settings file to use if no flag names one: $COFFER_CONFIG, or [UsualFile].
 func UserFile() string { return cmp.Or(os.Getenv("COFFER_CONFIG"), UsualFile()) }
-
-// defaultDirs returns the folders for the state and the cache of the settings in dir.
-func defaultDirs(dir string) (state, cache string) {
-	if dir == systemDir {
-		return systemStateDir, systemCacheDir
-	}
-	return cmp.Or(unitDir("STATE_DIRECTORY"), userStateDir()), cmp.Or(unitDir("CACHE_DIRECTORY"), userCacheDir())
-}
-
-// unitDir returns the first folder in a variable that systemd sets, or "".
-func unitDir(variable string) string {
-	first, _, _ := strings.Cut(os.Getenv(variable), ":")
-	return first
-}

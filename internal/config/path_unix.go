@@ -19,7 +19,7 @@ func home(variable, rest string) string {
 	}
 	dir, err := os.UserHomeDir()
 	if err != nil {
-		dir = "/" // a service without $HOME gets its folders from systemd
+		dir = "/" // the service of the whole machine has no $HOME, and needs none
 	}
 	return filepath.Join(dir, rest, "coffer")
 }

@@ -1,12 +1,13 @@
 package config
 
 import (
-	"bytes"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
 )
 
 // Duration is a [time.Duration] that can also be written in days or weeks: "5s", "1h30m", "1d" or "2w". It is never
@@ -18,51 +19,61 @@ const (
 	week = 7 * day
 )
 
-func (d Duration) String() string { return time.Duration(d).String() }
+func (d Duration) String() string {
+	if d > 0 && time.Duration(d)%day == 0 {
+		return fmt.Sprintf("%dd", time.Duration(d)/day)
+	}
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(time.Duration(d).String())
+}
 
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText reads a duration.
 func (d *Duration) UnmarshalText(text []byte) error {
-	s := string(text)
+	v, err := time.ParseDuration(string(text))
 	for suffix, unit := range map[string]time.Duration{"d": day, "w": week} {
-		digits, ok := strings.CutSuffix(s, suffix)
-		if !ok {
-			continue
+		if digits, ok := strings.CutSuffix(string(text), suffix); ok {
+			var n uint64
+			n, err = strconv.ParseUint(digits, 10, 16)
+			v = time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit
 		}
-		n, err := strconv.ParseInt(digits, 10, 16)
-		if err != nil || n < 0 {
-			return fmt.Errorf("%q is not a duration such as 5s, 1h30m, 1d", s)
-		}
-		*d = Duration(time.Duration(n) * unit)
-		return nil
 	}
-	v, err := time.ParseDuration(s)
-	if err != nil || v < 0 {
-		return fmt.Errorf("%q is not a duration such as 5s, 1h30m, 1d", s)
+	if *d = Duration(v); err != nil || v < 0 {
+		return fmt.Errorf("%q is not a duration such as 5s, 1h30m, 1d", text)
 	}
-	*d = Duration(v)
 	return nil
+}
+
+// Interval is a [Duration] or "never", which is negative.
+type Interval time.Duration
+
+const never Interval = -1
+
+func (i Interval) String() string {
+	if i < 0 {
+		return "never"
+	}
+	return Duration(i).String()
+}
+
+func (i Interval) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
+
+func (i *Interval) UnmarshalText(text []byte) error {
+	err := (*Duration)(i).UnmarshalText(text)
+	if string(text) == "never" || err == nil && *i == 0 {
+		*i, err = never, nil
+	}
+	return err
 }
 
 // Size is a number of bytes, such as "512", "16MiB" or "2GB". KiB, MiB, GiB and TiB are powers of
 // 1024; KB, MB, GB and TB are powers of 1000.
 type Size int64
 
-// units are tried in this order. "B" must come last, because the other units also end with "B".
-var units = []struct {
-	name string
-	size int64
-}{
-	{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
-	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1},
-}
-
-// String returns an exact value. It uses the largest unit that divides s.
+// String returns an exact value, with a unit if possible.
 func (s Size) String() string {
-	for _, u := range units {
-		if s != 0 && int64(s)%u.size == 0 {
-			return strconv.FormatInt(int64(s)/u.size, 10) + u.name
+	for _, text := range []string{humanize.IBytes(uint64(s)), humanize.Bytes(uint64(s))} {
+		if n, _ := humanize.ParseBytes(text); Size(n) == s {
+			return strings.NewReplacer(".0 ", "", " ", "").Replace(text)
 		}
 	}
 	return strconv.FormatInt(int64(s), 10)
@@ -70,20 +81,11 @@ func (s Size) String() string {
 
 func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText reads a size.
 func (s *Size) UnmarshalText(text []byte) error {
-	digits, unit := string(text), int64(1)
-	for _, u := range units {
-		if rest, ok := strings.CutSuffix(digits, u.name); ok {
-			digits, unit = strings.TrimSpace(rest), u.size
-			break
-		}
-	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 || n > math.MaxInt64/unit {
+	n, err := humanize.ParseBytes(string(text))
+	if *s = Size(n); err != nil || *s < 0 || strings.Contains(string(text), ",") { // it would read "1,5GB" as 15 GB
 		return fmt.Errorf("%q is not a size such as 512, 16MiB, 2GB", text)
 	}
-	*s = Size(n * unit)
 	return nil
 }
 
@@ -92,13 +94,10 @@ type Rate int64
 
 func (r Rate) MarshalText() ([]byte, error) { return []byte(Size(r).String() + "/s"), nil }
 
-// UnmarshalText reads a rate.
 func (r *Rate) UnmarshalText(text []byte) error {
-	var s Size
-	size, ok := bytes.CutSuffix(text, []byte("/s"))
-	if !ok || s.UnmarshalText(size) != nil {
+	size, ok := strings.CutSuffix(string(text), "/s")
+	if !ok || strings.HasSuffix(size, "b") || (*Size)(r).UnmarshalText([]byte(size)) != nil { // "Mb/s" would mean bits
 		return fmt.Errorf("%q is not a rate such as 500KB/s, 2MiB/s", text)
 	}
-	*r = Rate(s)
 	return nil
 }

@@ -2,25 +2,20 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
-
-	"github.com/pelletier/go-toml/v2"
 
 	"coffer/internal/calendar"
-	"coffer/internal/durable"
 )
 
 // User is the content of coffer.toml.
 type User struct {
-	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the gateway; for the default, see defaultDirs
-	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time; for the default, see defaultDirs
+	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the gateway
+	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time
 	Control  string `toml:"control,omitempty"`   // unix socket of the service; default control.sock in StateDir
 	Host     string `toml:"host,omitempty"`      // name of this machine in the backups; default: the host name
 
@@ -54,17 +49,12 @@ type Gateway struct {
 	Region     string       `toml:"region,omitempty"`      // region that clients must use; default "us-east-1"
 	Keys       []GatewayKey `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
 
-	fault *Error // see Check
+	fault error // see Check
 }
 
-// Check returns the first mistake in the settings of the gateway. [LoadUser] does not return this mistake, so backups
-// continue without the gateway.
-func (g *Gateway) Check() error {
-	if g.fault == nil {
-		return nil
-	}
-	return g.fault
-}
+// Check returns the first wrong value in the settings of the gateway. [LoadUser] does not return this mistake, so
+// backups continue without the gateway.
+func (g *Gateway) Check() error { return g.fault }
 
 // GatewayKey gives an S3 program access.
 type GatewayKey struct {
@@ -79,126 +69,57 @@ type VaultClient struct {
 	CardApart bool `toml:"card_apart,omitempty"` // do not store the card next to the backups on disks
 }
 
-// LoadUser reads a settings file, sets the defaults and checks all values.
-func LoadUser(file string) (*User, error) {
-	u := new(User)
-	data, err := read(file)
-	if err != nil {
-		return nil, err
-	}
-	d, err := decodeText(file, data, u)
-	var fault *Error
-	if errors.As(err, &fault) && (fault.Field == "gateway" || strings.HasPrefix(fault.Field, "gateway.")) {
-		*u = User{Gateway: Gateway{fault: fault}}
-		if data, err = withoutGateway(data); err == nil {
-			d, err = decodeText(file, data, u)
+// Web is the local page.
+type Web struct {
+	Listen string `toml:"listen,omitempty"` // IP:port on loopback; "": a free port, when "coffer web" first asks for the page
+}
+
+// Log configures the log on standard error.
+type Log struct {
+	Level string `toml:"level,omitempty"` // "debug", "info" (default), "warn" or "error"
+}
+
+// Metrics configures the local listener for /metrics.
+type Metrics struct {
+	Listen string `toml:"listen,omitempty"` // host:port on loopback; "": no listener
+}
+
+// Heirs is the text on the sheets of "coffer heirs".
+type Heirs struct {
+	Owner  string   `toml:"owner,omitempty"`  // the owner's name in the family
+	People []string `toml:"people,omitempty"` // three names with telephone numbers, in the order of the sheets
+	Place  string   `toml:"place,omitempty"`  // where the disk is
+}
+
+// Names returns the people without their telephone numbers.
+func (h Heirs) Names() (all []string) {
+	for _, p := range h.People {
+		if end := strings.IndexAny(p, ",(+0123456789"); end > 0 {
+			p = p[:end]
 		}
+		all = append(all, strings.TrimSpace(p))
 	}
-	if err != nil {
-		return nil, err
-	}
-	u.complete(d)
-	if d.err != nil {
-		return nil, d.err
-	}
-	return u, nil
+	return all
 }
 
-// withoutGateway replaces the lines of the gateway's settings with empty lines.
-func withoutGateway(data []byte) ([]byte, error) {
-	all, _, err := parse(string(data))
-	for i, p := range all {
-		if within(p.field, "gateway") {
-			all[i].own = strings.Repeat("\n", strings.Count(p.own, "\n"))
-		}
-	}
-	return []byte(textOf(all)), err
+func (u *User) hasTarget(name string) bool {
+	return slices.ContainsFunc(u.Targets, func(t Target) bool { return t.Name == name })
 }
 
-// ParseUser parses the text of a settings file, without defaults and checks.
-func ParseUser(text string) (*User, error) {
-	u := new(User)
-	if err := toml.NewDecoder(strings.NewReader(strings.TrimPrefix(text, byteOrderMark))).DisallowUnknownFields().Decode(u); err != nil {
-		return nil, fmt.Errorf("reading saved settings: %w", err)
-	}
-	return u, nil
-}
-
-// header finds the beginning of each table.
-var header = regexp.MustCompile(`(?m)^[ \t]*\[`)
-
-// LoadNotify reads only [notify] and host from a settings file. It skips tables with a mistake, and returns no error:
-// if the service does not start because of a mistake in the file, people must be told nevertheless.
-func LoadNotify(file string) *User {
-	var told struct {
-		Host   string `toml:"host"`
-		Notify Notify `toml:"notify"`
-	}
-	text, _ := read(file) // if the file cannot be read, use the defaults
-	begin := 0
-	for _, next := range append(header.FindAllIndex(text, -1), []int{len(text)}) {
-		_ = toml.Unmarshal(text[begin:next[0]], &told)
-		begin = next[0]
-	}
-	u := &User{Host: told.Host, Notify: told.Notify}
-	dir, _ := filepath.Abs(filepath.Dir(file))
-	d := &document{file: file, dir: dir} // ignore mistakes here; sending the message will report them
-	u.completeHost()
-	u.Notify.complete(d)
-	u.Log.complete(d)
-	return u
-}
-
-// WriteUser writes u to a file that only its owner can read. It leaves out empty values, and replaces
-// an existing file.
-func WriteUser(file string, u *User) error {
-	text, err := encode(u)
-	if err != nil {
-		return fmt.Errorf("writing configuration %s: %w", file, err)
-	}
-	text = "# coffer: see coffer.toml(5); every key is explained in the example coffer.toml\n\n" + text
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return fmt.Errorf("writing configuration %s: %w", file, err)
-	}
-	if err := durable.WriteFile(file, []byte(text), 0o600); err != nil {
-		return fmt.Errorf("writing configuration %s: %w", file, err)
-	}
-	return nil
-}
-
-// encode returns the text of settings. TOML can only store valid UTF-8, and the encoder would change other names.
-func encode(u *User) (string, error) {
-	if !utf8.ValidString(fmt.Sprint(*u)) {
-		return "", errors.New("the settings cannot contain a path that is not valid UTF-8; rename the file or folder, or add the folder that contains it")
-	}
-	text, err := toml.Marshal(u)
-	return string(text), err
-}
-
-// Completed returns a copy of u with all defaults. Relative paths start at dir.
-func (u *User) Completed(dir string) (*User, error) {
-	c := *u
-	c.Targets, c.Folders, c.Gateway.Keys = slices.Clone(u.Targets), slices.Clone(u.Folders), slices.Clone(u.Gateway.Keys)
-	c.Gateway.fault = nil
-	return &c, c.Complete(dir)
-}
-
-// Complete sets the defaults in u and checks all values, for settings that do not come from a file. Relative paths
-// start at dir.
-func (u *User) Complete(dir string) error {
-	d := &document{file: "configuration", dir: dir}
-	u.complete(d)
-	return d.err
-}
-
+// complete sets the defaults in u, and reports mistakes to d. It does not change the lists that u had before.
 func (u *User) complete(d *document) {
-	state, cache := defaultDirs(d.dir)
+	u.Targets, u.Folders, u.Limits = slices.Clone(u.Targets), slices.Clone(u.Folders), slices.Clone(u.Limits)
+	state, cache := userStateDir(), userCacheDir()
+	if d.dir == systemDir {
+		state, cache = "/var/lib/coffer", "/var/cache/coffer"
+	}
 	u.StateDir, u.CacheDir = cmp.Or(u.StateDir, state), cmp.Or(u.CacheDir, cache)
 	d.path("state_dir", &u.StateDir)
 	d.path("cache_dir", &u.CacheDir)
 	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))
 	d.path("control", &u.Control)
-	u.completeHost()
+	host, _ := os.Hostname()
+	u.Host = cmp.Or(u.Host, host, "localhost")
 	names := make(map[string]bool)
 	for i := range u.Targets {
 		u.Targets[i].complete(d, fmt.Sprintf("target[%d].", i), names)
@@ -224,33 +145,28 @@ func (u *User) complete(d *document) {
 	for i := range u.Limits {
 		u.Limits[i].complete(d, fmt.Sprintf("limit[%d].", i))
 	}
-	if u.Gateway.fault == nil {
-		own := *d
-		own.err = nil
-		u.Gateway.complete(&own, u.Targets)
-		errors.As(own.err, &u.Gateway.fault)
-	}
+	u.completeGateway(document{file: d.file, text: d.text, dir: d.dir})
 	if n := len(u.Heirs.People); n != 0 && n != 3 {
 		d.fail("heirs.people", "needs three people, not %d", n)
 	}
-	d.loopback("web.listen", u.Web.Listen)
-	u.Log.complete(d)
-	u.Metrics.complete(d)
-}
-
-func (u *User) completeHost() {
-	if u.Host == "" {
-		u.Host, _ = os.Hostname()
-		u.Host = cmp.Or(u.Host, "localhost")
+	d.address("web.listen", u.Web.Listen)
+	if at, _ := netip.ParseAddrPort(u.Web.Listen); u.Web.Listen != "" && !at.Addr().IsLoopback() {
+		d.fail("web.listen", "%q is not a loopback address such as 127.0.0.1", u.Web.Listen)
 	}
+	u.Log.Level = cmp.Or(u.Log.Level, "info")
+	d.oneOf("log.level", u.Log.Level, "debug", "info", "warn", "error")
+	d.address("metrics.listen", u.Metrics.Listen)
 }
 
-func (g *Gateway) complete(d *document, targets []Target) {
-	if len(targets) > 0 {
-		g.Target = cmp.Or(g.Target, targets[0].Name)
-		if !slices.ContainsFunc(targets, func(t Target) bool { return t.Name == g.Target }) {
-			d.fail("gateway.target", "there is no target %q", g.Target)
-		}
+// completeGateway has a document of its own, because its mistakes are for [Gateway.Check].
+func (u *User) completeGateway(d document) {
+	g := &u.Gateway
+	g.Keys = slices.Clone(g.Keys)
+	if len(u.Targets) > 0 {
+		g.Target = cmp.Or(g.Target, u.Targets[0].Name)
+	}
+	if !u.hasTarget(g.Target) {
+		d.fail("gateway.target", "there is no target %q", g.Target)
 	}
 	g.Region = cmp.Or(g.Region, "us-east-1")
 	if len(g.Keys) > 0 {
@@ -279,4 +195,5 @@ func (g *Gateway) complete(d *document, targets []Target) {
 			}
 		}
 	}
+	g.fault = d.err
 }
