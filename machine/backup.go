@@ -12,20 +12,19 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/machine/apps"
 	"coffer/upstream"
 )
-
-// commandTime is how long a command from the settings may run.
-const commandTime = time.Hour
 
 // BackupOptions converts the settings of a folder to options for [Target.Backup]. An unchanged folder gets no new
 // backup.
 func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 	return backup.BackupOptions{
 		Source: f.Name, Paths: []string{f.Path}, Host: m.Settings.Host, Exclude: f.Exclude,
-		Private:       append(m.Settings.Private(f.Path), m.withoutDumped(f.Path)...),
+		Private:       append(m.Settings.Private(f.Path), apps.WithoutDumped(m.Settings, f.Path)...),
 		ExcludeLarger: int64(f.ExcludeLarger), ExcludeCaches: f.ExcludeCaches, OneFileSystem: f.OneFileSystem,
 		AllowUnmounted: f.AllowUnmounted, SkipUnchanged: true,
 	}
@@ -35,7 +34,7 @@ func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 // mounted.
 func (m *Machine) targetIDs() (ids []string) {
 	for _, t := range m.targets {
-		if id := t.state().ID; id != none {
+		if id := t.State().ID; id != none {
 			ids = append(ids, id.String())
 		}
 	}
@@ -73,31 +72,42 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 	if err := t.SyncKey(ctx); err != nil && newKey {
 		return nil, r, t.ifFull(f, err)
 	} else if err != nil { // the paper key opens the backup without these files
-		t.m.options.Log.Warn("the files that describe the key are not up to date", zap.Error(err))
+		t.Machine.Log.Warn("the files that describe the key are not up to date", zap.Error(err))
 	}
-	state, i := t.state(), 0
+	state, i := t.State(), 0
 	if newKey && state.NoRoom {
 		return nil, r, fmt.Errorf("%s has no room for backups with the new key: %w", t.Name, upstream.ErrFull)
 	}
 	if !newKey { // if the repository is unknown here, another process has just switched to an even newer key
-		i = max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.id == state.Using }))
+		i = max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == state.Using }))
 	}
 	if o.SkipUnchanged && len(repos) > i+1 { // the last backup must not have an older key, or a restore doubts it
-		h, err := t.gather(repos[i:], func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(ctx) })
-		if err == nil {
-			h.Backups = h.own()
-			o.SkipUnchanged = !slices.ContainsFunc(setAside(func(_, _ string) bool { return false }, h), func(s *backup.Snapshot) bool { return s.Source == f.Name })
-		}
+		o.SkipUnchanged = !overtaken(ctx, repos[i], repos[i+1:], f.Name)
 	}
-	oldKey := i > 0 || t.m.keyEnds()
+	oldKey := i > 0 || t.Machine.KeyEnds()
 	if oldKey { // a thief with this key must not get the new access keys
-		o.Private = slices.Concat(o.Private, t.m.Settings.Private(f.Path, filepath.Join(filepath.Dir(t.m.File), secretsFolder)))
+		o.Private = slices.Concat(o.Private, t.Machine.Settings.Private(f.Path, filepath.Join(filepath.Dir(t.Machine.File), SecretsFolder)))
 	}
-	o.Settings, o.Targets = t.m.exportSettings(!oldKey), t.m.targetIDs()
+	o.Settings, o.Targets = t.Machine.exportSettings(!oldKey), t.Machine.targetIDs()
 	if s, r, err = t.backup(ctx, repos[i].Repo, f, o); err == nil { // after an error, the folder may be the mount point of an unplugged disk
 		t.explain()
 	}
 	return s, r, err
+}
+
+// overtaken reports whether one of the older repositories has a later backup of a folder than r has.
+func overtaken(ctx context.Context, r *Repository, older []*Repository, folder string) bool {
+	own := func(r *Repository) []*backup.Snapshot {
+		all, _ := r.Snapshots(ctx) // the backup reports the errors that matter
+		return slices.DeleteFunc(r.Own(all), func(s *backup.Snapshot) bool { return s.Source != folder })
+	}
+	for _, last := range slices.Backward(own(r)) {
+		if !last.Incomplete {
+			later := func(s *backup.Snapshot) bool { return backup.OldestFirst(s, last) > 0 }
+			return slices.ContainsFunc(older, func(o *Repository) bool { return slices.ContainsFunc(own(o), later) })
+		}
+	}
+	return false
 }
 
 // ifFull shortens the error of a backup if the target is full. It does not matter which object found no room.
@@ -111,7 +121,7 @@ func (t *Target) ifFull(f config.Folder, err error) error {
 func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions) (s *backup.Snapshot, r backup.Report, err error) {
 	if f.After != "" {
 		defer func() {
-			after := RunShell(context.WithoutCancel(ctx), f.User, f.After)
+			after := apps.RunShell(context.WithoutCancel(ctx), f.User, f.After)
 			if after != nil {
 				err = errors.Join(err, fmt.Errorf("the command after the backup failed: %w", after))
 			}
@@ -119,12 +129,12 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 	}
 	defer func() { err = t.ifFull(f, err) }()
 	if f.Before != "" {
-		if err := RunShell(ctx, f.User, f.Before); err != nil {
+		if err := apps.RunShell(ctx, f.User, f.Before); err != nil {
 			return nil, r, fmt.Errorf("the command before the backup failed: %w", err)
 		}
 	}
 	if len(f.Command) > 0 {
-		err = readOutput(ctx, f, func(out io.Reader) error {
+		err = apps.ReadOutput(ctx, f, func(out io.Reader) error {
 			s, r, err = repo.BackupStream(ctx, o, out)
 			return err
 		})
@@ -133,13 +143,13 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 		}
 		return s, r, err
 	}
-	if bucket := t.m.bucketOf(f.Name); bucket != "" {
-		return t.m.backupBucket(ctx, repo, bucket, o)
+	if bucket := t.Machine.bucketOf(f.Name); bucket != "" {
+		return t.Machine.backupBucket(ctx, repo, bucket, o)
 	}
-	if err := t.m.Settings.Apart(f.Path); err != nil {
+	if err := t.Machine.Settings.Apart(f.Path); err != nil {
 		return nil, r, err
 	}
-	t.m.copyUndumped(ctx, repo, f.Path, &o)
+	apps.CopyUndumped(ctx, t.Machine.Settings, repo, f.Path, &o)
 	return repo.Backup(ctx, o)
 }
 
@@ -164,4 +174,29 @@ func (m *Machine) backupBucket(ctx context.Context, repo *backup.Repo, bucket st
 	defer files.Close()
 	o.Files = files
 	return repo.Backup(ctx, o)
+}
+
+// LeftOut returns the files that a backup of a folder leaves out.
+func (m *Machine) LeftOut(ctx context.Context, f config.Folder) (backup.LeftOut, error) {
+	o := m.BackupOptions(f)
+	o.Targets = m.targetIDs()
+	left, err := backup.Look(ctx, o)
+	if err == nil && left.Partial {
+		err = ctx.Err()
+	}
+	return left, err
+}
+
+// BackedUpIn returns the name of a folder whose backups would contain a file at path, or "" if there is none.
+func BackedUpIn(settings *config.User, path string) string {
+	for _, f := range settings.Folders {
+		rel, inside := config.Within(f.Path, path)
+		if !inside || f.Bucket != "" || len(f.Command) > 0 {
+			continue
+		}
+		if rel == "." || !ignore.Folder(f.Path, f.Exclude).Excludes(rel, false) {
+			return f.Name
+		}
+	}
+	return ""
 }

@@ -146,7 +146,7 @@ func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 		return nil, err
 	}
 	id := keys.Store().String()
-	c := &claims{t: t, keys: keys, name: endpoints + id, file: filepath.Join(t.m.Settings.StateDir, "endpoint-"+id)}
+	c := &claims{t: t, keys: keys, name: endpoints + id, file: filepath.Join(t.Machine.Settings.StateDir, "endpoint-"+id)}
 	if err := c.get(ctx); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
@@ -184,7 +184,7 @@ func (c *claims) get(ctx context.Context) error {
 // take makes the next claim. It saves it here first, so that this machine knows its own claim after a crash.
 func (c *claims) take(ctx context.Context, id string) error {
 	k := &c.known
-	k.claim = claim{Number: k.Number + 1, ID: id, Machine: k.Self, Host: c.t.m.Settings.Host}
+	k.claim = claim{Number: k.Number + 1, ID: id, Machine: k.Self, Host: c.t.Machine.Settings.Host}
 	k.First, k.Ended = cmp.Or(k.First, k.Number), false
 	if err := c.keep(); err != nil {
 		return err

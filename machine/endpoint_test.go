@@ -36,8 +36,8 @@ func testEndpointTerm(t *testing.T) {
 		dir := t.TempDir()
 		err := keyring.Save(dir, keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
 		ring, e := keyring.Load(dir)
-		x := &Target{Target: config.Target{Name: "target"}, m: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, bucket: bucket}
-		if err := errors.Join(err, e, x.remember(id)); err != nil {
+		x := &Target{Target: config.Target{Name: "target"}, Machine: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, bucket: bucket}
+		if err := errors.Join(err, e, x.Remember(id)); err != nil {
 			t.Fatal(err)
 		}
 		return x
@@ -66,7 +66,7 @@ func testEndpointTerm(t *testing.T) {
 	must(err)
 	clone := newTarget("anna")
 	raw, err := os.ReadFile(old.file)
-	must(errors.Join(err, os.WriteFile(filepath.Join(clone.m.Settings.StateDir, filepath.Base(old.file)), raw, 0o600)))
+	must(errors.Join(err, os.WriteFile(filepath.Join(clone.Machine.Settings.StateDir, filepath.Base(old.file)), raw, 0o600)))
 	a := anna.Endpoint("here")
 	expect("restart", a, "1 2 0s")
 	old.unchanged = upstream.PutOptions{}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -22,7 +21,7 @@ import (
 // UseKey switches to key, which [keyring.Ring.Next] has returned. ways say how the user can get it back.
 func (m *Machine) UseKey(key seal.Key, ways []keyring.Method) error {
 	created := keyring.After(time.Now(), m.Ring.Profile().Created) // a recovery tries the newest card first
-	return m.Ring.UseNext(key, keyring.NewProfile(key.Repository(m.targets[0].state().ID), m.Settings.Host, created, ways...))
+	return m.Ring.UseNext(key, keyring.NewProfile(key.Repository(m.targets[0].State().ID), m.Settings.Host, created, ways...))
 }
 
 // EnterKey adds a key that the user has entered, as [keyring.Ring.Enter] says. It returns the profile of the key.
@@ -60,8 +59,8 @@ func (t *Target) SyncKey(ctx context.Context) error {
 }
 
 func (t *Target) syncKey(ctx context.Context, id seal.StoreID) error {
-	p := t.m.Ring.Profile()
-	own, _ := t.m.Ring.All()
+	p := t.Machine.Ring.Profile()
+	own, _ := t.Machine.Ring.All()
 	if len(own) == 0 || !p.Describes(own[0]) { // the key was locked or replaced a moment ago
 		return keyring.ErrLocked
 	}
@@ -80,15 +79,15 @@ func (t *Target) syncKey(ctx context.Context, id seal.StoreID) error {
 	}
 	newer, err := keyring.FindNewer(ctx, t.bucket, newest)
 	if err == nil && !newer.Since.IsZero() {
-		err = t.update(func(s *targetState) { s.Newer, s.Replaced = newer, newest.Store() })
+		err = t.Update(func(s *State) { s.Newer, s.Replaced = newer, newest.Store() })
 	}
-	return errors.Join(err, t.m.Ring.Merge(own[0], p), t.syncHeirs(ctx, id, own, p), t.chooseKey(ctx, newest.Store()))
+	return errors.Join(err, t.Machine.Ring.Merge(own[0], p), t.syncHeirs(ctx, id, own, p), t.chooseKey(ctx, newest.Store()))
 }
 
 // chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
 // this machine has given up, because the repository in use has the same files.
 func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
-	before := t.state().Using
+	before := t.State().Using
 	if before == newest {
 		return nil
 	}
@@ -96,7 +95,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
 	if err != nil {
 		return err
 	}
-	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.id == before })
+	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before })
 	if before == none {
 		using = len(repos) - 1
 	}
@@ -106,31 +105,31 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
 	own := make([][]*backup.Snapshot, using+1)
 	for i := 0; using > 0 && i < len(own); i++ {
 		all, err := repos[i].Snapshots(ctx)
-		if unreadable(err) {
+		if Unreadable(err) {
 			return err
 		}
 		own[i] = repos[i].Own(all)
 	}
 	for i := using - 1; i >= 0; i-- {
-		if _, complete := t.m.missing(own[using], own[i]); complete {
+		if _, complete := t.Machine.missing(own[using], own[i]); complete {
 			using = i
 		}
 	}
 	room := true
 	if using > 0 {
-		size, _ := t.m.missing(own[using], own[0])
+		size, _ := t.Machine.missing(own[using], own[0])
 		if room, err = t.HasRoom(ctx, size); err != nil {
 			return err
 		}
 	}
-	err = t.update(func(s *targetState) {
+	err = t.Update(func(s *State) {
 		if s.Using == before { // otherwise, another process has decided meanwhile
-			s.Using, s.NoRoom = repos[using].id, !room
+			s.Using, s.NoRoom = repos[using].ID, !room
 		}
 	})
 	for i := range using {
 		if i > 0 || !room {
-			err = errors.Join(err, repos[i].forget(ctx, own[i], func(s *backup.Snapshot) bool { return s.Incomplete }))
+			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *backup.Snapshot) bool { return s.Incomplete }))
 		}
 	}
 	return err
@@ -169,21 +168,21 @@ func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 
 // HasNewestKey reports whether backups to the target use only the newest key of this machine.
 func (t *Target) HasNewestKey() bool {
-	own, _ := t.m.Ring.All()
-	s := t.state()
+	own, _ := t.Machine.Ring.All()
+	s := t.State()
 	return len(own) == 0 || len(own) == 1 && s.Using == none || s.Using == own[0].Repository(s.ID).Store()
 }
 
 // NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].
 func (t *Target) NeedsNewBackups() bool {
-	s := t.state()
+	s := t.State()
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
 }
 
-// newerKey returns what the targets have said about a replacement of this machine's newest key, or the zero value.
-func (m *Machine) newerKey() (n keyring.Newer) {
+// NewerKey returns what the targets have said about a replacement of this machine's newest key, or the zero value.
+func (m *Machine) NewerKey() (n keyring.Newer) {
 	for _, t := range m.targets {
-		s := t.state()
+		s := t.State()
 		if keys, err := t.keyOf(s.ID, none); err == nil && keys.Store() == s.Replaced && s.Newer.Since.After(n.Since) {
 			n = s.Newer
 		}
@@ -192,40 +191,17 @@ func (m *Machine) newerKey() (n keyring.Newer) {
 }
 
 // Outdated reports whether a newer key than this machine's is known to exist.
-func (m *Machine) Outdated() bool { return !m.newerKey().Since.IsZero() }
+func (m *Machine) Outdated() bool { return !m.NewerKey().Since.IsZero() }
 
-// keyEnds reports whether the newest key of this machine is being replaced, here or on another machine.
-func (m *Machine) keyEnds() bool {
+// KeyEnds reports whether the newest key of this machine is being replaced, here or on another machine.
+func (m *Machine) KeyEnds() bool {
 	_, pending := m.Ring.Pending()
 	return pending || m.Outdated()
 }
 
-// KeyFindings says what remains to be done about keys. It sends no request to a target.
-func (m *Machine) KeyFindings() []Finding {
-	f := &findings{Machine: m}
-	if _, ok := m.Ring.Pending(); ok {
-		f.warn("next key", "To finish, or to keep the old key: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
-	}
-	if n := m.newerKey(); m.Outdated() {
-		f.warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
-			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
-	}
-	for _, t := range m.targets {
-		switch {
-		case t.HasNewestKey():
-		case t.state().NoRoom:
-			f.warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
-		default:
-			f.warn("old key", "Keep it connected until its first backup with the new key is complete. Without the service: coffer backup",
-				"%q still has the old key, which also opens its new backups", t.Name)
-		}
-	}
-	return append(f.all, m.heirsFindings(time.Now())...)
-}
-
 // keyOf returns the keys of a repository at the target. id may be zero, and then means the newest key.
 func (t *Target) keyOf(target, id seal.StoreID) (*seal.Keys, error) {
-	own, read := t.m.Ring.All()
+	own, read := t.Machine.Ring.All()
 	if len(own) == 0 {
 		return nil, keyring.ErrLocked
 	}
@@ -243,7 +219,7 @@ func (t *Target) reach(ctx context.Context, target, id seal.StoreID) (*seal.Keys
 	if keys, err := t.keyOf(target, id); !errors.Is(err, upstream.ErrUnavailable) {
 		return keys, err
 	}
-	if err := t.m.Ring.Reload(); err != nil { // another process may have switched to a new key
+	if err := t.Machine.Ring.Reload(); err != nil { // another process may have switched to a new key
 		return nil, err
 	}
 	if _, err := t.ownKeys(ctx, target); err != nil {
@@ -254,12 +230,12 @@ func (t *Target) reach(ctx context.Context, target, id seal.StoreID) (*seal.Keys
 
 // ownKeys returns the keys of this machine, and the older ones that they open at the target.
 func (t *Target) ownKeys(ctx context.Context, target seal.StoreID) ([]seal.Key, error) {
-	own, _ := t.m.Ring.All()
+	own, _ := t.Machine.Ring.All()
 	if len(own) == 0 {
 		return nil, keyring.ErrLocked
 	}
 	own, err := keyring.Reach(ctx, t.bucket, target, own...)
-	t.m.Ring.Learn(own)
+	t.Machine.Ring.Learn(own)
 	return own, err
 }
 
@@ -270,7 +246,7 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	if used := t.state().Endpoint; used != none {
+	if used := t.State().Endpoint; used != none {
 		return t.reach(ctx, id, used)
 	}
 	own, err := t.ownKeys(ctx, id)
@@ -290,19 +266,19 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 
 // EndpointHasOldKey reports whether the S3 endpoint is known to use another key than the newest.
 func (t *Target) EndpointHasOldKey() bool {
-	s := t.state()
+	s := t.State()
 	newest, err := t.keyOf(s.ID, none)
 	return err == nil && s.Endpoint != none && s.Endpoint != newest.Store()
 }
 
 func (t *Target) useForEndpoint(keys *seal.Keys) (*seal.Keys, error) {
-	return keys, t.update(func(s *targetState) { s.Endpoint = keys.Store() })
+	return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
 }
 
 // EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [keyring.ErrLocked] while the key is
 // locked, and [upstream.ErrUnavailable] if a request is necessary.
 func (t *Target) EndpointKeys() (*seal.Keys, error) {
-	own, _ := t.m.Ring.All()
+	own, _ := t.Machine.Ring.All()
 	t.mu.Lock()
 	keys := t.endpointKeys
 	t.mu.Unlock()
@@ -312,7 +288,7 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	if keys != nil {
 		return keys, nil
 	}
-	s := t.state()
+	s := t.State()
 	if s.ID == none || s.Endpoint == none && len(own) > 1 {
 		return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
 	}
@@ -329,8 +305,8 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	return keys, nil
 }
 
-// newestFolder returns the folder of the target that belongs to the newest key.
-func (t *Target) newestFolder(ctx context.Context) (upstream.Bucket, error) {
+// NewestFolder returns the folder of the target that belongs to the newest key.
+func (t *Target) NewestFolder(ctx context.Context) (upstream.Bucket, error) {
 	id, err := t.identify(ctx, false)
 	if err != nil {
 		return nil, err
@@ -340,4 +316,40 @@ func (t *Target) newestFolder(ctx context.Context) (upstream.Bucket, error) {
 		return nil, err
 	}
 	return keyring.Repository(t.bucket, keys.Store()), nil
+}
+
+// AddWay adds a way to open the backups, such as a password, to the public description of each connected target.
+func (m *Machine) AddWay(ctx context.Context, way keyring.Method) error {
+	key, err := m.Ring.Key()
+	if err != nil {
+		return err
+	}
+	err = m.Ring.Merge(key, m.Ring.Profile().With(way))
+	for _, t := range m.targets {
+		if e := t.SyncKey(ctx); !errors.Is(e, upstream.ErrUnavailable) {
+			err = errors.Join(err, e)
+		}
+	}
+	return err
+}
+
+// syncHeirs completes [Target.SyncKey], which has written p for own[0]. New sheets open the older backups through the
+// newest key. So the sheets of older keys end as soon as the owner has made new sheets, or removed them.
+func (t *Target) syncHeirs(ctx context.Context, id seal.StoreID, own []seal.Key, p keyring.Profile) error {
+	if !p.Has(keyring.MethodHeirs) {
+		return nil
+	}
+	own, err := keyring.Reach(ctx, t.bucket, id, own...)
+	if err == nil {
+		err = keyring.RemoveKits(ctx, t.bucket, id, own[1:])
+	}
+	if err != nil {
+		return err
+	}
+	return t.Update(func(s *State) { s.Sheets = Sheets(p) })
+}
+
+// Sheets returns a value that changes whenever the sheets do.
+func Sheets(p keyring.Profile) string {
+	return p.KeyID + " " + p.Heirs().Since.UTC().Format(time.RFC3339)
 }

@@ -1,6 +1,12 @@
-// Package machine opens the targets, the key and the vault that the settings of this
-// computer describe, and finds what is wrong with them. The command and the service
-// both use it.
+// Package machine opens the targets and the key that the settings of this computer describe, and backs up folders to
+// them. The command, the service and the page all use it. Each of its other subjects has a package:
+//
+//   - setup: the first start, new folders and targets, and the recovery on a new computer
+//   - history: lists, searches and restores backups
+//   - vault: the password, the card and the friends
+//   - heirs: the sheets and the letter for the family
+//   - apps: Docker projects, database servers, and commands from the settings
+//   - checkup: finds what is wrong
 package machine
 
 import (
@@ -36,6 +42,7 @@ type Machine struct {
 	File     string // the settings file
 	Settings *config.User
 	Ring     *keyring.Ring // one key opens all targets
+	Log      *zap.Logger
 
 	// OpenBucket opens a bucket of the S3 gateway for a backup. Only the service sets it, because it runs
 	// the gateway.
@@ -46,7 +53,7 @@ type Machine struct {
 
 	targets []*Target
 	limits  *limit.Limits
-	options Options
+	metrics prometheus.Registerer
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns
@@ -74,7 +81,7 @@ func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Ma
 	if err := durable.MkdirAll(settings.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state folder: %w", err)
 	}
-	m := &Machine{File: file, Settings: settings, Ring: ring, limits: limit.NewLimits(), options: o}
+	m := &Machine{File: file, Settings: settings, Ring: ring, limits: limit.NewLimits(), Log: o.Log, metrics: o.Metrics}
 	return m, m.addTargets()
 }
 

@@ -40,23 +40,23 @@ coffer is at ` + coffer.Address + "\n"
 func (t *Target) explain() {
 	dir := t.Dir()
 	note := filepath.Join(dir, programsNote)
-	if dir == "" || exists(note) {
+	if dir == "" || disk.Exists(note) {
 		return
 	}
 	if err := durable.WriteFile(note, []byte(folderNote), 0o600); err != nil {
-		t.m.options.Log.Warn("the folder has no note for people", zap.String("target", t.Name), zap.Error(err))
+		t.Machine.Log.Warn("the folder has no note for people", zap.String("target", t.Name), zap.Error(err))
 	}
 }
 
-// programs returns the folder of this installation that contains the restore programs, or "". It is next to the
+// Programs returns the folder of this installation that contains the restore programs, or "". It is next to the
 // program, or where a package puts it.
-func programs() string {
+func Programs() string {
 	program, err := os.Executable()
 	if err == nil {
 		program, err = filepath.EvalSymlinks(program)
 	}
 	for _, dir := range []string{"../lib/coffer/restore", "restore"} {
-		if dir = filepath.Join(filepath.Dir(program), dir); err == nil && exists(filepath.Join(dir, programsNote)) {
+		if dir = filepath.Join(filepath.Dir(program), dir); err == nil && disk.Exists(filepath.Join(dir, programsNote)) {
 			return dir
 		}
 	}
@@ -66,12 +66,12 @@ func programs() string {
 // TakesPrograms reports whether [Target.AddPrograms] is useful: other systems can read the disk of the target, and this
 // machine has the restore programs.
 func (t *Target) TakesPrograms() bool {
-	return programs() != "" && exists(t.Dir()) && disk.Unportable(t.Dir()) == ""
+	return Programs() != "" && disk.Exists(t.Dir()) && disk.Unportable(t.Dir()) == ""
 }
 
 // AddPrograms copies the restore programs next to the backups. [Target.TakesPrograms] must be true.
 func (t *Target) AddPrograms() error {
-	_, err := copyPrograms(programs(), t.Dir())
+	_, err := copyPrograms(Programs(), t.Dir())
 	return err
 }
 
@@ -80,12 +80,12 @@ func (t *Target) AddPrograms() error {
 // read new backups. It returns a message for the user, or "" if nothing differed. A disk without programs gets them
 // only if it accepts the heirs' sheets.
 func (t *Target) CheckPrograms() string {
-	from, dir := programs(), t.Dir()
+	from, dir := Programs(), t.Dir()
 	if from == "" || dir == "" {
 		return ""
 	}
 	had, ours := len(programsIn(dir)) > 0, hasPrograms(dir)
-	if !had && (t.m.Ring.Profile().Heirs().Kit == nil || !t.TakesPrograms() || !exists(filepath.Join(dir, "repo"))) {
+	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !t.TakesPrograms() || !disk.Exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {

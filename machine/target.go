@@ -9,12 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/backup"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
 	"coffer/internal/human"
@@ -30,7 +32,8 @@ import (
 type Target struct {
 	config.Target
 
-	m       *Machine
+	Machine *Machine
+
 	bucket  open.Storage
 	metrics telemetry.Lease
 
@@ -40,14 +43,14 @@ type Target struct {
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
-	t := &Target{Target: c, m: m, repos: make(map[seal.StoreID]*backup.Repo)}
-	labels := prometheus.WrapRegistererWith(prometheus.Labels{"target": c.Name}, m.options.Metrics)
+	t := &Target{Target: c, Machine: m, repos: make(map[seal.StoreID]*backup.Repo)}
+	labels := prometheus.WrapRegistererWith(prometheus.Labels{"target": c.Name}, m.metrics)
 	t.metrics.Registerer = telemetry.Prefix(labels, "backup")
 	u, err := open.FromConfig(c, m.limits)
 	if err != nil {
 		return nil, err
 	}
-	u.Log, u.Metrics = m.options.Log.Named("upstream"), telemetry.Prefix(labels, "store")
+	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Prefix(labels, "store")
 	t.bucket, err = open.Later(u)
 	return t, err
 }
@@ -59,18 +62,19 @@ func (t *Target) Bucket() upstream.Bucket { return t.bucket }
 // targetsFolder is in the state folder. It contains a folder for each target.
 const targetsFolder = "targets"
 
-// stateDir returns the folder for what this machine knows about the target.
-func (t *Target) stateDir() string {
-	return filepath.Join(t.m.Settings.StateDir, targetsFolder, t.Name)
+// StateDir returns the folder for what this machine knows about the target.
+// State returns what this machine knows about the target.
+func (t *Target) StateDir() string {
+	return filepath.Join(t.Machine.Settings.StateDir, targetsFolder, t.Name)
 }
 
-// targetState is what this machine knows about a target. IDs are zero while they are unknown.
-type targetState struct {
+// State is what this machine knows about a target. IDs are zero while they are unknown.
+type State struct {
 	ID       seal.StoreID `json:"id"`
 	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
 	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
-	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see sheetsOf
+	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
 
 	Newer    keyring.Newer `json:"newer,omitzero"`    // another machine has replaced a key
 	Replaced seal.StoreID  `json:"replaced,omitzero"` // the repository of that key
@@ -82,24 +86,25 @@ type targetState struct {
 // none is an ID that is unknown.
 var none seal.StoreID
 
-// stateFile is in the state folder of a target, and contains its targetState.
+// stateFile is in the state folder of a target, and contains its State.
 const stateFile = "target.json"
 
 // readState returns the state in the folder dir. A damaged file counts as lost.
-func readState(dir string) (s targetState) {
+func readState(dir string) (s State) {
 	raw, _ := os.ReadFile(filepath.Join(dir, stateFile))
 	if json.Unmarshal(raw, &s) != nil {
-		return targetState{}
+		return State{}
 	}
 	return s
 }
 
-func (t *Target) state() targetState { return readState(t.stateDir()) }
+// State returns what this machine knows about the target.
+func (t *Target) State() State { return readState(t.StateDir()) }
 
-// update changes the state of the target. Other processes may do the same.
-func (t *Target) update(change func(*targetState)) error {
-	file := filepath.Join(t.stateDir(), stateFile)
-	if err := durable.MkdirAll(t.stateDir(), 0o700); err != nil {
+// Update changes the state of the target. Other processes may do the same.
+func (t *Target) Update(change func(*State)) error {
+	file := filepath.Join(t.StateDir(), stateFile)
+	if err := durable.MkdirAll(t.StateDir(), 0o700); err != nil {
 		return err
 	}
 	unlock, err := flock.Lock(file + ".lock")
@@ -107,7 +112,7 @@ func (t *Target) update(change func(*targetState)) error {
 		return err
 	}
 	defer unlock()
-	before := t.state()
+	before := t.State()
 	s := before
 	if change(&s); s == before {
 		return nil
@@ -122,10 +127,10 @@ func (t *Target) update(change func(*targetState)) error {
 // id returns the id of the target. It sends requests only the first time. [keyring.ErrNoStore] means that the target
 // was never set up.
 func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
-	if id := t.state().ID; id != none {
+	if id := t.State().ID; id != none {
 		return id, nil
 	}
-	own, read := t.m.Ring.All()
+	own, read := t.Machine.Ring.All()
 	if len(own) == 0 {
 		return none, keyring.ErrLocked
 	}
@@ -133,7 +138,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(err))
 	}
-	return id, t.remember(id)
+	return id, t.Remember(id)
 }
 
 // findTarget returns the id of the target b. If it has repositories, one of the keys must open one.
@@ -148,22 +153,22 @@ func findTarget(ctx context.Context, b upstream.Bucket, keys []seal.Key) (seal.S
 	return id, err
 }
 
-// remember saves the id of the target. If the target had another name in the settings, remember moves its state folder
+// Remember saves the id of the target. If the target had another name in the settings, remember moves its state folder
 // here. Otherwise, this machine would not know which key the target has.
-func (t *Target) remember(id seal.StoreID) error {
-	all := filepath.Join(t.m.Settings.StateDir, targetsFolder)
+func (t *Target) Remember(id seal.StoreID) error {
+	all := filepath.Join(t.Machine.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
-		if _, unused := t.m.Target(d.Name()); unused != nil && readState(filepath.Join(all, d.Name())).ID == id {
-			_ = os.Rename(filepath.Join(all, d.Name()), t.stateDir()) // after an error, the target is asked again
+		if _, unused := t.Machine.Target(d.Name()); unused != nil && readState(filepath.Join(all, d.Name())).ID == id {
+			_ = os.Rename(filepath.Join(all, d.Name()), t.StateDir()) // after an error, the target is asked again
 		}
 	}
-	return t.update(func(s *targetState) { s.ID = id })
+	return t.Update(func(s *State) { s.ID = id })
 }
 
 func (t *Target) config(keys *seal.Keys) backup.Config {
-	return backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, CacheDir: t.cacheDir(keys.Store()), StateDir: t.m.Settings.StateDir,
-		Log: t.m.options.Log.Named("backup")}
+	return backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, CacheDir: t.cacheDir(keys.Store()), StateDir: t.Machine.Settings.StateDir,
+		Log: t.Machine.Log.Named("backup")}
 }
 
 // ErrOtherTarget means that a different target is now at the address of a target.
@@ -172,7 +177,7 @@ var ErrOtherTarget = errors.New("this folder or bucket contains another target")
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error) {
-	if t.m.Locked() {
+	if t.Machine.Locked() {
 		return none, keyring.ErrLocked
 	}
 	id, err := t.id(ctx)
@@ -184,7 +189,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 		return id, nil
 	}
 	if err = t.explainMissing(err); err == nil { // the backups prove more than this public file
-		own, _ := t.m.Ring.All()
+		own, _ := t.Machine.Ring.All()
 		if found, _ := keyring.Find(ctx, t.bucket, own...); found != id {
 			err = ErrOtherTarget
 		}
@@ -215,10 +220,10 @@ func (t *Target) explainMissing(err error) error {
 }
 
 func (t *Target) cacheDir(id seal.StoreID) string {
-	if t.m.Settings.CacheDir == "" {
+	if t.Machine.Settings.CacheDir == "" {
 		return ""
 	}
-	return filepath.Join(t.m.Settings.CacheDir, id.String())
+	return filepath.Join(t.Machine.Settings.CacheDir, id.String())
 }
 
 // forget closes the repositories and removes their keys from memory.
@@ -248,4 +253,11 @@ func (t *Target) Address() string {
 		return t.URL
 	}
 	return t.Path
+}
+
+// HasBackups reports whether a folder is a target. Names in a target may end with "=".
+func HasBackups(path string) bool {
+	file := filepath.Join(path, keyring.TargetName)
+	repositories, _ := fs.Glob(os.DirFS(path), "repo/"+strings.Repeat("[0-9a-f]", 32))
+	return disk.Exists(file) || disk.Exists(file+"=") || len(repositories) > 0
 }

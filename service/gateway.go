@@ -28,6 +28,7 @@ import (
 	"coffer/internal/serve"
 	"coffer/internal/telemetry"
 	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/proxy/sign"
@@ -287,7 +288,7 @@ func (g *gateway) restoreBucket(ctx context.Context, bucket, target, id string) 
 	if err != nil {
 		return 0, err
 	}
-	h, err := t.All(ctx, time.Time{})
+	h, err := history.All(ctx, t, time.Time{})
 	if err != nil {
 		return 0, explain(err, t)
 	}
@@ -295,7 +296,7 @@ func (g *gateway) restoreBucket(ctx context.Context, bucket, target, id string) 
 	if i < 0 {
 		return 0, fmt.Errorf("%q: %w", id, backup.ErrNoSnapshot)
 	}
-	r, err := source.Restore(ctx, e.Proxy, bucket, h.Repo(h.Backups[i]), h.Backups[i])
+	r, err := source.Restore(ctx, e.Proxy, bucket, h.Repo(h.Backups[i]).Repo, h.Backups[i])
 	return int64(r.Restored), err
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"coffer/daemon"
-	"coffer/machine"
+	"coffer/machine/history"
 )
 
 // backups opens backups for the page.
@@ -22,7 +22,7 @@ type backups struct {
 type opened struct {
 	host string
 	seq  uint64 // of the newest event when h was read
-	h    *machine.History
+	h    *history.History
 }
 
 const (
@@ -31,7 +31,7 @@ const (
 )
 
 // open returns the backups of the machine with the name host, or of this machine if host is "".
-func (b *backups) open(ctx context.Context, host string) (*machine.History, error) {
+func (b *backups) open(ctx context.Context, host string) (*history.History, error) {
 	seq := b.d.Status().Seq
 	b.mu.Lock()
 	last := b.last
@@ -40,7 +40,7 @@ func (b *backups) open(ctx context.Context, host string) (*machine.History, erro
 		return last.h, nil
 	}
 	m := b.repo.machine()
-	h, err := m.History(ctx, machine.From{Host: host, Wait: answerTime})
+	h, err := history.Open(ctx, m, history.From{Host: host, Wait: answerTime})
 	if err != nil {
 		return nil, explain(err, m.Targets()[0])
 	}

@@ -34,6 +34,7 @@ import (
 	"coffer/internal/telemetry"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/apps"
 )
 
 // Exit statuses, as in sysexits.h.
@@ -162,7 +163,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	d := daemon.New(daemon.Config{
 		Settings: settings(c, c, repo, log), StateDir: c.StateDir, Host: c.Host, Version: coffer.Version(),
-		Open: repo.openToBackUp, Run: machine.RunShell, Hold: supply.Hold, Reload: reload.reload, RestoreBucket: gateway.restoreBucket,
+		Open: repo.openToBackUp, Run: apps.RunShell, Hold: supply.Hold, Reload: reload.reload, RestoreBucket: gateway.restoreBucket,
 		Inspect: repo.checkPrograms,
 		Problems: func() []daemon.Problem {
 			return slices.Concat(repo.problems(), listen.problems(), gateway.problems(), vault.problems())

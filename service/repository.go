@@ -15,6 +15,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -129,11 +130,11 @@ func (r *repository) keyState() string {
 // problems implements [daemon.Config.Problems].
 func (r *repository) problems() (all []daemon.Problem) {
 	for _, t := range r.machine().Targets() {
-		for _, f := range t.Deleted() {
+		for _, f := range checkup.Deleted(t) {
 			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "somebody has deleted backups", Hint: f.Fix})
 		}
 	}
-	for _, f := range slices.CompactFunc(r.machine().KeyFindings(), func(a, b machine.Finding) bool { return a.Check == b.Check }) {
+	for _, f := range slices.CompactFunc(checkup.Keys(r.machine()), func(a, b machine.Finding) bool { return a.Check == b.Check }) {
 		p := daemon.Problem{ID: f.Check, Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
 			Hint: f.Fix, Cause: "key", After: keyTold}
 		if f.Check == "newer key" { // a thief may have replaced it

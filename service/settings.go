@@ -14,6 +14,7 @@ import (
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/machine"
+	"coffer/machine/apps"
 )
 
 // settings converts the settings c for the daemon. running contains the settings with which the process was started.
@@ -30,7 +31,7 @@ func settings(c, running *config.User, repo *repository, log *zap.Logger) daemon
 		}
 	}
 	u := upkeep.Config{Open: repo.open, Host: c.Host, Dir: filepath.Join(c.CacheDir, "rehearsal"), Log: log.Named("upkeep"), Keep: machine.Keep(c.Keep),
-		Dumps: repo.machine().Rehearsals(),
+		Dumps: apps.Rehearsals(repo.machine().Settings),
 		Clean: time.Duration(c.Maintenance.Prune), Check: time.Duration(c.Maintenance.Check), Rehearse: time.Duration(c.Maintenance.Rehearse)}
 	for _, f := range c.Folders {
 		o := repo.machine().BackupOptions(f)

@@ -9,6 +9,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/vault"
 )
 
 const (
@@ -32,16 +33,16 @@ func (v *vaultWatch) run(ctx context.Context) error {
 		}
 		m := v.repo.machine()
 		now := time.Now().Round(0) // the wall clock, because the other one stops during sleep
-		if now.Sub(last).Abs() < vaultEvery && m.VaultUsed().Equal(used) {
+		if now.Sub(last).Abs() < vaultEvery && vault.Used(m).Equal(used) {
 			continue
 		}
 		var found []daemon.Problem
-		_, all := m.CheckVault(ctx, vaultPatience)
+		_, all := vault.Check(ctx, m, vaultPatience)
 		if i := slices.IndexFunc(all, func(f machine.Finding) bool { return f.State != "ok" }); i >= 0 { // problems of one kind have one ID
 			found = append(found, daemon.Problem{Kind: "vault", Minor: true, Text: human.Sentence(all[i].Text), General: "the vault needs attention", Hint: all[i].Fix})
 		}
 		v.found.Store(&found)
-		last, used = now, m.VaultUsed()
+		last, used = now, vault.Used(m)
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/apps"
+	"coffer/machine/setup"
 )
 
 type addFlags struct {
@@ -68,7 +70,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	case len(args) > 1:
 		return usagef("unexpected argument %q: add takes one path", args[1])
 	default:
-		known, err := machine.NewFolder(absolute(args[0]))
+		known, err := setup.NewFolder(absolute(args[0]))
 		if err != nil {
 			return explainMissing(err)
 		}
@@ -93,7 +95,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
 	}
 	if len(folder.Command) > 0 {
-		size, took, err := machine.TryCommand(ctx, folder)
+		size, took, err := apps.TryCommand(ctx, folder)
 		if err != nil {
 			return err
 		}
@@ -102,7 +104,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
 		return err
 	}
-	answer := added{Folder: used.Name, Next: machine.NextRun(used, time.Now())}
+	answer := added{Folder: used.Name, Next: setup.NextRun(used, time.Now())}
 	if all[0].Path == folder.Path {
 		a.noteOverlap(m.Settings, used)
 		if answer.Next.IsZero() {

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/upstream"
 )
 
@@ -202,11 +203,11 @@ func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []conf
 			run(machine.NewKeyName(t.Name), t.BackupWithNewKey)
 		}
 		if !a.json {
-			printFindings(a.err, t.Deleted())
+			printFindings(a.err, checkup.Deleted(t))
 		}
 	}
 	if !a.json {
-		printFindings(a.err, m.KeyFindings())
+		printFindings(a.err, checkup.Keys(m))
 	}
 	return all, ctx.Err()
 }

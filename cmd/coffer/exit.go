@@ -14,6 +14,8 @@ import (
 	"coffer/internal/disk"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
 	"coffer/upstream"
@@ -109,12 +111,12 @@ var statuses = []struct {
 	{backup.ErrResticNotExist, exitNoBackups, `Give the folder that contains "config".`},
 	{backup.ErrResticCorrupt, exitDamaged, "restic check"},
 	{machine.ErrNoTarget, exitUsage, "coffer target"},
-	{machine.ErrSeveral, exitUsage, ""},
-	{machine.ErrNoMachine, exitNoBackups, ""},
-	{machine.ErrNamesake, exitNoBackups, ""},
-	{machine.ErrNoBackups, exitNoBackups, "coffer backup"},
+	{history.ErrSeveral, exitUsage, ""},
+	{history.ErrNoMachine, exitNoBackups, ""},
+	{history.ErrNamesake, exitNoBackups, ""},
+	{history.ErrNoBackups, exitNoBackups, "coffer backup"},
 	{backup.ErrNoSnapshot, exitUsage, "List the backups with their IDs: coffer history --json"},
-	{machine.ErrSetUp, exitFailed, "coffer status"},
+	{setup.ErrSetUp, exitFailed, "coffer status"},
 	{machine.ErrOtherTarget, exitFailed, "Plug in the right disk. To use both, give each its own path: coffer target add PLACE"},
 	{machine.ErrCopy, exitFailed, "Choose an empty folder."},
 	{machine.ErrOthersBackups, exitWrongKey, "Get them back with coffer recover, or choose another folder or bucket."},

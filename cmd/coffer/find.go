@@ -15,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 func (a *app) findCommand() *cobra.Command {
@@ -83,7 +84,7 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 		return err
 	}
 	if !until.IsZero() {
-		versions = slices.DeleteFunc(versions, func(v machine.Version) bool { return v.Time.After(until) })
+		versions = slices.DeleteFunc(versions, func(v history.Version) bool { return v.Time.After(until) })
 	}
 	answer := []version{}
 	t := a.table()
@@ -99,12 +100,12 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 	return errors.Join(a.answer(answer), t.Flush())
 }
 
-func (a *app) findWord(ctx context.Context, h *machine.History, word string, until time.Time) error {
+func (a *app) findWord(ctx context.Context, h *history.History, word string, until time.Time) error {
 	all, err := h.Search(ctx, word, until)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(all, func(f machine.Found) bool { return f.Versions == 0 }) {
+	if slices.ContainsFunc(all, func(f history.Found) bool { return f.Versions == 0 }) {
 		err = errIncomplete
 	}
 	if a.json {
@@ -132,7 +133,7 @@ func (a *app) findWord(ctx context.Context, h *machine.History, word string, unt
 const neverSaved = "never saved: it could not be read"
 
 // listFolder prints what a folder contained, and how it has changed.
-func (a *app) listFolder(ctx context.Context, path string, v machine.Version, until time.Time, f *fromFlags) error {
+func (a *app) listFolder(ctx context.Context, path string, v history.Version, until time.Time, f *fromFlags) error {
 	entries, err := v.Repo().List(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
@@ -171,7 +172,7 @@ func (a *app) listFolder(ctx context.Context, path string, v machine.Version, un
 const fewLines = 10
 
 // printChanges lists the last changes of a folder.
-func (a *app) printChanges(path string, changes []machine.Changed) error {
+func (a *app) printChanges(path string, changes []history.Changed) error {
 	t := a.table()
 	for i, shown := range moments(changes[:min(len(changes), fewLines)]) {
 		if i == 0 {
@@ -186,12 +187,12 @@ func (a *app) printChanges(path string, changes []machine.Changed) error {
 }
 
 // printGone lists the files that have disappeared from a folder, with the commands that restore them.
-func (a *app) printGone(path string, changes []machine.Changed, f *fromFlags) {
+func (a *app) printGone(path string, changes []history.Changed, f *fromFlags) {
 	from := ""
 	if f.Host != "" {
 		from = " --from " + human.ShellWord(f.Host)
 	}
-	changes = slices.DeleteFunc(slices.Clone(changes), func(c machine.Changed) bool { return len(c.Gone) == 0 })
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c history.Changed) bool { return len(c.Gone) == 0 })
 	for _, c := range changes[:min(len(changes), fewLines)] {
 		var names []string
 		for _, p := range c.Gone[:min(len(c.Gone), fewLines)] {

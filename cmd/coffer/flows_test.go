@@ -21,6 +21,7 @@ import (
 	"coffer/internal/testsqlite"
 	"coffer/internal/testuser"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 var paperLine = regexp.MustCompile(`Line (\d)   ([0-9A-Z-]{19})`)
@@ -894,7 +895,7 @@ func TestForgetAtOneTarget(t *testing.T) {
 		p.run(exitOK, "backup")
 	}
 	for _, name := range []string{"target", "second"} {
-		backups := func() (all []machine.Changed) {
+		backups := func() (all []history.Changed) {
 			if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--json", "--target", name)), &all); err != nil {
 				t.Fatal(err)
 			}
@@ -1079,7 +1080,7 @@ func TestForgetNamesOtherTargets(t *testing.T) {
 	}
 	p.run(exitOK, "target", "add", p.path("two"))
 	p.run(exitOK, "backup")
-	var all []machine.Changed
+	var all []history.Changed
 	if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--target", "two", "--json")), &all); err != nil || len(all) != 1 {
 		t.Fatalf("%+v, %v", all, err)
 	}

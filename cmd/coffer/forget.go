@@ -11,6 +11,8 @@ import (
 	"coffer/backup"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/history"
 )
 
 type forgetFlags struct {
@@ -55,7 +57,7 @@ The service frees the space within three days. --now frees it at once, except on
 // forgotten is the result of "forget" at one target.
 type forgotten struct {
 	Target  string            `json:"target"`
-	Deleted []machine.Changed `json:"deleted"`
+	Deleted []history.Changed `json:"deleted"`
 	Kept    int               `json:"kept"`
 	Freed   int64             `json:"freed"` // bytes
 }
@@ -72,7 +74,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		return usagef("missing --yes")
 	}
 	if f.undo && len(ids) == 0 {
-		if targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(t.Deleted()) == 0 }); len(targets) == 0 {
+		if targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 }); len(targets) == 0 {
 			return hint(usagef("which backups?"), "Name them by the IDs with which you deleted them: coffer forget --undo ID")
 		}
 	}
@@ -179,7 +181,7 @@ func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Re
 		a.note("  %s will report this. To end the report there: coffer check --quick --accept", f.from.Host)
 	}
 	for _, s := range report.Removed {
-		r.Deleted = append(r.Deleted, machine.Describe(s))
+		r.Deleted = append(r.Deleted, history.Describe(s))
 	}
 	return nil
 }

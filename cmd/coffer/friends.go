@@ -15,6 +15,7 @@ import (
 
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/vault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
@@ -79,9 +80,9 @@ type friendShown struct {
 
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
-	r, found := m.CheckVault(ctx, 0)
+	r, found := vault.Check(ctx, m, 0)
 	if r == nil {
-		_, err := m.Vault()
+		_, err := vault.Client(m)
 		if len(found) > 0 {
 			err = errors.New(found[0].Text)
 		}
@@ -132,7 +133,7 @@ func (a *app) printFriends(found []machine.Finding) {
 }
 
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	switch {
 	case err != nil:
 	case a.interactive():
@@ -191,9 +192,9 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		a.printText("✓ This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
 	case j.Password != nil:
 	case j.Own:
-		a.printText("✓ %s", machine.Protection(j.Report))
+		a.printText("✓ %s", vault.Protection(j.Report))
 	default:
-		a.printText("✓ Hello %s. %s", j.Name, machine.Protection(j.Report))
+		a.printText("✓ Hello %s. %s", j.Name, vault.Protection(j.Report))
 		if j.Server == "" {
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
@@ -219,7 +220,7 @@ type invited struct {
 }
 
 func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	if err != nil {
 		return err
 	}
@@ -241,7 +242,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	if err == nil {
 		name, err = v.Remove(ctx, name)
 	}

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/heirs"
 )
 
 func (a *app) heirsCommand() *cobra.Command {
@@ -71,9 +72,9 @@ type heir struct {
 }
 
 func heirsOf(m *machine.Machine) heirsShown {
-	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.SheetFindings()}
+	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.Findings(m)}
 	for i, p := range m.Settings.Heirs.People {
-		s.People = append(s.People, heir{p, m.HeirsAsked()[i]})
+		s.People = append(s.People, heir{p, heirs.Asked(m)[i]})
 	}
 	return s
 }
@@ -98,26 +99,26 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	if err != nil {
 		return err
 	}
-	disks, err := m.FamilyDisks()
+	disks, err := heirs.Disks(m)
 	if err != nil {
 		return err
 	}
-	heirs := m.Settings.Heirs
+	named := m.Settings.Heirs
 	if a.interactive() {
-		if heirs, err = a.askHeirs(ctx, heirs, disks[0].Name); err != nil {
+		if named, err = a.askHeirs(ctx, named, disks[0].Name); err != nil {
 			return err
 		}
 	}
 	way := m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: keyring.NewKit(key)}).Heirs()
-	if err := a.giveSheets(ctx, m, heirs, way, []int{1, 2, 3}, output); err != nil {
+	if err := a.giveSheets(ctx, m, named, way, []int{1, 2, 3}, output); err != nil {
 		return err
 	}
-	letter, err := m.WriteLetter()
+	letter, err := heirs.WriteLetter(m)
 	if err != nil {
 		a.note("! The letter to your family was not written: %v", err)
 		letter = ""
 	}
-	if err := m.SetHeirs(ctx, heirs, way); err != nil {
+	if err := heirs.Set(ctx, m, named, way); err != nil {
 		return err
 	}
 	a.printText("✓ The sheets are ready. Give each person one sheet, and destroy any earlier ones.")
@@ -174,17 +175,17 @@ So choose three people you trust, in three homes, and keep the disk where they c
 
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
 // its own, so that no printer puts two of them on one piece of paper.
-func (a *app) giveSheets(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyring.Method, people []int, output string) error {
+func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string) error {
 	key, err := m.Ring.Key()
 	switch {
 	case err != nil:
 		return err
-	case len(heirs.People) == 0:
+	case len(named.People) == 0:
 		return hint(usagef("the settings lack the names for the sheets"), "Fill in owner, people and place under [heirs]: coffer config edit")
 	case output == "" && !a.interactive():
 		return usagef("missing --output DIR")
 	}
-	page := keyring.HeirPage{Owner: heirs.Owner, People: heirs.People, Place: heirs.Place, Made: way.Since}
+	page := keyring.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: way.Since}
 	for _, t := range m.Targets() {
 		if t.Disk != "" && t.Path != "." && t.Path != "" && !slices.Contains(page.Folders, t.Path) {
 			page.Folders = append(page.Folders, t.Path)
@@ -217,7 +218,7 @@ func (a *app) giveSheets(ctx context.Context, m *machine.Machine, heirs config.H
 		const prompt = "They cannot be shown here. Type a folder for the PDF files, for example on a USB stick: "
 		return a.askUntil(ctx, prompt, func(dir string) error { return a.writeSheets(m, absolute(dir), files) })
 	}
-	return a.askUntil(ctx, "Type number 1 from "+heirs.Names()[people[0]-1]+"'s sheet: ", func(typed string) error {
+	return a.askUntil(ctx, "Type number 1 from "+named.Names()[people[0]-1]+"'s sheet: ", func(typed string) error {
 		var s keyring.HeirSheet
 		if err := s.Set(1, typed); err != nil || s[0] == way.Kit.Sheet(key, people[0])[0] {
 			return err
@@ -290,7 +291,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 			whose = names[s.Person()-1] + "'s sheet"
 		}
 		a.printText("✓ This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
-		return m.RememberHeir(s.Person(), now())
+		return heirs.Remember(m, s.Person(), now())
 	}
 	switch {
 	case err != nil:
@@ -311,7 +312,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {
 	if p := m.Ring.Profile(); p.Heirs().Kit != nil || !p.Has(keyring.MethodHeirs) || len(m.Settings.Heirs.People) > 0 {
-		if err := m.SetHeirs(ctx, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
+		if err := heirs.Set(ctx, m, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
 			return err
 		}
 	}

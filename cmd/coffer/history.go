@@ -11,6 +11,7 @@ import (
 
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 func (a *app) historyCommand() *cobra.Command {
@@ -37,7 +38,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	list := h.Summary
 	if path != "" {
 		path = h.Resolve(ctx, absolute(path))
-		list = func(ctx context.Context) ([]machine.Changed, error) { return h.Changes(ctx, path, time.Time{}) }
+		list = func(ctx context.Context) ([]history.Changed, error) { return h.Changes(ctx, path, time.Time{}) }
 	}
 	all, err := list(ctx)
 	if err == nil && len(all) == 0 { // perhaps there is a typing mistake in the path
@@ -71,7 +72,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 }
 
 // moments formats the times of backups.
-func moments(all []machine.Changed) []string {
+func moments(all []history.Changed) []string {
 	times := make([]time.Time, len(all))
 	for i, b := range all {
 		times[i] = b.Time

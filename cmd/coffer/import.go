@@ -15,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/setup"
 )
 
 func (a *app) importCommand() *cobra.Command {
@@ -54,7 +55,7 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
-	repos, err := machine.OpenBackups(ctx, from, key)
+	repos, err := setup.OpenBackups(ctx, from, key)
 	if err != nil {
 		return err
 	}

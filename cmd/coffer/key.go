@@ -15,6 +15,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 )
 
 func (a *app) keyCommand() *cobra.Command {
@@ -149,6 +150,6 @@ func (a *app) keyList(m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "%s\tsince %s\t%s\n", name, w.Since.Local().Format("2 January 2006"), tried)
 	}
-	printFindings(t, m.KeyFindings())
+	printFindings(t, checkup.Keys(m))
 	return errors.Join(a.answer(all), t.Flush())
 }

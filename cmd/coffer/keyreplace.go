@@ -13,6 +13,8 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/history"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -63,7 +65,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	case f.paperKey != "" && a.hasPaperKey(f.paperKey, key): // an earlier run was interrupted after the switch
 		a.printText("✓ %s contains the key that is in use. For another new key, choose a new file.", f.paperKey)
 		a.spreadKey(ctx, m)
-		return errors.Join(a.applied(ctx, m.Settings), a.answer(keyReplaced{Findings: m.KeyFindings()}))
+		return errors.Join(a.applied(ctx, m.Settings), a.answer(keyReplaced{Findings: checkup.Keys(m)}))
 	}
 	if f.paperKey != "" {
 		if _, err := placeForKey(m.Settings, f.paperKey); err != nil {
@@ -85,7 +87,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	if err := a.newKey(ctx, m, f); err != nil {
 		return err
 	}
-	answer := keyReplaced{Findings: m.KeyFindings()}
+	answer := keyReplaced{Findings: checkup.Keys(m)}
 	if f.password.set != nil {
 		answer.Card = f.password.set.Card.String()
 	}
@@ -95,7 +97,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 // explainNewKey says what a new key costs, and what it does not protect.
 func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 	var size int64
-	if h, err := m.History(ctx, machine.From{Wait: serviceTimeout}); err == nil {
+	if h, err := history.Open(ctx, m, history.From{Wait: serviceTimeout}); err == nil {
 		_, size, _ = h.Newest()
 	}
 	a.printText("A new key needs a complete new backup of %s at each target.", human.Size(size))
@@ -154,7 +156,7 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
 		}
 	}
 	if !a.json {
-		printFindings(a.out, m.KeyFindings())
+		printFindings(a.out, checkup.Keys(m))
 	}
 }
 
@@ -215,7 +217,7 @@ func (a *app) enterKey(ctx context.Context, m *machine.Machine, f *recoverFlags,
 
 // forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.
 func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlags) (r forgotten, err error) {
-	old, err := t.OldBackups(ctx, f.from.Host)
+	old, err := history.FindOld(ctx, t, f.from.Host)
 	if err != nil {
 		return r, err
 	}
@@ -240,7 +242,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		}
 	}
 	for _, s := range old.Replaced {
-		r.Deleted = append(r.Deleted, machine.Describe(s))
+		r.Deleted = append(r.Deleted, history.Describe(s))
 	}
 	for host, n := range old.Only {
 		r.Kept += n

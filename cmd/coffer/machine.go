@@ -20,6 +20,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/service"
 	"coffer/upstream"
 )
@@ -73,7 +74,7 @@ func with(open func() (*machine.Machine, error), do command) func(*cobra.Command
 
 // fromFlags are the flags that select backups.
 type fromFlags struct {
-	machine.From
+	history.From
 	at string
 }
 
@@ -118,11 +119,11 @@ func (f *fromFlags) until() (time.Time, error) {
 }
 
 // history opens the backups that the flags select.
-func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*machine.History, error) {
+func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*history.History, error) {
 	if uid, _ := durable.OtherOwner(m.Settings.StateDir); uid != 0 {
 		m.Settings.CacheDir = "" // root's files in the cache would stop the owner's backups
 	}
-	h, err := m.History(ctx, f.From)
+	h, err := history.Open(ctx, m, f.From)
 	if errors.Is(err, disk.ErrAway) {
 		err = explainAway(m, f.Target, err)
 	}
@@ -131,8 +132,8 @@ func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*m
 
 // explainNotThen returns a clearer error than err if no backup before the chosen time contains path. The error says
 // whether path was first backed up later, or was deleted earlier.
-func explainNotThen(ctx context.Context, h *machine.History, path string, until time.Time, err error) error {
-	if !errors.Is(err, machine.ErrNotBackedUp) {
+func explainNotThen(ctx context.Context, h *history.History, path string, until time.Time, err error) error {
+	if !errors.Is(err, history.ErrNotBackedUp) {
 		return err
 	}
 	all, verr := h.Versions(ctx, path)

@@ -21,6 +21,7 @@ import (
 
 	"coffer/backup"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 type mountedBackup struct {
@@ -46,7 +47,7 @@ func (c *catalog) list(ctx context.Context) (map[string]map[string]mountedBackup
 	if c.tree != nil && time.Since(c.read) < catalogTime {
 		return c.tree, nil
 	}
-	h, err := c.target.All(ctx, time.Time{})
+	h, err := history.All(ctx, c.target, time.Time{})
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func (c *catalog) list(ctx context.Context) (map[string]map[string]mountedBackup
 		if _, taken := c.tree[source][at]; taken {
 			at += "-" + s.ID[:8]
 		}
-		c.tree[source][at] = mountedBackup{s, h.Repo(s)}
+		c.tree[source][at] = mountedBackup{s, h.Repo(s).Repo}
 		c.newest[source], c.newest[""] = at, source+"/"+at
 	}
 	return c.tree, nil

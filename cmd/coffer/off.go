@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/service"
 )
 
@@ -32,7 +33,7 @@ type switchedOff struct {
 
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if !a.json { // the newest paper key may not open all backups yet
-		printFindings(a.err, m.KeyFindings())
+		printFindings(a.err, checkup.Keys(m))
 	}
 	if !yes {
 		if !a.interactive() {

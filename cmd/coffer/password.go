@@ -15,6 +15,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -161,23 +162,23 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	if f.set != nil {
 		a.showCard(f.set.Card, m.Settings)
-		if err := m.KeepCard(ctx, f.set.Card); err != nil { // the password works; the hourly check tries again
+		if err := vault.KeepCard(ctx, m, f.set.Card); err != nil { // the password works; the hourly check tries again
 			a.note("! %s", human.Sentence(err.Error()))
 		}
-		a.warn(m.OldCards(f.set.Card))
+		a.warn(vault.OldCards(m, f.set.Card))
 		return nil
 	}
 	if f.got == nil {
 		return nil
 	}
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	if err == nil {
 		err = f.recovery.Save(v)
 	}
 	if err != nil || !f.got.Strangers {
 		return err
 	}
-	card, err := m.Card(ctx, true)
+	card, err := vault.Card(ctx, m, true)
 	if err != nil {
 		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
 	}
@@ -200,7 +201,7 @@ func (a *app) showCard(card client.Card, settings *config.User) {
 }
 
 func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
-	card, err := m.Card(ctx, renew)
+	card, err := vault.Card(ctx, m, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
 		return hint(errors.New("this machine does not know the card, because it got the key from paper"), "Your card and password still work. To find your vault again: coffer friends join")
 	}
@@ -211,7 +212,7 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 		a.printText("✓ The old card no longer works.")
 	}
 	a.printText("Your card:   %s", card)
-	a.warn(m.OldCards(card))
+	a.warn(vault.OldCards(m, card))
 	return a.answer(passwordSet{OK: true, Card: card.String()})
 }
 
@@ -285,7 +286,7 @@ func (a *app) password(ctx context.Context, file, prompt string) (string, error)
 }
 
 func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	if err != nil {
 		return err
 	}
@@ -301,14 +302,14 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 }
 
 func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
-	v, err := m.Vault()
+	v, err := vault.Client(m)
 	if err == nil {
 		err = v.Renew(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	_, found := m.CheckVault(ctx, 0)
+	_, found := vault.Check(ctx, m, 0)
 	a.printFriends(found)
 	return a.answer(passwordSet{OK: true})
 }

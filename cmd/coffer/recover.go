@@ -20,7 +20,11 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/database"
+	"coffer/machine/apps"
+	"coffer/machine/heirs"
+	"coffer/machine/history"
+	"coffer/machine/setup"
+	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -93,7 +97,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 			return err
 		}
 	}
-	r, err := machine.OpenRecovery(ctx, a.configFile, settings, keyring.WithOlder(key, f.password.got), stolen)
+	r, err := setup.OpenRecovery(ctx, a.configFile, settings, keyring.WithOlder(key, f.password.got), stolen)
 	if err != nil {
 		return err
 	}
@@ -106,7 +110,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	if f.password.got != nil { // the vault's note has the access keys of the other targets
-		if _, err := machine.TargetsOfNote(a.configFile, f.password.got.Note, settings.Targets...); err != nil {
+		if _, err := vault.TargetsOfNote(a.configFile, f.password.got.Note, settings.Targets...); err != nil {
 			return err
 		}
 	}
@@ -196,7 +200,7 @@ func (a *app) askTheft(ctx context.Context) (at time.Time, err error) {
 // card and password, and the vault returns the addresses of the targets. With a paper key, the user must enter an
 // address.
 func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config.User) (key seal.Key, err error) {
-	disks, closed, err := machine.FindOnDisks()
+	disks, closed, err := setup.FindOnDisks()
 	if err != nil {
 		return key, err
 	}
@@ -219,7 +223,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 		if len(disks) == 0 {
 			a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
 		}
-		a.kits = machine.FindKits(ctx, disks...)
+		a.kits = heirs.FindKits(ctx, disks...)
 		key, err = a.askKey(ctx, f)
 	case f.target == "" && f.password.card != "":
 		key, err = a.keyByCard(ctx, f)
@@ -231,7 +235,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 	}
 	var places []config.Target
 	if f.password.got != nil {
-		if places, err = machine.TargetsOfNote(a.configFile, f.password.got.Note); err != nil {
+		if places, err = vault.TargetsOfNote(a.configFile, f.password.got.Note); err != nil {
 			return key, err
 		}
 	}
@@ -289,7 +293,7 @@ func (a *app) lookAt(ctx context.Context, settings *config.User, t config.Target
 	if err != nil {
 		return p, err
 	}
-	p, err = machine.FindBackups(ctx, whole.Targets[0], keys...)
+	p, err = setup.FindBackups(ctx, whole.Targets[0], keys...)
 	folder := whole.Targets[0].Dir()
 	switch {
 	case errors.Is(err, fs.ErrPermission) && folder != "":
@@ -343,8 +347,8 @@ func (a *app) keyByCard(ctx context.Context, f *recoverFlags) (key seal.Key, err
 }
 
 // chooseMachine asks which machine this one replaces, if there are several.
-func (a *app) chooseMachine(ctx context.Context, all []*machine.History, f *recoverFlags) (*machine.History, error) {
-	var named []*machine.History
+func (a *app) chooseMachine(ctx context.Context, all []*history.History, f *recoverFlags) (*history.History, error) {
+	var named []*history.History
 	var names, described []string
 	for _, h := range all {
 		names = append(names, h.Name)
@@ -389,7 +393,7 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 	if f.noFiles {
 		return nil
 	}
-	h, err := m.History(ctx, machine.From{})
+	h, err := history.Open(ctx, m, history.From{})
 	if err != nil {
 		return err
 	}
@@ -411,7 +415,7 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 			a.printText("  The bucket %q is as the S3 endpoint left it. To get missing objects back: coffer restore %s", folder.Bucket, folder.Path)
 			continue
 		}
-		if _, isDump := database.Of(folder); isDump {
+		if _, isDump := apps.Of(folder); isDump {
 			defer a.noteLoad(ctx, m, h, folder.Path, time.Time{})
 			continue
 		}
@@ -420,13 +424,13 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 			continue
 		}
 		meter := a.meter(folder.Name)
-		r, err := h.Restore(ctx, machine.RestoreOptions{Path: folder.Path, Command: "recover", More: true, Progress: meter.update})
+		r, err := h.Restore(ctx, history.RestoreOptions{Path: folder.Path, Command: "recover", More: true, Progress: meter.update})
 		meter.stop()
-		if errors.Is(err, machine.ErrNotBackedUp) {
+		if errors.Is(err, history.ErrNotBackedUp) {
 			a.note("! %s is not back: no backup here contains it.", folder.Path)
 			continue
 		}
-		if errors.Is(err, machine.ErrNoPlace) {
+		if errors.Is(err, history.ErrNoPlace) {
 			a.note("! %s was on another system. To get it: coffer restore %s --to DIR\n  To forget it here: coffer remove %s", folder.Path, folder.Path, folder.Path)
 			continue
 		}
@@ -482,8 +486,8 @@ func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
 
 // getKey asks for the key that opens the backups at t.
 func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key seal.Key, err error) {
-	card, noCard := machine.FindCard(ctx, t)
-	a.kits = machine.FindKits(ctx, t)
+	card, noCard := vault.FindCard(ctx, t)
+	a.kits = heirs.FindKits(ctx, t)
 	switch {
 	case f.paperKey == "-" && a.interactive():
 		key, err = a.askPaperKey(ctx, "")

@@ -16,11 +16,12 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 type restoreFlags struct {
 	from fromFlags
-	o    machine.RestoreOptions
+	o    history.RestoreOptions
 	undo bool
 }
 
@@ -89,7 +90,7 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 	}
 	f.o.To = absolute(f.o.To)
 	f.o.Command = strings.Join(append(chosen, f.o.To), "\x00")
-	var all []machine.Restored
+	var all []history.Restored
 	for i, p := range chosen {
 		o := f.o
 		o.Path, o.More = p, i < len(chosen)-1
@@ -101,7 +102,7 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 			defer a.noteLoad(ctx, m, h, p, o.At) // also after an error, because the backups may have only the dump
 		}
 		if errors.Is(err, backup.ErrNeverSaved) { // the other paths must come back nevertheless
-			all = append(all, machine.Restored{Path: p, Failed: []backup.FileError{{Path: p, Err: backup.ErrNeverSaved.Error()}}})
+			all = append(all, history.Restored{Path: p, Failed: []backup.FileError{{Path: p, Err: backup.ErrNeverSaved.Error()}}})
 			continue
 		}
 		if err != nil {
@@ -135,7 +136,7 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 }
 
 // noteSilent names the targets that did not answer.
-func (a *app) noteSilent(h *machine.History) {
+func (a *app) noteSilent(h *history.History) {
 	for _, name := range h.Silent {
 		a.note("! %q did not answer. It may have a newer backup.", name)
 	}
@@ -144,13 +145,13 @@ func (a *app) noteSilent(h *machine.History) {
 // matching returns the paths in the backups that match a path with "*" in the file name. The shell replaces a "*" only
 // if such files exist, so coffer must find deleted files itself. If a backup contains a file with exactly this name,
 // matching returns only this file.
-func matching(ctx context.Context, h *machine.History, path string, until time.Time) ([]string, error) {
+func matching(ctx context.Context, h *history.History, path string, until time.Time) ([]string, error) {
 	path = h.Resolve(ctx, path)
 	dir, name := filepath.Split(path)
 	if !strings.Contains(name, "*") {
 		return []string{path}, nil
 	}
-	if _, err := h.At(ctx, path, until); !errors.Is(err, machine.ErrNotBackedUp) {
+	if _, err := h.At(ctx, path, until); !errors.Is(err, history.ErrNotBackedUp) {
 		return []string{path}, err
 	}
 	dir = h.Resolve(ctx, filepath.Clean(dir))
@@ -176,7 +177,7 @@ func (f *restoreFlags) notNewest(problem error) error {
 	return fmt.Errorf("there may have been a newer backup: %w", problem)
 }
 
-func (a *app) printRestored(o machine.RestoreOptions, r machine.Restored) {
+func (a *app) printRestored(o history.RestoreOptions, r history.Restored) {
 	name := filepath.Base(r.Path)
 	if o.To != "" {
 		name = config.FolderName(r.Path)
@@ -205,8 +206,8 @@ func (a *app) printRestored(o machine.RestoreOptions, r machine.Restored) {
 
 // printLimits says which owners, permissions and names this system could not store, and which programs do not see the
 // restored files.
-func (a *app) printLimits(r machine.Restored) {
-	list(a, r.InUse, func(u machine.InUse) {
+func (a *app) printLimits(r history.Restored) {
+	list(a, r.InUse, func(u history.InUse) {
 		a.note("! %s still uses %s. Close it now: it works with the replaced file.", u.Program, u.File)
 	})
 	if r.Unowned {
@@ -233,7 +234,7 @@ func (a *app) printLimits(r machine.Restored) {
 }
 
 // printFile writes the content of one file to standard output.
-func (a *app) printFile(ctx context.Context, h *machine.History, path string, f *restoreFlags) error {
+func (a *app) printFile(ctx context.Context, h *history.History, path string, f *restoreFlags) error {
 	v, err := h.At(ctx, path, f.o.At)
 	if err != nil {
 		return explainNotThen(ctx, h, path, f.o.At, err)
@@ -255,7 +256,7 @@ func (a *app) printFile(ctx context.Context, h *machine.History, path string, f 
 }
 
 func (a *app) undo(m *machine.Machine) error {
-	back, stay, err := m.Undo()
+	back, stay, err := history.Undo(m)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/internal/config"
-	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/seal"
 )
 
@@ -24,10 +24,10 @@ var update = flag.Bool("update", false, "recreate docs/json")
 
 // answers are what the commands print with --json.
 var answers = map[string]any{
-	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": map[string]any{}, "config test": configTested{}, "find": []machine.Found{},
-	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []machine.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
+	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": map[string]any{}, "config test": configTested{}, "find": []history.Found{},
+	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []history.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends invite": invited{},
-	"mount": mounted{}, "off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []machine.Restored{},
+	"mount": mounted{}, "off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []history.Restored{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setUp{}, "skip": []skipped{}, "status": status{},
 	"target": []target{}, "target add": target{}, "web": pageLink{}, "error": failure{},
 }

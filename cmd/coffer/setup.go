@@ -16,6 +16,8 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
 	"coffer/upstream"
@@ -70,7 +72,7 @@ type setUp struct {
 func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	settings := new(config.User)
 	if _, err := os.Lstat(a.configFile); err == nil {
-		return machine.ErrSetUp
+		return setup.ErrSetUp
 	}
 	need, err := a.chooseFolders(ctx, settings, f)
 	if err != nil {
@@ -93,7 +95,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err != nil {
 		return err
 	}
-	m, err := machine.Create(ctx, a.configFile, settings, key, ways...)
+	m, err := setup.Create(ctx, a.configFile, settings, key, ways...)
 	if err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err := a.offerPrograms(ctx, m.Targets()[0], f.programs || f.yes); err != nil {
 		return err
 	}
-	a.warn(m.SameDisk())
+	a.warn(checkup.SameDisks(m))
 	return a.begin(ctx, m, &f.password)
 }
 
@@ -117,12 +119,12 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 		paths = []string{"~"}
 	}
 	for _, p := range paths {
-		folder, err := machine.NewFolder(absolute(p))
+		folder, err := setup.NewFolder(absolute(p))
 		if err != nil {
 			return 0, explainMissing(err)
 		}
 		settings.Folders = append(settings.Folders, folder)
-		bytes, err := machine.Measure(ctx, folder)
+		bytes, err := setup.Measure(ctx, folder)
 		if err != nil {
 			return 0, err
 		}
@@ -157,8 +159,8 @@ func targetAt(place string) (config.Target, error) {
 	if !strings.Contains(place, ":") {
 		path = absolute(place)
 	}
-	t, err := machine.NewTarget(path)
-	var missing *machine.MissingFolder
+	t, err := setup.NewTarget(path)
+	var missing *setup.MissingFolder
 	if errors.As(err, &missing) && missing.Near == "" && !filepath.IsAbs(place) { // for example, HOST/BUCKET
 		return t, hint(usageError{err}, "An address begins with https:// or sftp://.")
 	}
@@ -192,7 +194,7 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 
 // explainMissing adds a hint to the error for a missing folder, if possible an existing folder with a similar name.
 func explainMissing(err error) error {
-	var missing *machine.MissingFolder
+	var missing *setup.MissingFolder
 	if !errors.As(err, &missing) {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/service"
 )
 
@@ -55,18 +56,18 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 		return err
 	}
 	if full || forBug {
-		s.Findings = m.Findings(ctx)
+		s.Findings = checkup.All(ctx, m)
 	} else {
-		s.Findings = append(m.KeyFindings(), m.SameDisk()...)
+		s.Findings = append(checkup.Keys(m), checkup.SameDisks(m)...)
 	}
-	s.Findings = append(s.Findings, m.Undumped(ctx)...)
+	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
 	if forBug {
 		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))
 		return err
 	}
 	s.headline()
 	for _, t := range m.Targets() {
-		if deleted := t.Deleted(); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems
+		if deleted := checkup.Deleted(t); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems
 			s.OK, s.Findings = false, append(s.Findings, deleted...)
 		}
 	}

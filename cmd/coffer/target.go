@@ -11,6 +11,8 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/setup"
 )
 
 func (a *app) targetCommand() *cobra.Command {
@@ -94,7 +96,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
-	a.warn(added.SameDisk())
+	a.warn(checkup.SameDisk(added))
 	if err := a.offerPrograms(ctx, added, programs); err != nil {
 		return err
 	}
@@ -181,7 +183,7 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, name string)
 
 // askTarget lets the user choose a disk, bucket or folder. It marks disks with less than need bytes as too small.
 func (a *app) askTarget(ctx context.Context, question string, need int64) (config.Target, error) {
-	disks, err := machine.Disks(ctx)
+	disks, err := setup.Disks(ctx)
 	if err != nil {
 		return config.Target{}, err
 	}
@@ -210,7 +212,7 @@ func (a *app) askTarget(ctx context.Context, question string, need int64) (confi
 		case err != nil:
 			return t, err
 		case n >= 0 && n < len(disks):
-			return machine.NewDiskTarget(ctx, disks[n].UUID)
+			return setup.NewDiskTarget(ctx, disks[n].UUID)
 		case n == len(disks):
 			err = a.askUntil(ctx, "Address: ", orEnter(address))
 		case n > len(disks):

@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"coffer/machine"
+	"coffer/machine/history"
 )
 
 // backupIDs returns the IDs of all backups of p at a target.
 func (p *person) backupIDs(target string) (ids []string) {
 	p.t.Helper()
-	var all []machine.Changed
+	var all []history.Changed
 	if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--json", "--target", target)), &all); err != nil {
 		p.t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/human"
-	"coffer/machine/database"
+	"coffer/machine/apps"
 )
 
 // Limits of one rehearsal.
@@ -88,7 +88,7 @@ func (c *Config) rehearseDump(ctx context.Context, repo *backup.Repo, s *backup.
 	switch {
 	case dump.err != nil || ctx.Err() != nil:
 		return "", fmt.Errorf("reading %s: %w", s.Source, cmp.Or(ctx.Err(), dump.err))
-	case errors.Is(err, database.ErrRefused):
+	case errors.Is(err, apps.ErrRefused):
 		return "", damage(fmt.Errorf("%s: %w", s.Source, err), "Look at it: coffer restore "+human.ShellWord(s.Source)+" --to - | less")
 	case err != nil:
 		return fmt.Sprintf("%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " ")), nil

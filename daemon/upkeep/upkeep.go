@@ -32,7 +32,7 @@ type Config struct {
 	Keep    backup.Keep // the zero value keeps all backups
 	Dir     string      // required: private folder for rehearsals, deleted afterwards
 
-	// Dumps contains, by folder, a function that loads a dump into an empty server. It returns [database.ErrRefused] for
+	// Dumps contains, by folder, a function that loads a dump into an empty server. It returns [apps.ErrRefused] for
 	// a bad dump.
 	Dumps map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error)
 

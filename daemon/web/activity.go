@@ -13,7 +13,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
-	"coffer/machine"
+	"coffer/machine/history"
 )
 
 type day struct {
@@ -90,7 +90,7 @@ func (w *Web) changes(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	got, err := h.ChangedAt(ctx, c.Path, c.At)
-	if errors.Is(err, machine.ErrNotBackedUp) {
+	if errors.Is(err, history.ErrNotBackedUp) {
 		return &problem{http.StatusNotFound, "This backup has been deleted since.", "Settings say how long backups are kept."}
 	}
 	if err != nil {

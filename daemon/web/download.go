@@ -18,7 +18,7 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/human"
-	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/upstream/retry"
 )
 
@@ -68,7 +68,7 @@ func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
 	return w.send(rw, r, f, v, kind)
 }
 
-func (w *Web) send(rw http.ResponseWriter, r *http.Request, f io.ReadSeeker, v machine.Version, kind string) error {
+func (w *Web) send(rw http.ResponseWriter, r *http.Request, f io.ReadSeeker, v history.Version, kind string) error {
 	fromBackup(rw.Header(), v.Entry.Name, kind)
 	content := &watched{ReadSeeker: f}
 	http.ServeContent(rw, r, "", v.Entry.ModTime, content)
@@ -94,7 +94,7 @@ func (f *watched) Read(p []byte) (int, error) {
 }
 
 // downloadFolder sends a zip archive while it reads the files. If reading fails, it closes the connection.
-func (w *Web) downloadFolder(rw http.ResponseWriter, r *http.Request, name string, v machine.Version) error {
+func (w *Web) downloadFolder(rw http.ResponseWriter, r *http.Request, name string, v history.Version) error {
 	if err := w.away(v.In); err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (w *Web) downloadFolder(rw http.ResponseWriter, r *http.Request, name strin
 	return nil
 }
 
-func writeZip(ctx context.Context, out io.Writer, v machine.Version) error {
+func writeZip(ctx context.Context, out io.Writer, v history.Version) error {
 	z := zip.NewWriter(out)
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
 	err := v.Repo().Walk(ctx, v.Backup, v.Inside, func(p string, e backup.Entry) error {

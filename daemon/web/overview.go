@@ -11,6 +11,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
+	"coffer/machine/checkup"
 )
 
 type overviewBody struct {
@@ -51,7 +52,7 @@ func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
 			b.Rest = append(b.Rest, p)
 		}
 	}
-	for _, f := range w.c.Machine().SameDisk() { // not a problem of the service, because the user would be reminded of it
+	for _, f := range checkup.SameDisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
 		b.Rest = append(b.Rest, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
 	for _, t := range st.Targets {

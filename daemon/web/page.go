@@ -21,7 +21,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/disk"
 	"coffer/internal/human"
-	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/upstream"
 )
 
@@ -132,7 +132,7 @@ func (w *Web) explain(err error) *problem {
 		return &problem{http.StatusBadGateway, human.Sentence(err.Error()), upstream.Hint(err)}
 	case errors.Is(err, backup.ErrNeverSaved):
 		return &problem{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
-	case errors.Is(err, backup.ErrNotExist), errors.Is(err, machine.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+	case errors.Is(err, backup.ErrNotExist), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &problem{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, backup.ErrCorrupt):
 		return &problem{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}

@@ -18,7 +18,7 @@ import (
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/machine"
+	"coffer/machine/history"
 )
 
 const (
@@ -65,7 +65,7 @@ func choose(r *http.Request) (c chosen, err error) {
 }
 
 // version returns the file or folder that a request names, as it was at the requested time.
-func (w *Web) version(r *http.Request) (c chosen, v machine.Version, err error) {
+func (w *Web) version(r *http.Request) (c chosen, v history.Version, err error) {
 	if c, err = choose(r); err != nil {
 		return c, v, err
 	}
@@ -78,7 +78,7 @@ func (w *Web) version(r *http.Request) (c chosen, v machine.Version, err error) 
 }
 
 // away returns an error if the only target with the content does not answer.
-func (w *Web) away(h *machine.History) error {
+func (w *Web) away(h *history.History) error {
 	if !h.Away {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (w *Web) awayHint(target string) string {
 }
 
 // open opens the content of a file.
-func (w *Web) open(ctx context.Context, v machine.Version) (*io.SectionReader, error) {
+func (w *Web) open(ctx context.Context, v history.Version) (*io.SectionReader, error) {
 	if v.Entry.Type != "file" {
 		return nil, backup.ErrNoPath
 	}
@@ -115,7 +115,7 @@ type restoreBody struct {
 	Word     string
 	Day      string   // of At, for the date field
 	Machines []string // this machine is the first
-	Found    []machine.Found
+	Found    []history.Found
 	Folder   folder
 	Hint     string // what to do to get the contents of the folder
 	Crumbs   []crumb
@@ -146,7 +146,7 @@ func (w *Web) restore(rw http.ResponseWriter, r *http.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
 	h, err := w.c.History(ctx, c.Machine)
-	switch b.Empty = errors.Is(err, machine.ErrNoBackups); {
+	switch b.Empty = errors.Is(err, history.ErrNoBackups); {
 	case b.Empty:
 	case err != nil:
 		return err
@@ -165,7 +165,7 @@ func (w *Web) restore(rw http.ResponseWriter, r *http.Request) error {
 }
 
 // fill reads what b shows: the files that were found, all folders, or one folder.
-func (w *Web) fill(ctx context.Context, b *restoreBody, h *machine.History) (err error) {
+func (w *Web) fill(ctx context.Context, b *restoreBody, h *history.History) (err error) {
 	switch {
 	case b.Word != "":
 		b.Found, err = h.Search(ctx, b.Word, b.At)
@@ -176,7 +176,7 @@ func (w *Web) fill(ctx context.Context, b *restoreBody, h *machine.History) (err
 	case b.Path == "":
 		b.Folder = top(h, b.At)
 	default:
-		var v machine.Version
+		var v history.Version
 		if v, err = h.At(ctx, b.whole, b.At); err == nil {
 			top := config.FolderName(v.In.Top(v.Backup)) // the folders above have no backups
 			b.Crumbs = slices.DeleteFunc(b.Crumbs, func(c crumb) bool { return len(c.Path) < len(top) })
@@ -187,7 +187,7 @@ func (w *Web) fill(ctx context.Context, b *restoreBody, h *machine.History) (err
 }
 
 // top lists the folders that have backups.
-func top(h *machine.History, at time.Time) (f folder) {
+func top(h *history.History, at time.Time) (f folder) {
 	seen := make(map[string]bool)
 	for _, s := range slices.Backward(h.Backups) {
 		if seen[s.Source] || !at.IsZero() && s.Time.After(at) {
@@ -207,7 +207,7 @@ func top(h *machine.History, at time.Time) (f folder) {
 }
 
 // list returns what a folder contained, folders first.
-func (w *Web) list(ctx context.Context, v machine.Version) (f folder, err error) {
+func (w *Web) list(ctx context.Context, v history.Version) (f folder, err error) {
 	if f.Time = v.Backup.Time; v.In.Away {
 		f.Away = v.In.Target.Name
 	}
@@ -250,7 +250,7 @@ type fileBody struct {
 	Times    []string // of Versions
 	Name     string
 	Folder   string
-	Versions []machine.Version
+	Versions []history.Version
 	Size     int64
 	Text     string
 	Cut      bool // there is more text
@@ -296,7 +296,7 @@ func (w *Web) file(rw http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (w *Web) preview(ctx context.Context, b *fileBody, v machine.Version) error {
+func (w *Web) preview(ctx context.Context, b *fileBody, v history.Version) error {
 	f, err := w.open(ctx, v)
 	if err != nil {
 		return err
@@ -324,7 +324,7 @@ func (w *Web) putBack(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	o := machine.RestoreOptions{Path: c.whole, At: c.At}
+	o := history.RestoreOptions{Path: c.whole, At: c.At}
 	if to := strings.TrimSpace(r.PostFormValue("to")); to != "" {
 		if o.To, err = config.Expand("/", to); err != nil {
 			return err
@@ -357,11 +357,11 @@ func (w *Web) putBack(rw http.ResponseWriter, r *http.Request) error {
 }
 
 func (w *Web) undo(rw http.ResponseWriter, r *http.Request) error {
-	_, stay, err := w.c.Machine().Undo()
+	_, stay, err := history.Undo(w.c.Machine())
 	if err == nil && len(stay) > 0 {
 		err = fmt.Errorf("%s: %s", stay[0].Path, stay[0].Err)
 	}
-	if errors.Is(err, machine.ErrNoRestore) {
+	if errors.Is(err, history.ErrNoRestore) {
 		return &problem{http.StatusBadGateway, human.Sentence(err.Error()), "Only the last restore can be undone, once."}
 	}
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/setup"
 )
 
 const (
@@ -168,7 +169,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 			if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Path == whole }) {
 				continue // the user has clicked twice
 			}
-			f, err := machine.NewFolder(whole)
+			f, err := setup.NewFolder(whole)
 			if err != nil {
 				return err
 			}
@@ -235,7 +236,7 @@ func (w *Web) skip(rw http.ResponseWriter, r *http.Request) error {
 }
 
 func (w *Web) showTargets(rw http.ResponseWriter, r *http.Request, failed error) error {
-	disks, err := machine.Disks(r.Context())
+	disks, err := setup.Disks(r.Context())
 	if err != nil {
 		return err
 	}
@@ -252,9 +253,9 @@ func (w *Web) addTarget(rw http.ResponseWriter, r *http.Request) error {
 		var t config.Target
 		address := typed(r, "address")
 		if uuid := typed(r, "disk"); uuid != "" {
-			t, err = machine.NewDiskTarget(ctx, uuid)
+			t, err = setup.NewDiskTarget(ctx, uuid)
 		} else if place := address + typed(r, "folder"); place != "" {
-			t, err = machine.NewTarget(place)
+			t, err = setup.NewTarget(place)
 		} else {
 			err = &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
 		}

@@ -23,6 +23,8 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/setup"
 	"coffer/seal"
 )
 
@@ -76,7 +78,7 @@ func emptySite(t *testing.T) *site {
 	t.Helper()
 	s := &site{t: t, dir: t.TempDir(), key: seal.NewKey(), service: newService()}
 	t.Setenv("HOME", s.home(""))
-	m, err := machine.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.User{
+	m, err := setup.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.User{
 		Host: "laptop", StateDir: filepath.Join(s.dir, "state"), CacheDir: filepath.Join(s.dir, "cache"),
 		Folders: []config.Folder{{Path: "~"}}, Targets: []config.Target{{Name: "Backup", Path: s.disk()}},
 	}, s.key, keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()}, keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
@@ -92,8 +94,8 @@ func emptySite(t *testing.T) *site {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.Web = New(Config{Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(), Machine: s.machine.Load,
-		History: func(ctx context.Context, host string) (*machine.History, error) {
-			return s.machine.Load().History(ctx, machine.From{Host: host, Wait: 10 * time.Second})
+		History: func(ctx context.Context, host string) (*history.History, error) {
+			return history.Open(ctx, s.machine.Load(), history.From{Host: host, Wait: 10 * time.Second})
 		}})
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)

@@ -26,6 +26,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 // Service is the service that the page controls. *daemon.Daemon implements it.
@@ -46,7 +47,7 @@ type Service interface {
 type Config struct {
 	Service Service                                                          // required
 	Machine func() *machine.Machine                                          // required: this machine, with the settings in force
-	History func(ctx context.Context, host string) (*machine.History, error) // required; host "" is this machine
+	History func(ctx context.Context, host string) (*history.History, error) // required; host "" is this machine
 	Port    int                                                              // required
 	Stop    <-chan struct{}                                                  // closed when the service stops, which ends the event streams
 	Log     *zap.Logger                                                      // required

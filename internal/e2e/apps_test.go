@@ -17,6 +17,7 @@ import (
 	"coffer/daemon/upkeep"
 	"coffer/internal/exhaustive"
 	computer "coffer/machine"
+	"coffer/machine/apps"
 )
 
 // newServerMachine returns a machine that is set up, and whose home folder other users can enter.
@@ -68,7 +69,7 @@ func (m *machine) rehearse() (string, error) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	u := upkeep.Config{Host: c.Settings.Host, Dir: m.path("rehearsal"), Dumps: c.Rehearsals(), Rehearse: 1, Log: zap.NewNop(),
+	u := upkeep.Config{Host: c.Settings.Host, Dir: m.path("rehearsal"), Dumps: apps.Rehearsals(c.Settings), Rehearse: 1, Log: zap.NewNop(),
 		Open: func(ctx context.Context, _ string) ([]*backup.Repo, error) {
 			repo, err := c.Targets()[0].Open(ctx)
 			return []*backup.Repo{repo}, err

@@ -1,0 +1,147 @@
+// Package apps backs up what is not a plain folder. It finds Docker projects and database servers, knows the commands
+// that dump and load their content, and runs the commands in the settings.
+package apps
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/ignore"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// askTime is how long Docker and database servers may take to say what they store.
+const askTime = time.Minute
+
+// output implements [Run].
+func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
+	out := tail{most: 32 << 20} // a container may print without end
+	err := run(ctx, username, args, in, &out)
+	return strings.TrimSpace(string(out.b)), err
+}
+
+// Volume is a folder in which a Docker project stores files.
+type Volume struct{ Project, Path string }
+
+// In returns what the apps in a folder store, and what is not backed up yet: the folders of Docker projects outside
+// dir, and running database servers. err says why Docker could not be asked.
+func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, servers []Server, err error) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	places := []string{dir}
+	inPlaces := func(p string) bool {
+		return slices.ContainsFunc(places, func(place string) bool { _, in := config.Within(place, p); return in })
+	}
+	containers, err := Containers(ctx, output)
+	for _, c := range containers {
+		project, at := c.Project()
+		if _, in := config.Within(dir, at); at == "" || !in {
+			continue
+		}
+		for _, p := range c.Folders() {
+			if !inPlaces(p) && copier(u, p) == nil {
+				volumes = append(volumes, Volume{project, p})
+			}
+			places = append(places, p)
+		}
+	}
+	return volumes, Find(ctx, output, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
+}
+
+// copier returns a folder of the settings whose backups contain a directory, or nil.
+func copier(u *config.User, dir string) *config.Folder {
+	for _, f := range u.Folders {
+		at, in := config.Within(f.Path, dir)
+		for rules := ignore.Folder(f.Path, f.Exclude); in && at != "."; at = path.Dir(at) {
+			in = !rules.Match(at, true)
+		}
+		if in && len(f.Command) == 0 && f.Bucket == "" {
+			return &f
+		}
+	}
+	return nil
+}
+
+func hasDump(u *config.User, dir string) bool {
+	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
+}
+
+// Undumped returns the running database servers whose files are backed up without a dump. It ignores servers that coffer
+// cannot reach, because many desktop programs run their own as a cache. It also ignores folders with a command that may
+// stop the server.
+func Undumped(ctx context.Context, u *config.User) []Server {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	all := Find(ctx, output, func(p string) bool { f := copier(u, p); return f != nil && f.Before == "" && !hasDump(u, p) })
+	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil })
+}
+
+// dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out
+// a file at the path of the dump, because an old restored dump would hide the newer ones. Links in these paths are not
+// followed, because the server's user could point them at the files of others.
+func dumpPatterns(folder string, dump config.Folder) []string {
+	s, ok := Of(dump)
+	if ok && !config.OnShare(folder) {
+		_, folder, _ = config.Existing(folder)
+	}
+	rel, err := filepath.Rel(folder, s.Dir)
+	if !ok || err != nil || rel == "." || !filepath.IsLocal(rel) {
+		return nil
+	}
+	return []string{config.Pattern(rel), config.Pattern(rel + ".sql")}
+}
+
+// WithoutDumped returns the [dumpPatterns] of all dumps.
+func WithoutDumped(u *config.User, folder string) (patterns []string) {
+	for _, f := range u.Folders {
+		patterns = append(patterns, dumpPatterns(folder, f)...)
+	}
+	return patterns
+}
+
+// CopyUndumped lets a backup contain the folder of a database server until the repository has a dump of it, and when
+// the folder no longer contains a server.
+func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder string, o *backup.BackupOptions) {
+	for _, f := range u.Folders {
+		patterns := dumpPatterns(folder, f)
+		if patterns == nil {
+			continue
+		}
+		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
+		if s, _ := Of(f); !s.Exists() || !slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == f.Name }) {
+			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
+		}
+	}
+}
+
+// Rehearsals returns the functions that load dumps into empty servers, by the names of the dumps. See
+// [Server.Rehearse] for their errors.
+func Rehearsals(u *config.User) map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error) {
+	all := make(map[string]func(context.Context, io.Reader, int64) (string, error))
+	for _, f := range u.Folders {
+		if s, ok := Of(f); ok {
+			all[f.Name] = func(ctx context.Context, dump io.Reader, size int64) (string, error) {
+				n, err := s.Rehearse(ctx, output, dump, size)
+				return fmt.Sprintf("An empty %s server loaded %s from %s", s.Name, human.Count(n, "table"), f.Name), err
+			}
+		}
+	}
+	return all
+}
+
+// Sudo returns "sudo " if this process was started with it. Commands that coffer suggests then need it, too.
+func Sudo() string {
+	if os.Getenv("SUDO_USER") != "" {
+		return "sudo "
+	}
+	return ""
+}

@@ -1,0 +1,137 @@
+package apps
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/user"
+	"runtime"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"coffer/internal/config"
+)
+
+// stopTime is how long a command may still run after SIGTERM, before it is killed.
+const stopTime = 10 * time.Second
+
+// RunShell runs a command line from the settings in a shell, for at most an hour. If username is empty, the command
+// runs as the current user.
+func RunShell(ctx context.Context, username, line string) error {
+	args := []string{"/bin/sh", "-c", line}
+	if runtime.GOOS == "windows" {
+		args = []string{"cmd.exe", "/c", line}
+	}
+	if err := run(ctx, username, args, nil, io.Discard); err != nil {
+		return fmt.Errorf("%s: %w", line, err)
+	}
+	return nil
+}
+
+// ReadOutput runs the command whose output is backed up as f, for at most an hour, and calls read with the output. The
+// output ends with an error unless the command succeeds and its output looks complete, so a bad dump is never saved.
+func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	out, in := io.Pipe()
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	defer out.Close()
+	running.Go(func() {
+		var printed Output
+		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
+		if err = cmp.Or(err, printed.Err()); err != nil {
+			err = fmt.Errorf("nothing was saved, because %s failed: %w", f.Command[0], err)
+		}
+		in.CloseWithError(err)
+	})
+	return read(out)
+}
+
+func run(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	defer cancel()
+	cmd, err := prepare(ctx, username, args)
+	if err != nil {
+		return err
+	}
+	stderr := tail{most: 1000}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &stderr
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("%w%s", err, stderr.text())
+	}
+	return nil
+}
+
+// prepare returns a command that is ready to run. If username is empty, the command runs as the current user. The
+// service runs the command in a separate systemd unit, because the sandbox of the service would restrict it.
+func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, error) {
+	if me, err := user.Current(); err == nil && me.Username == username {
+		username = ""
+	}
+	var env []string // nil: that of this process
+	if os.Getenv("INVOCATION_ID") != "" {
+		run := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
+		if os.Geteuid() != 0 {
+			run = append(run, "--user")
+		}
+		if username != "" {
+			run = append(run, "--uid="+username)
+		}
+		run = append(run, "--", args[0])
+		for _, arg := range args[1:] {
+			run = append(run, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
+		}
+		args = run
+	} else if username != "" {
+		// Without setsid, this user could take over the command, and type into root's terminal.
+		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
+		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
+	}
+	path, err := exec.LookPath(args[0])
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, path, args[1:]...)
+	cmd.Env = env
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = stopTime
+	return cmd, nil
+}
+
+// tail keeps the last bytes that a command writes.
+type tail struct {
+	b    []byte
+	most int
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.b = append(t.b, p...)
+	t.b = t.b[max(len(t.b)-t.most, 0):]
+	return len(p), nil
+}
+
+func (t *tail) text() string {
+	if s := strings.TrimSpace(string(t.b)); s != "" {
+		return ": " + s
+	}
+	return ""
+}
+
+// commandTime is how long a command from the settings may run.
+const commandTime = time.Hour
+
+// TryCommand runs the command whose output is backed up as f. It returns the size of the output.
+func TryCommand(ctx context.Context, f config.Folder) (size int64, took time.Duration, err error) {
+	began := time.Now()
+	err = ReadOutput(ctx, f, func(out io.Reader) error {
+		size, err = io.Copy(io.Discard, out)
+		return err
+	})
+	return size, time.Since(began), err
+}

@@ -1,0 +1,19 @@
+package apps
+
+import (
+	"slices"
+	"testing"
+)
+
+// A command of another user does not get the access keys in the environment of this process.
+func TestCommandOfOtherUser(t *testing.T) {
+	t.Setenv("INVOCATION_ID", "") // without systemd, as in a container
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	cmd, err := prepare(t.Context(), "nobody", []string{"true"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if slices.Contains(cmd.Environ(), "AWS_SECRET_ACCESS_KEY=secret") {
+		t.Error("the command gets the secret key")
+	}
+}

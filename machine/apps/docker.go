@@ -1,0 +1,54 @@
+package apps
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+)
+
+// Container is a part of what "docker inspect" prints.
+type Container struct {
+	Name   string
+	Config struct{ Labels map[string]string }
+	Mounts []struct {
+		Source, Destination string
+		RW                  bool
+	}
+}
+
+// Containers lists the containers of Docker, also those that are stopped.
+func Containers(ctx context.Context, run Run) (all []Container, err error) {
+	out, err := run(ctx, "", nil, "docker", "ps", "--all", "--quiet")
+	if err != nil || out == "" {
+		return nil, err
+	}
+	if out, err = run(ctx, "", nil, append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)...); err == nil {
+		err = json.Unmarshal([]byte(out), &all)
+	}
+	for i := range all {
+		all[i].Name = strings.TrimPrefix(all[i].Name, "/")
+	}
+	return all, err
+}
+
+// Project returns the name and the folder of the container's Compose project, or "".
+func (c *Container) Project() (name, dir string) {
+	return c.Config.Labels["com.docker.compose.project"], c.Config.Labels["com.docker.compose.project.working_dir"]
+}
+
+// system matches folders of the machine that containers mount, but that contain no data of apps.
+var system = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
+
+// Folders returns the folders of this machine in which the container can store files.
+func (c *Container) Folders() (all []string) {
+	for _, m := range c.Mounts {
+		dir, _ := filepath.EvalSymlinks(m.Source)
+		if info, err := os.Stat(dir); m.RW && filepath.IsAbs(dir) && err == nil && info.IsDir() && !system.MatchString(dir) {
+			all = append(all, m.Source)
+		}
+	}
+	return all
+}

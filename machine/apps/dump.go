@@ -1,0 +1,40 @@
+package apps
+
+import (
+	"bytes"
+	"errors"
+)
+
+// marks are the comments with which dumps begin and end.
+var marks = []struct{ begin, end string }{
+	{"-- PostgreSQL database dump\n", "-- PostgreSQL database dump complete"},
+	{"-- PostgreSQL database cluster dump\n", "-- PostgreSQL database cluster dump complete"},
+	{"-- MariaDB dump ", "-- Dump completed"},
+	{"-- MySQL dump ", "-- Dump completed"},
+}
+
+// Output is a writer that examines the output of a command.
+type Output struct{ head, tail []byte }
+
+// Write implements [io.Writer].
+func (o *Output) Write(p []byte) (int, error) {
+	const head, tail = 100, 300 // bytes that contain the marks
+	o.head = append(o.head, p[:min(len(p), head-len(o.head))]...)
+	o.tail = append(o.tail, p[max(len(p)-tail, 0):]...)
+	o.tail = o.tail[max(len(o.tail)-tail, 0):]
+	return len(p), nil
+}
+
+// Err returns an error if the output is empty, or begins like a dump and does not end like one. psql would load such a
+// dump, and report success.
+func (o *Output) Err() error {
+	if len(o.head) == 0 {
+		return errors.New("it printed nothing")
+	}
+	for _, m := range marks {
+		if bytes.Contains(o.head, []byte(m.begin)) && !bytes.Contains(o.tail, []byte(m.end)) {
+			return errors.New("its dump is cut off")
+		}
+	}
+	return nil
+}

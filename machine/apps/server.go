@@ -1,0 +1,193 @@
+package apps
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// Kind is a kind of database server. Its commands are parts of shell lines.
+type Kind struct {
+	Name   string
+	mark   string // a file in the folder of each server
+	login  string // variables for the commands in a container of the official image
+	dump   string // prints all databases
+	client string // runs the SQL on its standard input
+	terse  string // options with which client prints only values
+	where  string // SQL that prints the folder of the server
+	user   string // of a server in a container
+	try    string // see [Server.Rehearse]; "": there is no rehearsal
+}
+
+const mysqlDump = " -u root --single-transaction --all-databases --routines --events --flush-privileges"
+
+var kinds = []*Kind{
+	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
+		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres", tryPostgres},
+	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
+		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", "select @@datadir;", "mysql", tryMariaDB},
+	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
+		"mysqldump" + mysqlDump, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
+}
+
+// Run runs a program as a user, and returns its output without spaces at both ends. "" is the current user. in may
+// be nil.
+type Run func(ctx context.Context, user string, in io.Reader, args ...string) (string, error)
+
+// Server is a database server on this machine.
+type Server struct {
+	*Kind
+	Dir       string // contains its files
+	Container string // "": it runs without Docker
+	Err       error  // why coffer cannot reach it
+	runAs     string
+	variables string // for its commands
+}
+
+// command returns the arguments that run one of the commands of the server's Kind.
+func (s Server) command(line string) []string {
+	args := []string{"sh", "-c", s.variables + line}
+	if s.Container != "" {
+		return append([]string{"docker", "exec", "-i", s.Container}, args...)
+	}
+	return args
+}
+
+func (s Server) query(ctx context.Context, run Run, sql string) (string, error) {
+	return run(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
+}
+
+// Dump returns the settings that back up a dump of the server.
+func (s Server) Dump() config.Folder {
+	return config.Folder{Path: s.Dir + ".sql", Command: s.command(s.dump), User: s.runAs}
+}
+
+// Of is the reverse of [Server.Dump]. ok is false for all other settings.
+func Of(f config.Folder) (s Server, ok bool) {
+	s.Dir, s.runAs = strings.TrimSuffix(f.Path, ".sql"), f.User
+	if len(f.Command) > 3 {
+		s.Container = f.Command[3]
+	}
+	for _, s.Kind = range kinds {
+		if len(f.Command) > 0 {
+			s.variables = strings.TrimSuffix(f.Command[len(f.Command)-1], s.dump)
+		}
+		if slices.Equal(f.Command, s.command(s.dump)) {
+			return s, true
+		}
+	}
+	return s, false
+}
+
+// Exists reports whether Dir contains the files of the server.
+func (s Server) Exists() bool {
+	_, _, ok := s.look()
+	return ok
+}
+
+// look returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. The mark must belong to
+// this owner. Otherwise, anybody could turn a shared folder into a server, and backups would leave it out.
+func (s Server) look() (owner uint32, pid []string, ok bool) {
+	d, err := osfs.Open(s.Dir)
+	if err != nil {
+		return 0, nil, false
+	}
+	defer d.Close()
+	var dir, mark tree.Entry
+	ok = d.Stat(".", &dir) == nil && d.Stat(s.mark, &mark) == nil && mark.UID == dir.UID
+	b, _ := d.ReadSmall("postmaster.pid", 4096) // it may be a FIFO, or endless
+	return dir.UID, strings.Split(string(b), "\n"), ok
+}
+
+// Load returns the shell line that loads a dump from its standard input into the server.
+func (s Server) Load() string {
+	args := s.command(s.client)
+	if s.runAs != "" {
+		args = append([]string{"setsid", "-w", "runuser", "-u", s.runAs, "--"}, args...) // a dump can run commands
+	}
+	for i := range args {
+		args[i] = human.ShellWord(args[i])
+	}
+	return strings.Join(args, " ")
+}
+
+// Find returns the running servers whose folders want accepts. Each server works in its folder, so Find looks at the
+// processes, and reads no directory trees.
+func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Server) {
+	containers := sync.OnceValue(func() []Container { all, _ := Containers(ctx, run); return all }) // most machines have no Docker
+	names, _ := filepath.Glob("/proc/[0-9]*/comm")
+	for _, file := range names {
+		name, _ := os.ReadFile(file)
+		process := filepath.Dir(file)
+		if !slices.Contains([]string{"postgres\n", "postmaster\n", "mariadbd\n", "mysqld\n"}, string(name)) {
+			continue
+		}
+		dir, err := os.Readlink(process + "/cwd")
+		if err != nil || slices.ContainsFunc(all, func(s Server) bool { return same(s.Dir, process+"/cwd") }) {
+			continue
+		}
+		var ways []Server
+		for _, c := range containers() {
+			for _, m := range c.Mounts {
+				if rest, ok := strings.CutPrefix(dir+"/", m.Destination+"/"); ok && m.RW {
+					real, _ := filepath.EvalSymlinks(filepath.Join(m.Source, rest))
+					ways = append(ways, Server{Dir: real, Container: c.Name})
+				}
+			}
+		}
+		if same(process+"/root", "/") { // a container must not choose as which user of this machine commands run
+			ways = append(ways, Server{Dir: dir})
+		}
+		ways = slices.DeleteFunc(ways, func(s Server) bool { return !same(s.Dir, process+"/cwd") || !want(s.Dir) })
+		if s := reach(ctx, run, process, ways); s.Kind != nil {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// reach returns the first way on which the server with a process answers. It asks for the folder of the server, because
+// the dump of another server must never replace these files. If no way works, it returns the first one, with Err.
+func reach(ctx context.Context, run Run, process string, ways []Server) (first Server) {
+	for _, s := range ways {
+		for _, s.Kind = range kinds {
+			owner, pid, ok := s.look()
+			if !ok {
+				continue
+			}
+			if s.Container != "" {
+				s.variables = s.login
+			} else if len(pid) > 5 { // with PGREQUIREPEER, no other user can answer while the server is stopped
+				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
+				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) + " PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
+			}
+			var dir string
+			if dir, s.Err = s.query(ctx, run, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
+				return s
+			} else if s.Err == nil {
+				s.Err = errors.New("another server answers in its place")
+			}
+			if first.Kind == nil {
+				first = s
+			}
+		}
+	}
+	return first
+}
+
+func same(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	return errX == nil && errY == nil && os.SameFile(x, y)
+}

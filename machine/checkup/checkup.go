@@ -1,0 +1,201 @@
+// Package checkup finds what is wrong with this machine, and says how to fix it. [All] runs every check.
+package checkup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/internal/secret"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/apps"
+	"coffer/machine/heirs"
+	"coffer/machine/vault"
+	"coffer/upstream"
+)
+
+const (
+	maxSkew = 30 * time.Second // S3 refuses requests if the clocks differ by 15 minutes
+	minRoom = 500 << 20        // bytes
+)
+
+// findings collects the results of checks.
+type findings struct {
+	*machine.Machine
+	machine.Findings
+}
+
+// All checks the key, the targets, the vault, the permissions of secret files, free space, and the encryption of
+// swap. It writes and deletes one small object at each target. It does not use up a password try.
+func All(ctx context.Context, m *machine.Machine) []machine.Finding {
+	f := &findings{Machine: m}
+	f.OK("settings", "%s is valid", m.File)
+	f.key()
+	for _, t := range m.Targets() {
+		f.target(ctx, t)
+	}
+	f.Findings = append(f.Findings, SameDisks(m)...)
+	_, found := vault.Check(ctx, m, 0)
+	f.Findings = append(f.Findings, found...)
+	f.secrets()
+	f.room()
+	f.memory()
+	return f.Findings
+}
+
+// testTimeout is how long a test of a target or a server may take. Tests change it.
+var testTimeout = 30 * time.Second
+
+func (f *findings) key() {
+	if f.Locked() {
+		f.Fail("key", keyring.ErrLocked, "coffer recover")
+		return
+	}
+	f.OK("key", "the key is on this machine")
+	f.Findings = append(f.Findings, Keys(f.Machine)...)
+}
+
+// Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request:
+// each backup looks for this.
+func Deleted(t *machine.Target) []machine.Finding {
+	var ids []string
+	var noticed time.Time
+	own, _ := t.Machine.Ring.All()
+	for _, key := range own {
+		if more, at := backup.Deleted(t.Machine.Settings.StateDir, key.Repository(t.State().ID).Store()); len(more) > 0 {
+			ids, noticed = append(ids, more...), at
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []machine.Finding{{Check: "deleted", State: "failed",
+		Text: fmt.Sprintf("somebody has deleted %s of this machine from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
+		Fix:  "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
+}
+
+func (f *findings) target(ctx context.Context, t *machine.Target) {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	var skew time.Duration
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		skew, err = machine.Probe(ctx, t.Bucket())
+	}()
+	select {
+	case <-done:
+	case <-time.After(testTimeout + time.Second): // a network disk that hangs ignores ctx
+		f.Warn("target", "check its connection", "%q does not answer", t.Name)
+		return
+	}
+	switch {
+	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
+		f.Warn("target", "plug it in: the backup starts by itself", "%q is not plugged in", t.Name)
+	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
+		f.Warn("target", cmp.Or(upstream.Hint(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing", t.Name)
+	case err != nil:
+		f.Fail("target", fmt.Errorf("%s: %w", t.Name, err), "coffer target edit "+human.ShellWord(t.Name))
+	case skew.Abs() > maxSkew:
+		f.Warn("target", "sudo timedatectl set-ntp true", "%s: the clocks differ by %v", t.Name, skew.Round(time.Second))
+	default:
+		f.OK("target", "%s: coffer can write, read and delete there", t.Name)
+	}
+}
+
+// secrets checks who may read the files that contain secrets.
+func (f *findings) secrets() {
+	u := f.Settings
+	files := []string{f.File, u.StateDir, filepath.Join(u.StateDir, "backup.key"), filepath.Join(u.StateDir, "password.check")}
+	for _, up := range u.Targets {
+		files = append(files, up.AccessKeyFile, up.SecretKeyFile)
+	}
+	for _, k := range u.Gateway.Keys {
+		files = append(files, k.SecretFile)
+	}
+	bad := 0
+	for _, file := range files {
+		if file == "" {
+			continue
+		}
+		info, err := os.Stat(file)
+		if errors.Is(err, fs.ErrNotExist) && filepath.Dir(file) == filepath.Clean(u.StateDir) {
+			continue // not every machine has all of these files
+		}
+		mask, mode := fs.FileMode(0o077), "600"
+		switch {
+		case err != nil:
+			bad++
+			f.Fail("secrets", err, "")
+			continue
+		case file == f.File:
+			mask = 0o022 // others may read the settings, but not change where backups go
+		case info.IsDir():
+			mode = "700"
+		}
+		if secret.Exposed(info, mask) {
+			bad++
+			f.Fail("secrets", fmt.Errorf("%s: mode %v gives others access", file, info.Mode().Perm()), "chmod "+mode+" "+human.ShellWord(file))
+			continue
+		}
+	}
+	if bad == 0 {
+		f.OK("secrets", "only you can read the secret files")
+	}
+}
+
+// room checks the free space for the state and the cache.
+func (f *findings) room() {
+	for _, dir := range []string{f.Settings.StateDir, f.Settings.CacheDir} {
+		free, _, err := disk.Room(dir)
+		if err != nil {
+			continue // before the first backup, there is no cache
+		}
+		if free < minRoom {
+			f.Warn("room", "", "%s has %s left", dir, human.Size(free))
+		}
+	}
+}
+
+// Keys says what remains to be done about keys. It sends no request to a target.
+func Keys(m *machine.Machine) []machine.Finding {
+	f := &findings{Machine: m}
+	if _, ok := m.Ring.Pending(); ok {
+		f.Warn("next key", "To finish, or to keep the old key: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
+	}
+	if n := m.NewerKey(); m.Outdated() {
+		f.Warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
+			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
+	}
+	for _, t := range m.Targets() {
+		switch {
+		case t.HasNewestKey():
+		case t.State().NoRoom:
+			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
+		default:
+			f.Warn("old key", "Keep it connected until its first backup with the new key is complete. Without the service: coffer backup",
+				"%q still has the old key, which also opens its new backups", t.Name)
+		}
+	}
+	return append(f.Findings, heirs.Reminders(m, time.Now())...)
+}
+
+// Undumped warns of the servers that [apps.Undumped] finds.
+func Undumped(ctx context.Context, m *machine.Machine) (f machine.Findings) {
+	for _, s := range apps.Undumped(ctx, m.Settings) {
+		f.Warn("database", "Save a dump: "+apps.Sudo()+"coffer add "+human.ShellWord(s.Dir),
+			"%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
+	}
+	return f
+}

@@ -1,0 +1,46 @@
+package checkup
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"coffer/internal/config"
+	"coffer/internal/testuser"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/setup"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// TestFindingsShare: the findings are complete although a target is on a network disk that does not answer.
+func TestFindingsShare(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+	dir := t.TempDir()
+	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), &config.User{StateDir: filepath.Join(dir, "state"), CacheDir: filepath.Join(dir, "cache"),
+		Targets: []config.Target{{Name: "nas", Path: filepath.Join(dir, "nas")}}}, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()})
+	if err == nil {
+		m, err = machine.Open(m.File, machine.Options{}) // Create has opened the folder below the share
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	testuser.DeadShare(t, filepath.Join(dir, "nas"))
+	defer func(limit time.Duration) { testTimeout = limit }(testTimeout)
+	testTimeout = time.Millisecond
+	if all := All(t.Context(), m); !slices.ContainsFunc(all, func(f machine.Finding) bool { return f.Text == `"nas" does not answer` }) {
+		t.Errorf("got %+v", all)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if _, err := history.Open(ctx, m, history.From{}); !errors.Is(err, upstream.ErrUnavailable) { // Ctrl-C ends "coffer history"
+		t.Errorf("history: %v", err)
+	}
+}

@@ -1,0 +1,139 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/keyring"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/upstream/open"
+)
+
+var (
+	// ErrCopy means that a target was made by copying the files of another one.
+	ErrCopy = errors.New("this is a copy of the target")
+	// ErrOthersBackups means that a target contains backups that the key does not open.
+	ErrOthersBackups = errors.New("there are backups that another key opens")
+)
+
+// Create creates the folder or bucket, and returns the id of the target. If there are backups that one of the keys
+// opens, it keeps them.
+func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID, err error) {
+	c, err := open.FromConfig(t.Target, t.Machine.limits)
+	if err != nil {
+		return id, err
+	}
+	c.Create = true
+	b, err := open.Bucket(ctx, c)
+	if err != nil {
+		return id, err
+	}
+	defer b.Close()
+	if id, err = findTarget(ctx, b, keys); errors.Is(err, keyring.ErrNoStore) {
+		id = seal.NewStoreID()
+		if err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true}); errors.Is(err, upstream.ErrExists) {
+			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil { // another machine was faster
+				id = there
+			}
+			err = nil
+		}
+	}
+	if err != nil {
+		return id, err
+	}
+	for _, other := range t.Machine.targets {
+		if other.Name != t.Name && other.State().ID == id {
+			return id, fmt.Errorf("%w %q", ErrCopy, other.Name)
+		}
+	}
+	if t.State().ID != id { // a removed target may have had the same name
+		if err := os.RemoveAll(t.StateDir()); err != nil {
+			return id, err
+		}
+	}
+	t.explain()
+	return id, t.Remember(id)
+}
+
+// AddTarget creates a target with the key of this machine, and adds it to the settings.
+func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
+	own, read := m.Ring.All()
+	if len(own) == 0 {
+		return keyring.ErrLocked
+	}
+	next := *m.Settings
+	next.Targets = append(slices.Clone(m.Settings.Targets), c)
+	whole, err := next.Completed(filepath.Dir(m.File))
+	if err != nil {
+		return err
+	}
+	t, err := m.newTarget(whole.Targets[len(whole.Targets)-1])
+	if err != nil {
+		return err
+	}
+	if err := m.apart(&t.Target); err != nil {
+		return err
+	}
+	if _, err := t.Create(ctx, slices.Concat(own, read)...); err != nil {
+		return fmt.Errorf("%s: %w", c.Name, err)
+	}
+	if err := t.SyncKey(ctx); err != nil {
+		return err
+	}
+	return config.Add(m.File, &config.User{Targets: []config.Target{c}})
+}
+
+// apart returns an error if c is inside an existing target, or contains one.
+func (m *Machine) apart(c *config.Target) error {
+	dir := c.Dir()
+	for _, t := range m.targets {
+		other := t.Dir()
+		_, in := config.Within(other, dir)
+		_, around := config.Within(dir, other)
+		if c.URL != "" && c.URL == t.URL || dir != "" && other != "" && (in || around) {
+			return fmt.Errorf("%s is already the target %q", (&Target{Target: *c}).Address(), t.Name)
+		}
+	}
+	return nil
+}
+
+// Off removes the key and the state of the targets from this machine. It renames the settings file, and returns the new
+// name. The backups stay.
+func (m *Machine) Off() (settings string, err error) {
+	if err := keyring.Forget(m.Settings.StateDir); err != nil {
+		return "", err
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, backup.HistoryFile))); err != nil {
+		return "", err
+	}
+	for _, k := range m.Settings.Gateway.Keys {
+		if err := os.Remove(k.SecretFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	settings = m.File + ".off"
+	for n := 2; disk.Exists(settings); n++ {
+		settings = fmt.Sprintf("%s.off%d", m.File, n)
+	}
+	return settings, os.Rename(m.File, settings)
+}
+
+// UniqueName adds a number to the name of t if another target has the same name.
+func (m *Machine) UniqueName(t *config.Target) {
+	name := t.Name
+	for n := 2; ; n++ {
+		if _, err := m.Target(t.Name); err != nil {
+			return
+		}
+		t.Name = fmt.Sprintf("%s %d", name, n)
+	}
+}

@@ -1,0 +1,40 @@
+package heirs
+
+import (
+	"testing"
+	"time"
+
+	"coffer/internal/config"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/seal"
+)
+
+// The owner is reminded on each anniversary of the sheets, unless he has just asked.
+func TestHeirsReminder(t *testing.T) {
+	day := func(year, month int) time.Time { return time.Date(year, time.Month(month), 1, 0, 0, 0, 0, time.UTC) }
+	dir, key := t.TempDir(), seal.NewKey()
+	way := keyring.Method{Kind: keyring.MethodHeirs, Since: day(2026, 12), Kit: keyring.NewKit(key)}
+	if err := keyring.Save(dir, keyring.NewProfile(key.Repository(seal.NewStoreID()), "vm", way.Since, way), key); err != nil {
+		t.Fatal(err)
+	}
+	ring, err := keyring.Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := &machine.Machine{Ring: ring, Settings: &config.User{StateDir: dir, Heirs: config.Heirs{People: []string{"Ben, 030", "Clara 040", "Emma"}}}}
+	for _, tt := range []struct {
+		now   time.Time
+		asked int
+		due   string
+	}{{day(2020, 1), 0, ""}, {day(2027, 11), 1, ""}, {day(2027, 12), 3, "Clara and Emma"}, {day(2028, 2), 2, "Clara"}, {day(2028, 11), 0, ""}, {day(2029, 1), 0, "Ben, Clara and Emma"}} {
+		if got := Reminders(m, tt.now); (len(got) == 0) != (tt.due == "") || len(got) > 0 && got[0].Text != "it is time to ask "+tt.due+" about the sheet" {
+			t.Errorf("%v: got %v, want %q", tt.now, got, tt.due)
+		}
+		if tt.asked > 0 {
+			if err := Remember(m, tt.asked, tt.now); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}

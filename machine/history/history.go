@@ -1,0 +1,623 @@
+// Package history lists, searches and restores the backups of one machine. It reads all targets and all keys, so its
+// callers name only a path and a time. Begin with [Open].
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/text/unicode/norm"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+var (
+	// ErrNoBackups means that a target has no backups of the machine that [From] selects.
+	ErrNoBackups = errors.New("there are no backups")
+	// ErrNamesake means that only a machine of the same name has backups at a target. It may be
+	// this machine, if its state folder was lost.
+	ErrNamesake = fmt.Errorf("%w of this machine, but there are some with its name", ErrNoBackups)
+	// ErrNoMachine means that a target has backups, but none of the machine that [From] names. The hint lists the
+	// machines.
+	ErrNoMachine = fmt.Errorf("%w of", ErrNoBackups)
+	// ErrSeveral means that several machines have the name in [From]. The hint lists them.
+	ErrSeveral = errors.New("there are several machines with the name")
+	// ErrNotBackedUp means that no backup contains the path.
+	ErrNotBackedUp = errors.New("no backup contains it")
+)
+
+// History contains the backups of one machine at a target, with all keys.
+type History struct {
+	Target  *machine.Target
+	Repos   []*machine.Repository // the newest key first
+	Host    string                // the name of the machine
+	Name    string                // Host, followed by an ID if several machines have this name
+	Hosts   []string              // the names of all machines with backups at the target, the last used first
+	Backups []*backup.Snapshot    // oldest first
+	Problem error                 // if not nil, backups are missing or damaged, perhaps the newest one
+	Silent  []string              // targets that did not answer, and may have newer backups
+	Away    bool                  // the target does not answer; names, sizes and times come from this machine's cache
+	OldKey  bool                  // the machine has no backup with the newest key
+
+	// Doubtful are later backups with an older key, oldest first. Only [From.Until] selects one of them.
+	Doubtful []*backup.Snapshot
+
+	all   []*History // one for each target that has backups of the machine; this one is the first
+	in    map[*backup.Snapshot]*machine.Repository
+	using seal.StoreID // the repository that this machine is known to use
+}
+
+// From selects backups. The zero value selects the backups of this machine at all targets.
+type From struct {
+	Target string // its name or address
+	Host   string // the name of another machine, as in [History.Host] or [History.Name]
+	Until  string // the ID of the last backup to use
+
+	// Wait is how long to wait for the targets. For a target that does not answer, the cache of this machine is used.
+	// 0 means to wait until a target answers, and not to use the cache.
+	Wait time.Duration
+}
+
+// patience is how long to wait for the other targets after the first one has answered.
+const patience = 10 * time.Second
+
+// Open opens the backups that f selects. If several targets have such backups, it returns those at the target with
+// the newest complete backup. [History.At] still searches all targets.
+func Open(ctx context.Context, m *machine.Machine, f From) (*History, error) {
+	targets := m.Targets()
+	if f.Target != "" {
+		t, err := m.Target(f.Target)
+		if err != nil {
+			return nil, err
+		}
+		targets = []*machine.Target{t}
+	}
+	found, errs := histories(ctx, targets, f)
+	var doubtful []*backup.Snapshot
+	if f.Until == "" {
+		doubtful = setAside(overlap, slices.DeleteFunc(slices.Clone(found), func(h *History) bool { return h == nil })...)
+	}
+	var newest *History
+	var all []*History
+	var silent []string
+	for i, h := range found {
+		switch {
+		case h != nil && len(h.Backups) == 0:
+		case h != nil:
+			all = append(all, h)
+			if newest == nil || newer(h.last(), newest.last()) {
+				newest = h
+			}
+		case errors.Is(errs[i], ErrSeveral):
+			return nil, errs[i]
+		case !errors.Is(errs[i], ErrNoBackups) && !errors.Is(errs[i], backup.ErrNoSnapshot):
+			silent = append(silent, targets[i].Name)
+		}
+	}
+	if newest == nil {
+		return nil, errors.Join(errs...)
+	}
+	i := slices.Index(all, newest)
+	all[0], all[i] = newest, all[0]
+	newest.all, newest.Silent, newest.Doubtful = all, silent, doubtful
+	return newest, nil
+}
+
+// histories asks all targets at the same time. For each, it returns the backups or an error.
+func histories(ctx context.Context, targets []*machine.Target, f From) ([]*History, []error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		i   int
+		h   *History
+		err error
+	}
+	answers := make(chan answer, len(targets))
+	found, errs := make([]*History, len(targets)), make([]error, len(targets))
+	for i, t := range targets {
+		errs[i] = fmt.Errorf("%s: %w", t.Name, upstream.ErrUnavailable)
+		go func() {
+			h, err := atTarget(ctx, t, f.Host)
+			if err == nil && f.Until != "" {
+				err = h.until(f.Until)
+			}
+			if err != nil {
+				h = nil
+			}
+			answers <- answer{i, h, err}
+		}()
+	}
+	var late <-chan time.Time
+	if f.Wait > 0 {
+		late = time.After(f.Wait)
+	}
+	for n := 0; n < len(targets); n++ {
+		select {
+		case a := <-answers:
+			found[a.i], errs[a.i] = a.h, a.err
+			if a.err == nil && late == nil {
+				late = time.After(patience)
+			}
+		case <-late:
+			n = len(targets)
+		case <-ctx.Done(): // a network disk that hangs ignores ctx
+			n = len(targets)
+		}
+	}
+	if f.Wait > 0 {
+		remember(ctx, targets, f.Host, found, errs)
+	}
+	return found, errs
+}
+
+func atTarget(ctx context.Context, t *machine.Target, host string) (*History, error) {
+	all, err := All(ctx, t, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	return all.selected(host)
+}
+
+// selected returns the backups of the machine with the name host. If host is "", it returns those of this machine.
+func (h History) selected(host string) (*History, error) {
+	t, all, machines := h.Target, h.Backups, h.Machines()
+	h.Host, h.Backups, h.using = cmp.Or(host, t.Machine.Settings.Host), h.Own(), t.State().Using
+	for _, x := range machines {
+		h.Hosts = append(h.Hosts, x.Name)
+	}
+	named := called(machines, h.Host)
+	if host != "" {
+		others := slices.DeleteFunc(slices.Clone(named), func(x *History) bool { return slices.Contains(h.Backups, x.newest()) })
+		if len(others) > 0 {
+			named = others
+		}
+		if len(named) > 1 {
+			return nil, severalMachines(named)
+		}
+		h.Backups = nil
+		if len(named) == 1 {
+			h.Backups = named[0].Backups
+		}
+	}
+	switch {
+	case len(h.Backups) > 0:
+		return &h, nil
+	case len(named) > 0:
+		return nil, upstream.WithHint(fmt.Errorf("%s: %w", t.Name, ErrNamesake), "If those backups are yours, add --from "+human.ShellWord(h.Host))
+	case host != "" && len(all) > 0:
+		return nil, upstream.WithHint(fmt.Errorf("%s: %w %s", t.Name, ErrNoMachine, host), "There are backups of "+strings.Join(h.Hosts, ", ")+".")
+	}
+	return nil, fmt.Errorf("%s: %w of %s", t.Name, ErrNoBackups, h.Host)
+}
+
+// severalMachines explains how to choose one of the machines that have the same name.
+func severalMachines(named []*History) error {
+	do := "Choose one:"
+	for _, h := range named {
+		_, _, last := h.Newest()
+		do += fmt.Sprintf("\n--from %s, last saved %s", human.ShellWord(h.Name), human.When(last, time.Now()))
+	}
+	return upstream.WithHint(fmt.Errorf("%w %q", ErrSeveral, named[0].Host), do)
+}
+
+// last returns the newest complete backup, or otherwise the newest one.
+func (h *History) last() *backup.Snapshot {
+	for _, s := range slices.Backward(h.Backups) {
+		if !s.Incomplete {
+			return s
+		}
+	}
+	return h.Backups[len(h.Backups)-1]
+}
+
+// newer reports whether to prefer a to b. A complete backup is better than an incomplete one, which may lack files.
+func newer(a, b *backup.Snapshot) bool {
+	if a.Incomplete != b.Incomplete {
+		return b.Incomplete
+	}
+	return backup.OldestFirst(a, b) > 0
+}
+
+// until removes the backups from h that are newer than the one whose ID begins with id.
+func (h *History) until(id string) error {
+	i := slices.IndexFunc(h.Backups, func(s *backup.Snapshot) bool { return strings.HasPrefix(s.ID, id) })
+	if i < 0 {
+		return fmt.Errorf("%s: %q: %w", h.Target.Name, id, backup.ErrNoSnapshot)
+	}
+	h.Backups = h.Backups[:i+1]
+	return nil
+}
+
+// Top returns the path on this machine that belongs to the top folder of a backup. For "~/Documents", this path is in
+// the home directory of the current user, also if the backup was made in another home directory.
+func (h *History) Top(s *backup.Snapshot) string {
+	top := s.Place()
+	here, err := config.Expand("/", s.Source)
+	switch {
+	case err != nil || len(s.Paths) != 1 || !filepath.IsAbs(s.Source) && !strings.HasPrefix(s.Source, "~"):
+		return top
+	case s.File() != "": // also for the output of a command
+		return filepath.Dir(here)
+	case strings.HasPrefix(s.Source, "~"):
+		return here
+	}
+	return top
+}
+
+// inside converts a path of this machine to a path in a backup. The backup of a single file says nothing about the
+// folder that contains the file, or about other files there.
+func (h *History) inside(s *backup.Snapshot, path string) (string, bool) {
+	rel, err := filepath.Rel(h.Top(s), path)
+	rel = filepath.ToSlash(rel)
+	if err != nil || rel == ".." || strings.HasPrefix(rel, "../") { // not filepath.IsLocal, which refuses some Linux names on Windows
+		return "", false
+	}
+	if rel == "." {
+		return "/", s.File() == ""
+	}
+	return "/" + rel, s.File() == "" || s.File() == rel
+}
+
+// Version is the state of a file or folder in one backup.
+type Version struct {
+	Time   time.Time // of Backup
+	Entry  backup.Entry
+	Backup *backup.Snapshot
+	Inside string   // its path in the backup
+	In     *History // contains Backup
+}
+
+// At returns the newest version of a path at any target. It ignores backups after until; a zero until means all
+// backups. [ErrNotBackedUp] means that the path was not backed up, or did not exist at that time.
+// [backup.ErrNeverSaved] means that it existed, but could not be read.
+func (h *History) At(ctx context.Context, path string, until time.Time) (best Version, err error) {
+	for i, in := range h.all {
+		v, e := in.at(ctx, path, until)
+		if i == 0 || e == nil && (err != nil || v.better(&best)) {
+			best, err = v, e
+		}
+	}
+	return best, err
+}
+
+// better reports whether a restore must prefer v to other. If both have the same content, it prefers the target that
+// answers.
+func (v *Version) better(other *Version) bool {
+	if v.In.Away != other.In.Away && v.same(other) {
+		return other.In.Away
+	}
+	return newer(v.Backup, other.Backup)
+}
+
+func (h *History) at(ctx context.Context, path string, until time.Time) (Version, error) {
+	why, lacking := ErrNotBackedUp, 0
+	for _, s := range slices.Backward(h.Backups) {
+		inside, ok := h.inside(s, path)
+		depth := len(filepath.Join(h.Top(s), s.File()))
+		if !ok || depth <= lacking || !until.IsZero() && s.Time.After(until) {
+			continue
+		}
+		e, err := h.Repo(s).Stat(ctx, s, inside)
+		if errors.Is(err, backup.ErrNoPath) { // without until, any older backup may contain the deleted path
+			if !until.IsZero() {
+				lacking = depth // it did not exist at that time, except in a source inside this one, such as a dump
+			}
+			continue
+		}
+		if err != nil || !e.Missing {
+			return Version{s.Time, e, s, inside, h}, err
+		}
+		why = backup.ErrNeverSaved
+	}
+	return Version{}, fmt.Errorf("%s: %w", config.FolderName(path), why)
+}
+
+// Versions lists the states of a path at all targets, newest first.
+func (h *History) Versions(ctx context.Context, path string) (all []Version, err error) {
+	for i, in := range h.all {
+		more, e := in.versions(ctx, path)
+		if i == 0 || e == nil {
+			all, err = merge(all, more), e
+		}
+	}
+	return all, err
+}
+
+// versions lists the states of a path at one target.
+func (h *History) versions(ctx context.Context, path string) (all []Version, err error) {
+	why := ErrNotBackedUp
+	for _, s := range slices.Backward(h.Backups) {
+		inside, ok := h.inside(s, path)
+		if !ok {
+			continue
+		}
+		e, err := h.Repo(s).Stat(ctx, s, inside)
+		if errors.Is(err, backup.ErrNoPath) || h.forgot(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if e.Missing {
+			why = backup.ErrNeverSaved
+			continue
+		}
+		v := Version{s.Time, e, s, inside, h}
+		if last := len(all) - 1; last >= 0 && sameVersion(all[last].Entry, e) {
+			all[last] = v // the older backup is the first that contains this state
+			continue
+		}
+		all = append(all, v)
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("%s: %w", config.FolderName(path), why)
+	}
+	return all, nil
+}
+
+func sameVersion(a, b backup.Entry) bool {
+	return a.Type == b.Type && a.Size == b.Size && a.ModTime.Equal(b.ModTime) && a.Target == b.Target
+}
+
+// Found is a path that a search found.
+type Found struct {
+	Path     string    `json:"path"` // on this machine
+	Dir      bool      `json:"dir,omitempty"`
+	Versions int       `json:"versions"`         // 0: it was never saved, because no backup could read it
+	Last     time.Time `json:"last"`             // time of the newest version
+	Deleted  time.Time `json:"deleted,omitzero"` // time of the first backup without it
+}
+
+// add counts versions of the path, the newest of them from last. The backups of several folders may contain the path,
+// so f may already describe newer ones.
+func (f *Found) add(versions int, last time.Time, dir bool) {
+	f.Versions += versions
+	if last.After(f.Last) {
+		f.Last, f.Dir = last, dir
+	}
+	if last.After(f.Deleted) {
+		f.Deleted = time.Time{}
+	}
+}
+
+// Search finds the paths whose name contains word, regardless of case and Unicode form. It also compares the whole
+// name with word, where "*" stands for any text. It ignores backups after until; a zero until means all backups.
+func (h *History) Search(ctx context.Context, word string, until time.Time) ([]Found, error) {
+	word = strings.ToLower(norm.NFC.String(word))
+	whole := regexp.MustCompile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(word), `\*`, `.*`) + `$`)
+	fits := func(name string) bool {
+		name = strings.ToLower(name)
+		return strings.Contains(name, word) || strings.Contains(word, "*") && whole.MatchString(name)
+	}
+	match := func(name string) bool {
+		return fits(name) || !norm.NFC.IsNormalString(name) && fits(norm.NFC.String(name))
+	}
+	found := make(map[string]*Found)
+	at := func(path string) *Found {
+		if found[path] == nil {
+			found[path] = &Found{Path: path}
+		}
+		return found[path]
+	}
+	var folders [][]*backup.Snapshot // the backups of one folder in one repository; the older ones first
+	for _, s := range h.Backups {
+		if until.IsZero() || !s.Time.After(until) {
+			i := slices.IndexFunc(folders, func(all []*backup.Snapshot) bool { return h.comparable(all[0], s) })
+			if i < 0 {
+				i, folders = len(folders), append(folders, nil)
+			}
+			folders[i] = append(folders[i], s)
+		}
+	}
+	var err error
+	known := make(map[[3]any]*machine.Repository) // versions, because the first backup with a new key contains them again
+	for _, backups := range folders {
+		last := backups[len(backups)-1]
+		if path := h.Top(last); last.File() == "" && match(filepath.Base(path)) { // no backup contains the name of its top folder
+			at(path).add(len(backups), last.Time, true)
+		}
+		err = errors.Join(err, h.Repo(last).Search(ctx, backups, match, func(s *backup.Snapshot, c backup.Change) {
+			f := at(filepath.Join(h.Top(s), c.Path))
+			switch {
+			case c.New != nil && !c.New.Missing:
+				if v := [3]any{f, c.New.Size, c.New.ModTime.UnixNano()}; cmp.Or(known[v], h.in[s]) == h.in[s] {
+					known[v] = h.in[s]
+					f.add(1, s.Time, c.New.Dir())
+				}
+			case c.New == nil && !c.Old.Missing && s.Time.After(f.Last):
+				f.Deleted = s.Time
+			}
+		}))
+	}
+	all := make([]Found, 0, len(found))
+	for _, f := range found {
+		all = append(all, *f)
+	}
+	slices.SortFunc(all, func(a, b Found) int {
+		return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Path, b.Path))
+	})
+	return all, err
+}
+
+// Resolve returns path as the backups spell it. A letter such as "ü" may be stored as one character or as two. If no
+// backup contains exactly path, Resolve looks for a path with the same normal form (NFC). If there is none, it returns
+// path.
+func (h *History) Resolve(ctx context.Context, path string) string {
+	normal := norm.NFC.String(path)
+	if normal == norm.NFD.String(path) { // there is only one form
+		return path
+	}
+	if _, err := h.At(ctx, path, time.Time{}); !errors.Is(err, ErrNotBackedUp) {
+		return path
+	}
+	all, _ := h.Search(ctx, filepath.Base(path), time.Time{}) // the caller's next request reports the error
+	for _, f := range all {
+		if norm.NFC.String(f.Path) == normal {
+			return f.Path
+		}
+	}
+	return path
+}
+
+// Changed describes one backup, and the files that differ from the previous one.
+type Changed struct {
+	Time    time.Time `json:"time"`
+	Since   time.Time `json:"since,omitzero"` // time of the previous backup
+	Folder  string    `json:"folder"`
+	Name    string    `json:"name,omitempty"` // a name from the user; such a backup is always kept
+	ID      string    `json:"id"`
+	Files   int64     `json:"files"`
+	Bytes   int64     `json:"bytes"`
+	Sent    int64     `json:"sent"` // bytes that this backup added to the target
+	Added   []string  `json:"added"`
+	Changed []string  `json:"changed"`
+	Deleted []string  `json:"deleted"`
+
+	// Only [History.Changes] sets these fields.
+	Gone   []string `json:"-"` // deleted paths that no later backup contains; a folder stands for its content
+	Before string   `json:"-"` // ID of the previous backup
+}
+
+// note adds a change to c. name is the path as the user sees it.
+func (c *Changed) note(name string, x backup.Change) {
+	if x.Kind != "type" && (x.New != nil && x.New.Dir() || x.Old != nil && x.Old.Dir()) {
+		return
+	}
+	switch x.Kind {
+	case "added":
+		c.Added = append(c.Added, name)
+	case "removed":
+		c.Deleted = append(c.Deleted, name)
+	case "content", "type":
+		c.Changed = append(c.Changed, name)
+	}
+}
+
+// Changes lists what changed below a path of this machine, newest first. In the first backup of a folder, all files
+// count as added. It ignores backups after until; a zero until means all backups.
+func (h *History) Changes(ctx context.Context, path string, until time.Time) (all []Changed, err error) {
+	back := make(map[string]bool) // paths that a later backup adds
+	for i, s := range slices.Backward(h.Backups) {
+		inside, ok := h.inside(s, path)
+		if !ok || !until.IsZero() && s.Time.After(until) {
+			continue
+		}
+		c, before, top := Describe(s), h.before(i), h.Top(s)
+		if before == nil && slices.ContainsFunc(h.Backups[:i], func(b *backup.Snapshot) bool { return b.Source == s.Source && h.in[b] != h.in[s] }) {
+			continue // the first backup with a new key repeats the files
+		}
+		err := h.Repo(s).Diff(ctx, before, s, inside, func(x backup.Change) error {
+			whole := filepath.Join(top, x.Path)
+			if x.Old == nil {
+				back[whole] = true
+			} else if n := len(c.Gone); x.New == nil && !back[whole] && (n == 0 || !strings.HasPrefix(whole, c.Gone[n-1]+string(filepath.Separator))) {
+				c.Gone, c.Since, c.Before = append(c.Gone, whole), before.Time, before.ID
+			}
+			name, err := filepath.Rel(path, whole)
+			if name == "." {
+				name = filepath.Base(path)
+			}
+			c.note(name, x)
+			return err
+		})
+		if h.forgot(err) {
+			break
+		}
+		if err != nil {
+			return all, err
+		}
+		if len(c.Added)+len(c.Changed)+len(c.Deleted) > 0 {
+			all = append(all, c)
+		}
+	}
+	return all, nil
+}
+
+// Summary describes each backup, newest first. If it cannot read a folder in a backup, changes are missing in the list,
+// and Problem is set.
+func (h *History) Summary(ctx context.Context) ([]Changed, error) {
+	all := make([]Changed, len(h.Backups))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(runtime.GOMAXPROCS(0))
+	damage := make([]error, len(all))
+	for i := range all {
+		g.Go(func() (err error) {
+			all[len(all)-1-i], err = h.changed(ctx, i, func(path string) string { return strings.TrimPrefix(path, "/") })
+			if errors.Is(err, backup.ErrCorrupt) || errors.Is(err, backup.ErrNotExist) {
+				damage[i], err = err, nil
+			}
+			return err
+		})
+	}
+	err := g.Wait()
+	h.Problem = cmp.Or(h.Problem, cmp.Or(damage...))
+	return all, err
+}
+
+// ChangedAt describes the first backup of a folder since a time, at any target. It contains the paths of the files on
+// this machine. [ErrNotBackedUp] means that there is no such backup.
+func (h *History) ChangedAt(ctx context.Context, folder string, at time.Time) (Changed, error) {
+	var in *History
+	found := 0
+	for _, one := range h.all {
+		i := slices.IndexFunc(one.Backups, func(s *backup.Snapshot) bool { return s.Source == folder && !s.Time.Before(at) })
+		if i >= 0 && (in == nil || one.Backups[i].Time.Before(in.Backups[found].Time)) {
+			in, found = one, i
+		}
+	}
+	if in == nil {
+		return Changed{}, ErrNotBackedUp
+	}
+	top := in.Top(in.Backups[found])
+	return in.changed(ctx, found, func(path string) string { return config.FolderName(filepath.Join(top, path)) })
+}
+
+// changed describes h.Backups[i]. For the first backup of a folder, it lists no files. name converts a path in the
+// backup to the path in the result.
+func (h *History) changed(ctx context.Context, i int, name func(string) string) (Changed, error) {
+	s, before := h.Backups[i], h.before(i)
+	c := Describe(s)
+	if before == nil {
+		return c, nil
+	}
+	c.Since = before.Time
+	return c, h.Repo(s).Diff(ctx, before, s, "/", func(x backup.Change) error {
+		c.note(name(x.Path), x)
+		return nil
+	})
+}
+
+// before returns the last backup before h.Backups[i] that can be compared with it; nil if there is none.
+func (h *History) before(i int) *backup.Snapshot {
+	for _, b := range slices.Backward(h.Backups[:i]) {
+		if h.comparable(b, h.Backups[i]) {
+			return b
+		}
+	}
+	return nil
+}
+
+// comparable reports whether a and b are backups of one folder, with one key. If a file has replaced the folder, or a
+// folder the file, they are not.
+func (h *History) comparable(a, b *backup.Snapshot) bool {
+	return a.Source == b.Source && a.File() == b.File() && h.in[a] == h.in[b]
+}
+
+// Describe returns the numbers of a backup, without the names of changed files.
+func Describe(s *backup.Snapshot) Changed {
+	return Changed{Time: s.Time, Folder: s.Source, Name: strings.Join(s.Tags, ", "), ID: s.ID, Files: s.Stats.Files, Bytes: s.Stats.Bytes, Sent: s.Stats.Uploaded}
+}

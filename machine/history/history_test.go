@@ -1,0 +1,44 @@
+package history
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"coffer/backup"
+	"coffer/machine"
+	"coffer/seal"
+	"coffer/upstream/folder"
+)
+
+// The list of backups contains all backups, even if the target has lost their folders.
+func TestSummaryOfDamaged(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	target, source := t.TempDir(), t.TempDir()
+	bucket, err := folder.Create(target)
+	must(err)
+	defer bucket.Close()
+	conf := backup.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	r, err := backup.Open(conf)
+	must(err)
+	for _, name := range []string{"a", "b"} {
+		must(os.WriteFile(filepath.Join(source, name), nil, 0o600))
+		_, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "s", Paths: []string{source}})
+		must(err)
+	}
+	must(os.RemoveAll(filepath.Join(target, "packs")))
+	r, err = backup.Open(conf)
+	must(err)
+	h, err := Gather(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(t.Context()) })
+	must(err)
+	all, err := h.Summary(t.Context())
+	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, backup.ErrNotExist) {
+		t.Errorf("%+v, %v, %v", all, h.Problem, err)
+	}
+}

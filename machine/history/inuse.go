@@ -1,0 +1,38 @@
+package history
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// InUse is a program that still has a file open after a restore has replaced the file.
+type InUse struct {
+	Program string `json:"program"`
+	File    string `json:"file"` // name of one such file
+}
+
+// inUse finds the programs that have a file open in the folder keptIn. If keptIn is "", it looks for deleted files at
+// or below path. It needs the /proc of Linux.
+func inUse(keptIn, path string) (all []InUse) {
+	top, err := filepath.EvalSymlinks(cmp.Or(keptIn, path))
+	if err != nil {
+		return nil
+	}
+	open, _ := filepath.Glob("/proc/[0-9]*/fd/*")
+	for _, fd := range open {
+		file, _ := os.Readlink(fd)
+		file, deleted := strings.CutSuffix(file, " (deleted)")
+		if !strings.HasPrefix(file+"/", top+"/") || keptIn == "" && !deleted {
+			continue
+		}
+		name, err := os.ReadFile(filepath.Join(fd, "../../comm"))
+		u := InUse{strings.TrimSpace(string(name)), filepath.Base(file)}
+		if err == nil && !slices.ContainsFunc(all, func(o InUse) bool { return o.Program == u.Program }) {
+			all = append(all, u)
+		}
+	}
+	return all
+}

@@ -1,0 +1,183 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/machine"
+)
+
+// All returns the backups of all machines, with all keys. If stolen is not zero, see [backup.Repo.Rewind].
+func All(ctx context.Context, t *machine.Target, stolen time.Time) (*History, error) {
+	repos, err := t.Repositories(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return Gather(t, repos, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Rewind(ctx, stolen) })
+}
+
+// Gather returns the backups that list finds in repos. It leaves out the parts of a first backup with a new key,
+// because the backups with the old key contain all their files.
+func Gather(t *machine.Target, repos []*machine.Repository, list func(*backup.Repo) ([]*backup.Snapshot, error)) (*History, error) {
+	h := &History{Target: t, Repos: repos, in: make(map[*backup.Snapshot]*machine.Repository)}
+	var complete []*backup.Snapshot
+	for _, r := range repos {
+		all, err := list(r.Repo)
+		if err != nil {
+			h.Problem = errors.Join(h.Problem, fmt.Errorf("%s: %w", r.Name, err))
+		}
+		if len(all) == 0 && machine.Unreadable(err) {
+			return nil, h.Problem // this repository may have the newest backup
+		}
+		for _, s := range all {
+			if h.Backups, h.in[s] = append(h.Backups, s), r; !s.Incomplete {
+				complete = append(complete, s)
+			}
+		}
+	}
+	h.Backups = slices.DeleteFunc(h.Backups, func(s *backup.Snapshot) (elsewhere bool) {
+		for i := 0; s.Incomplete && i < len(complete); i++ {
+			if sameFolder(s, complete[i]) {
+				if elsewhere = h.in[complete[i]] != h.in[s]; !elsewhere {
+					break
+				}
+			}
+		}
+		return elsewhere
+	})
+	slices.SortFunc(h.Backups, backup.OldestFirst)
+	if len(h.Backups) == 0 && h.Problem != nil {
+		return nil, h.Problem
+	}
+	return h, nil
+}
+
+// sameFolder reports whether a and b are backups of the same folder of one machine, or of a machine and its successor.
+func sameFolder(a, b *backup.Snapshot) bool {
+	return a.Source == b.Source && (a.Continues(b) || b.Continues(a))
+}
+
+// Repo returns the repository that contains s, one of h.Backups.
+func (h *History) Repo(s *backup.Snapshot) *machine.Repository { return h.in[s] }
+
+// Own returns those of h.Backups that belong to this machine.
+func (h *History) Own() (all []*backup.Snapshot) {
+	for _, r := range h.Repos {
+		all = append(all, r.Own(slices.DeleteFunc(slices.Clone(h.Backups), func(s *backup.Snapshot) bool { return h.in[s] != r }))...)
+	}
+	slices.SortFunc(all, backup.OldestFirst)
+	return all
+}
+
+// Repo returns the repository that contains v.
+func (v *Version) Repo() *backup.Repo { return v.In.Repo(v.Backup).Repo }
+
+// setAside removes the doubtful backups from all, and returns them, oldest first. A backup is doubtful if it claims to
+// be later than the last complete backup of its folder with a newer key, because a thief may have forged it. He can
+// also invent a folder. So if the folder has no such backup, those of each folder count for which rivals is true.
+// Backups in a repository that this machine is known to use are not doubtful.
+func setAside(rivals func(a, b string) bool, all ...*History) (doubtful []*backup.Snapshot) {
+	type folder struct{ source, path string }
+	of := func(h *History, s *backup.Snapshot) folder {
+		return folder{s.Source, filepath.Join(h.Top(s), s.File())}
+	}
+	last := make(map[folder]*backup.Snapshot) // the last complete backup with the newest key that has one
+	ages := make(map[folder]int)
+	for _, h := range all {
+		for _, s := range h.Backups {
+			f, age := of(h, s), h.in[s].Age
+			if other := last[f]; !s.Incomplete && (other == nil || age < ages[f] || age == ages[f] && backup.OldestFirst(s, other) > 0) {
+				last[f], ages[f] = s, age
+			}
+		}
+	}
+	for _, h := range all {
+		h.Backups = slices.DeleteFunc(h.Backups, func(s *backup.Snapshot) bool {
+			r, own := h.in[s], of(h, s)
+			renewed := last[own] != nil && ages[own] < r.Age
+			for f, other := range last {
+				if r.ID != h.using && r.Age > ages[f] && backup.OldestFirst(s, other) > 0 && (f == own || !renewed && rivals(f.path, own.path)) {
+					doubtful = append(doubtful, s)
+					return true
+				}
+			}
+			return false
+		})
+	}
+	slices.SortFunc(doubtful, backup.OldestFirst)
+	return doubtful
+}
+
+// overlap reports whether one of two paths contains the other. Like [History.inside], it compares only the names.
+func overlap(a, b string) bool {
+	contains := func(dir, path string) bool {
+		rel, err := filepath.Rel(dir, path)
+		return err == nil && !strings.HasPrefix(filepath.ToSlash(rel)+"/", "../")
+	}
+	return contains(a, b) || contains(b, a)
+}
+
+// OldBackups sorts the backups with an older key at a target for "coffer forget --old-key".
+type OldBackups struct {
+	Replaced []*backup.Snapshot // their machine has a newer, complete backup of the folder with the newest key
+	Named    int                // number of those that stay because they have a name
+	Only     map[string]int     // number of those that stay because nothing replaces them, by host name
+
+	h *History
+}
+
+// FindOld finds the backups with an older key. All backups of the machines with the name host count as replaced.
+// Backups in the repository that this machine still uses never do.
+func FindOld(ctx context.Context, t *machine.Target, host string) (*OldBackups, error) {
+	h, err := All(ctx, t, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	old := &OldBackups{Only: make(map[string]int), h: h}
+	replaced := make(map[[2]string]bool) // by history and folder
+	for _, s := range slices.Backward(h.Backups) {
+		switch r, folder := h.in[s], [2]string{s.History, s.Source}; {
+		case r.Age == 0:
+			replaced[folder] = replaced[folder] || !s.Incomplete
+		case r.ReadOnly || host != "" && s.Host != host:
+		case r.InUse || !replaced[folder] && host == "":
+			old.Only[s.Host]++
+		case len(s.Tags) > 0:
+			old.Named++
+		default:
+			old.Replaced = append(old.Replaced, s)
+		}
+	}
+	return old, nil
+}
+
+// Forget deletes o.Replaced.
+func (o *OldBackups) Forget(ctx context.Context) (err error) {
+	for _, r := range o.h.Repos {
+		err = errors.Join(err, r.Delete(ctx, o.Replaced, func(s *backup.Snapshot) bool { return o.h.in[s] == r }))
+	}
+	return err
+}
+
+// Last returns the last backup in all that is not doubtful, and the last doubtful one, if any.
+func Last(all []*History) (last, doubtful *backup.Snapshot) {
+	var copies []*History
+	for _, h := range all {
+		copies = append(copies, &History{Backups: slices.Clone(h.Backups), in: h.in})
+	}
+	always := func(_, _ string) bool { return true } // the backup of any folder contains the settings
+	if aside := setAside(always, copies...); len(aside) > 0 {
+		doubtful = aside[len(aside)-1]
+	}
+	var rest []*backup.Snapshot
+	for _, h := range copies {
+		rest = append(rest, h.Backups...)
+	}
+	return slices.MaxFunc(rest, backup.OldestFirst), doubtful
+}

@@ -1,0 +1,76 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"coffer/backup"
+)
+
+// Machines lists the machines that have backups in h: those with the newest key first, and then the last used first.
+// The backups of a machine include those of the machines that it replaced. A replaced machine is listed only if it has
+// made new backups since.
+func (h *History) Machines() (found []*History) {
+	all := h.Backups
+	for _, last := range slices.Backward(all) {
+		if slices.ContainsFunc(found, func(h *History) bool { return slices.Contains(h.Backups, last) }) {
+			continue
+		}
+		h := &History{Target: h.Target, Host: last.Host, in: h.in}
+		for _, s := range all {
+			if s.Host == last.Host && last.Continues(s) {
+				h.Backups = append(h.Backups, s)
+			}
+		}
+		found = append(found, h)
+	}
+	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
+		return h.in[slices.MinFunc(x.Backups, func(a, b *backup.Snapshot) int { return h.in[a].Age - h.in[b].Age })].Age
+	}
+	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
+	own := h.Own()
+	for _, h := range found {
+		h.Name, h.OldKey = h.Host, age(h) > 0
+		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
+			h.Name = h.longName()
+		}
+	}
+	return found
+}
+
+// called returns the machines with a name. The name is a host name, or [History.Name] from any target.
+func called(machines []*History, name string) []*History {
+	return slices.DeleteFunc(slices.Clone(machines), func(h *History) bool { return name != h.Host && name != h.longName() })
+}
+
+// longName returns the host name, and the first digits of the machine's history.
+func (h *History) longName() string { return h.Host + " " + h.newest().History[:8] }
+
+func (h *History) newest() *backup.Snapshot { return h.Backups[len(h.Backups)-1] }
+
+// Newest adds up the files and bytes in the newest backup of each folder. last is the time of the newest one.
+func (h *History) Newest() (files, bytes int64, last time.Time) {
+	seen := make(map[string]bool)
+	for _, s := range slices.Backward(h.Backups) {
+		if seen[s.Source] {
+			continue
+		}
+		seen[s.Source] = true
+		files, bytes = files+s.Stats.Files, bytes+s.Stats.Bytes
+		if s.Time.After(last) {
+			last = s.Time
+		}
+	}
+	return files, bytes, last
+}
+
+// Sources lists what the machine has backed up, the last saved first.
+func (h *History) Sources() (all []string) {
+	for _, s := range slices.Backward(h.Backups) {
+		if !slices.Contains(all, s.Source) {
+			all = append(all, s.Source)
+		}
+	}
+	return all
+}

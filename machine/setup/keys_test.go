@@ -1,0 +1,384 @@
+package setup
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/exhaustive"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// keyWorld has machines that share one folder and one target. There is also a second disk, "spare", which may be a
+// clone of the target.
+type keyWorld struct {
+	*testing.T
+	dir    string
+	on     map[string]bool
+	papers []seal.Key                  // in the order in which they were printed
+	last   map[string]map[string]*kept // by disk and machine
+	edits  int
+
+	thief  string // the stolen machine
+	stolen time.Time
+	safe   int // the first paper that was printed after the theft
+}
+
+// kept is a backup that was reported as saved.
+type kept struct {
+	*backup.Snapshot
+	key seal.Key
+}
+
+func (w *keyWorld) must(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *keyWorld) path(elem ...string) string {
+	return filepath.Join(append([]string{w.dir}, elem...)...)
+}
+
+func (w *keyWorld) settings(name, disk string) (file string, u *config.User) {
+	return w.path(name, "coffer.toml"), &config.User{Host: name, StateDir: w.path(name, "state"), CacheDir: w.path(name, "cache"),
+		Folders: []config.Folder{{Path: w.path("files")}}, Targets: []config.Target{{Name: "disk", Path: w.path(disk)}}}
+}
+
+func newKeyWorld(t *testing.T) *keyWorld {
+	w := &keyWorld{T: t, dir: t.TempDir(), on: map[string]bool{"A": true, "B": true}, papers: []seal.Key{seal.NewKey()},
+		last: map[string]map[string]*kept{"disk": {}}}
+	w.must(os.Mkdir(w.path("files"), 0o700))
+	for name := range w.on {
+		file, u := w.settings(name, "disk")
+		_, err := Create(t.Context(), file, u, w.papers[0])
+		w.must(err)
+	}
+	return w
+}
+
+func (w *keyWorld) open(name string) *machine.Machine {
+	m, err := machine.Open(w.path(name, "coffer.toml"), machine.Options{})
+	w.must(err)
+	return m
+}
+
+// save changes the folder, and backs it up.
+func (w *keyWorld) save(m *machine.Machine, newKey bool, stop chan struct{}) (*backup.Snapshot, error) {
+	w.edits++
+	w.must(os.WriteFile(w.path("files", "letter"), make([]byte, w.edits), 0o600))
+	f := m.Settings.Folders[0]
+	o := m.BackupOptions(f)
+	if o.Stop = stop; newKey {
+		s, _, err := m.Targets()[0].BackupWithNewKey(w.Context(), f, o)
+		return s, err
+	}
+	s, _, err := m.Targets()[0].Backup(w.Context(), f, o)
+	return s, err
+}
+
+// step does one step of a schedule, such as "A enters 1". It ignores a step that is not possible now.
+func (w *keyWorld) step(text string) {
+	ctx, words := w.Context(), append(strings.Fields(text), "0", "0")
+	name, verb := words[0], words[1]
+	paper, _ := strconv.Atoi(words[2])
+	key := w.papers[min(paper, len(w.papers)-1)]
+	switch {
+	case name == "clone":
+		w.must(errors.Join(os.RemoveAll(w.path("spare")), os.CopyFS(w.path("spare"), os.DirFS(w.path("disk")))))
+		w.must(filepath.WalkDir(w.path("disk"), func(path string, d os.DirEntry, _ error) error { // like cp -a
+			info, err := d.Info()
+			return cmp.Or(err, os.Chtimes(strings.Replace(path, w.path("disk"), w.path("spare"), 1), info.ModTime(), info.ModTime()))
+		}))
+		w.last["spare"] = maps.Clone(w.last["disk"])
+	case name == "swap" && w.last["spare"] != nil:
+		w.must(errors.Join(os.Rename(w.path("disk"), w.path("x")), os.Rename(w.path("spare"), w.path("disk")), os.Rename(w.path("x"), w.path("spare"))))
+		w.last["disk"], w.last["spare"] = w.last["spare"], w.last["disk"]
+	case verb == "forged" && w.thief != "": // the thief writes into the history of this machine
+		if file, err := os.ReadFile(w.path(name, "state", "history")); err == nil {
+			w.must(os.WriteFile(w.path(w.thief, "state", "history"), file, 0o600))
+		}
+		s, err := w.save(w.open(w.thief), false, nil)
+		w.must(err)
+		file, _ := filepath.Glob(w.path("disk", "repo", "*", "snapshots", s.ID+"="))
+		w.must(os.Chtimes(file[0], time.Time{}, w.stolen.Add(time.Minute))) // the clock of a file system is coarse
+	case verb == "replaces" && !disk.Exists(w.path(name)) && !w.on[words[3]]:
+		w.recover(name, words[3], key)
+	}
+	if !w.on[name] {
+		return
+	}
+	m := w.open(name)
+	t := m.Targets()[0]
+	next, pending := m.Ring.Pending()
+	switch verb {
+	case "saves", "begins", "completes": // the last two make the first backup with a new key
+		if verb != "saves" && !t.NeedsNewBackups() {
+			return
+		}
+		stop := make(chan struct{})
+		if verb == "begins" {
+			close(stop)
+		}
+		s, err := w.save(m, verb != "saves", stop)
+		if err != nil && verb == "begins" {
+			return
+		}
+		w.must(err)
+		own, _ := m.Ring.All()
+		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).Store() == t.State().Using })]}
+	case "prints":
+		next, err := m.Ring.Next()
+		w.must(err)
+		w.papers = keyring.Union(w.papers, next)
+	case "uses":
+		if pending && slices.ContainsFunc(w.papers, next.Equal) {
+			w.must(m.UseKey(next, nil))
+		}
+	case "seals":
+		w.must(t.SyncKey(ctx))
+	case "enters":
+		if _, err := m.EnterKey(ctx, key); !errors.Is(err, seal.ErrKey) {
+			w.must(err)
+		}
+	case "keeps":
+		repos, err := t.Writable(ctx)
+		w.must(err)
+		for _, r := range repos {
+			_, err := r.Forget(ctx, backup.ForgetOptions{Keep: backup.Keep{Last: 1}})
+			w.must(err)
+		}
+	case "ends": // coffer forget --old-key
+		if old, err := history.FindOld(ctx, t, ""); !errors.Is(err, backup.ErrRollback) {
+			w.must(err)
+			w.must(old.Forget(ctx))
+		}
+	case "lost":
+		w.on[name] = false
+	case "stolen":
+		if w.thief == "" {
+			w.on[name], w.thief, w.stolen, w.safe = false, name, time.Now(), len(w.papers)
+			text, err := os.ReadFile(m.File)
+			w.must(errors.Join(err, os.WriteFile(m.File, append(text, "\n[keep]\ndaily = 666\n"...), 0o600)))
+		}
+	}
+}
+
+// recover lets the machine name replace the machine lost. It must get the last backup, and none of the thief's.
+func (w *keyWorld) recover(name, lost string, key seal.Key) {
+	ctx, want := w.Context(), w.last["disk"][lost]
+	var stolen time.Time
+	if lost == w.thief {
+		stolen = w.stolen
+	}
+	file, u := w.settings(name, "disk")
+	r, err := OpenRecovery(ctx, file, u, []seal.Key{key}, stolen)
+	if errors.Is(err, seal.ErrKey) || errors.Is(err, history.ErrNoBackups) {
+		return
+	}
+	w.must(err)
+	i := slices.IndexFunc(r.Machines, func(h *history.History) bool {
+		return want != nil && slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == want.ID })
+	})
+	if i < 0 {
+		if want != nil && slices.ContainsFunc(r.keys, want.key.Equal) {
+			w.Fatalf("the last backup of %s is not offered", lost)
+		}
+		i, want = 0, &kept{Snapshot: new(backup.Snapshot)} // an old paper key opens only earlier backups
+	}
+	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.ID, nil }
+	m, _, err := r.Replace(ctx, r.Machines[i])
+	w.must(errors.Join(err, r.Finish()))
+	h, err := history.Open(ctx, m, history.From{})
+	w.must(err)
+	v, err := h.At(ctx, w.path("files"), time.Time{})
+	w.must(err)
+	if w.on[name] = true; lost == w.thief && m.Settings.Keep.Daily == 666 {
+		w.Fatal("the new machine has the settings of the thief")
+	}
+	if backup.OldestFirst(v.Backup, want.Snapshot) < 0 {
+		w.Fatalf("the last backup of %s is hidden", lost)
+	}
+}
+
+// reach returns the keys that keys open on all disks.
+func (w *keyWorld) reach(keys []seal.Key) []seal.Key {
+	for range 2 {
+		for disk := range w.last {
+			b, err := machine.OpenStorage(w.Context(), config.Target{Path: w.path(disk)})
+			w.must(err)
+			id, err := keyring.LoadTarget(w.Context(), b)
+			w.must(err)
+			keys, err = keyring.Reach(w.Context(), b, id, keys...)
+			w.must(errors.Join(err, b.Close()))
+		}
+	}
+	return keys
+}
+
+// check fails if the last backup of a machine is lost or locked, or if the thief gets a newer key.
+func (w *keyWorld) check() {
+	if w.thief != "" {
+		ring := w.open(w.thief).Ring
+		own, read := ring.All()
+		known := slices.Concat(own, read)
+		if next, ok := ring.Pending(); ok {
+			known = append(known, next)
+		}
+		for _, key := range w.reach(known) {
+			if slices.ContainsFunc(w.papers[w.safe:], key.Equal) {
+				w.Fatal("the thief has a key that is newer than the theft")
+			}
+		}
+	}
+	for disk, all := range w.last {
+		for name, k := range all {
+			if !slices.ContainsFunc(w.papers, k.key.Equal) {
+				w.Fatalf("%s has used a key that is not on paper", name)
+			}
+			repos, err := OpenBackups(w.Context(), config.Target{Path: w.path(disk)}, k.key)
+			if w.must(err); disk == "disk" && w.on[name] { // the machine opens it, too
+				repos, err = w.open(name).Targets()[0].Repositories(w.Context())
+				w.must(err)
+			}
+			if !slices.ContainsFunc(repos, func(r *machine.Repository) bool {
+				all, _ := r.Snapshots(w.Context())
+				return slices.ContainsFunc(all, func(s *backup.Snapshot) bool { return s.ID == k.ID })
+			}) {
+				w.Fatalf("the last backup of %s on %s is lost or locked", name, disk)
+			}
+		}
+	}
+}
+
+// TestKeySchedules runs a schedule for each rule about keys: without the rule, it loses, locks, hides or opens a
+// backup. Then it runs random schedules.
+func TestKeySchedules(t *testing.T) {
+	all := map[string]string{
+		"a new key is on paper before it is used":            "A prints, A uses, A saves",
+		"old backups continue until new ones are complete":   "A saves, A prints, A uses, A saves, A begins, A lost, C replaces 1 A, D replaces 0 A",
+		"a machine never forgets a key":                      "A saves, A prints, A uses, clone, A seals, A completes, A ends, swap",
+		"only the newest key seals older ones":               "A stolen, B prints, B uses, B seals",
+		"an entered key must open the machine's own":         "A saves, A stolen, B prints, B uses, B saves, C replaces 1 A, C enters 0, C seals",
+		"other entered keys are only for reading":            "A saves, A prints, A uses, A seals, A stolen, B prints, B uses, B saves, C replaces 1 A, C enters 2, C seals",
+		"an unfinished key seals no newer one":               "A prints, A uses, A seals, A prints, B prints, B uses, B seals, A enters 3, A uses, A seals, A stolen",
+		"keep applies to each machine":                       "A saves, A lost, C replaces 0 A, C saves, C keeps",
+		"keep applies to each repository":                    "A prints, A uses, A saves, B stolen, A forged, A keeps",
+		"old-key deletes only what has a newer backup":       "A saves, B saves, A prints, A uses, A seals, A ends, A completes, A ends",
+		"recover offers a newer backup with an older key":    "A saves, A prints, A uses, A seals, A completes, A lost, C replaces 0 A, C saves, C lost, D replaces 1 C",
+		"after a theft, recover uses an earlier backup":      "A saves, A stolen, A forged, C replaces 0 A",
+		"a cloned disk stays open after two keys":            "A saves, clone, A prints, A uses, A saves, A completes, A prints, A uses, A saves, A completes, swap, A saves, A lost, C replaces 2 A",
+		"two machines replace the key at once, and then one": "A saves, B saves, A prints, B prints, A uses, B uses, A seals, B seals, A enters 2, A prints, A uses, A saves, B enters 3, B saves, B completes",
+	}
+	for seed := range uint64(exhaustive.Rounds(2, 100)) {
+		r, steps := rand.New(rand.NewPCG(seed, 0)), []string{"A saves"}
+		for range 25 {
+			who, whom := string(rune('A'+r.IntN(3))), string(rune('A'+r.IntN(2)))
+			options := []string{"X saves", "X saves", "X prints, X uses", "X prints, X uses, X saves, X completes", "X prints", "X seals", "X begins", "X completes", "X enters N",
+				"X enters N", "X keeps", "X ends", "clone", "swap", "Y forged", "C replaces N Y", "C replaces N Y", []string{"Y lost", "Y stolen"}[r.IntN(2)]}
+			steps = append(steps, strings.NewReplacer("X", who, "Y", whom, "N", fmt.Sprint(r.IntN(5))).Replace(options[r.IntN(len(options))]))
+		}
+		all[fmt.Sprint("random ", seed)] = strings.Join(steps, ", ")
+	}
+	for name, schedule := range all {
+		t.Run(name, func(t *testing.T) {
+			w := newKeyWorld(t)
+			for step := range strings.SplitSeq(schedule, ", ") {
+				t.Log(step)
+				w.step(step)
+				w.check()
+			}
+		})
+	}
+}
+
+// A thief with the old key invents a folder inside a real one. Neither his settings nor his files come back.
+func TestInventedFolder(t *testing.T) {
+	w := newKeyWorld(t)
+	inner := w.path("files", "inner")
+	w.must(os.Mkdir(inner, 0o700))
+	for _, step := range []string{"A saves", "B stolen", "A prints", "A uses", "A seals", "A completes", "A saves", "A lost"} {
+		w.step(step)
+	}
+	file, err := os.ReadFile(w.path("A", "state", "history"))
+	w.must(errors.Join(err, os.WriteFile(w.path("B", "state", "history"), file, 0o600)))
+	thief := w.open("B")
+	thief.Settings.Host, thief.Settings.Folders[0].Name, thief.Settings.Folders[0].Path = "A", inner, inner
+	forged, err := w.save(thief, false, nil)
+	w.must(err)
+	w.step("C replaces 1 A")
+	m := w.open("C")
+	h, err := history.Open(t.Context(), m, history.From{})
+	w.must(err)
+	if m.Settings.Keep.Daily == 666 {
+		t.Error("the new machine has the settings of the thief")
+	}
+	if v, err := h.At(t.Context(), inner, time.Time{}); err != nil || v.Backup.ID == forged.ID {
+		t.Errorf("the new machine gets the files of the thief: %v", err)
+	}
+}
+
+// A thief who makes the S3 endpoint use the old key is noticed.
+func TestEndpointWithOldKey(t *testing.T) {
+	w := newKeyWorld(t)
+	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	target := w.open("A").Targets()[0]
+	_, err := target.Bucket().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
+	w.must(err)
+	if _, err := target.MeetEndpoint(t.Context()); err != nil || !target.EndpointHasOldKey() {
+		t.Errorf("the old key is not noticed: %v", err)
+	}
+}
+
+// A part of the first backup with a new key is not restored, and the next key deletes it.
+func TestUnfinishedFirstBackup(t *testing.T) {
+	w := newKeyWorld(t)
+	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	target := w.open("A").Targets()[0]
+	repos, err := target.Writable(t.Context())
+	w.must(err)
+	parts := func() (all []*backup.Snapshot) {
+		all, err := repos[0].Snapshots(t.Context())
+		w.must(err)
+		return all
+	}
+	w.must(os.WriteFile(w.path("files", "large"), bytes.Repeat([]byte("coffer"), 1<<20), 0o600))
+	for len(parts()) == 0 || !parts()[0].Incomplete { // the backup may fail before its first checkpoint, or complete
+		w.must(repos[0].Delete(t.Context(), parts(), func(*backup.Snapshot) bool { return true }))
+		o, stop := target.Machine.BackupOptions(target.Machine.Settings.Folders[0]), make(chan struct{})
+		o.Stop = stop
+		time.AfterFunc(rand.N(10*time.Millisecond), func() { close(stop) })
+		_, _, _ = repos[0].Backup(t.Context(), o)
+	}
+	if h, err := history.Open(t.Context(), target.Machine, history.From{}); err != nil || len(h.Backups) != 1 || h.Backups[0].Incomplete {
+		t.Errorf("got %+v, %v", h, err)
+	}
+	for _, step := range []string{"A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	if left := parts(); len(left) > 0 {
+		t.Errorf("the key in between still has %v", left)
+	}
+}

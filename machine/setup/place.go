@@ -1,0 +1,182 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/upstream"
+)
+
+// targetFolder is the name of the folder that coffer creates for backups on a disk, or next to other files.
+const targetFolder = "coffer"
+
+// MissingFolder is the error if the user names a folder that does not exist. coffer does not create it. Otherwise, a
+// typing mistake could put the backups on the internal disk instead of the external one.
+type MissingFolder struct {
+	Path string
+	Near string // an existing folder with a similar name; "" for none
+}
+
+func (e *MissingFolder) Error() string { return "there is no " + e.Path }
+
+// NewTarget makes the settings of a target from the address that a person gives: a folder
+// or disk that exists, or a URL as [config.ParseURL] reads it.
+func NewTarget(address string) (config.Target, error) {
+	if strings.Contains(address, "://") || strings.HasPrefix(address, "rclone:") {
+		at, err := config.ParseURL(address)
+		if err != nil {
+			return config.Target{}, err
+		}
+		name := filepath.Base(strings.TrimSuffix(at.Path, "/"))
+		if at.Kind == config.KindS3 {
+			name = at.Bucket
+		}
+		return config.Target{Name: targetName(name), URL: address}, nil
+	}
+	if !filepath.IsAbs(address) {
+		return config.Target{}, errors.New("give a folder, or an address such as https://HOST/BUCKET or sftp://HOST/PATH")
+	}
+	path := filepath.Clean(address)
+	entries, err := os.ReadDir(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return config.Target{}, &MissingFolder{path, similar(path)}
+	}
+	if err != nil {
+		return config.Target{}, err
+	}
+	name := filepath.Base(path)
+	if name == targetFolder {
+		name = filepath.Base(filepath.Dir(path))
+	}
+	d, away := disk.At(path)
+	if !machine.HasBackups(path) && (len(entries) > 0 || away == nil && path == d.Path) {
+		path = filepath.Join(path, targetFolder)
+	}
+	t := config.Target{Name: targetName(name), Path: path}
+	if away == nil && d.External { // the disk may be mounted elsewhere next time
+		t.Disk = d.UUID
+		t.Path, err = filepath.Rel(d.Path, path)
+		if err != nil {
+			return t, err
+		}
+		if d.Path == filepath.Dir(path) || d.Path == path {
+			t.Name = targetName(d.Label)
+		}
+	}
+	return t, nil
+}
+
+// targetName keeps the characters that a name may have.
+func targetName(s string) string {
+	s = strings.TrimLeft(strings.Map(func(r rune) rune {
+		if r == '/' || r < ' ' || strings.ContainsRune(`'"\:*?`, r) {
+			return '-'
+		}
+		return r
+	}, s), " ._-")
+	if s == "" {
+		return "backups"
+	}
+	return s
+}
+
+// similar finds an existing path that differs from path by a typing mistake in one name.
+func similar(path string) string {
+	dir, name := filepath.Split(path)
+	dir = filepath.Clean(dir)
+	if !disk.Exists(dir) {
+		if dir == "/" {
+			return ""
+		}
+		if dir = similar(dir); dir == "" {
+			return ""
+		}
+		if at := filepath.Join(dir, name); disk.Exists(at) {
+			return at
+		}
+	}
+	entries, _ := os.ReadDir(dir)
+	for n := range min(3, len(name)) { // at most two typing mistakes
+		for _, e := range entries {
+			if e.IsDir() && alike([]rune(strings.ToLower(name)), []rune(strings.ToLower(e.Name())), n) {
+				return filepath.Join(dir, e.Name())
+			}
+		}
+	}
+	return ""
+}
+
+// alike reports whether at most n typing mistakes are between a and b. A mistake is a missing, additional or wrong
+// character, or two swapped ones.
+func alike(a, b []rune, n int) bool {
+	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
+		a, b = a[1:], b[1:]
+	}
+	if len(a) == 0 || len(b) == 0 || n == 0 {
+		return len(a)+len(b) <= n
+	}
+	return alike(a[1:], b, n-1) || alike(a, b[1:], n-1) || alike(a[1:], b[1:], n-1) ||
+		len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0] && alike(a[2:], b[2:], n-1)
+}
+
+// Disks lists the external disks that coffer can write to. A disk without a path is plugged
+// in, but not mounted.
+func Disks(ctx context.Context) ([]disk.Disk, error) {
+	all, err := disk.List()
+	all = slices.DeleteFunc(all, func(d disk.Disk) bool {
+		return !d.External || d.ReadOnly || writable(d.Path) != nil
+	})
+	unmounted, _ := disk.Unmounted(ctx) // without udisks, coffer finds only mounted disks
+	return append(all, unmounted...), err
+}
+
+// NewDiskTarget makes the settings of a target on a disk of [Disks]. It mounts the disk if
+// necessary.
+func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
+	d, err := disk.Find(uuid)
+	if errors.Is(err, disk.ErrAway) {
+		if err = disk.Mount(ctx, uuid); err == nil {
+			d, err = disk.Find(uuid)
+		}
+	}
+	if err != nil {
+		return config.Target{}, err
+	}
+	t, err := NewTarget(d.Path)
+	if err == nil && !disk.Exists(filepath.Join(d.Path, t.Path)) && writable(d.Path) != nil {
+		err = upstream.WithHint(fmt.Errorf("only root may write to %s", d.Path), fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
+	}
+	return t, err
+}
+
+// FindOnDisks lists the targets on the external disks. closed lists folders with backups that this user may not read,
+// for example because they belong to the user of a lost machine.
+func FindOnDisks() (found []config.Target, closed []string, err error) {
+	disks, err := disk.List()
+	for _, d := range disks {
+		folder := filepath.Join(d.Path, targetFolder)
+		if d.External && errors.Is(readable(folder), fs.ErrPermission) {
+			closed = append(closed, folder)
+			continue
+		}
+		if !d.External || !machine.HasBackups(d.Path) && !machine.HasBackups(folder) {
+			continue
+		}
+		t, err := NewTarget(d.Path)
+		if err != nil {
+			return found, closed, err
+		}
+		found = append(found, t)
+	}
+	return found, closed, err
+}

@@ -1,0 +1,44 @@
+package setup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"coffer/internal/config"
+	"coffer/machine"
+	"coffer/seal"
+)
+
+// Secrets from a newer backup replace those from an older one, but not those that the user has typed.
+func TestImportSecrets(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "coffer.toml")
+	if err := machine.SaveSecret(file, "secrets/typed", "typed"); err != nil {
+		t.Fatal(err)
+	}
+	r := &Recovery{file: file, settings: &config.User{Targets: []config.Target{{Name: "disk"}}}, secrets: make(map[string]bool)}
+	for _, value := range []string{"old", "new"} {
+		if _, _, err := r.importSettings([]byte(`{"secrets": {"typed": "` + value + `", "saved": "` + value + `"}}`)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]string{"typed": "typed\n", "saved": "new\n"} {
+		if got, err := os.ReadFile(filepath.Join(filepath.Dir(file), "secrets", name)); err != nil || string(got) != want {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}
+
+// If the state folder cannot be read, for example because it belongs to root, the error says so.
+func TestUnreadableState(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(dir, "state/key.json"), 0o700); err != nil { // also root cannot read a folder as a file
+		t.Fatal(err)
+	}
+	settings := &config.User{StateDir: filepath.Join(dir, "state"), Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}}}
+	if _, err := Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey()); !errors.Is(err, syscall.EISDIR) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,97 @@
+package machine
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"coffer/internal/config"
+	"coffer/internal/durable"
+	"coffer/upstream"
+	"coffer/upstream/open"
+	"coffer/upstream/s3"
+)
+
+// UseAccessKeys tests an access key with the bucket t. If it works, UseAccessKeys saves it.
+func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, secret string) error {
+	if err := TryAccessKeys(ctx, *t, access, secret); err != nil {
+		return err
+	}
+	return SaveAccessKeys(file, t, access, secret)
+}
+
+// SaveAccessKeys writes the access key of a bucket to files next to the settings in file. The service needs the files,
+// because it does not see the environment variables of a terminal.
+func SaveAccessKeys(file string, t *config.Target, access, secret string) error {
+	t.AccessKeyFile = filepath.Join(SecretsFolder, t.Name+".access-key")
+	t.SecretKeyFile = filepath.Join(SecretsFolder, t.Name+".secret-key")
+	return errors.Join(SaveSecret(file, t.AccessKeyFile, access), SaveSecret(file, t.SecretKeyFile, secret))
+}
+
+// SaveSecret writes a secret to path. A relative path begins at the folder of the settings in file.
+func SaveSecret(file, path, secret string) error {
+	path = filepath.Join(filepath.Dir(file), path)
+	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(path, []byte(strings.TrimSuffix(secret, "\n")+"\n"), 0o600)
+}
+
+// TryAccessKeys writes, reads and deletes an object in the bucket t. It creates the bucket if necessary.
+func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) error {
+	c, err := open.FromConfig(t, nil)
+	if err != nil {
+		return err
+	}
+	c.AccessKey, c.SecretKey, c.Create = access, s3.NewSecret(secret), true
+	b, err := open.Bucket(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer b.Close()
+	_, err = Probe(ctx, b)
+	return err
+}
+
+// OpenStorage opens the storage of a target that is not set up on this machine. The storage must exist.
+func OpenStorage(ctx context.Context, t config.Target) (open.Storage, error) {
+	c, err := open.FromConfig(t, nil)
+	if err != nil {
+		return nil, err
+	}
+	return open.Bucket(ctx, c)
+}
+
+// Probe writes a small object, reads it back and deletes it. skew is how far the clock of the storage is ahead.
+// S3 returns whole seconds, so a skew of a second means nothing.
+func Probe(ctx context.Context, b upstream.Bucket) (skew time.Duration, err error) {
+	began := time.Now()
+	name, body := "coffer-test/"+rand.Text(), []byte(rand.Text())
+	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {
+		return 0, fmt.Errorf("writing: %w", err)
+	}
+	written := began.Add(time.Since(began) / 2)
+	content, info, err := b.Get(ctx, name, 0, -1)
+	if err == nil {
+		var got []byte
+		got, err = io.ReadAll(io.LimitReader(content, int64(len(body))+1))
+		err = errors.Join(err, content.Close())
+		if err == nil && !bytes.Equal(got, body) {
+			err = upstream.ErrDamaged
+		}
+		skew = info.ModTime.Sub(written)
+	}
+	if err != nil {
+		err = fmt.Errorf("reading: %w", err)
+	}
+	if e := b.Delete(ctx, name); e != nil {
+		err = errors.Join(err, fmt.Errorf("deleting: %w", e))
+	}
+	return skew, err
+}

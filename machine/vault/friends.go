@@ -1,0 +1,200 @@
+package vault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+// Check looks after the vault, and stores the card on the disks. It returns what the user should know, the most
+// urgent first. Servers may be silent for the time of patience without a warning. Both results are nil if this machine
+// uses no vault, or is locked.
+func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
+	v, err := Client(m)
+	if err != nil || !v.Joined() {
+		return nil, nil
+	}
+	f := &findings{Machine: m}
+	r, err := v.Check(ctx)
+	if err != nil {
+		f.Fail("vault", err, "")
+		return nil, f.Findings
+	}
+	if p := r.Password; p != nil {
+		if err = keepCard(ctx, m, p.Card, patience); errors.As(err, new(*client.Unreachable)) {
+			err = nil
+		}
+		f.password(r, patience)
+		f.Findings = append(f.Findings, OldCards(m, p.Card)...)
+	}
+	if err != nil {
+		f.Warn("vault", "", "storing the card and the note: %v", err)
+	}
+	f.servers(r, patience)
+	f.votes(r)
+	if r.Password == nil {
+		f.OK("vault", "you can use the vault, and have no password there yet")
+	}
+	return r, f.Findings
+}
+
+// Used returns when a process has last used the vault on this machine.
+func Used(m *machine.Machine) time.Time {
+	info, err := os.Stat(keyring.Vault(m.Settings.StateDir).Path)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
+// findings collects the results of checks.
+type findings struct {
+	*machine.Machine
+	machine.Findings
+}
+
+var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
+
+// Protection says who protects the password, and who could guess it.
+func Protection(r *client.Report) string {
+	var names []string
+	for _, f := range r.Friends {
+		names = append(names, f.Name)
+	}
+	switch {
+	case len(names) > 1:
+		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", human.And(names), numbers[r.Threshold], numbers[r.Threshold-1])
+	case r.Listed:
+		return "Your server protects your password. But a thief of this server can try passwords without a limit."
+	}
+	return fmt.Sprintf("%s's server protects your password. For now, %[1]s could guess it.", names[0])
+}
+
+func (f *findings) password(r *client.Report, patience time.Duration) {
+	p := r.Password
+	switch {
+	case p.Guesses == protocol.Budget:
+		var disks []string
+		for _, t := range f.Targets() {
+			if t.State().Card != 0 {
+				disks = append(disks, fmt.Sprintf("%q", t.Name))
+			}
+		}
+		fix := "Then make a new card: coffer password --new-card"
+		if len(disks) > 0 {
+			fix = "The card is on " + human.And(disks) + ". Who can read it there? " + fix
+		}
+		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
+	case p.NewCard:
+		f.Warn("vault", "Print it: coffer password --card", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
+	case p.Guesses > 0:
+		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
+	}
+	waiting := slices.ContainsFunc(r.Friends, func(o client.Friend) bool { return !o.Silent.IsZero() && time.Since(o.Silent) < patience })
+	switch {
+	case r.Name == "":
+		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join", "the friend who invited you is gone, so coffer cannot renew your password")
+	case errors.Is(p.Renewal, client.ErrUnknownPassword):
+		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
+	case errors.Is(p.Renewal, client.ErrFewer):
+		f.Warn("vault", "If you agree: coffer password --renew", "there are fewer friends now. With their servers, %s of them together could guess your password", strings.ToLower(numbers[r.Threshold]))
+	case p.Renewal != nil:
+		f.Warn("vault", "", "renewing your password: %v", p.Renewal)
+	}
+	switch spare := p.Working - p.Needed; {
+	case p.Guesses == protocol.Budget, spare < 0 && waiting:
+	case spare < 0:
+		f.Fail("vault", fmt.Errorf("your password does not work now: it needs %s, and has %d", human.Count(p.Needed, "server"), p.Working), "The paper key needs no server. To see what is wrong: coffer friends")
+	case p.Needed < r.Threshold:
+		f.OK("vault", "your password works. coffer renews it for all friends as soon as their servers answer")
+	case len(r.Friends) == 1:
+		f.OK("vault", "%s", Protection(r))
+	case spare > 1:
+		f.OK("vault", "%s %s servers may fail.", Protection(r), numbers[spare])
+	default:
+		f.OK("vault", "%s %s server may fail.", Protection(r), numbers[spare])
+	}
+}
+
+// servers reports only what each server says about itself, and whether it answers.
+func (f *findings) servers(r *client.Report, patience time.Duration) {
+	for _, o := range r.Friends {
+		whose, call := o.Name+"'s server", "Call "+o.Name+"."
+		mine := r.Listed && o.Name == r.Name
+		if mine {
+			whose, call = "your server", "Look at it: sudo coffer-vault status"
+		}
+		switch silent, p := time.Since(o.Silent), r.Password; {
+		case !o.Silent.IsZero() && silent < patience:
+		case !o.Silent.IsZero():
+			text := whose + " does not answer"
+			if days := int(silent / (24 * time.Hour)); days > 0 {
+				text = whose + " has been silent for " + human.Count(days, "day")
+			}
+			if p != nil && p.Working == p.Needed {
+				text += ". Until it is back, no other server may fail"
+			}
+			f.Warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
+		case o.Full:
+			f.Warn("vault", call, "%s has a full disk", whose)
+		case o.WrongDate:
+			f.Warn("vault", call, "%s has another date or time than this machine", whose)
+		case o.Unreached && mine:
+			address, _ := protocol.HostPort(o.Address)
+			host, port, _ := net.SplitHostPort(address)
+			f.Warn("vault", "In your router, forward TCP port "+port+" to "+host+".", "your friends cannot reach your server")
+		case o.Unreached:
+			f.Warn("vault", call, "the other servers cannot reach %s", whose)
+		case o.Unconnected:
+			f.Warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
+		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+			f.Warn("vault", "coffer tries to change this once a day. If it lasts: "+call, "%s says that it has no part of your password", whose)
+		}
+	}
+}
+
+// votes reports changes of the list that are not in force yet.
+func (f *findings) votes(r *client.Report) {
+	for _, o := range r.Removals {
+		if o.By == r.Name {
+			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. If you invite %[1]s again, your vote ends with the next change of the friends", o.Name, len(r.Friends)/2+1, len(r.Friends))
+			continue
+		}
+		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
+	}
+	for _, l := range r.Lines {
+		if l.Users > 1 {
+			f.Warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
+		}
+	}
+	if r.Listed || r.Server == "" {
+		return
+	}
+	var others []string
+	for _, o := range r.Friends {
+		if !slices.Contains(r.Backers, o.Name) {
+			others = append(others, o.Name)
+		}
+	}
+	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
+	case lacks > 1:
+		f.OK("vault", "your server needs %d more lines, from %s. Type each one: coffer friends join", lacks, strings.Join(others, " or "))
+	case lacks == 1:
+		f.OK("vault", "your server needs a line from %s, too. Type it: coffer friends join", strings.Join(others, " or "))
+	case len(r.Friends) == 1:
+		f.OK("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
+	default:
+		f.OK("vault", "your server is ready. It takes part when the laptops of %s are on", human.And(r.Backers))
+	}
+}

@@ -1,0 +1,154 @@
+// Package vault is this machine's use of the vault: it gets the key with the password, keeps the card and the note up
+// to date, and explains the state of the friends' servers.
+package vault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/config"
+	"coffer/internal/secret"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/upstream"
+	"coffer/vault/client"
+)
+
+// Client returns the access to the vault, or [keyring.ErrLocked].
+func Client(m *machine.Machine) (*client.Client, error) {
+	own, _ := m.Ring.All()
+	if len(own) == 0 {
+		return nil, keyring.ErrLocked
+	}
+	return keyring.Vault(m.Settings.StateDir, own...), nil
+}
+
+// KeepCard stores the card on each connected disk, unless the settings forbid it. It also updates the vault's note, a
+// list of the targets. With this note, a new machine needs only card and password to find the targets.
+func KeepCard(ctx context.Context, m *machine.Machine, card client.Card) error {
+	return keepCard(ctx, m, card, 0)
+}
+
+// keepCard does not wake a disk that had the card less than trust ago.
+func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust time.Duration) error {
+	v, failed := Client(m)
+	if failed != nil {
+		return failed
+	}
+	var targets []keyring.NoteTarget
+	for _, t := range m.Targets() {
+		if err := saveCard(ctx, t, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", t.Name, err))
+		}
+		n, err := noteTarget(t.Target)
+		failed = errors.Join(failed, err)
+		targets = append(targets, n)
+	}
+	if m.KeyEnds() { // a thief with this key can read its note
+		return failed
+	}
+	return errors.Join(failed, keyring.UpdateNote(ctx, v, targets, func(old keyring.NoteTarget) bool {
+		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
+		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
+	}))
+}
+
+func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
+
+// saveCard stores the card on a disk, unless the settings forbid it.
+func saveCard(ctx context.Context, t *machine.Target, card client.Card, trust time.Duration) error {
+	if s := t.State(); t.URL != "" || t.Machine.Settings.Vault.CardApart || s.Card == cardSum(card) && time.Since(time.Unix(s.CardSeen, 0)).Abs() < trust {
+		return nil
+	}
+	repo, err := t.NewestFolder(ctx)
+	if err == nil {
+		err = keyring.SaveCard(ctx, repo, card)
+	}
+	if err != nil {
+		return err
+	}
+	return t.Update(func(s *machine.State) { s.Card, s.CardSeen = cardSum(card), time.Now().Unix() })
+}
+
+// OldCards returns a warning for each disk that has another card than this one.
+func OldCards(m *machine.Machine, card client.Card) []machine.Finding {
+	f := &findings{Machine: m}
+	for _, t := range m.Targets() {
+		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
+			f.Warn("vault", "Plug it in.", "%q still has the old card", t.Name)
+		}
+	}
+	return f.Findings
+}
+
+func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
+	n = keyring.NoteTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
+	if t.AccessKeyFile != "" {
+		if n.AccessKey, err = secret.Read(t.AccessKeyFile); err == nil {
+			n.SecretKey, err = secret.Read(t.SecretKeyFile)
+		}
+	}
+	return n, err
+}
+
+// rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
+var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
+
+// TargetsOfNote returns the targets in content, the note from the vault. It writes their access keys next to the
+// settings in file. It leaves out the targets in working, because their access keys may be newer.
+//
+// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
+// write elsewhere or run a command.
+func TargetsOfNote(file string, content []byte, working ...config.Target) (targets []config.Target, err error) {
+	all, err := keyring.ParseNote(content)
+	for _, n := range all.Targets {
+		if !filepath.IsLocal(n.Name) || rcloneOptions.MatchString(n.URL) || slices.ContainsFunc(working, func(t config.Target) bool { return t.Name == n.Name }) {
+			continue
+		}
+		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
+		if n.AccessKey != "" {
+			err = errors.Join(err, machine.SaveAccessKeys(file, &t, n.AccessKey, n.SecretKey))
+		}
+		targets = append(targets, t)
+	}
+	return targets, err
+}
+
+// FindCard returns the card next to the backups on a disk or in a folder.
+func FindCard(ctx context.Context, t config.Target) (client.Card, error) {
+	if t.URL != "" {
+		return client.Card{}, fs.ErrNotExist
+	}
+	b, err := machine.OpenStorage(ctx, t)
+	if err != nil {
+		return client.Card{}, err
+	}
+	defer b.Close()
+	return keyring.FindCard(ctx, b)
+}
+
+// Card returns the card, and stores it on connected disks. The hourly check stores it on the others. If renew is set,
+// Card makes a new card, and the old one stops working.
+func Card(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
+	v, err := Client(m)
+	if err != nil {
+		return client.Card{}, err
+	}
+	card, err := v.Card(ctx, renew)
+	if err != nil {
+		return client.Card{}, err
+	}
+	if err := KeepCard(ctx, m, card); err != nil {
+		m.Log.Warn("the card was not stored on every disk", zap.Error(err))
+	}
+	return card, nil
+}
