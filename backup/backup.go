@@ -52,12 +52,9 @@ type Config struct {
 	Keys     *seal.Keys            // required: the keys of the target
 	CacheDir string                // private folder for the cache; may be lost or full; empty: no cache
 	StateDir string                // private folder with the HistoryFile, the same for all targets; may be lost or full; empty: none
-	Workers  int                   // goroutines that compress and seal; 0: one for each core
-	Uploads  int                   // uploads at the same time; 0: 3
 	Log      *zap.Logger           // nil logs nothing
 	Metrics  prometheus.Registerer // nil registers nothing
 
-	spill  int          // number of chunks that the index, or a restore, keeps in memory; for tests
 	format store.Format // for tests
 }
 

@@ -20,7 +20,7 @@ import (
 
 // small makes many chunks, segments and packs from a few megabytes.
 var small = store.Format{Chunk: chunk.Params{Min: 1 << 10, Normal: 4 << 10, Max: 16 << 10, Candidate: 4, Short: 9, Long: 6},
-	PackSize: 64 << 10, Segment: 8 << 10}
+	PackSize: 64 << 10, Segment: 8 << 10, InMemory: 400}
 
 // fixture is a repository in memory, and a tree to back up.
 type fixture struct {
@@ -38,8 +38,7 @@ func newFixture(tb testing.TB) *fixture {
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}
-	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Workers: 2,
-		format: small, spill: 100} // most of the index is in files
+	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), format: small}
 	f.reopen()
 	return f
 }

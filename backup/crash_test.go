@@ -203,8 +203,7 @@ func child(store, cache, src, key, id string) error {
 	if err != nil {
 		return err
 	}
-	LimitMemory()
-	r, err := Open(Config{Bucket: upstream.Sub(b, os.Getenv(folderEnv)), Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state", Workers: 2})
+	r, err := Open(Config{Bucket: upstream.Sub(b, os.Getenv(folderEnv)), Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
 	if err != nil {
 		return err
 	}
@@ -235,7 +234,7 @@ func TestKilled(t *testing.T) {
 	b, err := folder.Create(dir)
 	must(t, err)
 	f.bucket = b
-	f.conf = Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Workers: 2, format: small}
+	f.conf = Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir(), format: small}
 	f.fill()
 	for i := range 20 {
 		f.write(fmt.Sprintf("big%d", i), random(uint64(i)+50, 300<<10))

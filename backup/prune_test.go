@@ -346,7 +346,7 @@ func TestPruneMerges(t *testing.T) {
 // Packs that are full of tiny chunks are not merged again in every prune.
 func TestPruneKeepsTinyChunks(t *testing.T) {
 	f := newFixture(t)
-	f.conf.format, f.conf.spill = store.DefaultFormat, 0
+	f.conf.format = store.DefaultFormat
 	f.conf.format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
 	f.reopen()
 	f.write("file", random(1, 6<<20))

@@ -187,7 +187,7 @@ func (r *Repo) recover(ctx context.Context, missing chunkSet, fetch func(context
 		case node:
 			err = w.Tree(id, data)
 		default:
-			j := &store.Job{Raw: w.Buffer(len(data)), Flat: chunk.Flat(data)}
+			j := store.NewJob(chunk.Flat(data))
 			j.Add(data, nil, nil)
 			err = w.Submit(j)
 		}

@@ -22,7 +22,6 @@ type Repo struct {
 	log     *zap.Logger
 	metrics *metrics
 	memory  *stateFile
-	spill   int // of Config
 
 	removals struct {
 		sync.Mutex
@@ -36,12 +35,11 @@ func Open(c Config) (*Repo, error) {
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
-	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Workers: c.Workers, Uploads: c.Uploads,
-		Spill: c.spill, Format: c.format, Log: c.Log})
+	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.format, Log: c.Log})
 	if err != nil {
 		return nil, err
 	}
-	return &Repo{st: st, bucket: c.Bucket, log: c.Log, metrics: newMetrics(c.Metrics), memory: &stateFile{dir: c.StateDir, store: c.Keys.Store(), log: c.Log}, spill: c.spill}, nil
+	return &Repo{st: st, bucket: c.Bucket, log: c.Log, metrics: newMetrics(c.Metrics), memory: &stateFile{dir: c.StateDir, store: c.Keys.Store(), log: c.Log}}, nil
 }
 
 // Restore writes files of a snapshot into the directory To. It moves replaced files to the folder Replaced in To. All
@@ -52,7 +50,7 @@ func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Repo
 		return Report{}, errors.New("restoring: To is required")
 	}
 	ctx = retry.Long(ctx)
-	o.To, o.Batch = filepath.ToSlash(o.To), r.spill
+	o.To = filepath.ToSlash(o.To)
 	if _, err := r.readRemovals(ctx); err != nil { // so that Restore avoids packs that a prune will delete
 		r.log.Warn("some packs may be about to be removed", zap.Error(err))
 	}

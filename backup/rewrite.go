@@ -85,7 +85,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	}
 	w := p.r.st.NewRewriter(ctx, going)
 	var readers errgroup.Group
-	readers.SetLimit(min(2, p.r.st.Workers())) // one can read while the other waits for the storage
+	readers.SetLimit(min(2, store.Workers())) // one can read while the other waits for the storage
 	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) error {
 		if some[n] {
 			readers.Go(func() error {
@@ -107,7 +107,7 @@ func (p *pruner) copyPack(w *store.Writer, rec *pack.Record, going map[pack.Name
 	in := p.r.st.NewPackReader(w.Context(), rec)
 	defer in.Close()
 	for i, s := range rec.Segments {
-		job, end := &store.Job{Flat: !s.Compressed}, uint32(0)
+		job, end := store.NewJob(!s.Compressed), uint32(0)
 		for _, c := range s.Chunks {
 			if end += c.Len; !p.needs(c.ID) {
 				continue
@@ -126,9 +126,6 @@ func (p *pruner) copyPack(w *store.Writer, rec *pack.Record, going map[pack.Name
 			case s.Tree:
 				err = w.Tree(c.ID, data)
 			default:
-				if job.Len() == 0 {
-					job.Raw = w.Buffer(s.Plain())
-				}
 				job.Add(data, nil, nil)
 			}
 			if err != nil {

@@ -69,8 +69,7 @@ func unraced(t *testing.T) string {
 	return program
 }
 
-// The memory of a backup and a prune is limited, even if the repository has many chunks. This applies to the first
-// run, and to the next one, which uses the files of the first.
+// The memory of a backup and a prune is limited, even if the repository has many chunks.
 func TestManyChunks(t *testing.T) {
 	f := newFixture(t)
 	raw := strings.Repeat("k", 32)

@@ -39,7 +39,7 @@ type machine struct {
 
 func (s *scene) machine() *machine {
 	p := &port{memory: s.bucket}
-	r, err := Open(Config{Bucket: p, Keys: s.keys, Workers: 1, Uploads: 1, format: small})
+	r, err := Open(Config{Bucket: p, Keys: s.keys, format: small})
 	must(s.t, err)
 	return &machine{r, s, p}
 }

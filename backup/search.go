@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
+	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -20,7 +21,7 @@ func (r *Repo) Search(ctx context.Context, snapshots []*Snapshot, match func(nam
 	if len(snapshots) == 0 {
 		return nil
 	}
-	x := searcher{r: r, match: match, spare: make(chan struct{}, r.st.Workers()), dirs: make(map[chunk.ID]*foundDir)}
+	x := searcher{r: r, match: match, spare: make(chan struct{}, store.Workers()), dirs: make(map[chunk.ID]*foundDir)}
 	newest := snapshots[len(snapshots)-1] // first, because the others share most directories with it
 	if _, err := x.dir(ctx, newest.root.Subtree); err != nil {
 		return fmt.Errorf("searching snapshot %.8s: %w", newest.ID, err)

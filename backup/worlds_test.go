@@ -91,7 +91,7 @@ func (w *world) machine(id int) *worldMachine {
 
 // boot starts a process of the machine, which has lost its cache.
 func (m *worldMachine) boot(remembers machineState) {
-	r, err := Open(Config{Bucket: m, Keys: m.w.keys, Workers: 1, Uploads: 1, format: small})
+	r, err := Open(Config{Bucket: m, Keys: m.w.keys, format: small})
 	if err != nil {
 		panic(err)
 	}

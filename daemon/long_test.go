@@ -53,7 +53,7 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 	defer store.Close()
 	keys := seal.NewKey().Keys(seal.NewStoreID())
 	connect := func(b upstream.Bucket) *backup.Repo {
-		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys, Uploads: 1})
+		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys})
 		if err != nil {
 			t.Fatal(err)
 		}

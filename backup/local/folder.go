@@ -21,19 +21,19 @@ type Folder struct {
 }
 
 // Node is like [Trees.Node]. It also finds nodes that were added since the last call, by any process.
-func (f *Folder) Node(id chunk.ID, buf []byte) []byte {
-	if node := f.find(id, buf); node != nil || f.Dir == "" {
+func (f *Folder) Node(id chunk.ID) []byte {
+	if node := f.find(id); node != nil || f.Dir == "" {
 		return node
 	}
 	f.reload()
-	return f.find(id, buf)
+	return f.find(id)
 }
 
-func (f *Folder) find(id chunk.ID, buf []byte) []byte {
+func (f *Folder) find(id chunk.ID) []byte {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for _, t := range f.open {
-		if node := t.Node(id, buf); node != nil {
+		if node := t.Node(id); node != nil {
 			return node
 		}
 	}

@@ -26,7 +26,7 @@ func TestTrees(t *testing.T) {
 		trees := OpenTrees(path, sum)
 		defer trees.Close()
 		for _, n := range nodes {
-			if got := trees.Node(sum(n), nil); got != nil && bytes.Equal(got, n) {
+			if got := trees.Node(sum(n)); got != nil && bytes.Equal(got, n) {
 				found++
 			}
 		}
@@ -43,7 +43,7 @@ func TestTrees(t *testing.T) {
 		os.WriteFile(path, bad, 0o600)
 		trees := OpenTrees(path, sum)
 		for _, n := range nodes {
-			if got := trees.Node(sum(n), nil); got != nil && !bytes.Equal(got, n) {
+			if got := trees.Node(sum(n)); got != nil && !bytes.Equal(got, n) {
 				t.Errorf("byte %d flipped: %q, want %q", at, got, n)
 			}
 		}
@@ -83,12 +83,12 @@ func TestTreesChange(t *testing.T) {
 	trees := OpenTrees(path, sum)
 	defer trees.Close()
 	write()
-	if got := trees.Node(sum(big), nil); !bytes.Equal(got, big) {
+	if got := trees.Node(sum(big)); !bytes.Equal(got, big) {
 		t.Error("replacing the cache lost a node of the open one")
 	}
 	trees = OpenTrees(path, sum)
 	defer trees.Close()
-	got := trees.Node(sum(node), nil)
+	got := trees.Node(sum(node))
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -97,13 +97,13 @@ func TestTreesChange(t *testing.T) {
 	if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, 1000), 0); err != nil {
 		t.Fatal(err)
 	}
-	if bad := trees.Node(sum(node), nil); bad != nil || !bytes.Equal(got, node) {
+	if bad := trees.Node(sum(node)); bad != nil || !bytes.Equal(got, node) {
 		t.Errorf("after an overwrite, the cache returns %q; before, it returned %q", bad, got)
 	}
 	if err := f.Truncate(0); err != nil {
 		t.Fatal(err)
 	}
-	if bad := trees.Node(sum(big), nil); bad != nil {
+	if bad := trees.Node(sum(big)); bad != nil {
 		t.Errorf("an emptied cache still returns %q", bad)
 	}
 }
@@ -116,11 +116,11 @@ func TestFolderStaysCurrent(t *testing.T) {
 		w := NewTreeWriter(filepath.Join(f.Dir, "source"))
 		w.Add(sum(saved), saved)
 		w.w.Flush()
-		if f.Node(sum(saved), nil) != nil || f.Node(sum(fetched), nil) != nil {
+		if f.Node(sum(saved)) != nil || f.Node(sum(fetched)) != nil {
 			t.Error("found a node of an unfinished run, or one that nobody has added")
 		}
 		Keep(f.Dir, sum(fetched), fetched)
-		if err := w.Commit(); err != nil || f.Node(sum(saved), nil) == nil || f.Node(sum(fetched), nil) == nil {
+		if err := w.Commit(); err != nil || f.Node(sum(saved)) == nil || f.Node(sum(fetched)) == nil {
 			t.Errorf("round %d: a new node is missing: %v", i, err)
 		}
 	}
@@ -148,7 +148,7 @@ func FuzzTrees(f *testing.F) {
 		trees := OpenTrees(path, sum)
 		defer trees.Close()
 		for id := range trees.at {
-			if got := trees.Node(id, nil); got != nil && sum(got) != id {
+			if got := trees.Node(id); got != nil && sum(got) != id {
 				t.Errorf("node %s is %q", id, got)
 			}
 		}

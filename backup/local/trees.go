@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"coffer/backup/chunk"
@@ -75,13 +74,13 @@ func (p *Trees) grow(path string) bool {
 	return true
 }
 
-// Node returns a node, or nil if the cache does not contain it. It uses the memory of buf if there is enough.
-func (p *Trees) Node(id chunk.ID, buf []byte) []byte {
+// Node returns a node, or nil if the cache does not contain it.
+func (p *Trees) Node(id chunk.ID) []byte {
 	at, ok := p.at[id]
 	if !ok {
 		return nil
 	}
-	data := slices.Grow(buf[:0], int(at.n))[:at.n]
+	data := make([]byte, at.n)
 	if _, err := p.f.ReadAt(data, at.off+treeRecord); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
 		return nil
 	}
@@ -144,7 +143,7 @@ func (t *TreeWriter) KeepOld(last *Trees) {
 		if _, current := t.seen[id]; current {
 			continue
 		}
-		if node := last.Node(id, nil); node != nil {
+		if node := last.Node(id); node != nil {
 			Keep(filepath.Dir(t.path), id, node)
 		}
 	}

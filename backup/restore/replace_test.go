@@ -85,7 +85,7 @@ func TestNameIsTakenMeanwhile(t *testing.T) {
 	f.dir = t.TempDir()
 	mine := map[string]string{"new/a": "mine", "new/sub/c": "mine too"}
 	beforeMove = func() { beforeMove = func() {}; f.write(mine) } // before the first file gets its name
-	f.restore(func(o *Options) { o.Batch = 1 })
+	f.restore()
 	f.want(map[string]string{"new/a": "saved", "new/sub/b": "saved too", "new/sub/c": "mine too", "Replaced/TIME/new/a": "mine"})
 	f.undo(0)
 	f.want(mine)

@@ -55,7 +55,6 @@ type Options struct {
 	Exact       bool     // also move away files that the snapshot does not contain, except those that are mounted or excluded from backups
 	SpareCaches bool     // Exact does not touch directories with a CACHEDIR.TAG
 	Verify      bool     // read all restored files again, and compare them
-	Batch       int      // number of chunks that are planned together; 0: 65,536
 	Progress    func(report.Progress)
 
 	// Spare reports whether backups leave out a path of the snapshot, so that Exact must not touch it. It may be nil.
@@ -98,10 +97,6 @@ type restorer struct {
 	log report.Log
 }
 
-// defaultBatch limits the memory for planned chunks. Files and packs have about the same order, so two
-// batches rarely need the same pack.
-const defaultBatch = 1 << 16
-
 // want is a chunk that a file needs.
 type want struct {
 	f            *outFile
@@ -119,9 +114,6 @@ type packWants struct {
 // Run restores files. It reports files that are damaged in the repository, and continues. It returns
 // an error only if the whole restore fails.
 func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Report, error) {
-	if o.Batch == 0 {
-		o.Batch = defaultBatch
-	}
 	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups), hash: st.Hasher(),
 		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
@@ -451,7 +443,7 @@ func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) err
 			x.wants[loc.Name] = p
 		}
 		p.list = append(p.list, want{f: f, off: s.Off, id: s.ID, seg: uint32(loc.Segment), at: loc.Off, len: loc.Len})
-		if x.waiting++; x.waiting >= x.o.Batch {
+		if x.waiting++; x.waiting >= x.st.Batch() {
 			if err := x.finishBatch(ctx); err != nil {
 				return err
 			}
@@ -479,7 +471,7 @@ func (p *packWants) split(n int) (parts [][]want) {
 func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
 	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
-	workers := max(3, x.st.Workers())
+	workers := max(3, store.Workers())
 	fetchers := make(chan *fetcher, workers) // each has a large buffer
 	for range workers {
 		fetchers <- &fetcher{x: x, hash: x.st.Hasher()}

@@ -43,7 +43,8 @@ func newFixture(t *testing.T) *fixture {
 	storage, err := folder.Create(t.TempDir())
 	must(t, err)
 	bucket := &slowBucket{Bucket: storage}
-	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), Workers: 2}
+	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), Format: store.DefaultFormat}
+	conf.Format.InMemory = 1 // each chunk is a batch
 	st, err := store.Open(conf)
 	must(t, err)
 	return &fixture{T: t, st: st, bucket: bucket, dir: t.TempDir(), record: filepath.Join(t.TempDir(), "last-restore")}

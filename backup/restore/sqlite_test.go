@@ -46,7 +46,7 @@ func TestDatabase(t *testing.T) {
 	f, db, app := newDatabase(t)
 	app.Kill()
 	for _, paths := range [][]string{nil, {"db"}, {"db-wal"}, {"db", "db-wal"}} {
-		if r := f.restore(func(o *Options) { o.Paths, o.Batch, o.Verify = paths, 1, true }); r.Files != 1 || len(r.Replaced) != 1 {
+		if r := f.restore(func(o *Options) { o.Paths, o.Verify = paths, true }); r.Files != 1 || len(r.Replaced) != 1 {
 			t.Errorf("%q: %+v", paths, r)
 		}
 		wantRows(t, db, "ok 3000|1")

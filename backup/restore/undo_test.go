@@ -169,7 +169,7 @@ func TestKilledRestore(t *testing.T) {
 			f.backup()
 			f.edits()
 			before := state(t, f.dir)
-			command := func(o *Options) { o.Command, o.Exact, o.Batch = "the same", true, 1 }
+			command := func(o *Options) { o.Command, o.Exact = "the same", true }
 			stopped, done := make(chan bool), make(chan bool)
 			left := files
 			f.bucket.before = func() {
@@ -262,7 +262,7 @@ func TestUndoTwoAtOnce(t *testing.T) {
 			f.restore()
 		}
 	}
-	f.restore(func(o *Options) { o.To, o.Batch = to, 1 })
+	f.restore(func(o *Options) { o.To = to })
 	f.undo(0)
 	f.want(map[string]string{"a": "saved", "b": "mine"})
 	if all, err := os.ReadDir(to); len(all) != 2 {

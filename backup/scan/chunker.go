@@ -74,7 +74,7 @@ func fill(src io.Reader, b []byte) (n int, err error) {
 func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	flat := chunk.Flat(data)
 	if !small {
-		j := &store.Job{Raw: c.w.Buffer(len(data)), Flat: flat}
+		j := store.NewJob(flat)
 		j.Add(data, ids.next(data), ids)
 		return c.w.Submit(j)
 	}
@@ -82,13 +82,13 @@ func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	if flat {
 		j = &c.small[1]
 	}
-	if *j != nil && (len((*j).Raw)+len(data) > c.full || (*j).Len() >= filesPerSegment) {
+	if *j != nil && ((*j).Size()+len(data) > c.full || (*j).Len() >= filesPerSegment) {
 		if err := c.submit(j); err != nil {
 			return err
 		}
 	}
 	if *j == nil {
-		*j = &store.Job{Raw: c.w.Buffer(max(c.full, len(data))), Flat: flat}
+		*j = store.NewJob(flat)
 	}
 	(*j).Add(data, ids.next(data), ids)
 	return nil

@@ -178,7 +178,7 @@ func newRun(o *Options) *run {
 func (n *run) store() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup
-	for range max(2, n.st.Workers()) {
+	for range max(2, store.Workers()) {
 		r := &reader{run: n, chunker: newChunker(n.st, n.w)}
 		n.readers = append(n.readers, r)
 		readers.Go(func() { n.w.Fail(r.loop(tasks)) })
@@ -275,7 +275,7 @@ func (n *run) prevDir(id chunk.ID) []tree.Entry {
 
 // prevChunk returns a node of a directory or a list of ids. It uses the cache if possible.
 func (n *run) prevChunk(id chunk.ID) ([]byte, error) {
-	if data := n.prev.Node(id, nil); data != nil {
+	if data := n.prev.Node(id); data != nil {
 		return data, nil
 	}
 	return n.st.Chunk(n.ctx, id, true)

@@ -42,7 +42,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	bucket, err := folder.Create(t.TempDir())
 	must(t, err)
-	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), Workers: 2}
+	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
 	st, err := store.Open(conf)
 	must(t, err)
 	return &fixture{T: t, st: st, src: t.TempDir()}

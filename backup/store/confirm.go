@@ -107,7 +107,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 		case lost[i] && w.object == PackName(w.name):
 			s.lost[w.name] = true
 		case lost[i]:
-			s.table.Uncover(w.name)
+			delete(s.covered, w.name)
 		}
 	}
 	s.judge()

@@ -18,7 +18,7 @@ import (
 	"coffer/upstream"
 )
 
-// Fetchers is how many small objects are fetched at the same time.
+// Fetchers is how many small objects are fetched at the same time. Tests that need a fixed order of requests set it to 1.
 var Fetchers = 8
 
 // List calls fn for each object of a folder of the repository. It logs and skips objects
@@ -67,7 +67,6 @@ func (s *Store) Refresh(ctx context.Context) error {
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
 		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] })
-		chunks := 0
 		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -78,7 +77,7 @@ func (s *Store) Refresh(ctx context.Context) error {
 			}
 			delete(s.broken, n)
 			known[n] = true
-			chunks += s.cover(n, x)
+			s.cover(n, x)
 			return nil
 		})
 		if err != nil {
@@ -90,20 +89,13 @@ func (s *Store) Refresh(ctx context.Context) error {
 		for n := range known {
 			_, ok := listed[n]
 			if !ok && !slices.ContainsFunc(s.written, func(w written) bool { return w.name == n }) { // Confirm looks for these
-				s.table.Uncover(n)
+				delete(s.covered, n)
 			}
 		}
 		s.judge()
-		if chunks >= manyRead {
-			s.table.Save()
-		}
 		return nil
 	})
 }
-
-// Refresh saves the table if it has read at least manyRead chunks from index objects. Otherwise, each command would
-// read them again.
-const manyRead = 1 << 15
 
 // ListIndex calls fn with the index objects in the bucket. If fn returns ErrNotExist, because an index object was
 // deleted before fn could read it, ListIndex lists again and repeats the call.
@@ -146,13 +138,15 @@ func (s *Store) renew() map[pack.Name]bool {
 	defer s.mu.Unlock()
 	if gone := s.judge(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
 		s.losses++
-		s.table.Reset()
+		s.table.Close()
+		s.table = s.NewTable()
+		clear(s.covered)
 		for _, rec := range s.pending {
 			s.add(rec)
 		}
 	}
 	known := make(map[pack.Name]bool)
-	for n := range s.table.Objects() {
+	for n := range s.covered {
 		known[n] = true
 	}
 	return known
@@ -185,15 +179,13 @@ func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(cont
 	return g.Wait()
 }
 
-// cover adds the packs of an index object to the table, and returns the number of their chunks. The caller holds s.mu.
-func (s *Store) cover(object pack.Name, x *pack.Index) (chunks int) {
-	packs := make([]uint32, len(x.Records))
+// cover adds the packs of an index object to the table. The caller holds s.mu.
+func (s *Store) cover(object pack.Name, x *pack.Index) {
+	packs := make([]int, len(x.Records))
 	for i, rec := range x.Records {
-		packs[i] = uint32(s.add(rec))
-		chunks += rec.Len()
+		packs[i] = s.add(rec)
 	}
-	s.table.Cover(object, packs)
-	return chunks
+	s.covered[object] = packs
 }
 
 // add adds a pack that is described or pending to the table. The caller holds s.mu.
@@ -207,7 +199,7 @@ func (s *Store) add(rec *pack.Record) int {
 // pending. The caller holds s.mu.
 func (s *Store) judge() (undescribed int) {
 	described := make([]bool, s.table.Packs())
-	for _, packs := range s.table.Objects() {
+	for _, packs := range s.covered {
 		for _, n := range packs {
 			described[n] = true
 		}

@@ -2,8 +2,7 @@
 // or a removal. A [Store] reads and verifies chunks. A [Writer] collects chunks in segments, and segments in packs. It
 // encrypts the packs and uploads them. Other packages decide what the chunks mean.
 //
-// The index says in which pack a chunk is stored. A large index takes about four
-// bytes of memory for each chunk. The rest is in the cache folder (package table).
+// The index says in which pack a chunk is stored. Each process reads it into a [table.Table].
 package store
 
 import (
@@ -53,32 +52,27 @@ type Format struct {
 	Chunk    chunk.Params
 	PackSize int // size of a full pack
 	Segment  int // size of a full segment of small files
+	InMemory int // number of chunks that the index keeps in memory
 }
 
 // DefaultFormat is the format of all releases. Tests use smaller sizes.
-var DefaultFormat = Format{Chunk: chunk.DefaultParams, PackSize: 24 << 20, Segment: 1 << 20}
+var DefaultFormat = Format{Chunk: chunk.DefaultParams, PackSize: 24 << 20, Segment: 1 << 20, InMemory: 1 << 19}
 
 // Config describes a Store.
 type Config struct {
 	Bucket   upstream.Bucket // required
 	Keys     *seal.Keys      // required
 	CacheDir string          // empty: nothing is cached
-	Workers  int             // 0: one per core
-	Uploads  int             // 0: 3
-	Spill    int             // number of chunks that the index keeps in memory; 0: the default of package table
 	Format   Format          // zero: DefaultFormat
 	Log      *zap.Logger
 }
 
 // Store is an open repository of chunks. It is safe for concurrent use.
 type Store struct {
-	bucket  upstream.Bucket
-	keys    *seal.Keys
-	cache   string
-	log     *zap.Logger
-	workers int
-	uploads int
-	spill   int
+	bucket upstream.Bucket
+	keys   *seal.Keys
+	cache  string
+	log    *zap.Logger
 
 	format  Format
 	secret  [32]byte // for the chunker and for ids of chunks
@@ -87,6 +81,7 @@ type Store struct {
 
 	mu      sync.RWMutex // protects the fields up to the empty line
 	table   *table.Table
+	covered map[pack.Name][]int // index objects in the table, with the numbers of their packs
 	broken  map[pack.Name]error // index objects that did not open
 	removed nameSet             // packs and snapshots that removals name
 	lost    map[pack.Name]bool  // see Lose
@@ -94,13 +89,12 @@ type Store struct {
 	written []written           // objects written since the last Confirm
 	losses  int                 // see Losses
 
-	refreshing  sync.Mutex    // one Refresh at a time
-	publishing  sync.Mutex    // one index object at a time
-	confirming  sync.Mutex    // one Confirm at a time
-	searching   sync.Mutex    // see noteLoss
-	reads       *segmentCache // recently read segments, with its own lock
-	nodes       local.Folder  // with its own lock
-	nodeBuffers sync.Pool     // of *[]byte, because allocating memory for each node would take longer than reading it
+	refreshing sync.Mutex    // one Refresh at a time
+	publishing sync.Mutex    // one index object at a time
+	confirming sync.Mutex    // one Confirm at a time
+	searching  sync.Mutex    // see noteLoss
+	reads      *segmentCache // recently read segments, with its own lock
+	nodes      local.Folder  // with its own lock
 }
 
 // Encoding is deterministic: equal values have equal encodings.
@@ -130,10 +124,9 @@ func Open(c Config) (_ *Store, err error) {
 	if c.Bucket == nil || c.Keys == nil {
 		return nil, errors.New("backup: Config lacks Bucket or Keys")
 	}
-	s := &Store{bucket: c.Bucket, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), spill: c.Spill,
-		workers: cmp.Or(c.Workers, runtime.GOMAXPROCS(0)), uploads: cmp.Or(c.Uploads, 3), format: cmp.Or(c.Format, DefaultFormat),
+	s := &Store{bucket: c.Bucket, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), format: cmp.Or(c.Format, DefaultFormat),
 		secret: c.Keys.DeriveShared("backup chunks v1"), reads: newSegmentCache(),
-		broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
+		covered: make(map[pack.Name][]int), broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
 	if s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret); err != nil {
 		return nil, fmt.Errorf("opening a repository: %w", err)
 	}
@@ -146,21 +139,17 @@ func Open(c Config) (_ *Store, err error) {
 			s.cache = ""
 		}
 	}
-	s.table, s.nodes.Dir, s.nodes.Sum = s.newTable(false), s.CacheFile("trees"), s.Sum
+	s.table, s.nodes.Dir, s.nodes.Sum = s.NewTable(), s.CacheFile("trees"), s.Sum
 	return s, nil
 }
 
-// newTable returns a table with its files in the cache folder, if there is one. A private table begins empty, and no
-// other process uses its files.
-func (s *Store) newTable(private bool) *table.Table {
-	return table.New(table.Config{Dir: s.CacheFile("chunks"), Private: private, Spill: s.spill, Log: s.log})
+// NewTable returns an empty table with its temporary files in the cache folder, if there is one.
+func (s *Store) NewTable() *table.Table {
+	return table.New(table.Config{Dir: s.cache, Spill: s.format.InMemory})
 }
 
-// NewTable returns an empty table that only the caller uses.
-func (s *Store) NewTable() *table.Table { return s.newTable(true) }
-
-// Workers returns the number of goroutines that compress and seal.
-func (s *Store) Workers() int { return s.workers }
+// Workers returns the number of goroutines that compress and seal: one for each core.
+func Workers() int { return runtime.GOMAXPROCS(0) }
 
 // Cutter returns a chunker for the calling goroutine.
 func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
@@ -176,6 +165,10 @@ func (s *Store) Small(size int64, chunks int) bool {
 // Segment returns the size of a full segment of small files.
 func (s *Store) Segment() int { return s.format.Segment }
 
+// Batch returns for how many chunks a reader may plan its requests at once.
+func (s *Store) Batch() int { return max(1, s.format.InMemory/8) }
+
+// Sum returns the id of a chunk.
 func (s *Store) Sum(data []byte) chunk.ID {
 	h, ok := s.hashers.Get().(*chunk.Hasher)
 	if !ok {

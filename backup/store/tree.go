@@ -10,23 +10,9 @@ import (
 	"coffer/backup/tree"
 )
 
-// Node reads one node of a directory: a leaf with entries, or a branch that lists leaves. It uses the cache folder if
-// possible.
-func (s *Store) Node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-	return s.node(ctx, id, nil)
-}
-
+// node reads one node of a directory: a leaf with entries, or a branch that lists leaves. See [tree.Select] for keep.
 func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
-	buf, ok := s.nodeBuffers.Get().(*[]byte)
-	if !ok {
-		buf = new([]byte)
-	}
-	defer s.nodeBuffers.Put(buf)
-	if data := s.nodes.Node(id, *buf); data != nil {
-		*buf = data // the results of Decode do not refer to data, so buf can be reused
-		return Decode(id, data, keep)
-	}
-	data, err := s.fetchNode(ctx, id)
+	data, err := s.NodeData(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -38,10 +24,6 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	if data := s.CachedNode(id); data != nil {
 		return data, nil
 	}
-	return s.fetchNode(ctx, id)
-}
-
-func (s *Store) fetchNode(ctx context.Context, id chunk.ID) ([]byte, error) {
 	data, err := s.Chunk(ctx, id, true)
 	if err == nil {
 		local.Keep(s.nodes.Dir, id, data)
@@ -50,7 +32,7 @@ func (s *Store) fetchNode(ctx context.Context, id chunk.ID) ([]byte, error) {
 }
 
 // CachedNode returns an encoded node from the cache folder; nil if it is not there.
-func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id, nil) }
+func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
 
 // Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
 func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
@@ -66,7 +48,7 @@ func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry
 
 // Dir reads a whole directory.
 func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
-	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) { return s.Node(ctx, id) })
+	return s.Select(ctx, id, nil)
 }
 
 // Select reads the entries of a directory that keep accepts. This is faster than Dir if they are few.
@@ -90,6 +72,7 @@ func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, erro
 	return entries, err
 }
 
+// FileIDs returns the ids of the chunks of a file.
 func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, true) })
 	if errors.Is(err, tree.ErrFormat) {
@@ -100,7 +83,7 @@ func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) 
 
 // Child finds a name in a directory. It reads only the leaf that can contain the name.
 func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entry, error) {
-	entries, leaves, err := s.Node(ctx, dir)
+	entries, leaves, err := s.node(ctx, dir, nil)
 	if err != nil {
 		return tree.Entry{}, err
 	}
@@ -109,7 +92,7 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 		for n+1 < len(leaves) && leaves[n+1].First <= name {
 			n++
 		}
-		if entries, _, err = s.Node(ctx, leaves[n].ID); err != nil {
+		if entries, _, err = s.node(ctx, leaves[n].ID, nil); err != nil {
 			return tree.Entry{}, err
 		}
 	}

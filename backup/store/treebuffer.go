@@ -73,9 +73,7 @@ func (t *treeBuffer) ship(w *Writer) error {
 		return err
 	}
 	for _, x := range ready {
-		if err := p.add(x.seg, x.body); err != nil {
-			return err
-		}
+		p.add(x.seg, x.body)
 	}
 	return w.ship(p)
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -16,11 +17,24 @@ const (
 	indexChunks = 1 << 16
 )
 
+// uploads is the number of packs that a Writer has in memory, and sends at the same time.
+const uploads = 3
+
 // Job is the data for a segment: several small files, or one chunk of a large file.
 type Job struct {
-	Raw    []byte // from Writer.Buffer; after Submit, it belongs to the Writer
-	Flat   bool   // not worth compressing
+	flat   bool // not worth compressing
+	raw    []byte
 	chunks []piece
+}
+
+var jobs = sync.Pool{New: func() any { return new(Job) }}
+
+// NewJob returns an empty Job. flat means that its data is not worth compressing. After Submit, the Job belongs to the
+// Writer.
+func NewJob(flat bool) *Job {
+	j := jobs.Get().(*Job)
+	j.flat = flat
+	return j
 }
 
 // piece is one chunk of a Job.
@@ -38,12 +52,15 @@ func (j *Job) Add(data []byte, out *chunk.ID, done Done) {
 	if out == nil {
 		out = new(chunk.ID)
 	}
-	j.chunks = append(j.chunks, piece{len(j.Raw), len(data), out, done})
-	j.Raw = append(j.Raw, data...)
+	j.chunks = append(j.chunks, piece{len(j.raw), len(data), out, done})
+	j.raw = append(j.raw, data...)
 }
 
 // Len returns the number of chunks.
 func (j *Job) Len() int { return len(j.chunks) }
+
+// Size returns the bytes of all chunks.
+func (j *Job) Size() int { return len(j.raw) }
 
 // Writer puts chunks into packs, and packs into the bucket. Submit gives data to workers, one for each
 // core. They add segments to the open pack. Senders upload full packs. Submit blocks when too many jobs or packs are
@@ -54,7 +71,7 @@ type Writer struct {
 
 	jobs    chan *Job
 	full    chan *openPack
-	free    chan *region // buffers for packs; their number limits the memory
+	free    chan *bytes.Buffer // buffers for packs; their number limits the memory
 	workers sync.WaitGroup
 	senders sync.WaitGroup
 	ctx     context.Context // ends with the first error of a worker or sender
@@ -68,7 +85,6 @@ type Writer struct {
 	working   idle // unfinished jobs
 	traveling idle // packs that are not durable yet
 
-	pool     bufferPool
 	added    atomic.Int64
 	uploaded atomic.Int64
 	packs    atomic.Int64
@@ -80,16 +96,14 @@ func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ct
 // NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
 func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
 	w := &Writer{s: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
-		jobs: make(chan *Job, s.workers), full: make(chan *openPack), free: make(chan *region, max(2, s.uploads))}
-	for range cap(w.free) {
-		w.free <- nil // newPack allocates the buffer when it is needed
-	}
+		jobs: make(chan *Job, Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
 	w.trees.z = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	for range s.uploads {
+	for range uploads {
+		w.free <- new(bytes.Buffer)
 		w.senders.Go(func() { w.Fail(w.send()) })
 	}
-	for range s.workers {
+	for range Workers() {
 		w.workers.Go(func() { w.Fail(w.work()) })
 	}
 	return w
@@ -106,9 +120,6 @@ func (w *Writer) Uploaded() int64 { return w.uploaded.Load() }
 
 // Packs counts packs sent.
 func (w *Writer) Packs() int64 { return w.packs.Load() }
-
-// Buffer returns an empty buffer with room for n bytes, for the Raw of a Job.
-func (w *Writer) Buffer(n int) []byte { return w.pool.get(n) }
 
 // Fail stops the Writer, unless err is nil. Finish returns the first error.
 func (w *Writer) Fail(err error) {
@@ -169,11 +180,9 @@ func (w *Writer) work() error {
 	z := pack.NewCompressor()
 	for j := range w.jobs {
 		for _, p := range j.chunks {
-			*p.id = h.Sum(j.Raw[p.off : p.off+p.len])
+			*p.id = h.Sum(j.raw[p.off : p.off+p.len])
 		}
-		err := w.keep(j, z)
-		w.pool.put(j.Raw)
-		if err != nil {
+		if err := w.keep(j, z); err != nil {
 			return err
 		}
 		for _, p := range j.chunks {
@@ -184,6 +193,8 @@ func (w *Writer) work() error {
 				return err
 			}
 		}
+		*j = Job{raw: j.raw[:0]}
+		jobs.Put(j)
 		w.working.add(-1)
 	}
 	return nil
@@ -198,7 +209,7 @@ func (w *Writer) keep(j *Job, z *pack.Compressor) error {
 			continue
 		}
 		if at != p.off {
-			copy(j.Raw[at:], j.Raw[p.off:p.off+p.len])
+			copy(j.raw[at:], j.raw[p.off:p.off+p.len])
 		}
 		at += p.len
 		seg.Chunks = append(seg.Chunks, pack.Chunk{ID: *p.id, Len: uint32(p.len)})
@@ -207,8 +218,8 @@ func (w *Writer) keep(j *Job, z *pack.Compressor) error {
 		return nil
 	}
 	w.added.Add(int64(at))
-	body := j.Raw[:at]
-	if !j.Flat {
+	body := j.raw[:at]
+	if !j.flat {
 		body, seg.Compressed = z.Compress(body)
 	}
 	return w.append(seg, body)
@@ -232,9 +243,9 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 		w.mu.Lock()
 		p := w.cur
 		if p != nil && p.room(w.s.format.PackSize, &seg, len(body)) {
-			err := p.add(seg, body)
+			p.add(seg, body)
 			w.mu.Unlock()
-			return err
+			return nil
 		}
 		w.cur = nil
 		w.mu.Unlock()
@@ -269,7 +280,7 @@ func (w *Writer) open() error {
 func (w *Writer) take() (*openPack, error) {
 	select {
 	case buf := <-w.free:
-		return w.s.newPack(buf)
+		return w.s.newPack(buf), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
@@ -305,10 +316,10 @@ func (w *Writer) send() error {
 		if err := p.seal(w.s.keys); err != nil {
 			return err
 		}
-		if err := w.s.putPack(w.ctx, p.record.Name, p.out); err != nil {
+		if err := w.s.putPack(w.ctx, p.record.Name, p.out.Bytes()); err != nil {
 			return err
 		}
-		w.uploaded.Add(int64(len(p.out.b)))
+		w.uploaded.Add(int64(p.out.Len()))
 		w.packs.Add(1)
 		w.landed(p.record)
 		w.free <- p.out

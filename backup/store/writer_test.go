@@ -28,7 +28,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf := Config{Bucket: bucket, Keys: key.Keys(seal.NewStoreID()), CacheDir: t.TempDir(), Uploads: 1}
+	conf := Config{Bucket: bucket, Keys: key.Keys(seal.NewStoreID()), CacheDir: t.TempDir()}
 	s, err := Open(conf)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func TestReadSegments(t *testing.T) {
 	for range segments {
 		b := make([]byte, size)
 		random.Read(b)
-		j := &Job{Flat: true}
+		j := NewJob(true)
 		j.Add(b, nil, nil)
 		if err := w.Submit(j); err != nil {
 			t.Fatal(err)
@@ -93,7 +93,7 @@ func TestDamageBefore(t *testing.T) {
 	for i := range segments {
 		b := make([]byte, size)
 		rand.NewChaCha8([32]byte{byte(i)}).Read(b)
-		j := &Job{Flat: true}
+		j := NewJob(true)
 		j.Add(b, nil, nil)
 		if err := w.Submit(j); err != nil {
 			t.Fatal(err)
@@ -149,7 +149,7 @@ func TestManySmallChunks(t *testing.T) {
 	}}
 	w = s.NewWriter(t.Context())
 	for n := 0; n < chunks; n += each {
-		j := &Job{Raw: w.Buffer(8 * each)}
+		j := NewJob(false)
 		for i := range each {
 			j.Add(binary.BigEndian.AppendUint64(nil, uint64(n+i)), nil, nil)
 		}
@@ -205,7 +205,7 @@ func TestReadAheadFitsCache(t *testing.T) {
 	s := newStoreIn(t, t.TempDir())
 	w, data := s.NewWriter(t.Context()), make([]byte, cacheBytes/12)
 	for i := range 15 {
-		j := &Job{}
+		j := NewJob(false)
 		data[0] = byte(i)
 		j.Add(data, nil, nil)
 		w.Fail(w.Submit(j))

@@ -1,18 +1,15 @@
 // Package table finds the packs and segments that contain a chunk. It knows every place of a chunk, and never moves or
 // forgets one. Only the [State] of a pack changes.
 //
-// A Table keeps the places of the newest chunks in memory, in about sixty bytes for each chunk. It writes the others to
-// sorted files, called runs. Of a run, only a filter and the first id of each block stay in memory: about two bytes for
-// each chunk. A small run stays in memory completely if many lookups need it. Runs of similar size are merged. The next
-// process uses the files again. If they are lost, they are rebuilt from the index objects.
+// A Table keeps the places of its first chunks in memory, in 52 bytes each. It writes the others to a
+// temporary file. A hash table in memory finds them, and takes 7 to 14 bytes for each chunk.
 package table
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"sync/atomic"
-
-	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
@@ -25,7 +22,7 @@ type Loc struct {
 	Off     uint32 // offset in the decompressed segment
 	Len     uint32
 	Stored  uint32 // its share of the compressed segment, in bytes
-	Slot    int    // number of this entry, less than Len; valid until something is added
+	Slot    int    // number of this entry, less than Len
 }
 
 // State says whether the chunks of a pack count as stored. Better states are smaller.
@@ -55,71 +52,48 @@ type Info struct {
 
 // Config limits the memory of a Table.
 type Config struct {
-	Dir     string // folder for the files, created if necessary; "": keep everything in memory
-	Private bool   // only this process uses the files, and deletes them
-	Spill   int    // number of chunks in memory; 0: 262,144
-	Log     *zap.Logger
+	Dir   string // folder for temporary files; "": keep everything in memory
+	Spill int    // number of chunks in memory
 }
-
-const defaultSpill = 1 << 18
 
 // Table finds chunks. Methods that only read are safe for concurrent use.
 type Table struct {
-	conf    Config
-	packs   []packEntry
-	byName  map[pack.Name]uint32
-	objects map[pack.Name][]uint32 // index objects that were added completely, with their packs
+	packs    []packEntry
+	byName   map[pack.Name]int
+	chunks   records // id, then pack, segment, offset, length and stored size
+	segments records // offset, stored size, plain size and flags
 
-	runs   []*run // oldest first
-	recent recent
-	places [][]Place // segments of the packs that are in no run
+	// slots is a hash table with linear probing. A slot contains the number of a chunk's record plus one, and its tag is
+	// one byte of the id. So a lookup rarely reads the record of another chunk.
+	slots []uint32
+	tags  []byte
 
-	broken atomic.Bool // a file cannot be read
-	alone  bool        // other processes do not use the files of this one
+	broken atomic.Bool
 }
 
 type packEntry struct {
-	name  pack.Name
-	size  uint32
-	state State
+	name       pack.Name
+	size       uint32
+	state      State
+	first, end int // its records in Table.segments
 }
 
-// entry is a chunk and its place.
-type entry struct {
-	id                         chunk.ID
-	pack, seg, off, ln, stored uint32
-}
+const (
+	idSize  = len(chunk.ID{})
+	tagByte = 8 // the bytes before it choose the slot
 
-// New returns a Table with the chunks in the files of an earlier process.
+	flagTree       = 1
+	flagCompressed = 2
+)
+
+// New returns an empty Table.
 func New(c Config) *Table {
-	if c.Spill == 0 {
-		c.Spill = defaultSpill
-	}
-	if c.Log == nil {
-		c.Log = zap.NewNop()
-	}
-	t := &Table{conf: c, alone: c.Private}
-	t.clear()
-	if c.Dir != "" && !c.Private {
-		t.load()
-	}
-	return t
-}
-
-func (t *Table) clear() {
-	t.packs, t.byName, t.objects = nil, make(map[pack.Name]uint32), make(map[pack.Name][]uint32)
-	t.runs, t.places = nil, nil
-	t.recent.clear()
+	return &Table{byName: make(map[pack.Name]int), chunks: records{conf: &c, size: idSize + 5*4}, segments: records{conf: &c, size: 4 * 4},
+		slots: make([]uint32, 1), tags: make([]byte, 1)}
 }
 
 // Len returns the number of places. It is greater than each Slot.
-func (t *Table) Len() int {
-	n := t.recent.len()
-	for _, r := range t.runs {
-		n += r.n
-	}
-	return n
-}
+func (t *Table) Len() int { return t.chunks.n }
 
 // Packs returns the number of packs.
 func (t *Table) Packs() int { return len(t.packs) }
@@ -130,52 +104,74 @@ func (t *Table) Name(n int) pack.Name { return t.packs[n].name }
 // Size returns the size of pack n before encryption.
 func (t *Table) Size(n int) uint32 { return t.packs[n].size }
 
-func (t *Table) Number(n pack.Name) (int, bool) {
-	i, ok := t.byName[n]
-	return int(i), ok
+// Number returns the number of a pack, if the Table has it.
+func (t *Table) Number(name pack.Name) (int, bool) {
+	n, ok := t.byName[name]
+	return n, ok
 }
 
+// State returns the state of pack n.
 func (t *Table) State(n int) State { return t.packs[n].state }
 
+// SetState changes the state of pack n.
 func (t *Table) SetState(n int, s State) { t.packs[n].state = s }
 
+// Pack describes pack n with its segments.
 func (t *Table) Pack(n int) (Info, error) {
-	info := Info{Name: t.packs[n].name, Size: t.packs[n].size}
-	if first := len(t.packs) - len(t.places); n >= first {
-		info.Segments = t.places[n-first]
-		return info, nil
-	}
-	var err error
-	for _, r := range t.runs {
-		if n < r.firstPack+r.packs {
-			info.Segments, err = r.segments(n, info.Name)
-			break
-		}
-	}
-	if err != nil {
-		t.damaged(err)
-	}
-	return info, err
+	p := &t.packs[n]
+	info := Info{Name: p.name, Size: p.size}
+	err := t.segments.each(p.first, p.end, func(_ int, b []byte) {
+		flags := number(b, 3)
+		info.Segments = append(info.Segments, Place{number(b, 0), number(b, 1), number(b, 2), flags&flagTree != 0, flags&flagCompressed != 0})
+	})
+	return info, t.note(err)
 }
 
 // Add adds the pack that r describes, and returns its number. A pack that the Table already has keeps its state.
 func (t *Table) Add(r *pack.Record, s State) int {
-	if n, known := t.Number(r.Name); known {
+	if n, known := t.byName[r.Name]; known {
 		return n
 	}
 	n, places := len(t.packs), Places(r)
-	t.byName[r.Name] = uint32(n)
-	t.packs = append(t.packs, packEntry{r.Name, r.Size, s})
-	t.places = append(t.places, places)
+	t.byName[r.Name] = n
+	t.packs = append(t.packs, packEntry{r.Name, r.Size, s, t.segments.n, t.segments.n + len(places)})
+	b := make([]byte, 0, t.chunks.size)
+	for _, p := range places {
+		var flags uint32
+		if p.Tree {
+			flags |= flagTree
+		}
+		if p.Compressed {
+			flags |= flagCompressed
+		}
+		t.segments.add(appendNumbers(b, p.Off, p.Stored, p.Plain, flags))
+	}
+	for t.Len()+r.Len() >= len(t.slots)/4*3 {
+		t.slots, t.tags = make([]uint32, 2*len(t.slots)), make([]byte, 2*len(t.slots))
+		_ = t.note(t.chunks.each(0, t.Len(), t.link))
+	}
 	r.Each(func(i int, off uint32, c pack.Chunk) {
 		plain := uint64(max(places[i].Plain, 1))
 		share := (uint64(c.Len)*uint64(places[i].Stored) + plain - 1) / plain
-		t.recent.add(&entry{c.ID, uint32(n), uint32(i), off, c.Len, uint32(share)})
+		record := appendNumbers(append(b, c.ID[:]...), uint32(n), uint32(i), off, c.Len, uint32(share))
+		t.link(t.Len(), record)
+		t.chunks.add(record)
 	})
-	if t.recent.len() >= t.conf.Spill {
-		t.Save()
-	}
 	return n
+}
+
+// home returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that collide.
+func (t *Table) home(id []byte) int {
+	return int(binary.LittleEndian.Uint64(id) & uint64(len(t.slots)-1))
+}
+
+// link gives record n the first free slot.
+func (t *Table) link(n int, record []byte) {
+	i := t.home(record)
+	for t.slots[i] != 0 {
+		i = (i + 1) & (len(t.slots) - 1)
+	}
+	t.slots[i], t.tags[i] = uint32(n+1), record[tagByte]
 }
 
 // Places returns the segments of a pack.
@@ -190,25 +186,23 @@ func Places(r *pack.Record) []Place {
 	return places
 }
 
-// each calls yield for each place of a chunk, until yield returns false.
-func (t *Table) each(id *chunk.ID, yield func(Loc) bool) {
-	base := t.Len() - t.recent.len()
-	more := t.recent.each(id, func(e entry, at int) bool { return yield(e.loc(base + at)) })
-	for i := len(t.runs) - 1; more && i >= 0; i-- {
-		r := t.runs[i]
-		base -= r.n
-		err := r.each(id, func(e entry, at int) bool {
-			more = yield(e.loc(base + at))
-			return more
-		})
-		if err != nil {
-			t.damaged(err)
+// each calls fn for each place of a chunk.
+func (t *Table) each(id chunk.ID, fn func(Loc)) {
+	for i := t.home(id[:]); t.slots[i] != 0; i = (i + 1) & (len(t.slots) - 1) {
+		if t.tags[i] != id[tagByte] {
+			continue
 		}
+		_ = t.note(t.chunks.each(int(t.slots[i]-1), int(t.slots[i]), func(n int, record []byte) {
+			if chunk.ID(record) == id {
+				fn(locOf(n, record))
+			}
+		}))
 	}
 }
 
-func (e *entry) loc(slot int) Loc {
-	return Loc{Pack: int(e.pack), Segment: int(e.seg), Off: e.off, Len: e.ln, Stored: e.stored, Slot: slot}
+func locOf(n int, record []byte) Loc {
+	b := record[idSize:]
+	return Loc{Pack: int(number(b, 0)), Segment: int(number(b, 1)), Off: number(b, 2), Len: number(b, 3), Stored: number(b, 4), Slot: n}
 }
 
 // compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a
@@ -220,88 +214,53 @@ func (t *Table) compare(a, b Loc) int {
 
 // All returns the places of a chunk, the best one first.
 func (t *Table) All(id chunk.ID) (all []Loc) {
-	t.each(&id, func(l Loc) bool {
-		all = append(all, l)
-		return true
-	})
+	t.each(id, func(l Loc) { all = append(all, l) })
 	slices.SortFunc(all, t.compare)
 	return all
 }
 
 // Lookup returns the best place of a chunk.
 func (t *Table) Lookup(id chunk.ID) (best Loc, found bool) {
-	t.each(&id, func(l Loc) bool {
+	t.each(id, func(l Loc) {
 		if !found || t.compare(l, best) < 0 {
 			best, found = l, true
 		}
-		return true
 	})
 	return best, found
 }
 
 // Has reports whether a valid pack contains the chunk. The packs in except do not count.
 func (t *Table) Has(id chunk.ID, except map[pack.Name]bool) (has bool) {
-	t.each(&id, func(l Loc) bool {
+	t.each(id, func(l Loc) {
 		p := &t.packs[l.Pack]
-		has = p.state == Valid && !except[p.name]
-		return !has
+		has = has || p.state == Valid && !except[p.name]
 	})
 	return has
 }
 
-// Visit calls visit for each place of each chunk.
+// Visit calls visit for each place of each chunk. It returns an error if the Table is broken, also if an earlier lookup
+// has noticed that.
 func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
-	slot := 0
-	for _, r := range t.runs {
-		c := cursor{r: r}
-		for ; c.next(); slot++ {
-			visit(c.id, c.loc(slot))
-		}
-		if c.err != nil {
-			t.damaged(c.err)
-			return c.err
-		}
+	err := t.note(t.chunks.each(0, t.Len(), func(n int, record []byte) { visit(chunk.ID(record), locOf(n, record)) }))
+	if err == nil && t.Broken() {
+		return errDamaged
 	}
-	for i := range t.recent.len() {
-		e := t.recent.entry(i)
-		visit(e.id, e.loc(slot+i))
-	}
-	return nil
+	return err
 }
 
-// Objects returns the index objects that Cover recorded, with the numbers of their packs. The caller must not change
-// them.
-func (t *Table) Objects() map[pack.Name][]uint32 { return t.objects }
-
-// Cover records that all packs of an index object were added.
-func (t *Table) Cover(object pack.Name, packs []uint32) { t.objects[object] = packs }
-
-// Uncover records that an index object was deleted.
-func (t *Table) Uncover(object pack.Name) { delete(t.objects, object) }
-
-// Broken reports whether a file of the table is damaged. Its chunks are not found until Reset.
+// Broken reports whether a temporary file could not be read. Then lookups miss some chunks, and the caller needs a new
+// Table.
 func (t *Table) Broken() bool { return t.broken.Load() }
 
-// damaged records that a file is damaged, and keeps other processes from using it.
-func (t *Table) damaged(err error) {
-	if !t.broken.Swap(true) {
-		t.conf.Log.Warn("the cache of the index is damaged, so it will be built again", zap.Error(err))
-		t.forgetFiles()
+func (t *Table) note(err error) error {
+	if err != nil {
+		t.broken.Store(true)
 	}
+	return err
 }
 
-// Close closes the files. Do not use the Table afterwards.
+// Close frees the temporary files. Do not use the Table afterwards.
 func (t *Table) Close() {
-	for _, r := range t.runs {
-		r.f.Close()
-	}
-	t.clear()
-}
-
-// Reset forgets everything.
-func (t *Table) Reset() {
-	t.forgetFiles()
-	t.clear()
-	t.broken.Store(false)
-	t.alone = t.conf.Private
+	t.chunks.file.Close()
+	t.segments.file.Close()
 }

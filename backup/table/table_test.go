@@ -2,10 +2,8 @@ package table
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"runtime"
 	"testing"
 
@@ -68,57 +66,32 @@ func holds(t *testing.T, tab *Table, c chunk.ID, rec *pack.Record) {
 	}
 }
 
-// The table finds all chunks that were added, in memory and in files, also in a new process. It finds
-// no others.
+// The table finds all chunks that were added, and no others: in memory, in a file, and if no file can be written.
 func TestTable(t *testing.T) {
-	for _, spill := range []int{1 << 30, 1000, 150} {
-		conf := Config{Dir: t.TempDir(), Spill: spill}
+	for _, conf := range []Config{{}, {Dir: t.TempDir(), Spill: 150}, {Dir: "/dev/full/x"}} {
 		tab := New(conf)
 		var records []*pack.Record
 		for n := range 60 {
 			records = append(records, record(n, ids(n*100, 100)...))
-			packs := []uint32{uint32(tab.Add(records[n], Valid))}
-			tab.Cover(name(1000+n), packs)
+			tab.Add(records[n], Valid)
 		}
-		if spill < 1<<30 && len(tab.runs) == 0 || len(tab.runs) > 8 {
-			t.Fatalf("spill %d: %d runs", spill, len(tab.runs))
+		if files, _ := os.ReadDir(conf.Dir); len(files) > 0 || (tab.chunks.file != nil && tab.segments.file != nil) != (conf.Spill > 0) {
+			t.Errorf("%+v: the folder contains %v, and the table uses %v", conf, files, tab.chunks.file)
 		}
-		check := func(tab *Table) {
-			t.Helper()
-			for n, rec := range records {
-				for i := range 100 {
-					holds(t, tab, id(n*100+i), rec)
-				}
-			}
-			for i := range 10_000 {
-				if tab.Has(id(1<<20+i), nil) {
-					t.Fatal("a chunk that nobody added is there")
-				}
-			}
-			slots := make(map[int]bool)
-			visited := 0
-			if err := tab.Visit(func(c chunk.ID, l Loc) {
-				if got, _ := tab.Lookup(c); got != l || slots[l.Slot] || l.Slot >= tab.Len() {
-					t.Fatalf("visited %+v, looked up %+v", l, got)
-				}
-				slots[l.Slot] = true
-				visited++
-			}); err != nil || visited != 6000 || tab.Len() != 6000 {
-				t.Fatalf("visited %d of %d chunks, %v", visited, tab.Len(), err)
+		for i := range 6000 {
+			if holds(t, tab, id(i), records[i/100]); tab.Has(id(1<<20+i), nil) {
+				t.Fatal("a chunk that nobody added is there")
 			}
 		}
-		check(tab)
-		next := New(conf)
-		for _, rec := range records { // chunks that no file contains
-			if _, ok := next.Number(rec.Name); !ok {
-				next.Add(rec, Valid)
+		slots := make(map[int]bool)
+		err := tab.Visit(func(c chunk.ID, l Loc) {
+			if got, _ := tab.Lookup(c); got != l || l.Slot >= tab.Len() {
+				t.Fatalf("visited %+v, looked up %+v", l, got)
 			}
-		}
-		check(next)
-		for object, packs := range next.Objects() {
-			if len(packs) != 1 || name(1000+int(packs[0])) != object {
-				t.Errorf("index object %s covers %v", object, packs)
-			}
+			slots[l.Slot] = true
+		})
+		if err != nil || len(slots) != 6000 {
+			t.Fatalf("visited %d chunks, %v", len(slots), err)
 		}
 	}
 }
@@ -153,7 +126,7 @@ func TestSeveralPlaces(t *testing.T) {
 	}
 }
 
-// Ids with the same first bytes are different chunks, even if they fill many blocks.
+// Ids with the same first bytes are different chunks.
 func TestSamePrefix(t *testing.T) {
 	tab := New(Config{Dir: t.TempDir(), Spill: 500})
 	var all []chunk.ID
@@ -164,9 +137,6 @@ func TestSamePrefix(t *testing.T) {
 	}
 	rec := record(1, all...)
 	tab.Add(rec, Valid)
-	if len(tab.runs) != 1 {
-		t.Fatal("nothing was written")
-	}
 	for _, c := range all {
 		holds(t, tab, c, rec)
 	}
@@ -177,102 +147,22 @@ func TestSamePrefix(t *testing.T) {
 	}
 }
 
-// A table with damaged files never returns a wrong place. It reports that it is broken, and works again after Reset.
+// A table with a damaged file never returns a wrong place, and reports that it is broken.
 func TestDamage(t *testing.T) {
-	conf := Config{Dir: t.TempDir(), Spill: 100}
-	rec := record(1, ids(0, 1000)...)
-	New(conf).Add(rec, Valid)
-	saved := make(map[string][]byte)
-	files, err := os.ReadDir(conf.Dir)
-	if err != nil || len(files) != 3 {
-		t.Fatalf("files %v, %v", files, err)
-	}
-	for _, f := range files {
-		saved[f.Name()], err = os.ReadFile(filepath.Join(conf.Dir, f.Name()))
-		if err != nil {
+	for at := int64(0); at < 50_000; at += 1237 {
+		tab := New(Config{Dir: t.TempDir()})
+		tab.Add(record(1, ids(0, 1000)...), Valid)
+		if _, err := tab.chunks.file.WriteAt([]byte("damage"), at); err != nil {
 			t.Fatal(err)
 		}
-	}
-	harmed := 0
-	for f, b := range saved {
-		for at := 0; at < len(b); at += 1 + len(b)/41 {
-			for n, data := range saved {
-				if err := os.WriteFile(filepath.Join(conf.Dir, n), data, 0o600); err != nil {
-					t.Fatal(err)
-				}
+		for i := range 1000 {
+			if l, ok := tab.Lookup(id(i)); ok && l.Len != uint32(100+i) || !ok && !tab.Broken() {
+				t.Fatalf("damage at %d: chunk %d is at %+v, %v", at, i, l, ok)
 			}
-			c := append([]byte(nil), b...)
-			c[at] ^= 0x20
-			if at%3 == 0 {
-				c = c[:at]
-			}
-			if err := os.WriteFile(filepath.Join(conf.Dir, f), c, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			tab := New(conf)
-			whole := true
-			for i := 0; i < 1000; i += 7 {
-				l, ok := tab.Lookup(id(i))
-				whole = whole && ok
-				if ok && l.Len != uint32(100+i) {
-					t.Fatalf("%s damaged at %d: chunk %d at %+v", f, at, i, l)
-				}
-			}
-			if _, known := tab.Number(rec.Name); known {
-				if _, err := tab.Pack(0); err != nil {
-					whole = false
-				}
-			}
-			if whole {
-				continue // the damage was in unused bytes
-			}
-			harmed++
-			if tab.Packs() > 0 && !tab.Broken() {
-				t.Fatalf("%s damaged at %d: chunks are missing and nothing is said", f, at)
-			}
-			tab.Reset()
-			tab.Add(rec, Valid)
-			holds(t, tab, id(1), rec)
-			holds(t, New(conf), id(2), rec)
 		}
-	}
-	if harmed < 20 {
-		t.Errorf("only %d damages did any harm", harmed)
-	}
-}
-
-// Two processes can use the same folder.
-func TestShared(t *testing.T) {
-	conf := Config{Dir: t.TempDir(), Spill: 100}
-	tabs := []*Table{New(conf), New(conf)}
-	var records []*pack.Record
-	for n := range 20 {
-		records = append(records, record(n, ids(n*60, 60)...))
-		for _, tab := range tabs {
-			tab.Add(records[n], Valid)
+		if tab.Visit(func(chunk.ID, Loc) {}) == nil {
+			t.Fatalf("damage at %d: Visit succeeds", at)
 		}
-		tabs = append(tabs, New(conf))
-	}
-	for _, tab := range tabs[:2] {
-		for n, rec := range records {
-			holds(t, tab, id(n*60+7), rec)
-		}
-	}
-	for _, tab := range tabs {
-		if tab.Broken() {
-			t.Error("a table is broken")
-		}
-	}
-}
-
-// If nothing can be written, everything stays in memory.
-func TestFullDisk(t *testing.T) {
-	tab := New(Config{Dir: "/dev/full/x", Spill: 100})
-	for n := range 20 {
-		tab.Add(record(n, ids(n*60, 60)...), Valid)
-	}
-	if tab.Len() != 1200 || !tab.Has(id(1199), nil) {
-		t.Error("chunks are lost")
 	}
 }
 
@@ -307,52 +197,17 @@ func bytesPerChunk(t testing.TB, conf Config, n, perSegment int) float64 {
 	return per
 }
 
-// The memory per chunk is limited: 68 bytes for new chunks, and a few for chunks in files.
+// The memory per chunk is limited: less than 75 bytes, and 20 for chunks in the file.
 func TestBytesPerChunk(t *testing.T) {
 	for _, tt := range []struct {
 		conf       Config
 		perSegment int
 		most       float64
-	}{{Config{}, 100, 68}, {Config{Dir: t.TempDir(), Spill: 10_000}, 100, 7}, {Config{Dir: t.TempDir(), Spill: 10_000}, 1, 12}} {
+	}{{Config{}, 100, 75}, {Config{Dir: t.TempDir(), Spill: 10_000}, 100, 20}, {Config{Dir: t.TempDir(), Spill: 10_000}, 1, 25}} {
 		if per := bytesPerChunk(t, tt.conf, 200_000, tt.perSegment); per > tt.most {
 			t.Errorf("%+v, %d chunks per segment: %.1f bytes per chunk, want at most %g", tt.conf, tt.perSegment, per, tt.most)
 		} else {
 			t.Logf("%d chunks per segment, spill at %d: %.1f bytes per chunk", tt.perSegment, tt.conf.Spill, per)
-		}
-	}
-}
-
-// BenchmarkTable adds ten million chunks, and prints the memory per chunk.
-func BenchmarkTable(b *testing.B) {
-	const chunks = 10_000_000
-	for _, perSegment := range []int{1, 100} {
-		conf := Config{Dir: filepath.Join(b.TempDir(), fmt.Sprint(perSegment))}
-		b.Run(fmt.Sprintf("add/%d", perSegment), func(b *testing.B) {
-			for b.Loop() {
-				os.RemoveAll(conf.Dir)
-				b.ReportMetric(bytesPerChunk(b, conf, chunks, perSegment), "B/chunk")
-				var size int64
-				files, _ := os.ReadDir(conf.Dir)
-				for _, f := range files {
-					if i, err := f.Info(); err == nil {
-						size += i.Size()
-					}
-				}
-				b.ReportMetric(float64(size)/chunks, "disk-B/chunk")
-			}
-		})
-		tab := New(conf)
-		some := tab.Len()
-		for what, from := range map[string]int{"has": 0, "has-not": chunks} {
-			b.Run(fmt.Sprintf("%s/%d", what, perSegment), func(b *testing.B) {
-				n := 0
-				for b.Loop() {
-					if tab.Has(id(from+n*7919%some), nil) != (from == 0) && from > 0 {
-						b.Fatal("found what nobody added")
-					}
-					n++
-				}
-			})
 		}
 	}
 }

@@ -15,14 +15,12 @@ import (
 	"github.com/inconshreveable/mousetrap"
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
 	"coffer/service"
 	"coffer/upstream/retry"
 )
 
 func main() {
 	hideMemory()
-	backup.LimitMemory()
 	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
 		os.Exit(service.Main(os.Args[1:]))
 	}
