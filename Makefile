@@ -37,18 +37,21 @@ demo: need-demo ## the story: back up, lose the laptop, recover by password, ten
 
 .PHONY: recording
 recording: need-demo ## records the picture in README.md from a real session
-	go test -count=1 -timeout 1h -run '^TestRecording$$' ./internal/e2e -args -picture=$(CURDIR)/docs/demo.svg
+	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./internal/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
 .PHONY: test
 test: need-test tools check-fast ## all tests, with short searches
-	go test -vet=off -count=1 -timeout 40m -p 3 ./internal/e2e ./...  # the longest package first; -p 3, because many tests only wait
+	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
+
+# the tests in internal/e2e that the tag exhaustive adds or extends
+SLOW := TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
 	go vet -tags exhaustive ./...
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 	go test -tags exhaustive -count=1 -timeout 40m ./backup ./proxy ./vault/...
-	go test -tags exhaustive -count=1 -timeout 40m -run 'TestRelease|TestSQLite|TestDockerProject' ./internal/e2e
+	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
 
 # the files of a newly installed Debian, in which a test installs coffer's packages
 .cache/debian.tar:

@@ -19,6 +19,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+
+	"coffer/internal/testuser"
 	"coffer/keyring"
 )
 
@@ -39,15 +42,20 @@ func written(secret []byte) []string {
 // TestCanary uses all of coffer with marked secrets. Then it looks for them in everything that
 // others can read: logs, metrics, command output, process lists, the servers' disks and the storage.
 func TestCanary(t *testing.T) {
-	v := startVault(t)
-	for i, up := range upstreams {
-		level := []string{"info", "debug"}[i]
-		t.Run(up.name+"/"+level, func(t *testing.T) { canaryTour(t, v, up.open, level) })
-	}
+	storages(t, canaryTour)
 }
 
-func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, []string), level string) {
-	target, stored, env := open(t)
+func canaryTour(t *testing.T, up storage) {
+	v, target, stored, env, level := startVault(t), up.target, up.dir, up.env, "debug"
+	if target == stored {
+		level = "info"
+	}
+	var said strings.Builder
+	say := func(m *machine, args ...string) (stdout, stderr string, code int) {
+		stdout, stderr, code = m.Run("coffer", args...)
+		said.WriteString(stdout + stderr)
+		return stdout, stderr, code
+	}
 	watch := watchProcesses(t)
 	const (
 		password = "canary-Passwort-Zw7kq"
@@ -56,75 +64,67 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		content  = "canary content: the milk is in the fridge"
 	)
 	m := newMachine(t, append(env, "GOTRACEBACK=crash")...)
-	m.write("password", password+"\n")
-	m.write("wrong", wrong+"\n")
-	m.write("invitation", v.invite(level))
-	m.write("files/"+name+"-dir/"+name+".txt", strings.Repeat(content+"\n", 3000))
-	setup, errOut, code := m.say("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", target,
-		"--vault", m.path("invitation"), "--password-file", m.path("password"), "--paper-key", m.path("key"))
+	m.Write("password", password+"\n")
+	m.Write("wrong", wrong+"\n")
+	m.Write("invitation", v.invite(level))
+	m.Write("files/"+name+"-dir/"+name+".txt", strings.Repeat(content+"\n", 3000))
+	setup, errOut, code := say(m, "setup", "--yes", "--folder", m.Path("files"), "--target", target,
+		"--vault", m.Path("invitation"), "--password-file", m.Path("password"), "--paper-key", m.Path("key"))
 	_, card, ok := strings.Cut(setup, "Your card:")
 	if code != 0 || !ok {
 		t.Fatalf("setup: exit status %d\n%s%s", code, setup, errOut)
 	}
 	card, _, _ = strings.Cut(strings.TrimSpace(card), "\n")
-	m.must("coffer", "s3", "on", "--listen", freeAddress(t))
-	metrics := freeAddress(t)
-	m.append("coffer.toml", fmt.Sprintf("\n[log]\nlevel = %q\n\n[metrics]\nlisten = %q\n", level, metrics))
-	d := m.start("cofferd")
-	answers(t, m)
-	m.must("coffer", "backup")
+	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	metrics := testuser.FreeAddress(t)
+	m.Append("coffer.toml", fmt.Sprintf("\n[log]\nlevel = %q\n\n[metrics]\nlisten = %q\n", level, metrics))
+	d, s3 := m.serveS3(name)
+	m.Must("coffer", "backup")
 
-	s3 := &machine{t: t, home: t.TempDir(), env: []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8"}}
-	var access, secret string
-	for line := range strings.Lines(m.must("coffer", "s3", "env")) {
-		s3.env = append(s3.env, strings.TrimSpace(strings.TrimPrefix(line, "export ")))
-		if _, value, ok := strings.Cut(strings.TrimSpace(line), "AWS_ACCESS_KEY_ID="); ok {
-			access = strings.Trim(value, `"'`)
-		}
-		if _, value, ok := strings.Cut(strings.TrimSpace(line), "AWS_SECRET_ACCESS_KEY="); ok {
-			secret = strings.Trim(value, `"'`)
-		}
+	creds, err := s3.GetCreds()
+	must(t, err)
+	access, secret := creds.AccessKeyID, creds.SecretAccessKey
+	_, err = s3.PutObject(t.Context(), name, name+"/a", strings.NewReader(content), int64(len(content)),
+		minio.PutObjectOptions{UserMetadata: map[string]string{"owner": name}})
+	if got, e := getObject(t, s3, name, name+"/a"); got != content {
+		t.Errorf("the S3 endpoint returns %q: %v, %v", got, err, e)
 	}
-	s3.write("object", content)
-	s3.must("aws", s3.endpoint("s3", "mb", "s3://"+name)...)
-	s3.must("aws", s3.endpoint("s3", "cp", "--no-progress", "--metadata", "owner="+name, "object", "s3://"+name+"/"+name+"/a")...)
-	s3.must("aws", s3.endpoint("s3", "cp", "--no-progress", "s3://"+name+"/"+name+"/a", "back")...)
-	s3.run("aws", s3.endpoint("s3", "cp", "--no-progress", "s3://"+name+"/"+name+"/none", "none")...)
+	getObject(t, s3, name, name+"/none")
 
-	link := m.must("coffer", "web", "--print")
+	link := m.Must("coffer", "web", "--print")
 	_, login, _ := strings.Cut(strings.TrimSpace(link), "#")
 	visit(t, link, name)
-	m.say("coffer", "password", "--try", "--password-file", m.path("wrong"))
-	m.say("coffer", "password", "--try", "--password-file", m.path("password"))
-	m.say("coffer", "status", "--full")
-	m.say("coffer", "key", "list")
+	say(m, "password", "--try", "--password-file", m.Path("wrong"))
+	say(m, "password", "--try", "--password-file", m.Path("password"))
+	say(m, "status", "--full")
+	say(m, "key", "list")
 
 	other := newMachine(t, env...)
-	other.write("card", card)
-	recover := []string{"recover", "--yes", "--card", other.path("card"), "--password-file"}
-	if _, errOut, code := other.say("coffer", append(recover, m.path("wrong"))...); code != 12 {
+	other.Write("card", card)
+	recover := []string{"recover", "--yes", "--card", other.Path("card"), "--password-file"}
+	if _, errOut, code := say(other, append(recover, m.Path("wrong"))...); code != 12 {
 		t.Errorf("recover with a wrong password: exit status %d, want 12\n%s", code, errOut)
 	}
-	if _, errOut, code := other.say("coffer", append(recover, m.path("password"))...); code != 0 {
+	if _, errOut, code := say(other, append(recover, m.Path("password"))...); code != 0 {
 		t.Fatalf("recover: exit status %d\n%s", code, errOut)
 	}
-	if got, err := os.ReadFile(other.path("files", name+"-dir", name+".txt")); err != nil || !strings.HasPrefix(string(got), content) {
+	if got, err := os.ReadFile(other.Path("files", name+"-dir", name+".txt")); err != nil || !strings.HasPrefix(string(got), content) {
 		t.Fatalf("recover restored nothing: %v", err)
 	}
 	if target == stored { // a disk and the password are enough on any computer
-		s := other.types("coffer-restore", "-from", target)
+		s := other.Types("coffer-restore", "-from", target)
 		s.Sees("Line 1 of your paper key, or Enter to use your password: ")
 		s.Types("")
 		s.Sees("Password (10 tries left): ")
 		s.Types(wrong)
 		s.Sees("✗ Wrong password. 9 tries left: ")
 		s.Types(password)
-		s.Sees("Your files will be in " + other.path("Restored") + ". Press Enter, or type another folder: ")
+		s.Sees("Your files will be in " + other.Path("Restored") + ". Press Enter, or type another folder: ")
 		s.Types("")
-		s.Sees("✓ Your files are in " + other.path("Restored") + ".")
+		s.Sees("✓ Your files are in " + other.Path("Restored") + ".")
 		s.Types("")
 		s.Ends(0)
-		if found, _ := filepath.Glob(other.path("Restored", "*") + m.path("files", name+"-dir", name+".txt")); len(found) != 1 {
+		if found, _ := filepath.Glob(other.Path("Restored", "*") + m.Path("files", name+"-dir", name+".txt")); len(found) != 1 {
 			t.Errorf("coffer-restore restored %v", found)
 		}
 	}
@@ -134,25 +134,19 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		scraped += scrape(t, "http://"+at+"/metrics")
 	}
 	monitored(t, scraped)
-	d.abort()
+	d.Signal(syscall.SIGABRT) // it prints all goroutines
+	d.Wait()
 	lists := watch()
-	invitation, err := os.ReadFile(m.path("invitation"))
-	if err != nil || strings.Contains(lists, string(invitation)) || strings.Contains(lists, card[strings.LastIndexByte(card, ' ')+1:]) {
-		t.Errorf("the invitation or the code of the card is in the process lists, %v", err)
+	if strings.Contains(lists, m.Read("invitation")) || strings.Contains(lists, card[strings.LastIndexByte(card, ' ')+1:]) {
+		t.Error("the invitation or the code of the card is in the process lists")
 	}
 
-	paper, err := os.ReadFile(m.path("key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	key, err := keyring.ParsePaper(string(paper))
+	key, err := keyring.ParsePaper(m.Read("key"))
 	if err != nil || len(secret) < 8 || login == "" {
 		t.Fatalf("no paper key, no access key of the gateway, or no login token: %v", err)
 	}
 	pin, err := os.ReadFile(filepath.Join(v.dir, "0", "pin"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	raw, lines := key.Bytes(), keyring.Paper(key)
 	const state = ".local/state/coffer/"
 	canaries := []canary{
@@ -166,15 +160,15 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		{what: "a name", needles: written([]byte(name))[:3], names: true},
 	}
 	for _, c := range canaries {
-		logs := map[string]string{"cofferd.log": d.text(), "the metrics": scraped}
-		for _, server := range v.servers {
-			logs[filepath.Base(server.log)] = server.text()
+		logs := map[string]string{"cofferd.log": d.Log(), "the metrics": scraped}
+		for i, server := range v.servers {
+			logs[fmt.Sprint("the log of server ", i)] = server.Log()
 		}
 		if c.names && level == "debug" {
 			delete(logs, "cofferd.log")
 		}
 		if !c.names {
-			logs["the output of commands"] = m.said.String() + other.said.String()
+			logs["the output of commands"] = said.String()
 			logs["the process lists"] = lists
 		}
 		for where, text := range logs {
@@ -185,7 +179,7 @@ func canaryTour(t *testing.T, v *vault, open func(testing.TB) (string, string, [
 		lookThrough(t, c, stored)
 		lookThrough(t, c, v.dir)
 		if !c.names {
-			lookThrough(t, c, m.home)
+			lookThrough(t, c, m.Home)
 		}
 	}
 	if !strings.Contains(lists, "cofferd") || !strings.Contains(scraped, "coffer_") {
@@ -232,9 +226,7 @@ func lookThrough(t *testing.T, c canary, dir string) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if files == 0 {
 		t.Errorf("there are no files in %s", dir)
 	}
@@ -254,7 +246,7 @@ func watchProcesses(t *testing.T) (stop func() string) {
 					seen[strings.ReplaceAll(string(text), "\x00", " ")] = true
 				}
 			}
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond)
 		}
 	})
 	return func() string {
@@ -271,9 +263,7 @@ func watchProcesses(t *testing.T) (stop func() string) {
 func scrape(t *testing.T, url string) string {
 	t.Helper()
 	resp, err := http.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 4<<20))
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -284,6 +274,7 @@ func scrape(t *testing.T, url string) string {
 
 // A program that crashes writes no core dump.
 func TestNoCore(t *testing.T) {
+	t.Parallel()
 	control := exec.Command("sh", "-c", "ulimit -c unlimited && kill -ABRT $$")
 	control.Dir = t.TempDir()
 	control.Run()
@@ -291,22 +282,14 @@ func TestNoCore(t *testing.T) {
 		t.Fatal("this machine writes no cores at all: nothing can be shown here (ulimit -H -c must not be 0)")
 	}
 	m := newMachine(t)
-	m.setUp(m.path("up"), "")
-	cmd := exec.Command("sh", "-c", `ulimit -c unlimited && exec "$0" "$@"`, program(t, "cofferd"), "--config", m.path("coffer.toml"))
-	cmd.Env, cmd.Dir = append(m.env, "GOTRACEBACK=crash"), m.home
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer cmd.Process.Kill()
-	eventually(t, "the daemon answers", 30*time.Second, func() bool {
-		out, _, _ := m.run("coffer", "status", "--json")
-		return strings.Contains(out, `"uptime"`) || strings.Contains(out, `"started"`)
-	})
-	cmd.Process.Signal(syscall.SIGABRT)
-	cmd.Wait()
-	switch ws := cmd.ProcessState.Sys().(syscall.WaitStatus); {
+	m.SetUp(m.Path("up"))
+	service := m.Start("sh", "-c", "ulimit -c unlimited && GOTRACEBACK=crash exec cofferd")
+	m.answers()
+	service.Signal(syscall.SIGABRT)
+	service.Wait()
+	switch ws := service.Cmd.ProcessState.Sys().(syscall.WaitStatus); {
 	case !ws.Signaled() || ws.Signal() != syscall.SIGABRT:
-		t.Errorf("the daemon did not end by the signal: %v", cmd.ProcessState)
+		t.Errorf("the daemon did not end by the signal: %v", service.Cmd.ProcessState)
 	case ws.CoreDump():
 		t.Error("cofferd left a core, which holds the backup key")
 	}

@@ -37,6 +37,7 @@ diff -r was first/src
 // The disk of the backups, the cache or the state is full. coffer explains it, nothing is damaged, and
 // backups continue when there is room again.
 func TestDiskFull(t *testing.T) {
+	t.Parallel()
 	for where, tt := range map[string]struct {
 		folder string
 		fails  bool
@@ -48,13 +49,8 @@ func TestDiskFull(t *testing.T) {
 		t.Run(where, func(t *testing.T) {
 			t.Parallel()
 			m := newMachine(t)
-			for i, v := range m.env {
-				if path, ok := strings.CutPrefix(v, "PATH="); ok {
-					m.env[i] = "PATH=" + strings.TrimSuffix(program(t, "coffer"), "/coffer") + ":" + path
-				}
-			}
-			m.env = append(m.env, "FULL="+m.path(tt.folder))
-			out, errOut, code := m.run("unshare", "-rm", "sh", "-euc", diskFull)
+			m.Env = append(m.Env, "FULL="+m.Path(tt.folder))
+			out, errOut, code := m.Run("unshare", "-rm", "sh", "-euc", diskFull)
 			if code != 0 {
 				t.Fatalf("exit status %d\n%s%s", code, out, errOut)
 			}

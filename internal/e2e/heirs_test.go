@@ -2,14 +2,11 @@ package e2e
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"coffer/internal/testuser"
 )
 
 // parent is a machine with an installed coffer and the folder "docs". Its target is the exFAT disk "PHOTOS".
@@ -19,31 +16,29 @@ func newParent(t *testing.T) parent {
 	m := parent{newMachine(t)}
 	m.install()
 	m.exFAT("PHOTOS")
-	m.write("docs/Recipes/cake.md", "butter")
-	m.coffer("setup", "--yes", "--folder", m.path("docs"), "--target", m.path("PHOTOS"), "--paper-key", m.path("paper.key"))
+	m.Write("docs/Recipes/cake.md", "butter")
+	m.coffer("setup", "--yes", "--folder", m.Path("docs"), "--target", m.Path("PHOTOS"), "--paper-key", m.Path("paper.key"))
 	return m
 }
 
 func (m parent) coffer(args ...string) string {
-	m.t.Helper()
-	return m.must(m.path("usr/bin/coffer"), args...)
+	m.T.Helper()
+	return m.Must(m.Path("usr/bin/coffer"), args...)
 }
 
 // says runs coffer, and expects the text want.
 func (m parent) says(want string, args ...string) {
-	m.t.Helper()
-	if out, errOut, _ := m.run(m.path("usr/bin/coffer"), args...); !strings.Contains(out+errOut, want) {
-		m.t.Errorf("coffer %s: want %q in\n%s%s", args, want, out, errOut)
+	m.T.Helper()
+	if out, errOut, _ := m.Run(m.Path("usr/bin/coffer"), args...); !strings.Contains(out+errOut, want) {
+		m.T.Errorf("coffer %s: want %q in\n%s%s", args, want, out, errOut)
 	}
 }
 
 // makeSheets answers the questions of "coffer heirs", and returns the numbers of the three sheets.
 func (m parent) makeSheets() [3][]string {
-	m.write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
-	m.bash("chmod +x viewer/xdg-open; mkdir -p run")
-	cmd := exec.Command(m.path("usr/bin/coffer"), "heirs")
-	cmd.Env = append(slices.Clone(m.env), "DISPLAY=:0", "PATH="+m.path("viewer")+":"+os.Getenv("PATH"))
-	s := testuser.Start(m.t, cmd)
+	m.Write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
+	m.Sh("chmod +x viewer/xdg-open; mkdir -p run")
+	s := m.Types("env", "DISPLAY=:0", "PATH="+m.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
 	for _, qa := range [][2]string{{"call you", "Anna"}, {"First person", "Ben, 030 123456"}, {"Second", "Clara, 040 234567"}, {"Third", "Emma, 089 345678"},
 		{"Where is the disk", "A black disk with the label PHOTOS, in the desk in my study."}, {"open 3 sheets", ""}} {
 		s.Reads(qa[0])
@@ -56,15 +51,15 @@ func (m parent) makeSheets() [3][]string {
 	s.Types(sheets[0][0])
 	s.Reads(`(?s)✓ The sheets are ready.*~/docs/For my family/Letter.txt.*"PHOTOS" accepts the sheets`)
 	s.Ends(0)
-	m.bash("test -z \"$(find run -name '*.pdf')\"")
+	m.Sh("test -z \"$(find run -name '*.pdf')\"")
 	return sheets
 }
 
 // readSheets returns the numbers in the PDF files of a folder.
 func (m parent) readSheets(dir string) (sheets [3][]string) {
-	files, _ := filepath.Glob(m.path(dir, "*.pdf"))
+	files, _ := filepath.Glob(m.Path(dir, "*.pdf"))
 	for i, file := range files {
-		for _, found := range regexp.MustCompile(`Number \d +(\d{3} \d{3})`).FindAllStringSubmatch(m.must("pdftotext", "-layout", file, "-"), -1) {
+		for _, found := range regexp.MustCompile(`Number \d +(\d{3} \d{3})`).FindAllStringSubmatch(m.Must("pdftotext", "-layout", file, "-"), -1) {
 			sheets[i] = append(sheets[i], found[1])
 		}
 	}
@@ -73,14 +68,15 @@ func (m parent) readSheets(dir string) (sheets [3][]string) {
 
 // restores reports whether two sheets restore the file docs/name from a disk.
 func (m parent) restores(disk, name string, a, b []string) bool {
-	to := m.t.TempDir()
-	m.pipe(strings.Join(slices.Concat(a, b), "\n")+"\n", "coffer-restore", "-from", m.path(disk), to)
-	found, _ := filepath.Glob(filepath.Join(to, "*", m.path("docs", name)))
-	return len(found) == 1 && m.must("cmp", found[0], m.path("docs", name)) == ""
+	to := m.T.TempDir()
+	m.Pipe(strings.Join(slices.Concat(a, b), "\n")+"\n", "coffer-restore", "-from", m.Path(disk), to)
+	found, _ := filepath.Glob(filepath.Join(to, "*", m.Path("docs", name)))
+	return len(found) == 1 && m.Must("cmp", found[0], m.Path("docs", name)) == ""
 }
 
 // TestHeirs follows the sheets through their life, with a second disk that is sometimes away.
 func TestHeirs(t *testing.T) {
+	t.Parallel()
 	m := newParent(t)
 	const cake = "Recipes/cake.md"
 	opens := func(want bool, why, disk, name string, sheets [3][]string) {
@@ -89,69 +85,67 @@ func TestHeirs(t *testing.T) {
 			t.Errorf("%s: want that the sheets open %s: %v", why, disk, want)
 		}
 	}
-	m.bash("mkdir Safe out")
-	m.coffer("target", "add", m.path("Safe"))
+	m.Sh("mkdir Safe out")
+	m.coffer("target", "add", m.Path("Safe"))
 	first := m.makeSheets()
 	m.coffer("backup")
 	opens(true, "new sheets", "PHOTOS", "For my family/Letter.txt", first)
-	m.bash(`test -z "$(grep -rl -e Clara -e '030 123456' PHOTOS/repo)"`)
-	m.says("must not be in a backup", "heirs", "print", "clara", "--output", m.path("docs"))
-	m.says(`must not be on "PHOTOS"`, "heirs", "print", "--all", "--output", m.path("PHOTOS"))
-	m.coffer("heirs", "print", "clara", "--output", m.path("out"))
-	m.bash("cmp 'out/Sheet 2.pdf' 'viewer/Sheet 2.pdf'")
+	m.Sh(`test -z "$(grep -rl -e Clara -e '030 123456' PHOTOS/repo)"`)
+	m.says("must not be in a backup", "heirs", "print", "clara", "--output", m.Path("docs"))
+	m.says(`must not be on "PHOTOS"`, "heirs", "print", "--all", "--output", m.Path("PHOTOS"))
+	m.coffer("heirs", "print", "clara", "--output", m.Path("out"))
+	m.Sh("cmp 'out/Sheet 2.pdf' 'viewer/Sheet 2.pdf'")
 	m.says("This is Clara's sheet", "heirs", "try", first[1][0])
 	m.says("asked today", "heirs")
 
 	// A new machine recovers with two sheets, although key.json is lost.
-	m.bash("rm PHOTOS/repo/*/key.json=")
+	m.Sh("rm PHOTOS/repo/*/key.json=")
 	heir := newMachine(t)
-	cmd := exec.Command(program(t, "coffer"), "recover", "--target", m.path("PHOTOS"), "--no-files", "--yes")
-	cmd.Env = heir.env
-	s := testuser.Start(t, cmd)
+	s := heir.Types("coffer", "recover", "--target", m.Path("PHOTOS"), "--no-files", "--yes")
 	s.Reads("or number 1 of a sheet: ")
 	for _, number := range slices.Concat(first[0], first[2]) {
 		s.Types(number)
 	}
 	s.Ends(0)
-	if out := heir.must("coffer", "heirs"); !strings.Contains(out, "Emma, 089 345678") {
+	if out := heir.Must("coffer", "heirs"); !strings.Contains(out, "Emma, 089 345678") {
 		t.Errorf("the new machine does not know the heirs:\n%s", out)
 	}
 
-	m.bash("mv Safe away")
-	m.says(`"Safe" accepts these sheets after its next backup`, "heirs", "replace", "--output", m.path("out"))
+	m.Sh("mv Safe away")
+	m.says(`"Safe" accepts these sheets after its next backup`, "heirs", "replace", "--output", m.Path("out"))
 	second := m.readSheets("out")
 	m.says("not one of the current sheets", "heirs", "try", first[1][0])
 	opens(false, "replaced sheets", "PHOTOS", cake, first)
 	opens(true, "a disk that was away", "away", cake, first)
-	m.bash("mv away Safe; rm PHOTOS/restore.sh PHOTOS/restore/*")
+	m.Sh("mv away Safe; rm PHOTOS/restore.sh PHOTOS/restore/*")
 	m.coffer("backup")
-	m.bash("test -e PHOTOS/restore.sh")
+	m.Sh("test -e PHOTOS/restore.sh")
 	opens(false, "after the next backup", "Safe", cake, first)
 	opens(true, "after the next backup", "Safe", cake, second)
 
 	// After a new key, the sheets open only older backups. New sheets open all backups, and end the old ones.
 	const older = "sheets of Ben, Clara and Emma open only older backups"
-	m.says(older, "key", "replace", "--paper-key", m.path("new.key"))
+	m.says(older, "key", "replace", "--paper-key", m.Path("new.key"))
 	m.says(older, "status")
-	m.bash("mv Safe away") // it gets no backup with the new key
-	m.run(m.path("usr/bin/coffer"), "backup")
-	m.write("docs/secret", "new")
-	m.run(m.path("usr/bin/coffer"), "backup")
+	m.Sh("mv Safe away") // it gets no backup with the new key
+	m.Run(m.Path("usr/bin/coffer"), "backup")
+	m.Write("docs/secret", "new")
+	m.Run(m.Path("usr/bin/coffer"), "backup")
 	opens(true, "a new key", "PHOTOS", cake, second)
 	opens(false, "a new key", "PHOTOS", "secret", second)
-	m.bash("mv away Safe; cp -r Safe copy")
-	m.coffer("heirs", "replace", "--output", m.path("out"))
+	m.Sh("mv away Safe; cp -r Safe copy")
+	m.coffer("heirs", "replace", "--output", m.Path("out"))
 	third := m.readSheets("out")
 	opens(true, "sheets for the new key", "PHOTOS", "secret", third)
 	opens(true, "sheets for the new key", "Safe", cake, third)
 	opens(false, "sheets for the old key", "Safe", cake, second)
 	opens(true, "an old copy", "copy", cake, second)
-	if out, _, _ := m.run("coffer", "status"); strings.Contains(out, "sheets") {
+	if out, _, _ := m.Run("coffer", "status"); strings.Contains(out, "sheets") {
 		t.Errorf("with new sheets, the status is\n%s", out)
 	}
 
 	m.coffer("heirs", "remove")
 	opens(false, "removed sheets", "PHOTOS", cake, third)
-	m.bash("umount PHOTOS")
+	m.Sh("umount PHOTOS")
 	m.says("Other computers cannot read", "heirs")
 }

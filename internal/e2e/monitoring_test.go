@@ -12,16 +12,12 @@ import (
 func monitored(t *testing.T, scraped string) {
 	t.Helper()
 	files, err := filepath.Glob("../../configs/monitoring/*")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	name := regexp.MustCompile(`\bcoffer_[a-z0-9_]+`)
 	asked := 0
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, n := range name.FindAllString(string(text), -1) {
 			asked++
 			if !strings.Contains(scraped, "# TYPE "+strings.TrimSuffix(n, "_bucket")+" ") {

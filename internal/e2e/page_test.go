@@ -19,13 +19,9 @@ import (
 func visit(t *testing.T, link, name string) {
 	t.Helper()
 	u, err := url.Parse(strings.TrimSpace(link))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	jar, err := cookiejar.New(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	c := &http.Client{Jar: jar, Timeout: time.Minute, Transport: &http.Transport{
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) { // some resolvers do not know coffer.localhost
 			return new(net.Dialer).DialContext(ctx, network, "127.0.0.1:"+u.Port())
@@ -39,14 +35,10 @@ func visit(t *testing.T, link, name string) {
 			method, body = http.MethodPost, strings.NewReader(form.Encode())
 		}
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+u.Host+path, body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		resp, err := c.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer resp.Body.Close()
 		page, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode >= 400 {
@@ -63,15 +55,6 @@ func visit(t *testing.T, link, name string) {
 	ask("/restore?find="+name, nil, name+".txt")
 }
 
-// answers waits until the daemon of a machine answers.
-func answers(t *testing.T, m *machine) {
-	t.Helper()
-	eventually(t, "the page of the daemon", 30*time.Second, func() bool {
-		_, _, code := m.run("coffer", "web", "--print")
-		return code == 0
-	})
-}
-
 // browse starts a Chromium.
 func browse(t *testing.T) context.Context {
 	t.Helper()
@@ -86,8 +69,6 @@ func browse(t *testing.T) context.Context {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, chromedp.Do(ctx, chromedp.Navigate("about:blank")))
 	return ctx
 }

@@ -1,3 +1,5 @@
+//go:build exhaustive
+
 package e2e
 
 import (
@@ -7,7 +9,6 @@ import (
 	"fmt"
 	"html"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -24,19 +25,15 @@ func TestRecording(t *testing.T) {
 	t.Parallel()
 	v := startVault(t)
 	laptop, fresh, disk := newMachine(t), newMachine(t), filepath.Join(t.TempDir(), "usb-disk")
-	if err := errors.Join(os.Mkdir(disk, 0o700), os.CopyFS(laptop.path("Documents"), os.DirFS("../../docs"))); err != nil {
-		t.Fatal(err)
-	}
-	laptop.write("Documents/letter.txt", "Dear Anna,\n")
+	must(t, errors.Join(os.Mkdir(disk, 0o700), os.CopyFS(laptop.Path("Documents"), os.DirFS("../../docs"))))
+	laptop.Write("Documents/letter.txt", "Dear Anna,\n")
 	var screen strings.Builder
 	// The dialogue consists of the end of each question, and the answer to it.
 	run := func(m *machine, prompt, command string, dialogue ...string) string {
 		t.Helper()
 		fmt.Fprintf(&screen, "%s$ %s\n", prompt, command)
 		args := strings.Fields(strings.ReplaceAll(command, "/media/usb-disk", disk))[1:]
-		cmd := exec.Command(program(t, "coffer"), args...)
-		cmd.Env, cmd.Dir = append(m.env, "TERM=dumb"), m.home
-		s := testuser.Start(t, cmd)
+		s := m.Types("env", append([]string{"TERM=dumb", "coffer"}, args...)...)
 		for len(dialogue) > 0 {
 			s.Sees(dialogue[0])
 			time.Sleep(200 * time.Millisecond) // the program turns the echo off after it asks for a password
@@ -53,23 +50,19 @@ func TestRecording(t *testing.T) {
 	card, _, _ = strings.Cut(card, "\n")
 	screen.WriteString("\n")
 	run(laptop, "laptop", "coffer backup")
-	if err := os.Remove(laptop.path("Documents/letter.txt")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Remove(laptop.Path("Documents/letter.txt")))
 	screen.WriteString("\nlaptop$ rm Documents/letter.txt\n")
 	run(laptop, "laptop", "coffer restore Documents/letter.txt")
 	screen.WriteString("\n# The laptop is lost. This is a new one.\n")
 	run(fresh, "new", "coffer recover", "paper key:", strings.TrimSpace(card), "tries left):", "wrong horse", "tries left:", "correct-horse-and-a-stapler", "press Enter:", "", "[Y/n]", "")
 	for _, m := range []*machine{laptop, fresh} {
-		if text, err := os.ReadFile(m.path("Documents/letter.txt")); err != nil || string(text) != "Dear Anna,\n" {
+		if text, err := os.ReadFile(m.Path("Documents/letter.txt")); err != nil || string(text) != "Dear Anna,\n" {
 			t.Errorf("the letter is not back: %q, %v", text, err)
 		}
 	}
 	if *picture != "" {
 		address := regexp.MustCompile(`127\.0\.0\.1:\d+(,127\.0\.0\.1:\d+)*`) // also in the invitation
-		if err := os.WriteFile(*picture, draw(address.ReplaceAllString(screen.String(), "anna.example.org")), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(*picture, draw(address.ReplaceAllString(screen.String(), "anna.example.org")), 0o644))
 	}
 }
 

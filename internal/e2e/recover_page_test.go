@@ -12,7 +12,8 @@ import (
 	"regexp"
 	"sync/atomic"
 	"testing"
-	"time"
+
+	"coffer/internal/testuser"
 
 	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/network"
@@ -35,31 +36,30 @@ func photo(n int) string {
 
 // TestRecoverPage opens the disk as a family does: with the printed numbers, and with recover.html in a browser.
 func TestRecoverPage(t *testing.T) {
+	t.Parallel()
 	m := newParent(t)
 	for n := range 6 {
-		m.write(fmt.Sprintf("docs/Pictures/IMG_%d.jpg", n), photo(n))
+		m.Write(fmt.Sprintf("docs/Pictures/IMG_%d.jpg", n), photo(n))
 	}
-	m.write("docs/Pictures/Italy/img_0.jpg", photo(7))
-	m.write("docs/Recipes/<img src=x onerror=alert(1)>", "")
-	m.bash("cd docs/Pictures; head -c 9M /dev/urandom >Wedding.mp4; touch -d 2021-06-01 *.* Italy/*; touch -d 2019-06-01 IMG_5.jpg; mkdir ../../Downloads")
+	m.Write("docs/Pictures/Italy/img_0.jpg", photo(7))
+	m.Write("docs/Recipes/<img src=x onerror=alert(1)>", "")
+	m.Sh("cd docs/Pictures; head -c 9M /dev/urandom >Wedding.mp4; touch -d 2021-06-01 *.* Italy/*; touch -d 2019-06-01 IMG_5.jpg; mkdir ../../Downloads")
 	sheets := m.makeSheets()
-	m.bash("sed -i 's/SIM card:/& 1948/' docs/For*/Letter.txt")
+	m.Sh("sed -i 's/SIM card:/& 1948/' docs/For*/Letter.txt")
 	m.coffer("backup")
-	m.bash("head -c 3M /dev/urandom >docs/Recipes/damaged.pdf; find PHOTOS/repo/*/packs -type f >before")
+	m.Sh("head -c 3M /dev/urandom >docs/Recipes/damaged.pdf; find PHOTOS/repo/*/packs -type f >before")
 	m.coffer("backup")
-	m.bash(`pack=$(ls -S $(find PHOTOS/repo/*/packs -type f | grep -vFf before) | head -1); printf damage | dd conv=notrunc status=none bs=1 seek=1500000 of=$pack
+	m.Sh(`pack=$(ls -S $(find PHOTOS/repo/*/packs -type f | grep -vFf before) | head -1); printf damage | dd conv=notrunc status=none bs=1 seek=1500000 of=$pack
 		test $(stat -c %s PHOTOS/recover.html) -lt 6000000`)
 
 	ctx := browse(t)
 	do := func(steps ...chromedp.Action[chromedp.Void]) {
 		t.Helper()
-		if err := chromedp.Do(ctx, steps...); err != nil {
-			t.Fatal(err)
-		}
+		must(t, chromedp.Do(ctx, steps...))
 	}
 	wait := func(expression string) {
 		t.Helper()
-		eventually(t, expression, 2*time.Minute, func() bool {
+		testuser.Eventually(t, expression, func() bool {
 			ok, _ := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 			return ok
 		})
@@ -70,8 +70,8 @@ func TestRecoverPage(t *testing.T) {
 		wait(fmt.Sprintf("document.body.innerText.includes(%q)", text))
 		if step++; *pictures != "" {
 			png, _ := chromedp.Run(ctx, chromedp.CaptureScreenshot())
-			m.write(fmt.Sprintf("viewer/step-%02d.png", step), string(png))
-			m.bash("cp viewer/*.p* " + *pictures)
+			m.Write(fmt.Sprintf("viewer/step-%02d.png", step), string(png))
+			m.Sh("cp viewer/*.p* " + *pictures)
 		}
 	}
 	press := func(text, row string) {
@@ -89,13 +89,11 @@ func TestRecoverPage(t *testing.T) {
 	}
 	saved := func(name, check string) {
 		t.Helper()
-		eventually(t, name, 2*time.Minute, func() bool { i, err := os.Stat(m.path("Downloads", name)); return err == nil && i.Size() > 0 })
-		m.bash("cd Downloads; " + check)
+		testuser.Eventually(t, name, func() bool { i, err := os.Stat(m.Path("Downloads", name)); return err == nil && i.Size() > 0 })
+		m.Sh("cd Downloads; " + check)
 	}
-	_, err := chromedp.CallBrowser(ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: m.path("Downloads")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, err := chromedp.CallBrowser(ctx, browser.SetDownloadBehavior, browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: m.Path("Downloads")})
+	must(t, err)
 	var requests atomic.Int32
 	go func(all iter.Seq2[network.EventRequestWillBeSent, error]) {
 		for r, err := range all {
@@ -105,13 +103,13 @@ func TestRecoverPage(t *testing.T) {
 		}
 	}(chromedp.Events(ctx, network.RequestWillBeSent))
 
-	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.path("PHOTOS/recover.html")))
+	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.Path("PHOTOS/recover.html")))
 	sees("click “PHOTOS”")
 	wait(`disk.dispatchEvent(new Event("cancel"))`)
 	sees("Nothing was chosen")
-	do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.path("PHOTOS/restore")}))
+	do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Path("PHOTOS/restore")}))
 	sees("There are no backups in this folder")
-	do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.path("PHOTOS")}))
+	do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Path("PHOTOS")}))
 	sees("two sheets with the date " + regexp.MustCompile(`\d+ \w+ \d{4}`).FindString(m.coffer("heirs")))
 	types(sheets[2][0], sheets[2][2])
 	sees("Number 2 has a typing mistake")
@@ -155,8 +153,8 @@ func TestRecoverPage(t *testing.T) {
 	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
 
 	// The paper key works, too. The user may also choose a folder above the backups.
-	do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.path("PHOTOS/recover.html")), chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.home}))
-	wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.bash("cat paper.key")))
+	do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS/recover.html")), chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Home}))
+	wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.Sh("cat paper.key")))
 	press("Open", "")
 	sees("SIM card: 1948")
 

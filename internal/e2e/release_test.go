@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"coffer/internal/testuser"
 )
 
 // TestRelease signs a release, checks it as a user does, and installs its deb on a new Debian.
 func TestRelease(t *testing.T) {
+	t.Parallel()
 	dir, root := t.TempDir(), t.TempDir()
 	script := exec.CommandContext(t.Context(), "bash", "-euxc", `
 		ssh-keygen -q -t ed25519 -N '' -f key
@@ -25,9 +28,7 @@ func TestRelease(t *testing.T) {
 		cp "coffer_$ARCH.deb" "$ROOT/coffer.deb"
 		unshare --mount --pid --fork --kill-child --net bash -euxc 'mount -t proc proc "$ROOT/proc"; exec chroot "$ROOT" env -i HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin bash -euxc "$INSIDE"'`)
 	top, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	script.Dir = dir
 	script.Env = append(os.Environ(), "TOP="+top, "ROOT="+root, "ARCH="+runtime.GOARCH, "SYSTEMS=linux/"+runtime.GOARCH, "RESTORE=linux/amd64", "FORMATS=deb", `INSIDE=
 		apt-get install -y /coffer.deb
@@ -41,4 +42,11 @@ func TestRelease(t *testing.T) {
 	if out, err := script.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+}
+
+// TestPackagesReproducible: two builds of the same commit are equal.
+func TestPackagesReproducible(t *testing.T) {
+	t.Parallel()
+	testuser.Build(t, "test/again", `VERSION=1.0 FORMATS="deb rpm" packaging/build.sh "$OUT" coffer-vault
+		for file in "$OUT"/*.{deb,rpm}; do cmp "$file" "`+packages(t)+`/${file##*/}"; done`)
 }

@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -17,6 +15,7 @@ import (
 
 	"coffer/internal/testminio"
 	"coffer/internal/testssh"
+	"coffer/internal/testuser"
 	"coffer/upstream/retry"
 )
 
@@ -28,12 +27,7 @@ func TestRemoteTargets(t *testing.T) {
 	t.Run("sftp", func(t *testing.T) {
 		server, dir := testssh.Start(t), t.TempDir()
 		m := newMachine(t)
-		if err := os.Mkdir(m.path(".ssh"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Symlink(server.Config, m.path(".ssh", "config")); err != nil {
-			t.Fatal(err)
-		}
+		m.Sh("mkdir .ssh; ln -s " + server.Config + " .ssh/config")
 		testRemote(t, m, "sftp://"+server.Address+dir, func(int) {
 			server.Kill()
 			server.Restart()
@@ -51,30 +45,19 @@ func TestShortOutage(t *testing.T) {
 	t.Parallel()
 	server, dir := testssh.Start(t), t.TempDir()
 	m := newMachine(t)
-	if err := os.Mkdir(m.path(".ssh"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Symlink(server.Config, m.path(".ssh", "config")); err != nil {
-		t.Fatal(err)
-	}
-	data := make([]byte, 64<<20)
-	rand.NewChaCha8([32]byte{}).Read(data)
-	m.write("files/big", string(data))
-	m.must("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", "sftp://"+server.Address+dir, "--paper-key", m.path("key"))
+	m.Sh("mkdir .ssh; ln -s " + server.Config + " .ssh/config")
+	data := random(64 << 20)
+	m.Write("files/big", data)
+	m.Must("coffer", "setup", "--yes", "--folder", m.Path("files"), "--target", "sftp://"+server.Address+dir, "--paper-key", m.Path("key"))
 	during := func(begun func() bool, args ...string) {
 		t.Helper()
-		cmd := exec.Command(program(t, "coffer"), args...)
-		var out strings.Builder
-		cmd.Env, cmd.Dir, cmd.Stderr = m.env, m.home, &out
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, "data is on its way", time.Minute, begun)
+		p := m.Start("coffer", args...)
+		testuser.Eventually(t, "data is on its way", begun)
 		server.Kill()
 		time.Sleep(12 * time.Second)
 		server.Restart()
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("coffer %s: %v\n%s", args[0], err, out.String())
+		if p.Wait() != 0 {
+			t.Errorf("coffer %s has given up", args[0])
 		}
 	}
 	any := func(pattern ...string) func() bool {
@@ -84,9 +67,9 @@ func TestShortOutage(t *testing.T) {
 		}
 	}
 	during(any(dir, "repo", "*", "packs", "*", "*"), "backup")
-	during(any(m.path("back"), "*", "*"), "restore", m.path("files"), "--to", m.path("back"))
-	if back, err := os.ReadFile(m.path("back", "files", "big")); err != nil || string(back) != string(data) {
-		t.Errorf("%d bytes came back, %v", len(back), err)
+	during(any(m.Path("back"), "*", "*"), "restore", m.Path("files"), "--to", m.Path("back"))
+	if m.Read("back/files/big") != data {
+		t.Error("other bytes came back")
 	}
 }
 
@@ -95,9 +78,7 @@ func TestOutageAtBothEnds(t *testing.T) {
 	t.Parallel()
 	s3 := testminio.Start(t)
 	to, err := url.Parse(s3.Endpoint)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var mu sync.Mutex
 	var begins []func(*http.Request) bool // each of them begins an outage, in this order
 	var down, seen int
@@ -118,58 +99,48 @@ func TestOutageAtBothEnds(t *testing.T) {
 		httputil.NewSingleHostReverseProxy(to).ServeHTTP(w, r)
 	}))
 	defer front.Close()
-	m := newMachine(t, "AWS_ACCESS_KEY_ID="+s3.Access, "AWS_SECRET_ACCESS_KEY="+s3.Secret)
-	m.setUp(front.URL+"/both-ends", "")
-	m.write("src/letter", "Dear Anna,")
+	m := newMachine(t, s3.Env()...)
+	m.SetUp(front.URL + "/both-ends")
+	m.Write("src/letter", "Dear Anna,")
 	mu.Lock()
 	begins = append(begins,
 		func(*http.Request) bool { seen++; return seen == 3 }, // the first two ask for the region, and get the first answer
 		func(r *http.Request) bool { return saved && strings.HasSuffix(r.URL.Path, ".json") })
 	mu.Unlock()
-	m.must("coffer", "backup")
+	m.Must("coffer", "backup")
 }
 
 func testRemote(t *testing.T, m *machine, target string, killServer func(coffer int)) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	edit := func(round int) {
 		for i := range 4 {
-			data := make([]byte, 6<<20)
-			for j := range data {
-				data[j] = byte(rng.Uint32())
-			}
-			m.write(filepath.Join("files", fmt.Sprintf("%d-%d", round%2, i)), string(data))
+			m.Write(fmt.Sprintf("files/%d-%d", round%2, i), random(6<<20))
 		}
 	}
 	edit(0)
-	m.must("coffer", "setup", "--yes", "--folder", m.path("files"), "--target", target, "--paper-key", m.path("key"))
-	m.must("coffer", "backup")
+	m.Must("coffer", "setup", "--yes", "--folder", m.Path("files"), "--target", target, "--paper-key", m.Path("key"))
+	m.Must("coffer", "backup")
 	killed := 0
 	for round := 1; round <= 4; round++ {
 		edit(round)
 		for _, args := range [][]string{{"backup"}, {"forget", "--now"}} {
-			cmd := exec.Command(program(t, "coffer"), args...)
-			cmd.Env, cmd.Dir = m.env, m.home
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
+			p := m.Start("coffer", args...)
 			time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
 			if round%2 == 0 {
-				_ = cmd.Process.Kill() // it may have ended
+				p.Kill()
 			} else {
-				killServer(cmd.Process.Pid)
+				killServer(p.Cmd.Process.Pid)
 			}
-			if cmd.Wait() != nil {
+			if p.Wait() != 0 {
 				killed++
 			}
 		}
-		m.must("coffer", "backup")
-		to := m.path(fmt.Sprintf("restored-%d", round))
-		m.must("coffer", "restore", m.path("files"), "--to", to)
-		if out, err := exec.Command("diff", "-r", m.path("files"), filepath.Join(to, "files")).CombinedOutput(); err != nil {
-			t.Fatalf("round %d: %v\n%s", round, err, out)
-		}
+		m.Must("coffer", "backup")
+		to := m.Path(fmt.Sprintf("restored-%d", round))
+		m.Must("coffer", "restore", m.Path("files"), "--to", to)
+		m.Must("diff", "-r", "files", filepath.Join(to, "files"))
 	}
-	if out := m.must("coffer", "check"); strings.Contains(out, "damage") {
+	if out := m.Must("coffer", "check"); strings.Contains(out, "damage") {
 		t.Error(out)
 	}
 	if killed == 0 {

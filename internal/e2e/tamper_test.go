@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"crypto/rand"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,20 +11,14 @@ import (
 // One bit of an object is flipped. check or restore must name the object, and all restored files must
 // be correct.
 func TestFlippedBitUpstream(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	up := t.TempDir()
-	random := make([]byte, 3<<20)
-	rand.Read(random)
-	for name, data := range map[string]string{"a.txt": "milk\nbread\n", "photo.raw": string(random), "deep/er/b.txt": strings.Repeat("words ", 5000)} {
-		if err := os.MkdirAll(filepath.Dir(m.path("src", name)), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(m.path("src", name), []byte(data), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	m.setUp(up, "")
-	m.must("coffer", "backup")
+	m.Write("src/a.txt", "milk\nbread\n")
+	m.Write("src/photo.raw", random(3<<20))
+	m.Write("src/deep/er/b.txt", strings.Repeat("words ", 5000))
+	m.SetUp(up)
+	m.Must("coffer", "backup")
 
 	var objects []string
 	err := filepath.WalkDir(filepath.Join(up, "repo"), func(path string, d fs.DirEntry, err error) error {
@@ -34,27 +27,21 @@ func TestFlippedBitUpstream(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if len(objects) < 3 {
 		t.Fatalf("only %d objects upstream: %v", len(objects), objects)
 	}
 	for _, object := range objects {
 		data, err := os.ReadFile(object)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, at := range []int{20, len(data) / 2} {
 			data[at] ^= 1
-			if err := os.WriteFile(object, data, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(object, data, 0o600))
 			// Use a new machine, because a cache could hide the damage.
 			fresh := newMachine(t)
-			_, errOut, code := fresh.run("coffer", "recover", "--yes", "--no-files", "--target", up, "--paper-key", m.path("key"))
+			_, errOut, code := fresh.Run("coffer", "recover", "--yes", "--no-files", "--target", up, "--paper-key", m.Path("key"))
 			if code == 0 {
-				_, errOut, code = fresh.run("coffer", "restore", fresh.path("src"), "--to", fresh.path("out"))
+				_, errOut, code = fresh.Run("coffer", "restore", fresh.Path("src"), "--to", fresh.Path("out"))
 			}
 			rel, _ := filepath.Rel(up, object)
 			name := strings.TrimSuffix(filepath.Base(rel), "=") // upstream/layout/FORMAT.md: a file's name ends with =
@@ -64,12 +51,10 @@ func TestFlippedBitUpstream(t *testing.T) {
 			if code != 0 && !strings.Contains(errOut, name) {
 				t.Errorf("%s flipped at %d: the error does not name the object:\n%s", rel, at, errOut)
 			}
-			checkRestored(t, m.path("src"), fresh.path("out", "src"))
+			checkRestored(t, m.Path("src"), fresh.Path("out", "src"))
 			data[at] ^= 1
 		}
-		if err := os.WriteFile(object, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(object, data, 0o600))
 	}
 }
 

@@ -1,55 +1,45 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
-	"time"
 
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
 )
 
-// types runs a program on a terminal.
-func (m *machine) types(name string, args ...string) *testuser.Terminal {
-	m.t.Helper()
-	cmd := exec.Command(program(m.t, name), args...)
-	cmd.Env, cmd.Dir = append([]string{"TERM=xterm", "NO_COLOR=1", "TZ=UTC"}, m.env...), m.home
-	return testuser.Start(m.t, cmd)
-}
-
 // shows waits until a command prints a transcript and ends with a status.
 func (m *machine) shows(status int, want string, args ...string) {
-	m.t.Helper()
+	m.T.Helper()
 	re := testuser.Transcript(want)
-	last, code := "", 0
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		out, errOut, got := m.run("coffer", args...)
-		if last, code = out+errOut, got; got == status && re.MatchString(last) {
-			return
+	testuser.Retry(m.T, "coffer "+args[0], func() error {
+		if out, errOut, got := m.Run("coffer", args...); got != status || !re.MatchString(out+errOut) {
+			return fmt.Errorf("it ends with %d and prints\n%s%s\nwant %d and\n%s", got, out, errOut, status, want)
 		}
-	}
-	m.t.Fatalf("coffer %v ends with %d and prints\n%s\nwant %d and\n%s", args, code, last, status, want)
+		return nil
+	})
 }
 
 // prints compares what a command prints with a transcript.
 func (m *machine) prints(want string, args ...string) {
-	m.t.Helper()
-	if out := m.must("coffer", args...); !testuser.Transcript(want).MatchString(out) {
-		m.t.Errorf("coffer %v prints\n%s\nwant\n%s", args, out, want)
+	m.T.Helper()
+	if out := m.Must("coffer", args...); !testuser.Transcript(want).MatchString(out) {
+		m.T.Errorf("coffer %v prints\n%s\nwant\n%s", args, out, want)
 	}
 }
 
 // TestTranscripts types what a person types, and compares what they see: a first setup with a bucket, then everything
 // that "coffer status" says, with one service.
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	s3, anna := testminio.Start(t), newMachine(t)
-	anna.write("Recipes/cake.md", "butter")
+	anna.Write("Recipes/cake.md", "butter")
 
 	key := filepath.Join(t.TempDir(), "key")
-	s := anna.types("coffer", "setup", "--paper-key", key)
+	s := anna.Types("coffer", "setup", "--paper-key", key)
 	s.Sees(`Your home folder will be backed up: …, without caches and trash.
 
 Where to?`)
@@ -58,16 +48,10 @@ Where to?`)
 	s.Types(number)
 	s.Sees("Address: ")
 	s.Types(s3.Endpoint + "/anna-backups")
-	s.Sees("Access key: ")
-	s.Types(s3.Access)
-	s.Sees("Secret key: ")
-	s.Types("a mistake")
+	s.Answers("Access key: ", s3.Access, "Secret key: ", "a mistake")
 	s.Sees(`✗ The access key is refused.
   Check the access key and the secret key.`)
-	s.Sees("Access key: ")
-	s.Types(s3.Access)
-	s.Sees("Secret key: ")
-	s.Types(s3.Secret)
+	s.Answers("Access key: ", s3.Access, "Secret key: ", s3.Secret)
 	s.Sees("✓ coffer can write, read and delete there.")
 	s.Ends(0)
 
@@ -75,7 +59,7 @@ Where to?`)
   Start it: …
 
   anna-backups  bucket`, "status")
-	service := anna.start("cofferd")
+	service := anna.Start("cofferd")
 	anna.shows(0, `✓ Everything is backed up, ….
 
   ~  … B
@@ -98,9 +82,9 @@ Where to?`)
   anna-backups  bucket    …
   Backup        USB disk  …  not plugged in`, "status")
 
-	service.stop()
-	anna.write("secrets/anna-backups.secret-key", "expired")
-	service = anna.start("cofferd")
+	service.Stop()
+	anna.Write("secrets/anna-backups.secret-key", "expired")
+	service = anna.Start("cofferd")
 	anna.shows(1, `! Nothing has reached "anna-backups" since today …: the access key is refused.
   Enter a new one: coffer target edit anna-backups
 
@@ -108,11 +92,8 @@ Where to?`)
 
   anna-backups  bucket    …
   Backup        USB disk  …  not plugged in`, "status")
-	s = anna.types("coffer", "target", "edit", "anna-backups")
-	s.Sees("Access key: ")
-	s.Types(s3.Access)
-	s.Sees("Secret key: ")
-	s.Types(s3.Secret)
+	s = anna.Types("coffer", "target", "edit", "anna-backups")
+	s.Answers("Access key: ", s3.Access, "Secret key: ", s3.Secret)
 	s.Ends(0)
 	anna.shows(0, `✓ Everything is backed up, ….
 …
@@ -120,45 +101,41 @@ Where to?`)
 …`, "status")
 
 	anna.prints(`✓ Nothing is backed up to "anna-backups" any more. The backups there stay.`, "target", "remove", "anna-backups")
-	anna.write("Recipes/bread.md", "flour")
+	anna.Write("Recipes/bread.md", "flour")
 	anna.shows(0, `○ … waiting for "Backup", not plugged in since today ….
   Plug it in: the backup starts by itself.
 …
   Backup  USB disk  …  not plugged in`, "status")
-	anna.must("coffer", "pause")
+	anna.Must("coffer", "pause")
 	anna.shows(0, `‖ Paused until ….
   Resume: coffer pause off
 …
 …`, "status")
-	anna.must("coffer", "pause", "off")
+	anna.Must("coffer", "pause", "off")
 	disk.PlugIn()
 	anna.shows(0, `✓ Everything is backed up, ….
 …
   Backup  USB disk  …  … MB free, safe to remove`, "status")
 	wiki := t.TempDir()
-	anna.must("mkfifo", anna.path("gate"))
-	anna.must("coffer", "add", wiki, "--before", "cat "+anna.path("gate")) // each backup waits until the test writes to the gate
-	s = anna.types("coffer", "backup", wiki)
+	anna.Must("mkfifo", anna.Path("gate"))
+	anna.Must("coffer", "add", wiki, "--before", "cat "+anna.Path("gate")) // each backup waits until the test writes to the gate
+	s = anna.Types("coffer", "backup", wiki)
 	s.Sees("Another backup is running. This one follows.")
-	anna.write("gate", "")
+	anna.Write("gate", "")
 	anna.shows(0, `↻ Backing up ….
 …
 …
 …`, "status")
-	anna.write("gate", "")
+	anna.Write("gate", "")
 	s.Sees(`✓ … is backed up to "Backup": 0 files, 0 B. 0 files new or changed.`)
 	s.Ends(0)
 
-	service.stop()
-	if err := os.Remove(anna.path(".local/state/coffer/backup.key")); err != nil {
-		t.Fatal(err)
-	}
+	service.Stop()
+	must(t, os.Remove(anna.Path(".local/state/coffer/backup.key")))
 	paper, err := os.ReadFile(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	lines := regexp.MustCompile(`(?m)^\w{4}-\w{4}-\w{4}-\w{4}$`).FindAllString(string(paper), -1)
-	s = anna.types("coffer", "recover")
+	s = anna.Types("coffer", "recover")
 	for i, question := range []string{"Card, or line 1 of your paper key: ", "Line 2: ", "Line 3: ", "Line 4: "} {
 		s.Sees(question)
 		s.Types(lines[i])

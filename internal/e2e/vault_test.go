@@ -1,12 +1,12 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
+
+	"coffer/internal/testuser"
 )
 
 // vault is three friends. Each has a laptop, and a server with a SoftHSM token.
@@ -14,24 +14,24 @@ type vault struct {
 	m       *machine // runs the servers
 	dir     string   // data of all servers
 	metrics []string
-	servers []*daemon
+	servers []*testuser.Process
 	laptops []*machine
 }
 
 func newVault(t *testing.T) *vault {
 	m := newMachine(t, "GOTRACEBACK=crash")
-	return &vault{m: m, dir: m.path("servers")}
+	return &vault{m: m, dir: m.Path("servers")}
 }
 
 // up starts a new server, and returns its line.
 func (v *vault) up(name string) (line string) {
-	t := v.m.t
+	t := v.m.T
 	t.Helper()
-	dir, metrics := filepath.Join(v.dir, strconv.Itoa(len(v.servers))), freeAddress(t)
+	dir, metrics := filepath.Join(v.dir, strconv.Itoa(len(v.servers))), testuser.FreeAddress(t)
 	v.metrics = append(v.metrics, metrics)
-	v.servers = append(v.servers, v.m.startAs(name, "coffer-vault", "up", "--foreground", "--dir", dir, "--listen", freeAddress(t), "--name", name, "--metrics", metrics))
-	eventually(t, name+"'s server", time.Minute, func() bool {
-		out, _, code := v.m.run("coffer-vault", "up", "--dir", dir)
+	v.servers = append(v.servers, v.m.Start("coffer-vault", "up", "--foreground", "--dir", dir, "--listen", testuser.FreeAddress(t), "--name", name, "--metrics", metrics))
+	testuser.Eventually(t, name+"'s server", func() bool {
+		out, _, code := v.m.Run("coffer-vault", "up", "--dir", dir)
 		line = lastLine(out)
 		return code == 0
 	})
@@ -48,28 +48,28 @@ func startVault(t *testing.T) *vault {
 	v := newVault(t)
 	for i, name := range []string{"Anna", "Ben", "Cleo"} {
 		m := newMachine(t)
-		m.must("coffer", "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
+		m.Must("coffer", "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
 		lines := []string{v.up(name)}
 		if i > 0 {
 			lines = []string{v.invite(name), lines[0]}
 		}
 		for _, line := range lines {
-			if out, errOut, code := m.pipe(line, "coffer", "friends", "join"); code != 0 {
+			if out, errOut, code := m.Pipe(line, "coffer", "friends", "join"); code != 0 {
 				t.Fatalf("joining: %s%s", out, errOut)
 			}
 		}
 		v.laptops = append(v.laptops, m)
 	}
-	eventually(t, "Anna's laptop reaches all servers", time.Minute, func() bool {
-		out := v.laptops[0].must("coffer", "friends", "--json")
+	testuser.Eventually(t, "Anna's laptop reaches all servers", func() bool {
+		out := v.laptops[0].Must("coffer", "friends", "--json")
 		return strings.Count(out, `"answers": true`) == 3
 	})
 	return v
 }
 
 func (v *vault) invite(person string) string {
-	v.m.t.Helper()
-	return lastLine(v.laptops[0].must("coffer", "friends", "invite", person))
+	v.m.T.Helper()
+	return lastLine(v.laptops[0].Must("coffer", "friends", "invite", person))
 }
 
 // TestFamily types the screens of docs/VAULT.md: three friends make a vault. Then a server dies, a house burns down,
@@ -80,7 +80,7 @@ func TestFamily(t *testing.T) {
 	// A dialogue consists of a text that coffer prints, and the answer to it. The last text has no answer.
 	talk := func(m *machine, command string, dialogue ...string) string {
 		t.Helper()
-		s := m.types("coffer", strings.Fields(command)...)
+		s := m.Types("coffer", strings.Fields(command)...)
 		for ; len(dialogue) > 1; dialogue = dialogue[2:] {
 			s.Sees(dialogue[0])
 			s.Types(dialogue[1])
@@ -93,8 +93,8 @@ func TestFamily(t *testing.T) {
 		t.Helper()
 		var out string
 		defer func() { t.Log(out) }()
-		eventually(t, want, time.Minute, func() bool {
-			out = m.must("coffer", "friends")
+		testuser.Eventually(t, want, func() bool {
+			out = m.Must("coffer", "friends")
 			return strings.Contains(out, want)
 		})
 	}
@@ -102,8 +102,8 @@ func TestFamily(t *testing.T) {
 	anna, ben, cleo, disk := newMachine(t), newMachine(t), newMachine(t), t.TempDir()
 	setUp := func(m *machine, target, line, greeting string) {
 		t.Helper()
-		m.write("files/letter", "Dear Anna")
-		out := talk(m, "setup --folder "+m.path("files")+" --target "+target, "Line from a friend, or from your own server (Enter: none): ", line,
+		m.Write("files/letter", "Dear Anna")
+		out := talk(m, "setup --folder "+m.Path("files")+" --target "+target, "Line from a friend, or from your own server (Enter: none): ", line,
 			"New password: ", password, "Again: ", password, "[Y/n] ", "n", "Your card: ")
 		if !strings.Contains(out, greeting) || !strings.Contains(out, "So use these six words: ") {
 			t.Errorf("setup prints:\n%s", out)
@@ -113,16 +113,16 @@ func TestFamily(t *testing.T) {
 	line := lastLine(talk(anna, "friends invite Ben", "How do friends reach your server? A name, or your router's public address: ", "", "Send Ben this line"))
 	setUp(ben, disk, line, "✓ Hello Ben. Anna's server protects your password. For now, Anna could guess it.")
 	talk(ben, "friends join", join, v.up("Ben"), "✓ Your server is ready. It takes part when a third friend has one")
-	setUp(cleo, t.TempDir(), lastLine(anna.must("coffer", "friends", "invite", "Cleo")), "✓ Hello Cleo.")
+	setUp(cleo, t.TempDir(), lastLine(anna.Must("coffer", "friends", "invite", "Cleo")), "✓ Hello Cleo.")
 	talk(cleo, "friends join", join, v.up("Cleo"), "✓ Your server is ready.")
 	const three = "✓ Anna, Ben and Cleo protect your password. Two of them together could guess it. One of them cannot. One server may fail."
 	for _, m := range []*machine{anna, ben, cleo} {
 		says(m, three)
 	}
 
-	ben.must("coffer", "backup")
-	_, card, _ := strings.Cut(strings.TrimSpace(ben.must("coffer", "password", "--card")), ",")
-	v.servers[1].kill() // a fire takes Ben's server and laptop
+	ben.Must("coffer", "backup")
+	_, card, _ := strings.Cut(strings.TrimSpace(ben.Must("coffer", "password", "--card")), ",")
+	v.servers[1].Kill() // a fire takes Ben's server and laptop
 	says(anna, "! Ben's server does not answer. Until it is back, no other server may fail.\n  Call Ben.")
 	address, _, _ := strings.Cut(line, " ") // he calls Anna
 	ben = newMachine(t)
@@ -134,25 +134,4 @@ func TestFamily(t *testing.T) {
 	says(ben, "! Anna wants to remove Cleo.\n  Do you, too? coffer friends remove Cleo")
 	talk(ben, "friends remove Cleo", "✓ Cleo is removed.")
 	says(anna, "✓ Anna and Ben protect your password. Two of them together could guess it. One of them cannot. No server may fail.")
-}
-
-// write writes a file on the machine.
-func (m *machine) write(name, text string) {
-	m.t.Helper()
-	if err := os.MkdirAll(filepath.Dir(m.path(name)), 0o700); err != nil {
-		m.t.Fatal(err)
-	}
-	if err := os.WriteFile(m.path(name), []byte(text), 0o600); err != nil {
-		m.t.Fatal(err)
-	}
-}
-
-// append appends text to a file on the machine.
-func (m *machine) append(name, text string) {
-	m.t.Helper()
-	old, err := os.ReadFile(m.path(name))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.write(name, string(old)+text)
 }

@@ -2,13 +2,11 @@ package e2e
 
 import (
 	"bufio"
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
@@ -34,9 +31,7 @@ func (w *onWindows) logged(message string) int {
 // doubleClick starts the program in a window. Wine makes the terminal raw only when a program reads, which is too late
 // for a fast answer.
 func (w *onWindows) doubleClick() *testuser.Terminal {
-	cmd := exec.Command("sh", "-c", `stty raw -echo; exec wine "$0" open "$1"`, filepath.Join(binDir, "explorer.exe"), w.path(w.program))
-	cmd.Env = w.env
-	return testuser.Start(w.t, cmd)
+	return w.linux.Types("sh", "-c", `stty raw -echo; exec wine "$0" open "$1"`, windowsProgram(w.t, "explorer.exe"), w.path(w.program))
 }
 
 // TestWindowsService follows a new user from the download to the day on which the computer is lost.
@@ -45,7 +40,7 @@ func TestWindowsService(t *testing.T) {
 	w := newWindows(t, true)
 	w.write("Letters/2025/old.txt", "Dear Ben")
 	w.program = w.home("Downloads", "coffer.exe")
-	copyFile(t, filepath.Join(binDir, "coffer.exe"), w.program, 0o755)
+	w.linux.Must("install", "-D", windowsProgram(t, "coffer.exe"), w.program)
 	inHome := `C:\users\` + filepath.Base(w.home()) + `\`
 
 	window := w.doubleClick()
@@ -62,7 +57,7 @@ func TestWindowsService(t *testing.T) {
 	answer(`runs by itself, whenever you are logged in.*double-click coffer.exe again`, "")
 	window.Reads(`Ended:.*<nil>`)
 
-	testfiles.Must(t, os.Remove(w.program))
+	must(t, os.Remove(w.program))
 	w.program = w.home("AppData/Local/coffer/coffer.exe")
 	const runKey = `Software\Microsoft\Windows\CurrentVersion\Run`
 	if got, want := w.explorer("get", runKey, "coffer"), `conhost.exe --headless `+inHome+`AppData\Local\coffer\coffer.exe service --supervise`; got != want {
@@ -74,27 +69,21 @@ func TestWindowsService(t *testing.T) {
 	w.explorer("rename", inHome+"Letters", inHome+"Post")
 	w.shows(0, "Dear Anna", "restore", "~/Post/2025/new.txt", "--to", "-")
 
-	w.must("s3", "on", "--listen", freeAddress(t))
-	var access map[string]string
-	testfiles.Must(t, json.Unmarshal([]byte(w.must("s3", "env", "--json")), &access))
-	s3, err := minio.New(strings.TrimPrefix(access["endpoint"], "http://"), &minio.Options{Creds: credentials.NewStaticV4(access["access_key"], access["secret_key"], "")})
-	testfiles.Must(t, err)
-	eventually(t, "the S3 endpoint makes a bucket", 2*time.Minute, func() bool {
+	w.must("s3", "on", "--listen", testuser.FreeAddress(t))
+	s3 := s3Client(t, w.must("s3", "env", "--json"))
+	testuser.Retry(t, "the S3 endpoint", func() error {
 		_ = s3.MakeBucket(t.Context(), "notes", minio.MakeBucketOptions{})
-		_, err := s3.PutObject(t.Context(), "notes", "a/b", strings.NewReader("milk"), 4, minio.PutObjectOptions{})
-		return err == nil
+		return putObject(t, s3, "notes", "a/b", "milk")
 	})
-	got := filepath.Join(t.TempDir(), "b")
-	testfiles.Must(t, s3.FGetObject(t.Context(), "notes", "a/b", got, minio.GetObjectOptions{}))
-	if b, _ := os.ReadFile(got); string(b) != "milk" {
-		t.Errorf("the S3 endpoint returns %q", b)
+	if got, err := getObject(t, s3, "notes", "a/b"); got != "milk" {
+		t.Errorf("the S3 endpoint returns %q, %v", got, err)
 	}
 
 	// After a power cut, another program has the port of the service.
 	w.powerOff()
 	w.powerOn()
 	stranger, err := net.Listen("tcp", "127.0.0.1:0")
-	testfiles.Must(t, err)
+	must(t, err)
 	defer stranger.Close()
 	go http.Serve(stranger, nil)
 	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
@@ -104,9 +93,9 @@ func TestWindowsService(t *testing.T) {
 	// A newer program replaces the copy, although it runs.
 	newer := *w
 	newer.program = filepath.Join(t.TempDir(), "coffer.exe")
-	copyFile(t, w.program, newer.program, 0o755)
+	w.linux.Must("cp", w.program, newer.program)
 	released := time.Now().Add(time.Hour).Truncate(time.Second)
-	testfiles.Must(t, os.Chtimes(newer.program, released, released))
+	must(t, os.Chtimes(newer.program, released, released))
 	newer.must("service", "start")
 	if info, err := os.Stat(w.program); err != nil || !info.ModTime().Equal(released) || w.logged("control socket") != 3 {
 		t.Errorf("after the update: %v, %v, %d starts", info, err, w.logged("control socket"))
@@ -124,9 +113,9 @@ func TestWindowsService(t *testing.T) {
 	}
 	w.powerOff()
 	linux := newMachine(t)
-	linux.write("key", strings.Join(paper, "\n"))
-	linux.must("coffer", "recover", "--yes", "--target", filepath.Join(w.disk, "coffer"), "--paper-key", linux.path("key"))
-	if b, err := os.ReadFile(linux.path("Post/2025/new.txt")); string(b) != "Dear Anna" {
+	linux.Write("key", strings.Join(paper, "\n"))
+	linux.Must("coffer", "recover", "--yes", "--target", filepath.Join(w.disk, "coffer"), "--paper-key", linux.Path("key"))
+	if b, err := os.ReadFile(linux.Path("Post/2025/new.txt")); string(b) != "Dear Anna" {
 		t.Errorf("recovered on Linux: %q, %v", b, err)
 	}
 }
@@ -137,13 +126,13 @@ func (w *onWindows) openPage() func(path, want, not string) {
 	base, _, _ := strings.Cut(link, "/login")
 	ctx := browse(w.t.(*testing.T))
 	_ = chromedp.Do(ctx, chromedp.Navigate(link)) // the script of the page may interrupt this
-	eventually(w.t, "the login", time.Minute, func() bool {
+	testuser.Eventually(w.t, "the login", func() bool {
 		done, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](`location.pathname === "/" && document.readyState === "complete"`))
 		return done
 	})
 	return func(path, want, not string) {
 		w.t.Helper()
-		eventually(w.t, path+" shows "+want+", and not "+not, time.Minute, func() bool {
+		testuser.Eventually(w.t, path+" shows "+want+", and not "+not, func() bool {
 			err := chromedp.Do(ctx, chromedp.Navigate(base+path))
 			text, _ := chromedp.Run(ctx, chromedp.Evaluate[string]("document.body.innerText"))
 			return err == nil && strings.Contains(text, want) && !strings.Contains(text, not)
@@ -167,13 +156,13 @@ func TestWindowsDisk(t *testing.T) {
 	w.shows(0, "not plugged in", "status")
 	w.write("mail.pst", "second")
 	w.write("always.pst", "third")
-	lock := w.command(filepath.Join(binDir, "explorer.exe"), "lock", w.path(w.home("mail.pst")), w.path(w.home("always.pst")))
+	lock := w.linux.Command("wine", windowsProgram(t, "explorer.exe"), "lock", w.path(w.home("mail.pst")), w.path(w.home("always.pst")))
 	release, err := lock.StdinPipe()
-	testfiles.Must(t, err)
+	must(t, err)
 	out, err := lock.StdoutPipe()
-	testfiles.Must(t, errors.Join(err, lock.Start()))
+	must(t, errors.Join(err, lock.Start()))
 	_, err = bufio.NewReader(out).ReadString('\n')
-	testfiles.Must(t, err)
+	must(t, err)
 	testuser.Shell(t, w.at, "mv e: dosdevices")
 	w.shows(0, "except 2 files that cannot be read", "status")
 	w.shows(3, "! ~/mail.pst: it is in use by another program", "backup")
@@ -185,7 +174,7 @@ func TestWindowsDisk(t *testing.T) {
 	page("/restore?find=always", "never saved", "1 version")
 	page("/restore/file?path=~/always.pst", "never saved", "Download")
 
-	testfiles.Must(t, errors.Join(release.Close(), lock.Wait()))
+	must(t, errors.Join(release.Close(), lock.Wait()))
 	w.must("backup")
 	w.must("forget", "--now")
 	w.shows(0, "secondthird", "restore", "~/mail.pst", "~/always.pst", "--to", "-")

@@ -3,13 +3,10 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,42 +17,38 @@ import (
 
 // onWindows is coffer.exe under Wine, with a drive C: of its own. Z: is the file system of Linux.
 type onWindows struct {
+	linux       *testuser.Machine // runs Wine
 	t           testing.TB
 	program, at string
-	env         []string
 	typed       string // standard input
 	disk        string // Linux path of the drive E:
 }
 
-var buildForWindows = sync.OnceValues(func() ([]byte, error) {
-	build := exec.Command("go", "build", "-overlay=testdata/wine.json", "-ldflags=-s -w -checklinkname=0", "-o", binDir+"/",
-		"coffer/cmd/coffer", "coffer/cmd/coffer-restore", "./testdata/explorer")
-	build.Env = append(os.Environ(), "GOOS=windows", "CGO_ENABLED=0")
-	return build.CombinedOutput()
-})
+// windowsProgram returns the path of coffer.exe, coffer-restore.exe or explorer.exe.
+func windowsProgram(t testing.TB, name string) string {
+	return filepath.Join(testuser.Build(t, "test/windows", `cd internal/e2e; GOOS=windows CGO_ENABLED=0 go build -buildvcs=false `+
+		`-overlay=testdata/wine.json -ldflags='-s -w -checklinkname=0' -o "$OUT/" coffer/cmd/coffer coffer/cmd/coffer-restore ./testdata/explorer`), name)
+}
 
 // newWindows starts a computer. If withDisk is true, its drive E: is the disk "Backup".
 func newWindows(t testing.TB, withDisk bool) *onWindows {
 	t.Helper()
-	if out, err := buildForWindows(); err != nil {
-		t.Fatalf("building for Windows: %v\n%s", err, out)
-	}
-	dir := t.TempDir()
-	w := &onWindows{t: t, program: filepath.Join(binDir, "coffer.exe"), at: filepath.Join(dir, "wine")}
+	linux := testuser.New(t)
+	w := &onWindows{linux: linux, t: t, program: windowsProgram(t, "coffer.exe"), at: linux.Path("wine")}
 	// A normal drive C: has 700 MB of programs and libraries. With WINEBOOTSTRAPMODE, Wine needs none of them.
 	const wine, system = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows/", "drive_c/windows/system32/"
 	testfiles.Write(t, w.at, system+"bcryptprimitives.dll", prngDLL())
 	testfiles.Write(t, w.at, ".update-timestamp", "disable\n")
 	if withDisk { // only Wine's driver for disks reports serial numbers
-		copyFile(t, wine+"mountmgr.sys", filepath.Join(w.at, system, "drivers/mountmgr.sys"), 0o600)
-		copyFile(t, wine+"winedevice.exe", filepath.Join(w.at, system, "winedevice.exe"), 0o600)
+		linux.Must("install", "-D", wine+"mountmgr.sys", filepath.Join(w.at, system, "drivers/mountmgr.sys"))
+		linux.Must("install", wine+"winedevice.exe", filepath.Join(w.at, system))
 		testfiles.Write(t, w.at, "system.reg", diskDriver)
 		w.disk = t.TempDir()
 		testfiles.Write(t, w.disk, ".windows-serial", "1234ABCD")
 		testfiles.Write(t, w.disk, ".windows-label", "Backup")
 		testuser.Shell(t, w.at, "mkdir dosdevices; ln -s ../drive_c dosdevices/c:; ln -s / dosdevices/z:; ln -s "+w.disk+" dosdevices/e:")
 	}
-	w.env = []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + dir, "WINEPREFIX=" + w.at, "WINEBOOTSTRAPMODE=1",
+	linux.Env = []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + linux.Home, "WINEPREFIX=" + w.at, "WINEBOOTSTRAPMODE=1",
 		"WINEDEBUG=-all", "WINEDLLOVERRIDES=mscoree,mshtml=", "COMPUTERNAME=anna-pc"}
 	t.Cleanup(func() {
 		if w.powerOff(); t.Failed() {
@@ -81,22 +74,15 @@ const stateOnWindows = "AppData/Local/coffer/state"
 
 // powerOn starts Wine's server. If the test process is killed, the server ends with all its programs.
 func (w *onWindows) powerOn() {
-	server := exec.Command("wineserver", "--foreground", "--persistent")
-	server.Env, server.SysProcAttr = w.env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
-	if err := server.Start(); err != nil {
-		w.t.Fatal(err)
-	}
-	go server.Wait()
+	server := w.linux.Command("wineserver", "--foreground", "--persistent")
+	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
+	testuser.Background(w.t, server)
 	w.explorer("get", "", "") // the first program starts Wine's own programs, which keep its output open
 }
 
 // powerOff kills all programs.
 func (w *onWindows) powerOff() {
-	for _, flag := range []string{"--kill", "--wait"} {
-		stop := exec.Command("wineserver", flag)
-		stop.Env = w.env
-		_ = stop.Run() // it may be off
-	}
+	w.linux.Run("sh", "-c", "wineserver --kill; wineserver --wait") // it may be off
 }
 
 // path converts a Linux path to a Windows path.
@@ -114,47 +100,32 @@ func (w *onWindows) home(elem ...string) string {
 	return filepath.Join(append(found, elem...)...)
 }
 
-func (w *onWindows) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(w.t.Context(), "wine", args...)
-	cmd.Env, cmd.Dir = w.env, w.at
-	return cmd
-}
-
 func (w *onWindows) run(args ...string) (out string, code int) {
 	w.t.Helper()
-	file, err := os.CreateTemp(w.at, "output") // the service would keep a pipe open
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	defer file.Close()
-	cmd := w.command(append([]string{w.program}, args...)...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(w.typed), file, file
-	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
-		w.t.Fatal(err)
-	}
-	b, _ := os.ReadFile(file.Name())
-	return regexp.MustCompile(`wine: .*\n`).ReplaceAllString(string(b), ""), cmd.ProcessState.ExitCode()
+	cmd := w.linux.Command("wine", append([]string{w.program}, args...)...)
+	cmd.Stdin = strings.NewReader(w.typed)
+	p := testuser.Background(w.t, cmd) // not Run, because the service would keep a pipe open
+	code = p.Wait()
+	return regexp.MustCompile(`wine: .*\n`).ReplaceAllString(p.Log(), ""), code
 }
 
 // explorer runs the program in testdata/explorer.
 func (w *onWindows) explorer(args ...string) string {
 	other := *w
-	other.program = filepath.Join(binDir, "explorer.exe")
+	other.program = windowsProgram(w.t, "explorer.exe")
 	return other.must(args...)
 }
 
 // shows waits until a command ends with a status, and its output contains want.
 func (w *onWindows) shows(status int, want string, args ...string) {
 	w.t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
-		out, code := w.run(args...)
-		if code == status && strings.Contains(out, want) {
-			return
+	testuser.Retry(w.t, "coffer.exe "+args[0], func() error {
+		if out, code := w.run(args...); code != status || !strings.Contains(out, want) {
+			time.Sleep(time.Second) // each start is expensive
+			return fmt.Errorf("it ends with %d and prints\n%s\nwant %d and %q", code, out, status, want)
 		}
-		if time.Now().After(end) {
-			w.t.Fatalf("coffer.exe %v ends with %d and prints\n%s\nwant %d and %q", args, code, out, status, want)
-		}
-	}
+		return nil
+	})
 }
 
 func (w *onWindows) must(args ...string) string {
@@ -170,11 +141,7 @@ func (w *onWindows) must(args ...string) string {
 // names Windows does not allow get another name there. Everything else is the same.
 func TestWindows(t *testing.T) {
 	t.Parallel()
-	big := make([]byte, 9<<20)
-	rng := rand.New(rand.NewPCG(1, 2))
-	for i := range big {
-		big[i] = byte(rng.Uint32())
-	}
+	big := []byte(random(9 << 20))
 	// Keys are names on Linux, values are names on Windows.
 	names := map[string]string{
 		"big.bin": "big.bin", "ümlaut.txt": "ümlaut.txt", "deep/er/still": "deep/er/still", "empty": "empty",
@@ -192,25 +159,19 @@ func TestWindows(t *testing.T) {
 	}
 	linux, windows, disk := newMachine(t), newWindows(t, false), t.TempDir()
 	for name := range names {
-		linux.write(filepath.Join("src", name), string(content(name)))
+		linux.Write(filepath.Join("src", name), string(content(name)))
 	}
-	linux.setUp(disk, "")
+	linux.SetUp(disk)
 	outside := t.TempDir() // Windows has no such path
-	if err := os.WriteFile(filepath.Join(outside, "aux"), []byte("outside"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	linux.must("coffer", "add", outside)
-	linux.must("coffer", "backup")
+	must(t, os.WriteFile(filepath.Join(outside, "aux"), []byte("outside"), 0o600))
+	linux.Must("coffer", "add", outside)
+	linux.Must("coffer", "backup")
 
 	// To restore with the program on the disk, a user needs only the paper key.
 	restore, to := *windows, t.TempDir()
 	restore.program = filepath.Join(disk, "restore.exe")
-	copyFile(t, filepath.Join(binDir, "coffer-restore.exe"), restore.program, 0o755)
-	paper, err := os.ReadFile(linux.path("key"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(paper)) {
+	linux.Must("cp", windowsProgram(t, "coffer-restore.exe"), restore.program)
+	for line := range strings.Lines(linux.Read("key")) {
 		if !strings.HasPrefix(line, "#") {
 			restore.typed += "a mistake\r\n" + line
 		}
@@ -219,13 +180,13 @@ func TestWindows(t *testing.T) {
 	if out := restore.must(); !strings.Contains(out, "✗ Line 4 needs 16 characters") || !strings.Contains(out, "✓ Your files are in "+windows.path(to)) {
 		t.Errorf("restore.exe says\n%s", out)
 	}
-	if found, err := filepath.Glob(to + "/*" + linux.path("src", "big.bin")); err != nil || len(found) != 1 {
+	if found, err := filepath.Glob(to + "/*" + linux.Path("src", "big.bin")); err != nil || len(found) != 1 {
 		t.Errorf("restore.exe restored %v, %v", found, err)
 	} else if got, err := os.ReadFile(found[0]); err != nil || !bytes.Equal(got, big) {
 		t.Errorf("restore.exe restored %d other bytes, %v", len(got), err)
 	}
 
-	out, code := windows.run("recover", "--yes", "--target", windows.path(disk), "--paper-key", windows.path(linux.path("key")))
+	out, code := windows.run("recover", "--yes", "--target", windows.path(disk), "--paper-key", windows.path(linux.Path("key")))
 	if code != 0 {
 		t.Fatalf("recover: exit status %d\n%s", code, out)
 	}
@@ -238,7 +199,7 @@ func TestWindows(t *testing.T) {
 	}
 	windows.must("remove", outside)
 	found := 0
-	err = filepath.WalkDir(windows.home("src"), func(path string, d os.DirEntry, err error) error {
+	err := filepath.WalkDir(windows.home("src"), func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			found++
 		}
@@ -257,20 +218,14 @@ func TestWindows(t *testing.T) {
 			t.Errorf("recover does not say that %q is now %s", top, renamed)
 		}
 	}
-	before, err := os.Stat(linux.path("src", "big.bin"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	before, err := os.Stat(linux.Path("src", "big.bin"))
+	must(t, err)
 	if after, err := os.Stat(windows.home("src", "big.bin")); err != nil || after.ModTime().Sub(before.ModTime()).Abs() > 100 {
 		t.Errorf("big.bin has another time: %v, %v", after, err)
 	}
 
-	if err := os.WriteFile(windows.home("src", "new.txt"), []byte("from Windows"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(windows.home("src", "README"), []byte("changed on Windows"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(windows.home("src", "new.txt"), []byte("from Windows"), 0o600))
+	must(t, os.WriteFile(windows.home("src", "README"), []byte("changed on Windows"), 0o600))
 	for _, step := range [][]string{{"restore", `~\src\README`, "The file that was here"}, {"restore", "--undo", "1 file is back"}} {
 		if out := windows.must(step[:2]...); !strings.Contains(out, step[2]) {
 			t.Errorf("%q prints\n%s", step[:2], out)
@@ -285,9 +240,9 @@ func TestWindows(t *testing.T) {
 
 	windows.powerOff()
 	next := newMachine(t)
-	next.must("coffer", "recover", "--yes", "--target", disk, "--paper-key", linux.path("key"))
+	next.Must("coffer", "recover", "--yes", "--target", disk, "--paper-key", linux.Path("key"))
 	for name, want := range map[string]string{"new.txt": "from Windows", "README": "changed on Windows", "%61ux": "this is aux", "big.bin": string(big)} {
-		if got, err := os.ReadFile(next.path("src", name)); err != nil || string(got) != want {
+		if got, err := os.ReadFile(next.Path("src", name)); err != nil || string(got) != want {
 			t.Errorf("%s of Windows is not the same on Linux: %d bytes, %v", name, len(got), err)
 		}
 	}

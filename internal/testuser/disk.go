@@ -16,7 +16,7 @@ import (
 type Disk struct {
 	Path string // where it is mounted while it is plugged in
 
-	t      testing.TB
+	m      *Machine
 	device string
 }
 
@@ -25,57 +25,40 @@ type Disk struct {
 func LockDisks(t testing.TB) {
 	t.Helper()
 	unlock, err := flock.Lock(filepath.Join(os.TempDir(), fmt.Sprintf("coffer-test-disks-%d.lock", os.Getuid())))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(unlock)
+}
+
+// Loop creates a loop device of a size such as "64M", and formats it with the command mkfs. It returns the device.
+func (m *Machine) Loop(size, mkfs string) string {
+	m.T.Helper()
+	image := filepath.Join(m.T.TempDir(), "disk.img")
+	device := strings.TrimSpace(m.Sh(fmt.Sprintf("truncate -s %s %s; %s %[2]s >&2; losetup --find --show %[2]s", size, image, mkfs)))
+	m.T.Cleanup(func() { m.Must("losetup", "--detach", device) })
+	return device
 }
 
 // PlugIn creates a disk of 64 MB, and mounts it below /media. It calls [LockDisks].
 func PlugIn(t testing.TB, label string) *Disk {
 	t.Helper()
 	LockDisks(t)
-	image := filepath.Join(t.TempDir(), "disk.img")
 	at, err := os.MkdirTemp("/media", "coffer-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	d := &Disk{Path: filepath.Join(at, label), t: t}
-	if err := os.Mkdir(d.Path, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	d.run("truncate", "-s", "64M", image)
-	d.run("mkfs.ext4", "-q", "-L", label, image)
-	d.device = d.run("losetup", "--find", "--show", image)
+	must(t, err)
+	d := &Disk{Path: filepath.Join(at, label), m: New(t)}
+	d.device = d.m.Loop("64M", "mkfs.ext4 -q -L '"+label+"'")
 	t.Cleanup(func() {
-		_ = exec.Command("umount", "--lazy", d.Path).Run() // it may be unplugged
-		d.run("losetup", "--detach", d.device)
+		d.m.Run("umount", "--lazy", d.Path) // it may be unplugged
 		os.RemoveAll(at)
 	})
 	d.PlugIn()
 	return d
 }
 
-func (d *Disk) run(name string, args ...string) string {
-	d.t.Helper()
-	out, err := exec.Command(name, args...).CombinedOutput()
-	if err != nil {
-		d.t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-	}
-	return strings.TrimSpace(string(out))
-}
-
 // PlugIn mounts the disk again.
-func (d *Disk) PlugIn() {
-	d.t.Helper()
-	d.run("mount", d.device, d.Path)
-}
+func (d *Disk) PlugIn() { d.m.Must("mount", "--mkdir", d.device, d.Path) }
 
 // Unplug unmounts the disk, even if a program uses it.
-func (d *Disk) Unplug() {
-	d.t.Helper()
-	d.run("umount", "--lazy", d.Path)
-}
+func (d *Disk) Unplug() { d.m.Must("umount", "--lazy", d.Path) }
 
 var artefacts = regexp.MustCompile(`(?m)^(  Changed ~/(\.config/coffer/)?coffer\.toml\.|(\n  )?! .* is on the same disk as .*\n.*)\n`)
 

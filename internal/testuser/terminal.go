@@ -1,15 +1,14 @@
-// Package testuser lets tests act like a user, with a terminal and a USB disk.
 package testuser
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/creack/pty"
 )
@@ -19,6 +18,9 @@ import (
 func Transcript(text string) *regexp.Regexp {
 	return regexp.MustCompile(`^\s*` + pattern(text) + `\s*$`)
 }
+
+// Contains reports whether a part of output matches text, which is written as for [Transcript].
+func Contains(output, text string) bool { return regexp.MustCompile(pattern(text)).MatchString(output) }
 
 func pattern(text string) string {
 	var lines []string
@@ -47,9 +49,8 @@ func Start(t testing.TB, cmd *exec.Cmd) *Terminal {
 	t.Helper()
 	s := &Terminal{t: t, cmd: cmd, done: make(chan struct{})}
 	var err error
-	if s.tty, err = pty.StartWithSize(cmd, &pty.Winsize{Rows: 50, Cols: 200}); err != nil {
-		t.Fatal(err)
-	}
+	s.tty, err = pty.StartWithSize(cmd, &pty.Winsize{Rows: 50, Cols: 200})
+	must(t, err)
 	t.Cleanup(func() { s.tty.Close() })
 	go func() {
 		defer close(s.done)
@@ -75,23 +76,40 @@ func (s *Terminal) Sees(text string) {
 }
 
 // Reads is like Sees for a regular expression. It returns the groups.
-func (s *Terminal) Reads(pattern string) []string {
+func (s *Terminal) Reads(pattern string) (groups []string) {
 	s.t.Helper()
 	re := regexp.MustCompile(pattern)
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	Retry(s.t, pattern, func() error {
+		s.t.Helper()
 		s.mu.Lock()
+		defer s.mu.Unlock()
 		rest := s.out.String()[s.seen:]
-		at := re.FindStringIndex(rest)
-		if at != nil {
-			s.seen += at[1]
+		if groups = re.FindStringSubmatch(rest); groups != nil {
+			s.seen += re.FindStringIndex(rest)[1]
+			return nil
 		}
-		s.mu.Unlock()
-		if at != nil {
-			return re.FindStringSubmatch(rest)
+		select {
+		case <-s.done:
+			s.t.Fatalf("the program has ended without %q:\n%s", pattern, &s.out)
+		default:
+		}
+		return errors.New(s.out.String())
+	})
+	return groups
+}
+
+// Answers answers questions. The dialogue consists of a text as for Sees, the line to type, the next text, and so on.
+// The last text needs no answer.
+func (s *Terminal) Answers(dialogue ...string) *Terminal {
+	s.t.Helper()
+	for i, text := range dialogue {
+		if i%2 == 0 {
+			s.Sees(text)
+		} else {
+			s.Types(text)
 		}
 	}
-	s.t.Fatalf("no %q in:\n%s", pattern, s.out.String())
-	return nil
+	return s
 }
 
 // erased matches a line of a progress bar that the program erased.
@@ -102,6 +120,7 @@ func (s *Terminal) Text() string {
 	return erased.ReplaceAllString(strings.ReplaceAll(s.out.String(), "\r\n", "\n"), "")
 }
 
+// Types types a line, and presses Enter.
 func (s *Terminal) Types(line string) {
 	s.t.Helper()
 	s.press(line + "\r")
@@ -115,9 +134,8 @@ func (s *Terminal) Interrupts() {
 
 func (s *Terminal) press(keys string) {
 	s.t.Helper()
-	if _, err := s.tty.WriteString(keys); err != nil {
-		s.t.Fatal(err)
-	}
+	_, err := s.tty.WriteString(keys)
+	must(s.t, err)
 }
 
 // Ends waits for the end of the program. The test fails if the exit status is not status.

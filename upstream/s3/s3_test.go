@@ -2,7 +2,6 @@ package s3_test
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,8 +11,6 @@ import (
 	"coffer/upstream/buckettest"
 	"coffer/upstream/s3"
 )
-
-func TestMain(m *testing.M) { os.Exit(testminio.Main(m)) }
 
 var buckets atomic.Int32
 

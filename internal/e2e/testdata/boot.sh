@@ -3,20 +3,23 @@
 # namespaces, on an overlay of this machine's root whose upper layer is a tmpfs:
 # nothing is written to the machine. It ends with its systemd.
 #
-#	boot.sh NAME DIR COPY
-#
-# NAME names the cgroup, DIR is an empty folder to mount in, and what is in COPY
-# is copied over the root before systemd starts. Needs root, overlayfs and a
-# writable cgroup2.
+# Needs root, overlayfs and a writable cgroup2. The PID of this script becomes
+# the parent of systemd.
 set -euo pipefail
-name=$1 dir=$2 copy=$3
-mkdir -p "$dir"/{up,root}
+dir=$(mktemp -d /var/tmp/coffer-boot-XXXXXX) # overlayfs does not work on top of another overlay
+mkdir "$dir"/{up,root}
 cg=/sys/fs/cgroup/unified
 [[ $(stat -fc %T /sys/fs/cgroup) = cgroup2fs ]] && cg=/sys/fs/cgroup
-mkdir -p "$cg/$name"
+cg=$cg/${dir##*/}
+mkdir "$cg"
+# This cleans up after the machine has ended, also if it was killed.
+(
+	setsid bash -c 'tail --pid "$0" -s 0.2 -f /dev/null; for _ in {1..100}; do find "$1" -depth -type d -delete && break; sleep 0.2; done; rm -r "$2"' \
+		$$ "$cg" "$dir" </dev/null &>/dev/null &
+)
 cat > "$dir/inner.sh" <<'INNER'
 set -euo pipefail
-dir=$1 copy=$2 r=$1/root
+dir=$1 r=$1/root
 mount -t tmpfs -o mode=755,size=1g tmpfs "$dir/up"
 mkdir "$dir/up/u" "$dir/up/w"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$dir/up/u,workdir=$dir/up/w" "$r"
@@ -48,7 +51,6 @@ for u in systemd-udevd.service systemd-sysctl.service systemd-modules-load.servi
 	docker.socket docker.service containerd.service podman.socket mariadb.service postgresql.service; do
 	ln -sf /dev/null "$r/run/systemd/system/$u"
 done
-cp -a --no-preserve=ownership "$copy/." "$r/"
 hostname coffer-test
 ip link set lo up
 cd "$r"
@@ -60,6 +62,6 @@ mount --make-rshared / # systemd skips this in a container, and without it crede
 exec env -i container=coffer-test PATH=/usr/sbin:/usr/bin:/sbin:/bin SYSTEMD_LOG_TARGET=journal \
 	/lib/systemd/systemd --system --unit=basic.target --log-level=info --show-status=0 </dev/null >/run/systemd-console.log 2>&1
 INNER
-echo $BASHPID > "$cg/$name/cgroup.procs"
+echo $BASHPID > "$cg/cgroup.procs"
 exec unshare --mount --propagation private --pid --fork --kill-child --uts --ipc --net --cgroup \
-	bash "$dir/inner.sh" "$dir" "$copy"
+	bash "$dir/inner.sh" "$dir"
