@@ -12,13 +12,14 @@ import (
 
 // LeftOut says what a scan would save and what it would leave out.
 type LeftOut struct {
-	Files   int64   `json:"files"`   // number of files left out
-	Bytes   int64   `json:"bytes"`   // size of the files left out
-	Places  int64   `json:"places"`  // number of files and folders left out; a folder counts once, without its content
-	Biggest []Place `json:"biggest"` // the largest files and folders left out
-	Saved   int64   `json:"saved"`   // number of files that would be saved
-	Size    int64   `json:"size"`    // size of the files that would be saved
-	Partial bool    `json:"partial"` // the time was too short to see everything
+	Files     int64    `json:"files"`     // number of files left out
+	Bytes     int64    `json:"bytes"`     // size of the files left out
+	Places    int64    `json:"places"`    // number of files and folders left out; a folder counts once, without its content
+	Biggest   []Place  `json:"biggest"`   // the largest files and folders left out
+	Snapshots []string `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
+	Saved     int64    `json:"saved"`     // number of files that would be saved
+	Size      int64    `json:"size"`      // size of the files that would be saved
+	Partial   bool     `json:"partial"`   // the time was too short to see everything
 }
 
 // Place is a file or folder that is left out.
@@ -98,7 +99,8 @@ func (l *looker) look(n *dirNode) {
 		case n.only != nil && !isKept: // not in Options.Paths
 		case !isKept || l.excluded(n, &e):
 			l.leave(n, child, &e)
-		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device): // copies of other files
+		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device):
+			l.all.Snapshots = append(l.all.Snapshots, child.path)
 		case e.Type == tree.Dir && l.o.OneFileSystem && e.Device != l.rootFS:
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir:

@@ -3,14 +3,11 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -126,18 +123,17 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 // noteOverlap warns if a new folder contains another one, or is inside another one. Both are backed up, because their
 // settings may exclude different files.
 func (a *app) noteOverlap(u *config.User, folder config.Folder) {
-	for _, f := range u.Folders {
-		if len(folder.Command)+len(f.Command) > 0 || f.Bucket != "" {
-			continue
-		}
-		inner, outer := folder.Path, f.Path
-		_, in := config.Within(outer, inner)
-		if !in {
-			inner, outer = outer, inner
-			_, in = config.Within(outer, inner)
-		}
+	warn := func(inner, outer config.Folder) bool {
+		_, in := config.Within(outer.Path, inner.Path)
 		if in {
-			a.note("! %s is in %s, which is backed up, too. If one backup is enough: coffer remove %s", config.FolderName(inner), config.FolderName(outer), shellPath(inner))
+			a.note("! %s is in %s, which is backed up, too. If one backup is enough: coffer remove %s",
+				inner.Name, outer.Name, shellPath(inner.Path))
+		}
+		return in
+	}
+	for _, f := range u.Folders {
+		if f.OnDisk() && folder.OnDisk() && !warn(folder, f) {
+			warn(f, folder)
 		}
 	}
 }
@@ -162,141 +158,4 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, path string) error
 	}
 	a.printText("✓ %s is no longer backed up. Its backups stay.", f.Name)
 	return errors.Join(a.applied(ctx, m.Settings), a.answer(added{Folder: f.Name}))
-}
-
-func (a *app) skipCommand() *cobra.Command {
-	var folder string
-	var again bool
-	cmd := &cobra.Command{
-		Use:   "skip [PATTERN]...",
-		Short: "Leave files out, or show which files are left out and which are largest",
-		Long: `Skip leaves out files that match a PATTERN, as in .gitignore: "*.iso" anywhere, "/scratch"
-at the top of a folder, "node_modules/" for folders. Existing backups keep these files.
-Snapper's .snapshots and read-only btrfs snapshots are always left out.
-
-Without a PATTERN, it shows what is left out.`,
-		Example: "  coffer skip\n  coffer skip '*.iso' node_modules/\n  coffer skip --undo '*.iso'",
-		Args:    cobra.ArbitraryArgs,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.skip(ctx, m, args, folder, again)
-		}),
-	}
-	cmd.Flags().StringVar(&folder, "folder", "", "only in the folder at this `PATH`")
-	cmd.Flags().BoolVar(&again, "undo", false, "back up files that match these patterns again")
-	return cmd
-}
-
-// skipped is the output of "skip" with --json for one folder.
-type skipped struct {
-	Folder   string   `json:"folder"`
-	Patterns []string `json:"patterns"`
-	Files    int64    `json:"files"` // left out
-	Bytes    int64    `json:"bytes"`
-	Largest  []string `json:"largest"`
-}
-
-func (a *app) skip(ctx context.Context, m *machine.Machine, patterns []string, path string, again bool) error {
-	folders, err := chosenFolders(m.Settings, nil)
-	if err != nil {
-		return err
-	}
-	folders = slices.DeleteFunc(slices.Clone(folders), func(f config.Folder) bool { return len(f.Command) > 0 || f.Bucket != "" })
-	if path != "" {
-		f, err := folderAt(m.Settings, path)
-		if err != nil {
-			return err
-		}
-		folders = []config.Folder{f}
-	}
-	if len(patterns) > 0 {
-		if err := a.changeSkipped(folders, patterns, again); err != nil {
-			return err
-		}
-		if err := a.applied(ctx, m.Settings); err != nil {
-			return err
-		}
-		if m, err = a.open(); err != nil {
-			return err
-		}
-		for i := range folders {
-			if folders[i], err = folderAt(m.Settings, folders[i].Path); err != nil {
-				return err
-			}
-		}
-	}
-	return a.showSkipped(ctx, m, folders)
-}
-
-// changeSkipped adds each pattern to the folders where it has an effect. With again, it removes the patterns from all
-// folders.
-func (a *app) changeSkipped(folders []config.Folder, patterns []string, again bool) error {
-	add := make([][]string, len(folders))
-	for _, p := range patterns {
-		if strings.HasPrefix(p, "#") && !again {
-			return hint(usagef(`"%s" would have no effect: # begins a comment`, p), "coffer skip "+human.ShellWord(`\`+p))
-		}
-		var useless error
-		used := again
-		for i, f := range folders {
-			if err := checkPattern(f, p); err != nil {
-				useless = err
-			} else if !again {
-				add[i], used = append(add[i], p), true
-			}
-		}
-		if !used {
-			return useless
-		}
-	}
-	return config.Edit(a.configFile, func(u *config.User) {
-		for i, f := range u.Folders {
-			if n := slices.IndexFunc(folders, func(o config.Folder) bool { return o.Name == f.Name }); n >= 0 {
-				kept := slices.DeleteFunc(f.Exclude, func(p string) bool { return slices.Contains(patterns, p) })
-				u.Folders[i].Exclude = append(kept, add[n]...)
-			}
-		}
-	})
-}
-
-// checkPattern returns an error if a new pattern would have no effect in a folder.
-func checkPattern(f config.Folder, pattern string) error {
-	for _, p := range ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern)) {
-		if p.Pattern != pattern {
-			continue
-		}
-		err := usagef(`"%s" would have no effect: %s`, p.Pattern, p.Why)
-		if p.Instead != "" {
-			return hint(err, "use "+p.Instead)
-		}
-		return err
-	}
-	return nil
-}
-
-func (a *app) showSkipped(ctx context.Context, m *machine.Machine, folders []config.Folder) error {
-	all := []skipped{}
-	for _, f := range folders {
-		left, err := m.LeftOut(ctx, f)
-		if err != nil {
-			return err
-		}
-		s := skipped{Folder: f.Name, Patterns: f.Exclude, Files: left.Files, Bytes: left.Bytes}
-		if !a.json {
-			fmt.Fprintf(a.out, "%s: %s, %s are left out.\n", human.Printable(f.Name), human.Count(left.Files, "file"), human.Size(left.Bytes))
-			for _, p := range f.Exclude {
-				fmt.Fprintf(a.out, "  %s\n", human.Printable(p))
-			}
-		}
-		for i, p := range left.Biggest {
-			s.Largest = append(s.Largest, p.Path)
-			if i == 0 && !a.json {
-				fmt.Fprintln(a.out, "  Largest:")
-			}
-			if !a.json {
-				fmt.Fprintf(a.out, "%10s  %s\n", human.Size(p.Bytes), shellPath(p.Path))
-			}
-		}
-		all = append(all, s)
-	}
-	return a.answer(all)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,7 +103,7 @@ func folderAround(u *config.User, path string) (around config.Folder, ok bool) {
 		return around, false
 	}
 	for _, f := range u.Folders {
-		if _, in := config.Within(f.Path, path); in && len(f.Command) == 0 && f.Bucket == "" && len(f.Path) > len(around.Path) {
+		if _, in := config.Within(f.Path, path); in && f.OnDisk() && len(f.Path) > len(around.Path) {
 			around, ok = f, true
 		}
 	}
@@ -125,33 +124,21 @@ func (a *app) backupByService(ctx context.Context, u *config.User, folders []con
 	for _, f := range folders {
 		q.Folders = append(q.Folders, f.Name)
 	}
-	var shown *meter
-	current := ""
-	stop := func() {
-		if shown != nil {
-			shown.stop()
-			shown = nil
-		}
-	}
-	defer stop()
+	meter, current := a.meter(""), "" // one bar at a time
 	waiting := time.AfterFunc(time.Second, func() { a.note("Another backup is running. This one follows.") })
 	defer waiting.Stop()
 	events, err := daemon.NewClient(u.Control).Backup(ctx, q, func(e daemon.Event) {
 		waiting.Stop()
 		switch {
-		case e.Kind == daemon.Progress && shown == nil: // one bar at a time
-			current, shown = e.Folder, a.meter(e.Folder)
-		case e.Kind == daemon.Progress && e.Folder == current && e.Progress != nil:
-			shown.update(*e.Progress)
+		case e.Kind == daemon.Progress && e.Progress != nil && (current == "" || current == e.Folder):
+			current, meter.name = e.Folder, e.Folder
+			meter.update(*e.Progress)
 		case e.Folder == current && (e.Kind == daemon.Saved || e.Kind == daemon.Failed || e.Kind == daemon.Stopped):
-			stop()
+			current = ""
 		}
 	})
-	if err != nil {
-		if ctx.Err() != nil {
-			a.note("The service continues this backup. To stop it: coffer pause")
-		}
-		return nil, err
+	if meter.stop(); err != nil && ctx.Err() != nil {
+		a.note("The service continues this backup. To stop it: coffer pause")
 	}
 	var all []saved
 	for _, e := range events {
@@ -164,7 +151,7 @@ func (a *app) backupByService(ctx context.Context, u *config.User, folders []con
 		}
 		all = append(all, s)
 	}
-	return all, nil
+	return all, err
 }
 
 // backupHere backs up to each target, without the service.
@@ -214,6 +201,7 @@ func (a *app) backupHere(ctx context.Context, m *machine.Machine, folders []conf
 
 // reportBackups prints the results. It returns the first error.
 func (a *app) reportBackups(results []saved) (failed error) {
+	var notes []string
 	for _, r := range results {
 		switch {
 		case r.err != nil && failed == nil:
@@ -221,6 +209,7 @@ func (a *app) reportBackups(results []saved) (failed error) {
 		case r.err != nil:
 			a.printError(r.err)
 		case r.Report != nil:
+			notes = append(notes, notesOf(r.Report)...)
 			to := ""
 			if r.Target != "" {
 				to = fmt.Sprintf(" to %q", r.Target)
@@ -229,8 +218,8 @@ func (a *app) reportBackups(results []saved) (failed error) {
 				human.Count(r.Report.Files, "file"), human.Size(r.Report.Bytes), human.Count(r.Report.New+r.Report.Changed, "file"))
 		}
 	}
-	a.reportLeftOut(results)
-	a.reportBusy(results)
+	slices.Sort(notes) // each target reports the same paths
+	list(a, slices.Compact(notes), func(line string) { a.note("%s", line) })
 	for _, r := range results {
 		if r.Report != nil && failed == nil {
 			failed = a.reportFailed(r.Report.Failed)
@@ -239,30 +228,17 @@ func (a *app) reportBackups(results []saved) (failed error) {
 	return failed
 }
 
-// reportLeftOut names the paths that were in the previous backup, and that a pattern excludes now.
-func (a *app) reportLeftOut(results []saved) {
-	var paths []string
-	for _, r := range results {
-		if r.Report != nil {
-			paths = append(paths, r.Report.LeftOut...)
-		}
+// notesOf names the paths that a pattern has begun to exclude, and the databases of which a backup has no new version.
+func notesOf(r *backup.Report) (lines []string) {
+	for _, path := range r.LeftOut {
+		lines = append(lines, "Newly left out: "+config.FolderName(path))
 	}
-	slices.Sort(paths) // each target reports the same paths
-	list(a, slices.Compact(paths), func(p string) { a.note("Newly left out: %s", config.FolderName(p)) })
-}
-
-// reportBusy names the databases of which the backups have no new version.
-func (a *app) reportBusy(results []saved) {
-	var lines []string
-	for _, r := range results {
-		for _, b := range cmp.Or(r.Report, new(backup.Report)).Busy {
-			has := "Its copy in the backup may be damaged."
-			if !b.Version.IsZero() {
-				has = "The backup has its version of " + shownTime(b.Version) + "."
-			}
-			lines = append(lines, config.FolderName(b.Path)+" is written to all the time. "+has)
+	for _, b := range r.Busy {
+		has := "Its copy in the backup may be damaged."
+		if !b.Version.IsZero() {
+			has = "The backup has its version of " + shownTime(b.Version) + "."
 		}
+		lines = append(lines, "! "+config.FolderName(b.Path)+" is written to all the time. "+has)
 	}
-	slices.Sort(lines)
-	list(a, slices.Compact(lines), func(line string) { a.note("! %s", line) })
+	return lines
 }

@@ -138,28 +138,20 @@ var statuses = []struct {
 
 // explain returns the exit status of err and its remedy.
 func explain(err error) (code int, do string) {
-	var (
-		usage usageError
-		wrong *client.WrongPassword
-		away  *client.Unreachable
-		line  *keyring.LineError
-		conf  *config.Error
-	)
+	wrong, wrongPassword := errors.AsType[*client.WrongPassword](err)
 	code = exitFailed
 	switch {
-	case err == nil:
-		return exitOK, ""
-	case errors.As(err, &usage):
+	case is[usageError](err):
 		code = exitUsage
-	case errors.As(err, &wrong) && wrong.Left <= 0:
+	case wrongPassword && wrong.Left <= 0:
 		code, do = exitDestroyed, "That was the last try, so the vault destroys its key. The paper key still opens the backups."
-	case errors.As(err, &wrong):
+	case wrongPassword:
 		code = exitWrongKey
-	case errors.As(err, &away):
+	case is[*client.Unreachable](err):
 		code, do = exitNoVault, "Try later, or use the paper key."
-	case errors.As(err, &line):
+	case is[*keyring.LineError](err):
 		code, do = exitWrongKey, "Type it again."
-	case errors.As(err, &conf):
+	case is[*config.Error](err):
 		code, do = exitConfig, "man coffer.toml"
 	default:
 		for _, s := range statuses {
@@ -172,6 +164,9 @@ func explain(err error) (code int, do string) {
 	return code, cmp.Or(upstream.Hint(err), do)
 }
 
+// is reports whether err contains an error of the type E.
+func is[E error](err error) bool { return errors.As(err, new(E)) }
+
 // failure is an error in JSON.
 type failure struct {
 	Error     string `json:"error"`
@@ -182,38 +177,33 @@ type failure struct {
 
 // finish reports err and returns the exit status.
 func (a *app) finish(err error) int {
-	code, do := explain(err)
 	if err == nil {
-		return code
+		return exitOK
 	}
-	if errors.Is(err, errAttention) {
-		return exitFailed
-	}
-	if errors.Is(err, context.Canceled) {
+	code, do := explain(err)
+	if code == exitInterrupted {
 		err = errors.New("interrupted")
 	}
-	if !a.json {
+	switch {
+	case errors.Is(err, errAttention):
+	case a.json:
+		f := failure{Error: err.Error(), Hint: do, Code: code}
+		if wrong, ok := errors.AsType[*client.WrongPassword](err); ok {
+			f.TriesLeft = &wrong.Left
+		}
+		_ = json.NewEncoder(a.err).Encode(f) // there is no other place for an error
+	default:
 		a.printError(err)
-		return code
-	}
-	f := failure{Error: err.Error(), Hint: do, Code: code}
-	var wrong *client.WrongPassword
-	if errors.As(err, &wrong) {
-		f.TriesLeft = &wrong.Left
-	}
-	if err := json.NewEncoder(a.err).Encode(f); err != nil {
-		return exitFailed
 	}
 	return code
 }
 
 // explainSettings returns a clearer error than err if the settings file does not exist or has a mistake.
 func (a *app) explainSettings(err error) error {
-	var mistake *config.Error
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return upstream.Reword(keyring.ErrNoStore, "this machine is not set up: there is no "+config.FolderName(a.configFile))
-	case errors.As(err, &mistake):
+	case is[*config.Error](err):
 		return hint(err, "Correct it: coffer config edit\nIf the service runs, it uses the earlier settings until then.")
 	}
 	return err
@@ -221,8 +211,7 @@ func (a *app) explainSettings(err error) error {
 
 // wrongArgument converts a mistake in new settings to a mistake in the command line, because no file contains it.
 func wrongArgument(err error) error {
-	var mistake *config.Error
-	if errors.As(err, &mistake) {
+	if mistake, ok := errors.AsType[*config.Error](err); ok {
 		return usageError{mistake.Err}
 	}
 	return err

@@ -678,6 +678,18 @@ func TestFolders(t *testing.T) {
 	}
 }
 
+// "coffer skip" lists the btrfs snapshots that backups leave out.
+func TestSkipListsSnapshots(t *testing.T) {
+	testuser.LockDisks(t)
+	p := ready(t)
+	testuser.Shell(t, p.home, "mkdir disk; truncate -s 128M image; mkfs.btrfs -q image; mount -o loop image disk")
+	defer testuser.Shell(t, p.home, "umount --lazy disk")
+	testuser.Shell(t, p.path("disk"), "btrfs subvolume create home; btrfs subvolume snapshot -r home frozen")
+	if got := p.run(exitOK, "skip"); !strings.HasSuffix(got, "  snapshot  ~/disk/frozen\n") {
+		t.Error(got)
+	}
+}
+
 // A target is recognised even if it has another path on the new machine.
 func TestRecoverMovedTarget(t *testing.T) {
 	p := ready(t)
@@ -931,12 +943,6 @@ func TestStatusWithoutService(t *testing.T) {
 	if got := p.run(exitFailed, "status"); !strings.HasPrefix(got, "! The service does not run, so new changes are not backed up. Earlier backups are safe.\n") {
 		t.Errorf("got %s", got)
 	}
-	report := p.run(exitOK, "status", "--report")
-	for _, name := range []string{p.home, "target", filepath.Base(p.path("target"))} {
-		if strings.Contains(strings.ReplaceAll(report, "\ntarget: ", ""), name) {
-			t.Errorf("the report contains %q:\n%s", name, report)
-		}
-	}
 	began := time.Now()
 	p.run(exitFailed, "status", "--json")
 	if took := time.Since(began); took > 10*time.Second {
@@ -1090,13 +1096,20 @@ func TestForgetNamesOtherTargets(t *testing.T) {
 	}
 }
 
-// Mount creates its folder.
-func TestMountCreatesFolder(t *testing.T) {
-	p := ready(t)
-	out, _ := p.command("mount", p.path("new")).CombinedOutput() // ends, because there are no backups
-	if _, err := os.Stat(p.path("new")); err != nil {
-		t.Errorf("%v: %s", err, out)
+// Mount creates its folder, and shows each backup there.
+func TestMount(t *testing.T) {
+	p, dir := ready(t), filepath.Join(t.TempDir(), "new")
+	for _, script := range []string{"echo one >a; ln a hard; ln -s a soft; truncate -s 9M sparse", "echo two >a"} {
+		testuser.Shell(t, p.home, "mkdir -p files; cd files; "+script)
+		p.run(exitOK, "backup")
 	}
+	s := p.types("mount", dir)
+	s.Reads("Ctrl-C unmounts them")
+	defer s.Ends(exitOK)
+	defer s.Interrupts()
+	testuser.Shell(t, dir, `diff -r --no-dereference latest/files `+p.path("files")+`
+		test latest/files/a -ef latest/files/hard
+		test "$(cat ./~/*/files/soft | xargs)" = "one two two"`)
 }
 
 // If an import could not read a file, the next import says so again, and how to repeat it.

@@ -13,8 +13,8 @@ func (a *app) mountCommand() *cobra.Command {
 		Use:   "mount DIR",
 		Short: "Show all backups as folders",
 		Long: `Mount shows every backup below DIR as FOLDER/TIME, and the newest one as FOLDER/latest. It
-creates DIR, or uses an empty folder. The files are read-only. Ctrl-C unmounts them. Mount
-needs /dev/fuse and, unless you are root, fusermount3 from the package fuse3.`,
+creates DIR, or uses an empty folder. The files are read-only. Ctrl-C unmounts them. To see
+newer backups, mount again. Mount needs /dev/fuse and, unless you are root, the package fuse3.`,
 		Example:           "  coffer mount ~/backups",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
@@ -22,9 +22,4 @@ needs /dev/fuse and, unless you are root, fusermount3 from the package fuse3.`,
 			return a.mount(ctx, m, absolute(args[0]))
 		}),
 	}
-}
-
-// mounted is the output of "mount" with --json. It is printed as soon as DIR can be used.
-type mounted struct {
-	Dir string `json:"dir"`
 }

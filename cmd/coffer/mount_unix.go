@@ -13,8 +13,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/history"
 )
 
 func (a *app) mount(ctx context.Context, m *machine.Machine, dir string) error {
@@ -29,25 +29,20 @@ func (a *app) mount(ctx context.Context, m *machine.Machine, dir string) error {
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
-	if a.json {
-		err = a.printJSON(mounted{dir})
-	} else {
-		a.note("Your backups are in %s. Ctrl-C unmounts them.", human.Printable(dir))
-	}
+	a.note("Your backups are in %s. Ctrl-C unmounts them.", dir)
 	ended := make(chan struct{})
 	go func() { server.Wait(); close(ended) }()
 	select {
 	case <-ended: // another program has unmounted dir
-		return err
+		return nil
 	case <-ctx.Done():
 	}
-	if uerr := server.Unmount(); uerr != nil {
-		a.note("A program still uses %s. The folder disappears when the program closes it.", human.Printable(dir))
-		uerr = detach(context.WithoutCancel(ctx), dir)
-		return errors.Join(err, uerr)
+	if server.Unmount() != nil {
+		a.note("A program still uses %s. The folder disappears when the program closes it.", dir)
+		return detach(context.WithoutCancel(ctx), dir)
 	}
 	<-ended
-	return err
+	return nil
 }
 
 // prepareMount creates dir if necessary, and returns an error if this system cannot mount backups there.
@@ -75,30 +70,31 @@ func prepareMount(dir string) error {
 	return nil
 }
 
-const (
-	// foreverTime is how long the kernel may cache files of a snapshot, which never change.
-	foreverTime = 24 * time.Hour
-	// catalogTime is how old the list of snapshots may be.
-	catalogTime = 5 * time.Second
-)
-
 // serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
 func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fuse.Server, error) {
-	c := &catalog{target: t, failed: func(err error) { a.note("coffer: error: %s", human.Printable(err.Error())) }}
-	if _, err := c.list(ctx); err != nil {
+	h, err := history.All(ctx, t, time.Time{})
+	if err != nil {
 		return nil, err
 	}
-	forever, none := foreverTime, time.Duration(0)
+	if h.Problem != nil {
+		a.printError(h.Problem) // show the backups that can be read
+	}
+	root, forever := new(folderNode), 24*time.Hour // backups never change
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
 			FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,
 			DirectMountFlags: mountFlags, MaxReadAhead: 1 << 20, MaxWrite: 1 << 20, EnableSymlinkCaching: true,
 		},
-		EntryTimeout: &forever, AttrTimeout: &forever, NegativeTimeout: &none, NullPermissions: true,
+		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
+		OnAdd: func(ctx context.Context) {
+			for _, s := range h.Backups {
+				root.addBackup(ctx, s, &entryNode{report: a.printError, e: h.Repo(s).Top(s), snapshot: s.ID})
+			}
+		},
 	}
 	// Do not use fs.Mount, because it opens a file in the mount. If this process were killed, the kernel would
 	// close that file, and wait forever for an answer of the process.
-	server, err := fuse.NewServer(fs.NewNodeFS(&folderNode{c: c}, o), dir, &o.MountOptions)
+	server, err := fuse.NewServer(fs.NewNodeFS(root, o), dir, &o.MountOptions)
 	if err != nil {
 		return nil, err
 	}

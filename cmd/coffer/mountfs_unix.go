@@ -11,159 +11,65 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
-	"coffer/machine"
-	"coffer/machine/history"
 )
 
-type mountedBackup struct {
-	*backup.Snapshot
-	repo *backup.Repo
-}
-
-// catalog is the list of snapshots in a mount, by source and time.
-type catalog struct {
-	target *machine.Target
-	failed func(error) // reports errors, because programs only see "input/output error"
-
-	mu     sync.Mutex
-	read   time.Time
-	tree   map[string]map[string]mountedBackup
-	newest map[string]string // where the links "latest" point, by source; "" is the top folder
-}
-
-// list returns the snapshots of each source, at most catalogTime old.
-func (c *catalog) list(ctx context.Context) (map[string]map[string]mountedBackup, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.tree != nil && time.Since(c.read) < catalogTime {
-		return c.tree, nil
-	}
-	h, err := history.All(ctx, c.target, time.Time{})
-	if err != nil {
-		return nil, err
-	}
-	if h.Problem != nil {
-		c.failed(h.Problem) // show the snapshots that can be read
-	}
-	c.tree, c.newest, c.read = make(map[string]map[string]mountedBackup), make(map[string]string), time.Now()
-	for _, s := range h.Backups {
-		source, at := folderName(s.Source), s.Time.Local().Format("2006-01-02T15.04.05")
-		if c.tree[source] == nil {
-			c.tree[source] = make(map[string]mountedBackup)
-		}
-		if _, taken := c.tree[source][at]; taken {
-			at += "-" + s.ID[:8]
-		}
-		c.tree[source][at] = mountedBackup{s, h.Repo(s).Repo}
-		c.newest[source], c.newest[""] = at, source+"/"+at
-	}
-	return c.tree, nil
-}
-
-// latest returns where the link "latest" in the folder of a source points. "" is the top folder.
-func (c *catalog) latest(source string) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.newest[source]
-}
+// reporter reports errors, because programs only see "input/output error".
+type reporter func(error)
 
 // errno reports err and returns a similar error for the kernel.
-func (c *catalog) errno(err error) syscall.Errno {
-	switch {
-	case err == nil:
-		return 0
-	case errors.Is(err, context.Canceled):
+func (report reporter) errno(err error) syscall.Errno {
+	if errors.Is(err, context.Canceled) {
 		return syscall.EINTR
 	}
-	c.failed(err)
+	report(err)
 	return syscall.EIO
 }
 
-// folderName converts the name of a source to the name of a folder. It avoids the name "latest".
-func folderName(source string) string {
-	name := strings.NewReplacer("/", "_", "\x00", "_").Replace(source)
-	if name == "" || name == "." || name == ".." || name == latestName {
-		return name + "_"
-	}
-	return name
-}
-
+// latestName is a link to the newest backup in a folder.
 const latestName = "latest"
 
-// folderNode is a folder above the snapshots: the mounted folder, or a folder in it with the snapshots of one source.
-type folderNode struct {
-	fs.Inode
-	c      *catalog
-	source string // "" for the mounted folder
-}
-
-func folderAttr(out *fuse.Attr) { out.Mode, out.Nlink = syscall.S_IFDIR|0o755, 2 }
+// folderNode is a folder above the backups: the mounted folder, or a folder in it with the backups of one source.
+type folderNode struct{ fs.Inode }
 
 func (n *folderNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
-	folderAttr(&out.Attr)
+	out.Mode, out.Nlink = syscall.S_IFDIR|0o755, 2
 	return 0
 }
 
-func (n *folderNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	all, err := n.c.list(ctx)
-	if err != nil {
-		return nil, n.c.errno(err)
+// addBackup adds the top folder of s as SOURCE/TIME to the mounted folder, and makes it the latest backup.
+func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *entryNode) {
+	put := func(in *fs.Inode, name string, node fs.InodeEmbedder, mode uint32) {
+		in.AddChild(name, in.NewPersistentInode(ctx, node, fs.StableAttr{Mode: mode}), true)
 	}
-	out.SetEntryTimeout(time.Second) // the kernel must ask again soon, because there may be new snapshots
-	out.SetAttrTimeout(time.Second)
-	if to := n.c.latest(n.source); name == latestName && to != "" {
-		return newLink(ctx, &n.Inode, to, out), 0
+	source, at := strings.NewReplacer("/", "_", "\x00", "_").Replace(s.Source), s.Time.Local().Format("2006-01-02T15.04.05")
+	if source == "" || source == "." || source == ".." || source == latestName {
+		source += "_"
 	}
-	if s := all[n.source][name]; s.repo != nil {
-		child := &entryNode{c: n.c, e: s.repo.Top(s.Snapshot), snapshot: s.ID}
-		return child.add(ctx, &n.Inode, out), 0
+	if n.GetChild(source) == nil {
+		put(&n.Inode, source, new(folderNode), syscall.S_IFDIR)
 	}
-	if n.source != "" || all[name] == nil {
-		return nil, syscall.ENOENT
+	folder := n.GetChild(source)
+	if folder.GetChild(at) != nil {
+		at += "-" + s.ID[:8]
 	}
-	folderAttr(&out.Attr)
-	return n.NewInode(ctx, &folderNode{c: n.c, source: name}, fs.StableAttr{Mode: syscall.S_IFDIR, Ino: number("", 1, name)}), 0
-}
-
-// Readdir lists the folders, and the link to the latest one.
-func (n *folderNode) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
-	all, err := n.c.list(ctx)
-	if err != nil {
-		return nil, n.c.errno(err)
+	put(folder, at, top, syscall.S_IFDIR)
+	for in, to := range map[*fs.Inode]string{folder: at, &n.Inode: source + "/" + at} {
+		link := &fs.MemSymlink{Attr: fuse.Attr{Mode: 0o777, Nlink: 1, Size: uint64(len(to))}, Data: []byte(to)}
+		put(in, latestName, link, syscall.S_IFLNK)
 	}
-	names := slices.Sorted(maps.Keys(all))
-	if n.source != "" {
-		names = slices.Sorted(maps.Keys(all[n.source]))
-	}
-	var list []fuse.DirEntry
-	for _, name := range names {
-		list = append(list, fuse.DirEntry{Name: name, Mode: syscall.S_IFDIR})
-	}
-	if len(list) > 0 {
-		list = append(list, fuse.DirEntry{Name: latestName, Mode: syscall.S_IFLNK})
-	}
-	return fs.NewListDirStream(list), 0
-}
-
-func newLink(ctx context.Context, in *fs.Inode, to string, out *fuse.EntryOut) *fs.Inode {
-	l := &fs.MemSymlink{Attr: fuse.Attr{Mode: 0o777, Nlink: 1}, Data: []byte(to)}
-	out.Attr.Mode, out.Attr.Nlink, out.Attr.Size = syscall.S_IFLNK|0o777, 1, uint64(len(to))
-	return in.NewInode(ctx, l, fs.StableAttr{Mode: syscall.S_IFLNK, Ino: number("latest", in.StableAttr().Ino, to)})
 }
 
 // entryNode is an entry of a snapshot, or its top directory.
 type entryNode struct {
 	fs.Inode
-	c        *catalog
+	report   reporter
 	e        *backup.Child
 	snapshot string
 }
@@ -232,16 +138,16 @@ func (n *entryNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut)
 		return nil, syscall.ENOENT
 	}
 	if err != nil {
-		return nil, n.c.errno(err)
+		return nil, n.report.errno(err)
 	}
-	child := &entryNode{c: n.c, e: e, snapshot: n.snapshot}
+	child := &entryNode{report: n.report, e: e, snapshot: n.snapshot}
 	return child.add(ctx, &n.Inode, out), 0
 }
 
 func (n *entryNode) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 	all, err := n.e.Children(ctx)
 	if err != nil {
-		return nil, n.c.errno(err)
+		return nil, n.report.errno(err)
 	}
 	list := make([]fuse.DirEntry, len(all))
 	for i, e := range all {
@@ -280,21 +186,21 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 	}
 	f, err := n.e.Open(ctx)
 	if err != nil {
-		return nil, 0, n.c.errno(err)
+		return nil, 0, n.report.errno(err)
 	}
-	return &fileHandle{n.c, f}, fuse.FOPEN_KEEP_CACHE, 0 // a snapshot never changes
+	return &fileHandle{n.report, f}, fuse.FOPEN_KEEP_CACHE, 0 // a snapshot never changes
 }
 
 // fileHandle is an open file.
 type fileHandle struct {
-	c *catalog
-	f *backup.File
+	report reporter
+	f      *backup.File
 }
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	n, err := h.f.ReadAt(ctx, dest, off)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, h.c.errno(err)
+		return nil, h.report.errno(err)
 	}
 	return fuse.ReadResultData(dest[:n]), 0
 }

@@ -28,7 +28,7 @@ type progressLine struct {
 }
 
 func (a *app) meter(name string) *meter {
-	m := &meter{name: human.Printable(name), out: a.err, json: a.json, every: time.Minute, last: time.Now()}
+	m := &meter{name: name, out: a.err, json: a.json, every: time.Minute, last: time.Now()}
 	if !a.json && a.terminal() {
 		m.bar, m.every = true, 200*time.Millisecond
 	}
@@ -45,9 +45,9 @@ func (m *meter) update(p backup.Progress) {
 	case m.json:
 		_ = json.NewEncoder(m.out).Encode(progressLine{m.name, p})
 	case m.bar: // the terminal cuts a long line, because these codes turn wrapping off and on
-		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", m.name, bar(p), progressText(p))
+		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Printable(m.name), bar(p), progressText(p))
 	default:
-		fmt.Fprintf(m.out, "coffer: %s: %s\n", m.name, progressText(p))
+		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Printable(m.name), progressText(p))
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,24 +116,12 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 			a.note("! It is not backed up on this machine. To change this: coffer add %s", shellPath(o.Path))
 		}
 	}
-	if a.json {
-		if err := a.printJSON(all); err != nil {
-			return err
-		}
-	}
 	var failed []backup.FileError
+	var problem error
 	for _, r := range all {
-		failed = append(failed, r.Failed...)
+		failed, problem = append(failed, r.Failed...), cmp.Or(problem, r.Problem)
 	}
-	if err := a.reportFailed(failed); err != nil {
-		return err
-	}
-	for _, r := range all {
-		if err := f.notNewest(r.Problem); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(a.answer(all), a.reportFailed(failed), f.notNewest(problem))
 }
 
 // noteSilent names the targets that did not answer.

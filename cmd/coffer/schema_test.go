@@ -27,7 +27,7 @@ var answers = map[string]any{
 	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": map[string]any{}, "config test": configTested{}, "find": []history.Found{},
 	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []history.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends invite": invited{},
-	"mount": mounted{}, "off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []history.Restored{},
+	"off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []history.Restored{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setUp{}, "skip": []skipped{}, "status": status{},
 	"target": []target{}, "target add": target{}, "web": pageLink{}, "error": failure{},
 }
@@ -40,7 +40,7 @@ var like = map[string]string{
 }
 
 // silent are the commands that print no JSON.
-var silent = map[string]bool{"man": true, "config edit": true, "s3 off": true, "s3 key remove": true, "service start": true}
+var silent = map[string]bool{"man": true, "mount": true, "config edit": true, "s3 off": true, "s3 key remove": true, "service start": true}
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {

@@ -20,15 +20,14 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	var full, report bool
+	var full bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether everything is backed up, and what needs attention",
 		Long:  "Exit status 1 means that something needs attention. An unplugged disk does not count.",
-		RunE:  a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.status(ctx, m, full, report) }),
+		RunE:  a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.status(ctx, m, full) }),
 	}
 	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this machine")
-	cmd.Flags().BoolVar(&report, "report", false, "print a text for a bug report, without names, paths and secrets")
 	return cmd
 }
 
@@ -41,7 +40,7 @@ type status struct {
 	Findings []machine.Finding `json:"findings,omitempty"` // without --full, only those that need no request
 }
 
-func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool) error {
+func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	s := status{OK: true}
 	for _, t := range m.Targets() {
 		s.Targets = append(s.Targets, targetOf(t))
@@ -55,16 +54,12 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, forBug bool)
 	case !errors.Is(err, daemon.ErrNotRunning):
 		return err
 	}
-	if full || forBug {
+	if full {
 		s.Findings = checkup.All(ctx, m)
 	} else {
 		s.Findings = append(checkup.Keys(m), checkup.SameDisks(m)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
-	if forBug {
-		_, err := fmt.Fprint(a.out, report(m, &s, time.Now()))
-		return err
-	}
 	s.headline()
 	for _, t := range m.Targets() {
 		if deleted := checkup.Deleted(t); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems

@@ -32,6 +32,9 @@ type Folder struct {
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"` // also back up if the folder is suddenly empty or not a mount point any more
 }
 
+// OnDisk reports whether Path exists on this machine, and not only in the backups.
+func (f *Folder) OnDisk() bool { return len(f.Command) == 0 && f.Bucket == "" }
+
 // FolderName shortens an absolute path in the home folder, for example to "~/Documents". The short form stays the same
 // if the home folder moves.
 func FolderName(path string) string {
