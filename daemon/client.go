@@ -18,9 +18,8 @@ import (
 var ErrNotRunning = errors.New("the service is not running")
 
 const (
-	answerTimeout  = 30 * time.Second   // for requests that the service answers at once
-	restoreTimeout = 7 * 24 * time.Hour // for a bucket with many objects
-	maxAnswer      = 16 << 20           // bytes
+	answerTimeout = 30 * time.Second // for requests that the service answers at once
+	maxAnswer     = 16 << 20         // bytes
 )
 
 // Client talks to a service over its control socket.
@@ -59,12 +58,6 @@ func (c *Client) ReloadSettings(ctx context.Context) (Configured, error) {
 // TestNotify calls [Daemon.TestNotify] in the service.
 func (c *Client) TestNotify(ctx context.Context) ([]Delivery, error) {
 	return ask[[]Delivery](ctx, c.http, 2*answerTimeout, "POST notify", nil)
-}
-
-// RestoreBucket asks the service to restore the objects that are missing in an S3 bucket, from the backup with this ID
-// at a target. It returns their number.
-func (c *Client) RestoreBucket(ctx context.Context, bucket, target, backup string) (int64, error) {
-	return ask[int64](ctx, c.http, restoreTimeout, "POST bucket", bucketRequest{bucket, target, backup})
 }
 
 // CheckObjects calls [Config.CheckObjects] in the service.

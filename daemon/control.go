@@ -28,7 +28,6 @@ import (
 //	POST /v1/resume                 Status
 //	POST /v1/reload                 Configured: the settings were read again
 //	POST /v1/notify                 list of Delivery: a test was sent
-//	POST /v1/bucket  bucketRequest  number of restored objects
 //	POST /v1/objects ObjectCheck    names of lost objects of the S3 endpoint
 //	POST /v1/login                  URL that opens the local page, once
 //	POST /v1/stop                   an empty body that ends when the process ends
@@ -56,13 +55,6 @@ func (q BackupRequest) Apply(f config.Folder, o *backup.BackupOptions) {
 
 type pauseRequest struct {
 	For time.Duration `json:"for"` // ns; 0: until resumed
-}
-
-// bucketRequest asks for the objects that are missing in an S3 bucket.
-type bucketRequest struct {
-	Bucket string `json:"bucket"`
-	Target string `json:"target"` // the target of the backup
-	Backup string `json:"backup"` // ID of the backup
 }
 
 // ObjectCheck asks for a check of the objects of the S3 endpoint.
@@ -145,13 +137,6 @@ func (d *Daemon) handler(stop <-chan struct{}) http.Handler {
 	handle("POST /v1/reload", func(*http.Request) (any, error) { return d.ReloadSettings(), nil })
 	handle("POST /v1/notify", func(r *http.Request) (any, error) { return d.TestNotify(r.Context()), nil })
 	handle("POST /v1/login", func(r *http.Request) (any, error) { return d.c.Login(r.Context()) })
-	handle("POST /v1/bucket", func(r *http.Request) (any, error) {
-		var q bucketRequest
-		if err := readBody(r, &q); err != nil {
-			return nil, err
-		}
-		return d.c.RestoreBucket(retry.Long(r.Context()), q.Bucket, q.Target, q.Backup)
-	})
 	handle("POST /v1/objects", func(r *http.Request) (any, error) {
 		var q ObjectCheck
 		if err := readBody(r, &q); err != nil {

@@ -305,12 +305,12 @@ func TestMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := gathered(t, reg)
-	if got["backup_runs_total,docs,ok,home"] < 1 || got["backup_last_success_timestamp_seconds,docs,home"] < 1.7e9 || got["target_present,home"] != 1 {
+	if got["backup_runs_total,ok,home"] < 1 || got["backup_last_success_timestamp_seconds,home"] < 1.7e9 || got["target_present,home"] != 1 {
 		t.Errorf("got %v", got)
 	}
 }
 
-// gathered are the gauges and counters by name and labels, as "backup_failures,docs".
+// gathered are the gauges and counters by name and labels, as "backup_failures,home".
 func gathered(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()

@@ -93,9 +93,6 @@ type Config struct {
 	Login    func(context.Context) (url string, err error) // makes a link that opens the page once
 	Reload   func() Configured                             // reads the settings again, for ReloadSettings
 
-	// RestoreBucket restores the objects that are missing in an S3 bucket, from the backup with this ID at a target. It
-	// returns their number.
-	RestoreBucket func(ctx context.Context, bucket, target, backup string) (int64, error)
 	// CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
 	CheckObjects func(context.Context, ObjectCheck) ([]string, error)
 

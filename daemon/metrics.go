@@ -7,7 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics contains the counters. The type collector provides the gauges.
+// metrics contains the counters. The type collector provides the gauges. No label names a folder, because every user
+// of this machine can read the metrics.
 type metrics struct {
 	runs      *prometheus.CounterVec
 	duration  prometheus.Histogram
@@ -21,7 +22,7 @@ func newMetrics(d *Daemon, r prometheus.Registerer) *metrics {
 	m := &metrics{
 		runs: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "backup_runs_total", Help: "Backups that ended, by result: ok, partial (files were unreadable), error, stopped.",
-		}, []string{"folder", "target", "result"}),
+		}, []string{"target", "result"}),
 		duration: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "backup_duration_seconds", Help: "How long backups that saved something took.",
 			Buckets: []float64{0.1, 0.5, 1, 5, 15, 60, 300, 1800, 7200, 28800},
@@ -52,7 +53,7 @@ func (m *metrics) ended(e Event) {
 			result = "partial"
 		}
 	}
-	m.runs.WithLabelValues(e.Folder, e.Target, result).Inc()
+	m.runs.WithLabelValues(e.Target, result).Inc()
 }
 
 // collector computes the gauges from the status when Prometheus asks for them.
@@ -76,27 +77,32 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for kind, n := range problems {
 		gauge("problems", "Problems that need attention.", prometheus.Labels{"kind": kind}, float64(n))
 	}
+	directories, limited := 0, false
 	for _, f := range st.Folders {
-		folder := prometheus.Labels{"folder": f.Name}
-		gauge("watch_directories", "Directories that are watched.", folder, float64(f.Watch.Directories))
-		gauge("watch_limit_reached", "1 if not all directories can be watched.", folder, flag(f.Watch.Mode == "limited"))
+		directories, limited = directories+f.Watch.Directories, limited || f.Watch.Mode == "limited"
 	}
+	gauge("watch_directories", "Directories that are watched.", nil, float64(directories))
+	gauge("watch_limit_reached", "1 if not all directories can be watched.", nil, flag(limited))
 	for _, t := range st.Targets {
-		gauge("target_present", "0 while the disk of the target is not plugged in.", prometheus.Labels{"target": t.Name}, flag(t.Here))
+		target := prometheus.Labels{"target": t.Name}
+		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Here))
 		for _, x := range t.Tasks {
 			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.", prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))
 		}
+		saved, failures, running, lag := time.Now(), 0, false, 0.0 // of the worst folder
 		for _, b := range t.Backups {
-			backup := prometheus.Labels{"folder": b.Folder, "target": t.Name}
-			gauge("backup_last_success_timestamp_seconds", "When the last backup of the folder to the target began.", backup, seconds(b.Saved))
-			gauge("backup_failures", "Failures since the last success.", backup, float64(b.Failures))
-			gauge("backup_in_progress", "1 while a backup runs.", backup, flag(b.State == "running"))
-			lag := 0.0
-			if !b.Changed.IsZero() {
-				lag = time.Since(b.Changed).Seconds()
+			if b.Saved.Before(saved) {
+				saved = b.Saved
 			}
-			gauge("backup_lag_seconds", "Age of the oldest change that is not saved.", backup, lag)
+			if !b.Changed.IsZero() {
+				lag = max(lag, time.Since(b.Changed).Seconds())
+			}
+			failures, running = max(failures, b.Failures), running || b.State == "running"
 		}
+		gauge("backup_last_success_timestamp_seconds", "When the oldest of the last backups of all folders began.", target, seconds(saved))
+		gauge("backup_failures", "Most failures of one folder since its last success.", target, float64(failures))
+		gauge("backup_in_progress", "1 while a backup runs.", target, flag(running))
+		gauge("backup_lag_seconds", "Age of the oldest change that is not saved.", target, lag)
 	}
 }
 

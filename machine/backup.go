@@ -16,6 +16,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/apps"
+	"coffer/machine/bucket"
 	"coffer/upstream"
 )
 
@@ -143,36 +144,16 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 		}
 		return s, r, err
 	}
-	if bucket := t.Machine.bucketOf(f.Name); bucket != "" {
-		return t.Machine.backupBucket(ctx, repo, bucket, o)
+	if f.Bucket != "" {
+		if o.Files, err = bucket.Open(ctx, t.Machine.Settings.Gateway, f.Bucket); err != nil {
+			return nil, r, err
+		}
+		return repo.Backup(ctx, o)
 	}
 	if err := t.Machine.Settings.Apart(f.Path); err != nil {
 		return nil, r, err
 	}
 	apps.CopyUndumped(ctx, t.Machine.Settings, repo, f.Path, &o)
-	return repo.Backup(ctx, o)
-}
-
-// bucketOf returns the S3 bucket that a folder of the settings stands for. It is "" for a real folder.
-func (m *Machine) bucketOf(folder string) string {
-	for _, f := range m.Settings.Folders {
-		if f.Name == folder {
-			return f.Bucket
-		}
-	}
-	return ""
-}
-
-func (m *Machine) backupBucket(ctx context.Context, repo *backup.Repo, bucket string, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
-	if m.OpenBucket == nil {
-		return nil, backup.Report{}, fmt.Errorf("bucket %q: only the service can back it up, because it runs the S3 gateway", bucket)
-	}
-	files, err := m.OpenBucket(ctx, bucket)
-	if err != nil {
-		return nil, backup.Report{}, err
-	}
-	defer files.Close()
-	o.Files = files
 	return repo.Backup(ctx, o)
 }
 

@@ -19,7 +19,6 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
-	"coffer/backup/scan"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/keyring"
@@ -43,13 +42,6 @@ type Machine struct {
 	Settings *config.User
 	Ring     *keyring.Ring // one key opens all targets
 	Log      *zap.Logger
-
-	// OpenBucket opens a bucket of the S3 gateway for a backup. Only the service sets it, because it runs
-	// the gateway.
-	OpenBucket func(ctx context.Context, bucket string) (scan.Dir, error)
-	// RestoreBucket restores objects that are missing in a bucket, and returns their number. backup is the ID of the
-	// backup at target. Only the service can do this, so other programs send it a request.
-	RestoreBucket func(ctx context.Context, bucket, target, backup string) (int64, error)
 
 	targets []*Target
 	limits  *limit.Limits

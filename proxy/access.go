@@ -17,15 +17,12 @@ type AccessKey struct {
 
 // SetAccess replaces the access keys. Without any, nobody has access.
 func (p *Proxy) SetAccess(keys []AccessKey) {
-	access := make(map[string]*AccessKey, len(keys))
+	access := make(map[string]AccessKey, len(keys))
 	for _, k := range keys {
-		access[k.ID] = &k
+		access[k.ID] = k
 	}
 	p.access.Store(&access)
 }
-
-// accessKey returns the access key with this id, or nil.
-func (p *Proxy) accessKey(id string) *AccessKey { return (*p.access.Load())[id] }
 
 // mayUse reports whether the key is valid for a bucket.
 func (k *AccessKey) mayUse(bucket string) bool {
@@ -40,31 +37,31 @@ func (k *AccessKey) mayUse(bucket string) bool {
 	})
 }
 
-func (k *AccessKey) mayWrite() bool { return k.Rights != "read" }
-
 // owner returns the owner for S3 responses. For each client, this is the access key that it uses.
 func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: k.ID} }
 
-// verifier verifies signatures with the current access keys.
-func (p *Proxy) verifier() *sign.Verifier {
-	return &sign.Verifier{
-		Region: p.config.Region, Path: p.pathStyle, Selects: selectsOperation, Now: p.now,
-		Key: func(id string) *sign.Key {
-			if k := p.accessKey(id); k != nil {
-				return k.Key
-			}
-			return nil
-		},
+// authenticate verifies the signature of a request, and the rights of its access key. It does not read the body.
+func (p *Proxy) authenticate(rq *request) error {
+	access := *p.access.Load()
+	verifier := sign.Verifier{Region: p.config.Region, Key: func(id string) *sign.Key { return access[id].Key }}
+	signed, err := verifier.Verify(rq.Request)
+	if err != nil {
+		return err
 	}
-}
-
-// authorize checks the rights of the request's access key.
-func (p *Proxy) authorize(rq *request) error {
-	if rq.bucket != "" && !rq.who.mayUse(rq.bucket) || rq.op.write && !rq.who.mayWrite() {
+	who := access[signed.Key.ID]
+	rq.who, rq.payload = &who, signed.Payload
+	if rq.bucket != "" && !who.mayUse(rq.bucket) || rq.op.write && who.Rights == "read" {
 		return s3.ErrAccessDenied
 	}
-	if expected := rq.Header.Get("X-Amz-Expected-Bucket-Owner"); expected != "" && p.accessKey(expected) == nil {
-		return s3.ErrAccessDenied
+	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"
+		if len(values) > 1 {
+			rq.Header.Set(name, strings.Join(values, ","))
+		}
+	}
+	for name, values := range signed.Headers {
+		if len(rq.Header.Values(name)) == 0 {
+			rq.Header[name] = values
+		}
 	}
 	return nil
 }

@@ -5,16 +5,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/hmac"
 	"crypto/md5"
-	"crypto/sha1"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
-	"mime/multipart"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -212,7 +209,7 @@ func TestMultipart(t *testing.T) {
 	}
 }
 
-// TestPresigned: presigned URLs of both signature versions work, as boto3 creates them.
+// TestPresigned: a presigned URL works, and only as it was signed.
 func TestPresigned(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/dir/a%20key", body: []byte("found")}, 200)
@@ -233,26 +230,6 @@ func TestPresigned(t *testing.T) {
 	if a := fetch(u.String() + "&versionId=null"); a.code() != "SignatureDoesNotMatch" {
 		t.Errorf("V4 with another parameter: %d %s", a.status, a.code())
 	}
-	v2 := func(expires time.Time, resource string) string {
-		stamp := fmt.Sprint(expires.Unix())
-		m := hmac.New(sha1.New, []byte(testSecret))
-		io.WriteString(m, "GET\n\n\n"+stamp+"\n"+resource)
-		return w.g.url + resource + "?AWSAccessKeyId=" + testAccess + "&Expires=" + stamp + "&Signature=" + url.QueryEscape(base64.StdEncoding.EncodeToString(m.Sum(nil)))
-	}
-	if a := fetch(v2(time.Now().Add(time.Hour), "/bucket/dir/a%20key")); string(a.body) != "found" {
-		t.Errorf("V2: %d %s", a.status, a.body)
-	}
-	if a := fetch(v2(time.Now().Add(-time.Hour), "/bucket/dir/a%20key")); a.status != 403 {
-		t.Errorf("V2, expired: %d", a.status)
-	}
-	if a := fetch(strings.Replace(v2(time.Now().Add(time.Hour), "/bucket/dir/a%20key"), "dir", "div", 1)); a.code() != "SignatureDoesNotMatch" {
-		t.Errorf("V2 for another key: %d %s", a.status, a.code())
-	}
-	for _, unsigned := range []string{"retention", "legal-hold", "attributes", "encryption"} { // SigV2 does not sign these parameters, so they must not select another operation
-		if a := fetch(v2(time.Now().Add(time.Hour), "/bucket/dir/a%20key") + "&" + unsigned); a.code() != "SignatureDoesNotMatch" {
-			t.Errorf("V2 with ?%s: %d %s", unsigned, a.status, a.code())
-		}
-	}
 }
 
 // uploadsEnded is an upstream that knows no upload any more.
@@ -260,15 +237,6 @@ type uploadsEnded struct{ upstream.ObjectStore }
 
 func (uploadsEnded) PutPart(context.Context, string, string, int, io.Reader, int64) (string, error) {
 	return "", fmt.Errorf("no such upload: %w", upstream.ErrNotExist)
-}
-
-// TestLargeObjectFromBackup: an object that was uploaded in parts may be larger than a PUT. Its backup can be restored.
-func TestLargeObjectFromBackup(t *testing.T) {
-	b := new(Proxy).NewBody(strings.NewReader("the last bytes"), maxObjectPut+4).(*body)
-	b.src.read = maxObjectPut - 10 // as if the other bytes had been read
-	if err := b.CopyTo(io.Discard); err != nil {
-		t.Error(err)
-	}
 }
 
 // TestUploadEnded: a part for an upload that has ended is not reported as a corrupt object.
@@ -333,7 +301,6 @@ func TestVersions(t *testing.T) {
 	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
 	one := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("one")}, 200).header.Get("X-Amz-Version-Id")
 	two := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("two")}, 200).header.Get("X-Amz-Version-Id")
-	w.must(call{method: "PUT", path: "/bucket/key", query: "tagging=&versionId=" + one, body: []byte("<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>")}, 200)
 	marker := w.must(call{method: "DELETE", path: "/bucket/key"}, 204)
 	if marker.header.Get("X-Amz-Delete-Marker") != "true" {
 		t.Errorf("no delete marker: %v", marker.header)
@@ -361,9 +328,6 @@ func TestVersions(t *testing.T) {
 		if list := w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200); bytes.Contains(list.body, []byte("<Contents>")) {
 			t.Errorf("%s: a deleted key is listed", when)
 		}
-		if a := w.must(call{method: "GET", path: "/bucket/key", query: "tagging=&versionId=" + one}, 200); !bytes.Contains(a.body, []byte("<Value>v</Value>")) {
-			t.Errorf("%s: tags: %s", when, a.body)
-		}
 	}
 	check("at first")
 	w.g.stop()
@@ -376,25 +340,6 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestObjectLock: a protected version cannot be deleted.
-func TestObjectLock(t *testing.T) {
-	w := newWire(t, startGateway(t, withLock))
-	w.must(call{method: "PUT", path: "/bucket", header: header("X-Amz-Bucket-Object-Lock-Enabled", "true")}, 200)
-	until := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	id := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x"), header: header("X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", until)}, 200).header.Get("X-Amz-Version-Id")
-	version := call{method: "DELETE", path: "/bucket/key", query: "versionId=" + id}
-	if a := w.do(version); a.code() != "AccessDenied" {
-		t.Errorf("a retained version: %d %s", a.status, a.code())
-	}
-	w.must(call{method: "PUT", path: "/bucket/key", query: "legal-hold=", body: []byte("<LegalHold><Status>ON</Status></LegalHold>")}, 200)
-	version.header = header("X-Amz-Bypass-Governance-Retention", "true")
-	if a := w.do(version); a.code() != "AccessDenied" {
-		t.Errorf("a version on hold: %d %s", a.status, a.code())
-	}
-	w.must(call{method: "PUT", path: "/bucket/key", query: "legal-hold=", body: []byte("<LegalHold><Status>OFF</Status></LegalHold>")}, 200)
-	w.must(version, 204)
-}
-
 // TestCopy: a copy transfers no content. It keeps or replaces the metadata, also when an object is
 // copied onto itself.
 func TestCopy(t *testing.T) {
@@ -402,7 +347,7 @@ func TestCopy(t *testing.T) {
 	w := newWire(t, g)
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 	data := randomBytes(1, 300000)
-	w.must(call{method: "PUT", path: "/bucket/from", body: data, header: header("X-Amz-Meta-A", "1", "Content-Type", "text/x", "X-Amz-Tagging", "k=v")}, 200)
+	w.must(call{method: "PUT", path: "/bucket/from", body: data, header: header("X-Amz-Meta-A", "1", "Content-Type", "text/x")}, 200)
 	bytesPut := 0
 	l.after = func(op, _ string) error {
 		if op == "put" || op == "get" {
@@ -431,7 +376,7 @@ func TestCopy(t *testing.T) {
 				t.Errorf("%s: %s: %d bytes, %v", when, path, len(a.body), a.header)
 			}
 		}
-		if a := w.get("/bucket/kept"); a.header.Get("Content-Type") != "text/x" || a.header.Get("X-Amz-Tagging-Count") != "1" {
+		if a := w.get("/bucket/kept"); a.header.Get("Content-Type") != "text/x" {
 			t.Errorf("%s: %v", when, a.header)
 		}
 	}
@@ -560,26 +505,6 @@ func TestLocked(t *testing.T) {
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 }
 
-// After the key of its target was replaced, the gateway uses the new key, also after a restart.
-func TestReplacedKey(t *testing.T) {
-	keys := &lockedKeys{}
-	keys.keys.Store(seal.NewKey().Keys(seal.NewStoreID()))
-	g := startGateway(t, func(c *Config) { c.Keys = keys })
-	w := newWire(t, g)
-	w.must(call{method: "GET", path: "/"}, 200)
-	keys.keys.Store(seal.NewKey().Keys(seal.NewStoreID()))
-	if a := w.do(call{method: "PUT", path: "/bucket"}); a.status != 503 {
-		t.Errorf("the old key is still in use: %d", a.status)
-	}
-	g.follow(t.Context())
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("new")}, 200)
-	g.restart()
-	if a := newWire(t, g).get("/bucket/key"); string(a.body) != "new" {
-		t.Errorf("after a restart: %d %q", a.status, a.body)
-	}
-}
-
 // TestUpstreamDown: clients get 503 while the storage is offline. Afterwards, the gateway finds out
 // whether an interrupted write succeeded.
 func TestUpstreamDown(t *testing.T) {
@@ -641,7 +566,7 @@ func TestNothingUpstream(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)
 	w.must(call{method: "PUT", path: "/canary-bucket"}, 200)
-	w.must(call{method: "PUT", path: "/canary-bucket/canary/key", body: bytes.Repeat([]byte("canary"), 300000), header: header("X-Amz-Meta-Canary", "canary", "X-Amz-Tagging", "canary=canary")}, 200)
+	w.must(call{method: "PUT", path: "/canary-bucket/canary/key", body: bytes.Repeat([]byte("canary"), 300000), header: header("X-Amz-Meta-Canary", "canary")}, 200)
 	sum := md5.Sum(bytes.Repeat([]byte("canary"), 300000))
 	for name, o := range l.objects {
 		text := name + string(o.data) + fmt.Sprint(o.meta)
@@ -653,163 +578,36 @@ func TestNothingUpstream(t *testing.T) {
 	}
 }
 
-// post sends an upload form of a browser. Its policy allows uploads below up/.
-func (w *wire) post(bucket string, change map[string]string, file string) answered {
-	date := time.Now().UTC().Format("20060102T150405Z")
-	credential := testAccess + "/" + date[:8] + "/us-east-1/s3/aws4_request"
-	policy := fmt.Sprintf(`{"expiration":%q,"conditions":[{"bucket":%q},["starts-with","$key","up/"],["content-length-range",1,100],["starts-with","$Content-Type","image/"],
-		{"x-amz-algorithm":"AWS4-HMAC-SHA256"},{"x-amz-credential":%q},{"x-amz-date":%q},["starts-with","$success_action_status",""]]}`,
-		time.Now().Add(time.Hour).UTC().Format(time.RFC3339), bucket, credential, date)
-	encoded := base64.StdEncoding.EncodeToString([]byte(policy))
-	fields := map[string]string{
-		"key": "up/${filename}", "Content-Type": "image/png, image/gif", "policy": encoded, "x-amz-algorithm": "AWS4-HMAC-SHA256", "x-amz-credential": credential, "x-amz-date": date,
-		"x-amz-signature": hex.EncodeToString(mac(w.key(date), encoded)), "success_action_status": "201",
-	}
-	for k, v := range change {
-		fields[k] = v
-	}
-	var b bytes.Buffer
-	form := multipart.NewWriter(&b)
-	for k, v := range fields {
-		_ = form.WriteField(k, v)
-	}
-	part, _ := form.CreateFormFile("file", "name.txt")
-	_, _ = io.WriteString(part, file)
-	_ = form.Close()
-	r, err := http.NewRequest("POST", w.g.url+"/"+bucket, &b)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	r.Header.Set("Content-Type", form.FormDataContentType())
-	return w.send(r)
-}
-
-// TestPostForm: an upload succeeds only if its policy allows it.
-func TestPostForm(t *testing.T) {
+// TestNotImplemented: a request for a missing feature gets an error that names it, and stores nothing.
+func TestNotImplemented(t *testing.T) {
 	w := newBucket(t)
-	if a := w.post("bucket", nil, "content"); a.status != 201 || !bytes.Contains(a.body, []byte("<Key>up/name.txt</Key>")) {
-		t.Errorf("%d %s", a.status, a.body)
+	check := func(a answered, says string) {
+		t.Helper()
+		if a.status != 501 || a.code() != "NotImplemented" || !strings.Contains(string(a.body), says) {
+			t.Errorf("%s: %d %s", says, a.status, a.body)
+		}
 	}
-	if a := w.get("/bucket/up/name.txt"); string(a.body) != "content" {
-		t.Errorf("got %q", a.body)
+	for level, path := range map[string]string{onBucket: "/bucket", onObject: "/bucket/key"} {
+		for _, q := range subresource[level] {
+			for _, method := range []string{"GET", "PUT", "DELETE"} {
+				if routes[method+" "+level+"?"+q] == nil {
+					check(w.do(call{method: method, path: path, query: q + "="}), method+" "+level+"?"+q)
+				}
+			}
+		}
 	}
-	for name, tt := range map[string]struct {
-		change map[string]string
-		file   string
-		code   string
-	}{
-		"key":       {map[string]string{"key": "down/x"}, "x", "AccessDenied"},
-		"extra":     {map[string]string{"x-amz-meta-a": "1"}, "x", "AccessDenied"},
-		"type":      {map[string]string{"Content-Type": "image/png, text/html"}, "x", "AccessDenied"},
-		"no type":   {map[string]string{"Content-Type": ","}, "x", "AccessDenied"},
-		"signature": {map[string]string{"x-amz-signature": strings.Repeat("0", 64)}, "x", "SignatureDoesNotMatch"},
-		"too large": {nil, strings.Repeat("x", 101), "EntityTooLarge"},
-		"too small": {nil, "", "EntityTooSmall"},
-		"policy":    {map[string]string{"policy": "e30="}, "x", "SignatureDoesNotMatch"},
-		"fields":    {map[string]string{"x-ignore-a": strings.Repeat("x", maxFormHead)}, "x", "MaxPostPreDataLengthExceeded"},
+	for name, value := range map[string]string{
+		"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Customer-Algorithm": "AES256",
+		"X-Amz-Acl": "public-read", "X-Amz-Grant-Read": "id=a", "X-Amz-Tagging": "a=b",
+		"X-Amz-Object-Lock-Mode": "COMPLIANCE", "X-Amz-Object-Lock-Legal-Hold": "ON", "X-Amz-Bucket-Object-Lock-Enabled": "true",
 	} {
-		if a := w.post("bucket", tt.change, tt.file); a.code() != tt.code {
-			t.Errorf("%s: %d %s, want %s", name, a.status, a.code(), tt.code)
-		}
+		check(w.do(call{method: "PUT", path: "/bucket/key", header: header(name, value)}), name)
 	}
-}
-
-// TestCORS: browsers get the headers that the rules of the bucket define.
-func TestCORS(t *testing.T) {
-	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
-	w.must(call{method: "PUT", path: "/bucket", query: "cors=", body: []byte(`<CORSConfiguration><CORSRule><AllowedOrigin>https://*.example</AllowedOrigin>
-		<AllowedMethod>GET</AllowedMethod><AllowedHeader>x-amz-*</AllowedHeader><MaxAgeSeconds>60</MaxAgeSeconds></CORSRule></CORSConfiguration>`)}, 200)
-	ask := func(origin, method string) answered {
-		r, err := http.NewRequest("OPTIONS", w.g.url+"/bucket/key", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header = header("Origin", origin, "Access-Control-Request-Method", method, "Access-Control-Request-Headers", "x-amz-date")
-		return w.send(r)
-	}
-	if a := ask("https://a.example", "GET"); a.status != 200 || a.header.Get("Access-Control-Allow-Origin") != "https://a.example" {
-		t.Errorf("%d %v", a.status, a.header)
-	}
-	if a := ask("https://evil.test", "GET"); a.status != 403 {
-		t.Errorf("another origin: %d", a.status)
-	}
-	if a := ask("https://a.example", "PUT"); a.status != 403 {
-		t.Errorf("another method: %d", a.status)
-	}
-	r := w.request(call{method: "GET", path: "/bucket/key", header: header("Origin", "https://a.example")})
-	w.sign(r)
-	if a := w.send(r); a.header.Get("Access-Control-Allow-Origin") != "https://a.example" {
-		t.Errorf("a GET: %v", a.header)
-	}
-}
-
-// TestNotSupported: an unsupported operation returns 501 and an S3 error body.
-func TestNotSupported(t *testing.T) {
-	w := newBucket(t)
-	for _, c := range []call{
-		{method: "PUT", path: "/bucket", query: "lifecycle="}, {method: "PUT", path: "/bucket", query: "website="},
-		{method: "PUT", path: "/bucket", query: "replication="}, {method: "POST", path: "/bucket/key", query: "select="},
-		{method: "GET", path: "/bucket", query: "inventory="}, {method: "GET", path: "/bucket/key", query: "torrent="},
-		{method: "PUT", path: "/bucket/key", header: header("X-Amz-Server-Side-Encryption", "aws:kms")},
-		{method: "PUT", path: "/bucket/key", header: header("X-Amz-Server-Side-Encryption-Customer-Algorithm", "AES256")},
-	} {
-		if a := w.do(c); a.status != 501 || a.code() != "NotImplemented" {
-			t.Errorf("%s %s?%s: %d %s", c.method, c.path, c.query, a.status, a.code())
-		}
-	}
-	for _, q := range []string{"acl", "encryption", "publicAccessBlock", "requestPayment", "logging", "accelerate", "notification", "versioning", "ownershipControls", "location"} {
-		w.must(call{method: "GET", path: "/bucket", query: q + "="}, 200)
-	}
-	for _, q := range []string{"policy", "cors", "tagging", "lifecycle", "website", "replication", "object-lock"} {
-		w.must(call{method: "GET", path: "/bucket", query: q + "="}, 404)
-	}
-}
-
-// TestDelimiters: a listing groups names by any delimiter. A marker may be inside a common prefix or between two.
-func TestDelimiters(t *testing.T) {
-	w := newBucket(t)
-	for _, key := range []string{"a", "b/1", "b/2", "b/c/3", "bxy", "c|1", "c|2", "d/"} {
-		w.must(call{method: "PUT", path: "/bucket/" + escape(key)}, 200)
-	}
-	for query, want := range map[string]string{
-		"delimiter=/":                           "a bxy c|1 c|2 | b/ d/",
-		"delimiter=%7C":                         "a b/1 b/2 b/c/3 bxy d/ | c|",
-		"delimiter=xy":                          "a b/1 b/2 b/c/3 c|1 c|2 d/ | bxy",
-		"prefix=b/&delimiter=/":                 "b/1 b/2 | b/c/",
-		"prefix=b":                              "b/1 b/2 b/c/3 bxy |",
-		"delimiter=/&max-keys=2":                "a | b/ ...",
-		"delimiter=/&start-after=b/1":           "bxy c|1 c|2 | b/ d/",
-		"delimiter=/&start-after=b/":            "bxy c|1 c|2 | d/",
-		"max-keys=0":                            "|",
-		"prefix=zzz":                            "|",
-		"prefix=b/&delimiter=/&start-after=b/c": "| b/c/",
-	} {
-		a := w.must(call{method: "GET", path: "/bucket", query: "list-type=2&" + query}, 200)
-		var out struct {
-			Contents       []struct{ Key string }
-			CommonPrefixes []struct{ Prefix string }
-			KeyCount       int
-			IsTruncated    bool
-		}
-		if err := xml.Unmarshal(a.body, &out); err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for _, c := range out.Contents {
-			got = append(got, c.Key)
-		}
-		got = append(got, "|")
-		for _, c := range out.CommonPrefixes {
-			got = append(got, c.Prefix)
-		}
-		if out.IsTruncated {
-			got = append(got, "...")
-		}
-		if strings.Join(got, " ") != want || out.KeyCount != len(out.Contents)+len(out.CommonPrefixes) {
-			t.Errorf("%s: %q of %d, want %q", query, got, out.KeyCount, want)
-		}
-	}
+	check(w.unsigned("POST", "/bucket", "a form"), "POST /bucket")
+	check(w.unsigned("OPTIONS", "/bucket/key", ""), "OPTIONS")
+	check(w.unsigned("GET", "/bucket/key?AWSAccessKeyId=a&Signature=b", ""), "version 2")
+	check(w.unsigned("GET", "/bucket/key", "", "Authorization", "AWS a:b"), "version 2")
+	w.must(call{method: "GET", path: "/bucket/key"}, 404)
 }
 
 // TestSlowUpload: a client that stops sending does not keep others from writing

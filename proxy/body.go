@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"math"
 	"net/http"
 	"strconv"
 
@@ -32,13 +31,12 @@ const (
 	pipeBuffers = 4
 )
 
-// measured checks the length of a body. It must be equal to the declared size, if there is one, and between least and
-// limit.
+// measured checks the length of a body. It must be equal to the declared size, if there is one, and at most limit.
 type measured struct {
-	r            io.Reader
-	size         int64 // declared; -1 if unknown
-	least, limit int64
-	read         int64
+	r     io.Reader
+	size  int64 // declared; -1 if unknown
+	limit int64
+	read  int64
 }
 
 func (m *measured) Read(b []byte) (int, error) {
@@ -47,8 +45,6 @@ func (m *measured) Read(b []byte) (int, error) {
 	switch {
 	case m.read > m.limit:
 		return n, s3.ErrEntityTooLarge
-	case err == io.EOF && m.read < m.least:
-		return n, s3.ErrEntityTooSmall
 	case m.size >= 0 && m.read > m.size, err == io.EOF && m.read < m.size:
 		return n, s3.ErrIncompleteBody
 	}
@@ -73,7 +69,7 @@ type body struct {
 // openBody returns a body that verifies what the headers of the request declare. Set content for the body of an object
 // or part. Then its checksum is computed even if the client declares none. Any other body may have at most maxXML
 // bytes.
-func (p *Proxy) openBody(rq *request, content bool) (*body, error) {
+func openBody(rq *request, content bool) (*body, error) {
 	b := &body{size: rq.ContentLength, payload: rq.payload}
 	src := io.Reader(rq.Body)
 	if decoded := rq.Header.Get("X-Amz-Decoded-Content-Length"); decoded != "" || rq.payload.Chunked() {
@@ -123,13 +119,12 @@ func (p *Proxy) openBody(rq *request, content bool) (*body, error) {
 	return b, nil
 }
 
-// innerBody returns a body for content from a copy, a backup or a form. Only a checksum may be declared for it. It has
-// no limit, because a backup contains objects that were uploaded in parts.
-func (p *Proxy) innerBody(src io.Reader, size int64, declared s3.Declared) *body {
-	b := &body{src: measured{r: src, size: size, limit: math.MaxInt64}, size: size, declared: declared}
-	b.check = declared.Algorithm.Hasher()
-	b.md5 = md5.New()
-	return b
+// copiedBody returns a body for content that a copy encrypts again.
+func copiedBody(src io.Reader, size int64, a s3.Algorithm) *body {
+	return &body{
+		src: measured{r: src, size: size, limit: size}, size: size, declared: s3.Declared{Algorithm: a},
+		check: a.Hasher(), md5: md5.New(),
+	}
 }
 
 // contentMD5 returns the Content-MD5 header, or nil.
@@ -248,23 +243,17 @@ func copyHashing(w io.Writer, src io.Reader, hashes io.Writer) error {
 	return err
 }
 
-// readSmall reads and verifies a whole body of at most maxXML bytes.
-func (p *Proxy) readSmall(rq *request) ([]byte, error) {
-	b, err := p.openBody(rq, false)
-	if err != nil {
-		return nil, err
-	}
-	var data bytes.Buffer
-	err = b.CopyTo(&data)
-	return data.Bytes(), err
-}
-
-func (p *Proxy) readXML(rq *request, v any) error {
-	data, err := p.readSmall(rq)
+// readXML reads and verifies a whole body of at most maxXML bytes, and decodes it.
+func readXML(rq *request, v any) error {
+	b, err := openBody(rq, false)
 	if err != nil {
 		return err
 	}
-	return s3.ParseXML(data, v)
+	var data bytes.Buffer
+	if err := b.CopyTo(&data); err != nil {
+		return err
+	}
+	return s3.ParseXML(data.Bytes(), v)
 }
 
 // maxXML is the size of the largest document: CompleteMultipartUpload with 10,000 parts.

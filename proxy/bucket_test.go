@@ -89,7 +89,7 @@ func TestBucketRolledBack(t *testing.T) {
 		}
 		return nil
 	}
-	w.must(call{method: "DELETE", path: "/bucket", query: "tagging="}, 503)
+	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>")}, 503)
 	l.fail = nil
 	if a := w.must(call{method: "GET", path: "/bucket", query: "versioning="}, 200); !bytes.Contains(a.body, []byte("Enabled")) {
 		t.Errorf("versioning is %s", a.body)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"coffer/proxy/index"
 	"coffer/proxy/objects"
@@ -15,16 +16,16 @@ import (
 )
 
 // findSource finds the object that x-amz-copy-source names, and checks the conditions on it.
-func (p *Proxy) findSource(rq *request) (*objects.Version, error) {
+func findSource(rq *request) (*objects.Version, error) {
 	path, query, _ := strings.Cut(rq.Header.Get("X-Amz-Copy-Source"), "?")
 	id, ok := strings.CutPrefix(query, "versionId=")
 	if !ok && query != "" {
 		return nil, s3.ErrInvalidArgument.WithMessage("Unsupported copy source parameter.")
 	}
-	v, err := p.findSourceAt(rq, path, id)
+	v, err := findSourceAt(rq, path, id)
 	if errors.Is(err, objects.ErrNoKey) && strings.Contains(path, "+") {
 		// Some clients, such as s5cmd, write a space as "+".
-		v, err = p.findSourceAt(rq, strings.ReplaceAll(path, "+", "%20"), id)
+		v, err = findSourceAt(rq, strings.ReplaceAll(path, "+", "%20"), id)
 	}
 	if err != nil {
 		return nil, err
@@ -32,13 +33,13 @@ func (p *Proxy) findSource(rq *request) (*objects.Version, error) {
 	return v, s3.CheckCopySource(rq.Header, *entity(v.Object))
 }
 
-func (p *Proxy) findSourceAt(rq *request, path, id string) (*objects.Version, error) {
+func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	path, err := url.PathUnescape(path)
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	if err != nil || key == "" || checkKey(key) != nil {
 		return nil, s3.ErrInvalidArgument.WithMessage("Invalid copy source object key")
 	}
-	if expected := rq.Header.Get("X-Amz-Source-Expected-Bucket-Owner"); expected != "" && p.accessKey(expected) == nil || !rq.who.mayUse(bucket) {
+	if !rq.who.mayUse(bucket) {
 		return nil, s3.ErrAccessDenied
 	}
 	return findVersion(make(http.Header), rq, bucket, key, id)
@@ -46,7 +47,7 @@ func (p *Proxy) findSourceAt(rq *request, path, id string) (*objects.Version, er
 
 // copyObject lets the storage copy the encrypted object if possible; see copyVersion.
 func (p *Proxy) copyObject(w http.ResponseWriter, rq *request) error {
-	wr, err := p.newWrite(rq, rq.Header)
+	wr, err := newWrite(rq)
 	if err != nil {
 		return err
 	}
@@ -56,11 +57,11 @@ func (p *Proxy) copyObject(w http.ResponseWriter, rq *request) error {
 	}
 	asked := *wr // the attributes in the request; the copy may get those of its source instead
 	var o *index.Object
-	err = p.reading(rq, func() (*objects.Version, error) { return p.findSource(rq) }, func(src *objects.Version) error {
+	err = reading(rq, func() (*objects.Version, error) { return findSource(rq) }, func(src *objects.Version) error {
 		describeWrite(w.Header(), wr.Version())
 		describeSource(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
-			o, err = p.copyVersion(rq, wr, &asked, src, algorithm)
+			o, err = copyVersion(rq, wr, &asked, src, algorithm)
 			return err
 		})
 	})
@@ -82,7 +83,7 @@ func describeSource(h http.Header, src *objects.Version) {
 
 // copyVersion copies src. The content is encrypted again only if the copy needs another checksum, or has attributes
 // that are too large for an envelope.
-func (p *Proxy) copyVersion(rq *request, wr, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm) (*index.Object, error) {
+func copyVersion(rq *request, wr, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm) (*index.Object, error) {
 	if !algorithm.IsSet() || src.Object.Checksum.Algo == algorithm.String() {
 		o, err := rq.store.Copy(rq.Context(), wr, src, func(now *index.Object) error { // another client may have replaced the source
 			if err := s3.CheckCopySource(rq.Header, *entity(now)); err != nil {
@@ -103,7 +104,7 @@ func (p *Proxy) copyVersion(rq *request, wr, asked *objects.Write, src *objects.
 		return nil, err
 	}
 	defer content.Close()
-	return rq.store.Put(rq.Context(), wr, p.innerBody(content, src.Object.Size, s3.Declared{Algorithm: algorithm}))
+	return rq.store.Put(rq.Context(), wr, copiedBody(content, src.Object.Size, algorithm))
 }
 
 // copyAttributes sets the attributes of wr, a copy of src. now contains the current attributes of src. asked contains
@@ -123,14 +124,6 @@ func copyAttributes(wr, asked *objects.Write, rq *request, src *objects.Version,
 		wr.Headers, wr.Meta, replaces = asked.Headers, asked.Meta, true
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown metadata directive.")
-	}
-	switch d := rq.Header.Get("X-Amz-Tagging-Directive"); d {
-	case "", "COPY":
-		wr.Tags = now.Tags
-	case "REPLACE":
-		wr.Tags, replaces = asked.Tags, true
-	default:
-		return s3.ErrInvalidArgument.WithMessage("Unknown tagging directive.")
 	}
 	bucket, key := src.Key()
 	self := bucket == wr.Bucket && key == wr.Key && !strings.Contains(rq.Header.Get("X-Amz-Copy-Source"), "versionId=")
@@ -167,20 +160,20 @@ func (p *Proxy) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 	}
 	var u *index.Upload
 	var part *index.Part
-	err = p.reading(rq, func() (*objects.Version, error) { return p.findSource(rq) }, func(src *objects.Version) (err error) {
+	err = reading(rq, func() (*objects.Version, error) { return findSource(rq) }, func(src *objects.Version) (err error) {
 		if u, err = rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId")); err != nil {
 			return err
 		}
 		describeSource(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
-			part, err = p.copyPart(rq, u, number, src)
+			part, err = copyPart(rq, u, number, src)
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
-	out := s3.CopyResult{XMLName: xmlName("CopyPartResult"), LastModified: s3.Timestamp(p.now()), ETag: s3.Quote(part.ETag)}
+	out := s3.CopyResult{XMLName: xmlName("CopyPartResult"), LastModified: s3.Timestamp(time.Now()), ETag: s3.Quote(part.ETag)}
 	if u.Algorithm != "" {
 		out.Checksum = s3.ChecksumXML(part.Checksum.Algo, part.Checksum.Value, "")
 	}
@@ -188,7 +181,7 @@ func (p *Proxy) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 }
 
 // copyPart stores v, or the range of it that the request names, as a part.
-func (p *Proxy) copyPart(rq *request, u *index.Upload, number int, v *objects.Version) (*index.Part, error) {
+func copyPart(rq *request, u *index.Upload, number int, v *objects.Version) (*index.Part, error) {
 	span := s3.Span{N: v.Object.Size, Whole: true}
 	if r := rq.Header.Get("X-Amz-Copy-Source-Range"); r != "" {
 		var err error
@@ -201,5 +194,5 @@ func (p *Proxy) copyPart(rq *request, u *index.Upload, number int, v *objects.Ve
 		return nil, err
 	}
 	defer content.Close()
-	return rq.store.PutPart(rq.Context(), rq.bucket, rq.key, u, number, p.innerBody(content, span.N, s3.Declared{Algorithm: uploadAlgorithm(u)}))
+	return rq.store.PutPart(rq.Context(), rq.bucket, rq.key, u, number, copiedBody(content, span.N, uploadAlgorithm(u)))
 }

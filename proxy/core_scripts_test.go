@@ -52,9 +52,6 @@ var coreScripts = []coreScript{
 		DELETE {b} -> 409 BucketNotEmpty
 		GET / -> 200 & has <CreationDate>
 		GET {b}?location -> 200 & has <LocationConstraint
-		GET /?prefix=core-&max-buckets=1 -> 200 & token = <ContinuationToken>
-		GET /?prefix=core-&max-buckets=1&continuation-token={token} -> 200 & no <Name>{token}<
-		HEAD {b} [X-Amz-Expected-Bucket-Owner: somebody] -> 403
 		PUT /a -> 400 InvalidBucketName
 		PUT /aa -> 400 InvalidBucketName
 		PUT /foo_bar -> 400 InvalidBucketName
@@ -74,8 +71,7 @@ var coreScripts = []coreScript{
 		PUT {b}/_%20_ << 5 -> 200
 		PUT {b}/__ << 6 -> 200
 		GET {b}/%25 -> 200 & body 3
-		GET {b} -> 200 & has <Key> </Key> & has <Key>&#34;</Key> & has <Key>%</Key> & has <Key>&lt;</Key> & has <Key>_ _</Key> & has <Key>__</Key>
-		PUT {b}/%3C?acl [X-Amz-Acl: private] -> 200`},
+		GET {b} -> 200 & has <Key> </Key> & has <Key>&#34;</Key> & has <Key>%</Key> & has <Key>&lt;</Key> & has <Key>_ _</Key> & has <Key>__</Key>`},
 	{"copy", "a copy has the content, type and metadata of its source, unless the request replaces them", `
 		PUT {c} -> 200
 		PUT {b}/zero -> 200
@@ -138,8 +134,6 @@ var coreScripts = []coreScript{
 		GET {b}/key -> 200 & body {5M}123
 		GET {b}/key [Range: bytes=5242880-5242882] -> 206 & body 123
 		GET {b}/key?partNumber=2 -> 206 & body 123 & @X-Amz-Mp-Parts-Count 2
-		GET {b}/key?attributes [X-Amz-Object-Attributes: ObjectParts; X-Amz-Max-Parts: 1] -> 200 & has <PartsCount>2 & has <IsTruncated>true & has <NextPartNumberMarker>1<
-		GET {b}/key?attributes [X-Amz-Object-Attributes: ObjectParts; X-Amz-Part-Number-Marker: 1] -> 200 & has <IsTruncated>false & has <PartNumberMarker>1<
 		PUT {b}/copy [X-Amz-Copy-Source: {b}/key] -> 200
 		GET {b}/copy -> 200 & body {5M}123`},
 	{"multipart", "parts are copied from objects, ranges and versions", `
@@ -195,22 +189,6 @@ var coreScripts = []coreScript{
 		POST {b}/none?uploadId={id} [If-Match: "ABCORZ"] << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{part}</ETag></Part></CompleteMultipartUpload> -> 412 PreconditionFailed
 		DELETE {b}/none [X-Amz-If-Match-Size: 4] -> 412 PreconditionFailed
 		DELETE {b}/none [If-Match: *; X-Amz-If-Match-Size: 3] -> 204`},
-	{"tagging", "tags of objects and buckets, and their limits", `
-		GET {b}?tagging -> 404 NoSuchTagSet
-		PUT {b}?tagging << <Tagging><TagSet><Tag><Key>Hello</Key><Value>World</Value></Tag></TagSet></Tagging> -> 204
-		GET {b}?tagging -> 200 & has <Key>Hello</Key><Value>World</Value>
-		DELETE {b}?tagging -> 204
-		GET {b}?tagging -> 404 NoSuchTagSet
-		PUT {b}/key [X-Amz-Tagging: foo=bar&bar] << x -> 200
-		GET {b}/key?tagging -> 200 & has <Key>bar</Key><Value></Value></Tag><Tag><Key>foo</Key><Value>bar</Value>
-		HEAD {b}/key -> 200 & @X-Amz-Tagging-Count 2
-		PUT {b}/key?tagging << <Tagging><TagSet><Tag><Key>{128}</Key><Value>{256}</Value></Tag></TagSet></Tagging> -> 200
-		GET {b}/key?tagging -> 200 & no <Key>foo & has {128}
-		PUT {b}/key?tagging << <Tagging><TagSet><Tag><Key>{128}k</Key><Value>v</Value></Tag></TagSet></Tagging> -> 400 InvalidTag
-		PUT {b}/key?tagging << <Tagging><TagSet><Tag><Key>k</Key><Value>{256}v</Value></Tag></TagSet></Tagging> -> 400 InvalidTag
-		GET {b}/key?tagging -> 200 & has {128}
-		DELETE {b}/key?tagging -> 204
-		GET {b}/key?tagging -> 200 & no <Tag>`},
 	{"versions", "an object without a version id is the null version", `
 		PUT {b}/key << plain -> 200 & @X-Amz-Version-Id -
 		GET {b}?versioning -> 200 & no <Status>
@@ -252,63 +230,15 @@ var coreScripts = []coreScript{
 		DELETE {b}/_?versionId={marker} -> 204
 		DELETE {b}/_?versionId={two} -> 204
 		DELETE {b} -> 204`},
-	{"lock", "object lock of a bucket, and its default retention", `
-		GET {b}?object-lock -> 404 ObjectLockConfigurationNotFoundError
-		PUT {b}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration> -> 409 InvalidBucketState
-		PUT {b}/key << x -> 200
-		PUT {b}/key?retention << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 400 InvalidRequest
-		GET {b}/key?retention -> 400 InvalidRequest
-		PUT {b}/key?legal-hold << <LegalHold><Status>ON</Status></LegalHold> -> 400 InvalidRequest
-		GET {b}/key?legal-hold -> 400 InvalidRequest
-		PUT {c} [X-Amz-Bucket-Object-Lock-Enabled: true] -> 200
-		PUT {c}?versioning << <VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration> -> 409 InvalidBucketState
-		GET {c}?versioning -> 200 & has Enabled
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days><Years>1</Years></DefaultRetention></Rule></ObjectLockConfiguration> -> 400 MalformedXML
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>0</Days></DefaultRetention></Rule></ObjectLockConfiguration> -> 400 InvalidRetentionPeriod
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>governance</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration> -> 400 MalformedXML
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Disabled</ObjectLockEnabled></ObjectLockConfiguration> -> 400 MalformedXML
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Years>1</Years></DefaultRetention></Rule></ObjectLockConfiguration> -> 200
-		GET {c}?object-lock -> 200 & has <Mode>COMPLIANCE</Mode><Years>1</Years>
-		PUT {c}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration> -> 200
-		PUT {c}/key << x -> 200 & one = @X-Amz-Version-Id
-		HEAD {c}/key -> 200 & @X-Amz-Object-Lock-Mode GOVERNANCE
-		DELETE {c}/key?versionId={one} -> 403 AccessDenied`},
-	{"lock", "retention and legal hold of versions", `
-		PUT {c} [X-Amz-Bucket-Object-Lock-Enabled: true] -> 200
-		PUT {c}/key << x -> 200 & one = @X-Amz-Version-Id
-		PUT {c}/key?retention << <Retention><Mode>governance</Mode><RetainUntilDate>2095-01-03T00:00:00Z</RetainUntilDate></Retention> -> 400 MalformedXML
-		PUT {c}/key?retention << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 200
-		PUT {c}/key?retention&versionId={one} << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-03T00:00:00Z</RetainUntilDate></Retention> -> 200
-		GET {c}/key?retention -> 200 & has <RetainUntilDate>2095-01-03T00:00:00
-		HEAD {c}/key -> 200 & @X-Amz-Object-Lock-Retain-Until-Date 2095-01-03T00:00:00Z
-		PUT {c}/key?retention << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 403 AccessDenied
-		PUT {c}/key?retention [X-Amz-Bypass-Governance-Retention: true] << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 200
-		PUT {c}/key?retention << <Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 403 AccessDenied
-		DELETE {c}/key?versionId={one} -> 403 AccessDenied
-		PUT {c}/key?legal-hold << <LegalHold><Status>abc</Status></LegalHold> -> 400 MalformedXML
-		PUT {c}/key?legal-hold << <LegalHold><Status>ON</Status></LegalHold> -> 200
-		GET {c}/key?legal-hold -> 200 & has <Status>ON
-		DELETE {c}/key?versionId={one} [X-Amz-Bypass-Governance-Retention: true] -> 403 AccessDenied
-		PUT {c}/key?legal-hold << <LegalHold><Status>OFF</Status></LegalHold> -> 200
-		GET {c}/key?legal-hold -> 200 & has <Status>OFF
-		POST {c}?delete << <Delete><Object><Key>key</Key><VersionId>{one}</VersionId></Object></Delete> -> 200 & has <Code>AccessDenied</Code> & has <VersionId>{one}
-		POST {c}?delete [X-Amz-Bypass-Governance-Retention: true] << <Delete><Object><Key>key</Key><VersionId>{one}</VersionId></Object></Delete> -> 200 & no <Error>
-		PUT {c}/up [X-Amz-Object-Lock-Mode: COMPLIANCE; X-Amz-Object-Lock-Retain-Until-Date: 2095-01-01T00:00:00Z; X-Amz-Object-Lock-Legal-Hold: ON] << x -> 200
-		HEAD {c}/up -> 200 & @X-Amz-Object-Lock-Mode COMPLIANCE & @X-Amz-Object-Lock-Legal-Hold ON
-		PUT {c}/up?retention [X-Amz-Bypass-Governance-Retention: true] << <Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 403 AccessDenied
-		PUT {c}/gov [X-Amz-Object-Lock-Mode: GOVERNANCE; X-Amz-Object-Lock-Retain-Until-Date: 2095-01-01T00:00:00Z] << x -> 200
-		PUT {c}/gov?retention [X-Amz-Bypass-Governance-Retention: true] << <Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2095-01-01T00:00:00Z</RetainUntilDate></Retention> -> 200`},
 	{"checksum", "checksums are verified, stored and returned", `
 		PUT {b}/key [X-Amz-Checksum-Sha256: /N4rLtula9GI4Cb4u2cQqWnl8M3sIJ9xYbm+gGw4Cyk=] << bar -> 400 BadDigest
 		PUT {b}/key [X-Amz-Checksum-Sha256: /N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=] << bar -> 200
 		HEAD {b}/key [X-Amz-Checksum-Mode: ENABLED] -> 200 & @X-Amz-Checksum-Sha256 /N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=
-		GET {b}/key?attributes [X-Amz-Object-Attributes: ETag,Checksum,ObjectSize] -> 200 & has <ChecksumSHA256>/N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k= & has <ObjectSize>3
 		POST {b}/mp?uploads [X-Amz-Checksum-Algorithm: SHA256] -> 200 & id = <UploadId> & @X-Amz-Checksum-Algorithm SHA256 & @X-Amz-Checksum-Type COMPOSITE
 		PUT {b}/mp?partNumber=1&uploadId={id} [X-Amz-Checksum-Sha256: /N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=] << bar -> 200 & etag = @Etag
 		POST {b}/mp?uploadId={id} << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag><ChecksumSHA256>/N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=</ChecksumSHA256></Part></CompleteMultipartUpload> -> 200 & sum = <ChecksumSHA256> & has COMPOSITE
 		HEAD {b}/mp [X-Amz-Checksum-Mode: ENABLED] -> 200 & @X-Amz-Checksum-Sha256 {sum}
-		GET {b}/mp?partNumber=1 [X-Amz-Checksum-Mode: ENABLED] -> 206 & @X-Amz-Checksum-Sha256 /N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k= & @X-Amz-Checksum-Type COMPOSITE
-		GET {b}/mp?attributes [X-Amz-Object-Attributes: ObjectParts,Checksum] -> 200 & has <PartsCount>1 & has <ChecksumSHA256>/N4rLtula/QIYB & has <ChecksumSHA256>eO1Ypgm8mUgTa08+0+b7LM5ooyiXKAtpOg+XqUHD/Z4=</ChecksumSHA256>`},
+		GET {b}/mp?partNumber=1 [X-Amz-Checksum-Mode: ENABLED] -> 206 & @X-Amz-Checksum-Sha256 /N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k= & @X-Amz-Checksum-Type COMPOSITE`},
 	{"newer", "newer tests of the suite", `
 		PUT {b}/foo+bar%25 << 0123456789 -> 200
 		POST {b}/mp?uploads -> 200 & id = <UploadId>
@@ -318,9 +248,6 @@ var coreScripts = []coreScript{
 		POST {b}/mp?uploadId={id} << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload> -> 200 & tag = <ETag>
 		POST {b}/mp?uploadId={id} << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload> -> 200 & has {tag}
 		GET {b}/mp?partNumber=1 -> 206 & body 0123456789 & @X-Amz-Mp-Parts-Count 1
-		GET {b}/mp?attributes [X-Amz-Object-Attributes: ETag,ObjectParts,ObjectSize,StorageClass] -> 200 & has <PartsCount>1 & has <ObjectSize>10 & has <StorageClass>STANDARD
-		GET {b}/mp?attributes&versionId=null [X-Amz-Object-Attributes: ObjectSize] -> 200 & no <ETag>
-		GET {b}/foo%2Bbar%25?attributes [X-Amz-Object-Attributes: ObjectParts,ObjectSize] -> 200 & no <PartsCount> & has <ObjectSize>10
 		HEAD {b}/none -> 404 & @X-Amz-Delete-Marker false
 		PUT {b}?versioning << <VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration> -> 200
 		DELETE {b}/mp -> 204 & one = @X-Amz-Version-Id
@@ -341,25 +268,6 @@ var coreScripts = []coreScript{
 		PUT {b}/key [Content-Encoding: aws-chunked, aws-chunked] << x -> 200
 		HEAD {b}/key -> 200 & @Content-Encoding -
 		PUT {b}/key [X-Amz-Acl: private] << y -> 200
+		GET {b}/key?tagging -> 200 & has <TagSet></TagSet>
 		GET {b}/key -> 200 & body y`},
-	{"lock", "object lock can be enabled later, and protects uploads in parts", `
-		PUT {b}?versioning << <VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration> -> 200
-		PUT {b}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration> -> 409 InvalidBucketState
-		PUT {b}?versioning << <VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration> -> 200
-		PUT {b}?object-lock << <ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration> -> 200
-		POST {b}/gov?uploads [X-Amz-Object-Lock-Mode: GOVERNANCE; X-Amz-Object-Lock-Retain-Until-Date: 2095-01-01T00:00:00Z] -> 200 & id = <UploadId>
-		PUT {b}/gov?partNumber=1&uploadId={id} << abc -> 200 & etag = @Etag
-		POST {b}/gov?uploadId={id} << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload> -> 200 & one = @X-Amz-Version-Id
-		DELETE {b}/gov?versionId={one} -> 403 AccessDenied
-		DELETE {b}/gov?versionId={one} [X-Amz-Bypass-Governance-Retention: true] -> 204
-		POST {b}/held?uploads [X-Amz-Object-Lock-Legal-Hold: ON] -> 200 & id = <UploadId>
-		PUT {b}/held?partNumber=1&uploadId={id} << abc -> 200 & etag = @Etag
-		POST {b}/held?uploadId={id} << <CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload> -> 200 & one = @X-Amz-Version-Id
-		DELETE {b}/held?versionId={one} [X-Amz-Bypass-Governance-Retention: true] -> 403 AccessDenied`},
-	{"cors", "the rules of a bucket are stored and deleted", `
-		GET {b}?cors -> 404 NoSuchCORSConfiguration
-		PUT {b}?cors << <CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod><AllowedOrigin>*.get</AllowedOrigin></CORSRule></CORSConfiguration> -> 200
-		GET {b}?cors -> 200 & has <AllowedOrigin>*.get
-		DELETE {b}?cors -> 204
-		GET {b}?cors -> 404`},
 }

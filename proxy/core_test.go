@@ -47,7 +47,6 @@ func runCore(t *testing.T, w *wire, scripts []coreScript) {
 				n, _ := strconv.Atoi(strings.TrimRight(size, "KM"))
 				run.values[size] = strings.Repeat("0123456789abcdef", n<<(map[byte]int{'K': 10, 'M': 20}[size[len(size)-1]])/16)
 			}
-			run.values["128"], run.values["256"] = strings.Repeat("k", 128), strings.Repeat("v", 256)
 			run.line("PUT {b} -> 200")
 			for line := range strings.SplitSeq(strings.TrimSpace(s.script), "\n") {
 				run.line(strings.TrimSpace(line))
@@ -168,6 +167,9 @@ var coreLists = []coreList{
 	{"bar|baz|foo|quxx", "after=blah", "foo|quxx"},
 	{"bar|baz|foo|quxx", "after=zzz", ""},
 	{"bar|baz|foo|quxx", "after=", "bar|baz|foo|quxx"},
+	{"a|b/1|b/2|b/c/3|bxy", "delimiter=xy", "a|b/1|b/2|b/c/3|/bxy"},
+	{"a|b/1|b/2|b/c/3|bxy", "delimiter=/&after=b/1", "bxy|/b/"},
+	{"a|b/1|b/2|b/c/3|bxy", "delimiter=/&prefix=b/&after=b/c", "/b/c/"},
 }
 
 // check sends the request, and compares the result.
@@ -215,7 +217,7 @@ func (l coreList) check(w *wire, bucket string) {
 
 // TestCore: behaviour that Ceph's s3-tests expect, except for features that the gateway does not have.
 func TestCore(t *testing.T) {
-	w := newWire(t, startGateway(t, withLock))
+	w := newWire(t, startGateway(t))
 	made := make(map[string]string)
 	for i, l := range coreLists {
 		bucket := made[l.keys]

@@ -42,6 +42,16 @@ func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOp
 	return "", errors.Join(syscall.Kill(os.Getpid(), syscall.SIGKILL), errors.New("still alive"))
 }
 
+// aged is a storage whose uploads have started nine days ago.
+type aged struct{ upstream.ObjectStore }
+
+func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	return a.ObjectStore.ListMultipart(ctx, prefix, func(u upstream.Upload) error {
+		u.Started = u.Started.Add(-9 * 24 * time.Hour)
+		return fn(u)
+	})
+}
+
 // crashConfig describes a gateway whose state and storage are in dir.
 func crashConfig(dir, key string) (Config, error) {
 	raw, err := hex.DecodeString(key)
@@ -120,7 +130,8 @@ func TestKilledStartingUpload(t *testing.T) {
 	if tidy(); upstreams() != 1 {
 		t.Fatalf("%d uploads upstream, want the one that was begun", upstreams())
 	}
-	g.now = func() time.Time { return time.Now().Add(9 * 24 * time.Hour) }
+	g.config.Bucket = aged{g.config.Bucket}
+	g.restart()
 	if tidy(); upstreams() != 0 {
 		t.Error("it is still there")
 	}

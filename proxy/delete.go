@@ -18,7 +18,7 @@ const (
 
 // remove deletes a version if the condition holds.
 func remove(rq *request, key, id string, c s3.WriteCondition) (objects.Deleted, error) {
-	d := objects.Deletion{Bucket: rq.bucket, Key: key, ID: id, Bypass: bypass(rq.Header)}
+	d := objects.Deletion{Bucket: rq.bucket, Key: key, ID: id}
 	if c != (s3.WriteCondition{}) {
 		d.Check = func(o *index.Object) error {
 			return c.Check(&s3.Entity{ETag: o.ETag, Modified: o.ModTime(), Size: o.Size})
@@ -56,7 +56,7 @@ func (p *Proxy) deleteObjects(w http.ResponseWriter, rq *request) error {
 		return s3.ErrMissingDigest
 	}
 	var in s3.DeleteRequest
-	if err := p.readXML(rq, &in); err != nil {
+	if err := readXML(rq, &in); err != nil {
 		return err
 	}
 	if len(in.Objects) > maxDeletes {

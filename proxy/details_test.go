@@ -21,17 +21,12 @@ import (
 
 // TestDetails: responses to mistakes and to rare requests are those of S3.
 func TestDetails(t *testing.T) {
-	w := newBucket(t, withLock)
+	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
 	w.must(call{method: "PUT", path: "/bucket/zero"}, 200)
-	w.must(call{method: "PUT", path: "/locked", header: header("X-Amz-Bucket-Object-Lock-Enabled", "true")}, 200)
 	upload := w.startUpload("/bucket/parts")
 	part := "partNumber=1&uploadId=" + upload
 	past := time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)
-	acl := func(grantee, permission string) []byte {
-		return []byte(`<AccessControlPolicy><Owner><ID>` + testAccess + `</ID></Owner><AccessControlList><Grant><Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"><ID>` +
-			grantee + `</ID></Grantee><Permission>` + permission + `</Permission></Grant></AccessControlList></AccessControlPolicy>`)
-	}
 	for name, tt := range map[string]struct {
 		call
 		status int
@@ -42,10 +37,6 @@ func TestDetails(t *testing.T) {
 		"two checksums":          {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "x", "X-Amz-Checksum-Sha1", "y")}, 400, "InvalidRequest", "Multiple checksum Types"},
 		"not the one of the SDK": {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "AAAAAA==", "X-Amz-Sdk-Checksum-Algorithm", "SHA1")}, 400, "InvalidRequest", "Multiple checksum Types"},
 		"both conditions":        {call{method: "PUT", path: "/bucket/key", header: header("If-None-Match", "*", "If-Match", "x")}, 412, "PreconditionFailed", ""},
-		"a tag twice":            {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Tagging", "a=1&a=2")}, 400, "InvalidTag", "the same key"},
-		"a tag without name":     {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Tagging", "=1")}, 400, "InvalidTag", "TagKey"},
-		"a public object":        {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Acl", "public-read")}, 400, "AccessControlListNotSupported", ""},
-		"a shared object":        {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Grant-Read", "id=a")}, 400, "AccessControlListNotSupported", ""},
 		"a private object":       {call{method: "PUT", path: "/bucket/private", header: header("X-Amz-Acl", "private")}, 200, "", ""},
 
 		"removed: another size": {call{method: "DELETE", path: "/bucket/key", header: header("X-Amz-If-Match-Size", "2")}, 412, "PreconditionFailed", ""},
@@ -59,54 +50,11 @@ func TestDetails(t *testing.T) {
 		"part: no number":       {call{method: "PUT", path: "/bucket/parts", query: "uploadId=" + upload}, 400, "InvalidArgument", "Part number"},
 		"part: no checksum":     {call{method: "PUT", path: "/bucket/parts", query: part, header: header("X-Amz-Copy-Source", "bucket/key")}, 200, "", "<ETag>"},
 		"POST to the service":   {call{method: "POST", path: "/"}, 501, "NotImplemented", ""},
-
-		"retained: no key":      {call{method: "PUT", path: "/locked/none", query: "retention=", body: []byte("<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>")}, 404, "NoSuchKey", ""},
-		"retained: nonsense":    {call{method: "PUT", path: "/locked/none", query: "retention=", body: []byte("<Retention><Mode>NO</Mode></Retention>")}, 400, "MalformedXML", ""},
-		"retained: past":        {call{method: "PUT", path: "/locked/none", query: "retention=", body: []byte("<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>" + past + "</RetainUntilDate></Retention>")}, 400, "InvalidArgument", "in the future"},
-		"upload retained: past": {call{method: "POST", path: "/bucket/key", query: "uploads=", header: header("X-Amz-Object-Lock-Mode", "GOVERNANCE", "X-Amz-Object-Lock-Retain-Until-Date", past)}, 400, "InvalidArgument", "in the future"},
-		"on hold: nonsense":     {call{method: "PUT", path: "/locked/none", query: "legal-hold=", body: []byte("<LegalHold/>")}, 400, "MalformedXML", ""},
-		"lock: no body":         {call{method: "PUT", path: "/locked", query: "object-lock="}, 400, "MissingRequestBodyError", ""},
-
-		"bucket: public":          {call{method: "PUT", path: "/new", header: header("X-Amz-Acl", "public-read")}, 400, "AccessControlListNotSupported", ""},
-		"bucket: too many":        {call{method: "GET", path: "/", query: "max-buckets=10001"}, 400, "InvalidArgument", "max-buckets"},
-		"bucket: no such, policy": {call{method: "GET", path: "/new", query: "policy="}, 404, "NoSuchBucket", ""},
-		"attributes: no bucket":   {call{method: "GET", path: "/new/key", query: "attributes="}, 404, "NoSuchBucket", ""},
-
-		"owners: default":  {call{method: "GET", path: "/locked", query: "ownershipControls="}, 200, "", "BucketOwnerEnforced"},
-		"owners: nonsense": {call{method: "PUT", path: "/bucket", query: "ownershipControls=", body: []byte("<OwnershipControls/>")}, 400, "MalformedXML", ""},
-		"ACL: private":     {call{method: "PUT", path: "/bucket", query: "acl=", header: header("X-Amz-Acl", "private")}, 200, "", ""},
-		"ACL: public":      {call{method: "PUT", path: "/bucket", query: "acl=", header: header("X-Amz-Acl", "public-read")}, 400, "AccessControlListNotSupported", ""},
-		"ACL: unknown":     {call{method: "PUT", path: "/bucket", query: "acl=", header: header("X-Amz-Acl", "open")}, 400, "AccessControlListNotSupported", ""},
-		"ACL: my own":      {call{method: "PUT", path: "/bucket", query: "acl=", body: acl(testAccess, "FULL_CONTROL")}, 200, "", ""},
-		"ACL: another's":   {call{method: "PUT", path: "/bucket", query: "acl=", body: acl("other", "READ")}, 400, "AccessControlListNotSupported", ""},
 	} {
 		a := w.do(tt.call)
 		if a.status != tt.status || a.code() != tt.code || !strings.Contains(string(a.body), tt.says) {
 			t.Errorf("%s: %d %s, want %d %s with %s\n%s", name, a.status, a.code(), tt.status, tt.code, tt.says, a.body)
 		}
-	}
-}
-
-// TestExpired: an expired presigned URL is refused.
-func TestExpired(t *testing.T) {
-	w := newBucket(t)
-	u, err := w.g.client().PresignedGetObject(t.Context(), "bucket", "key", time.Minute, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	get := func(u string) answered {
-		r, err := http.NewRequest("GET", u, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return w.send(r)
-	}
-	if a := get(u.String()); a.code() != "NoSuchKey" {
-		t.Errorf("now: %d %s", a.status, a.body)
-	}
-	w.g.now = func() time.Time { return time.Now().Add(time.Hour) }
-	if a := get(u.String()); a.status != 403 || !bytes.Contains(a.body, []byte("Request has expired.")) {
-		t.Errorf("an hour later: %d %s", a.status, a.body)
 	}
 }
 

@@ -31,11 +31,7 @@ var responses = []struct {
 	{objects.ErrMarker, s3.ErrNoSuchKey},
 	{objects.ErrBucketExists, s3.ErrBucketOwned},
 	{objects.ErrNotEmpty, s3.ErrBucketNotEmpty},
-	{objects.ErrSettings, s3.ErrInvalidRequest.WithMessage("The settings of the bucket are too large together.")},
 	{objects.ErrVersioning, s3.ErrVersioningBegan},
-	{objects.ErrProtected, s3.ErrAccessDenied.WithMessage("Access Denied because object protected by object lock.")},
-	{objects.ErrNoLock, s3.ErrInvalidRequest.WithMessage("Bucket is missing ObjectLockConfiguration")},
-	{objects.ErrCannotLock, s3.ErrNotImplemented.WithMessage("The target cannot enforce object lock. It works if the target is an S3 bucket with object lock.")},
 	{objects.ErrStateFull, errStateFull},
 	{objects.ErrTerm, s3.ErrServiceUnavailable.WithMessage("Another machine's S3 endpoint uses this target. \"coffer status\" says more.")},
 

@@ -1,64 +1,13 @@
 package proxy
 
 import (
-	"crypto/hmac"
-	"crypto/sha1"
-	"encoding/base64"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 )
-
-// TestForgedV2: a signature of version 2 for one request is not valid for another one, even if an
-// attacker chose a part of the first, such as a file name.
-func TestForgedV2(t *testing.T) {
-	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/secret", body: []byte("secret")}, 200)
-	w.must(call{method: "PUT", path: "/bucket/open", body: []byte("open")}, 200)
-	soon := strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)
-	const late = "1999999999"
-	sign := func(text string) string {
-		m := hmac.New(sha1.New, []byte(testSecret))
-		io.WriteString(m, text)
-		return base64.StdEncoding.EncodeToString(m.Sum(nil))
-	}
-	get := func(path, expires, signature string, q url.Values) answered {
-		q.Set("AWSAccessKeyId", testAccess)
-		q.Set("Expires", expires)
-		q.Set("Signature", signature)
-		return w.unsigned("GET", path+"?"+q.Encode(), "")
-	}
-	const before, after = `attachment; filename="x`, `response-content-type=text/"`
-	disposition := before + "\n" + late + "\n/bucket/secret?" + after
-	signature := sign("GET\n\n\n" + soon + "\n/bucket/open?response-content-disposition=" + disposition)
-	forged := url.Values{"Content-Type": {"\n" + soon + "\n/bucket/open?response-content-disposition=" + before}, "response-content-type": {`text/"`}}
-	if a := get("/bucket/secret", late, signature, forged); a.code() != "SignatureDoesNotMatch" {
-		t.Errorf("forged: %d %s", a.status, a.body)
-	}
-	for name, values := range map[string]url.Values{
-		"/bucket/open?response-content-disposition=a\nb": {"response-content-disposition": {"a\nb"}},
-		"x-amz-meta-a:b\nc\n/bucket/open":                {"X-Amz-Meta-A": {"b\nc"}},
-		"x-amz-copy-source:/bucket/a:1\n/bucket/open":    {"x-amz-copy-source:/bucket/a": {"1"}},
-		"/bucket/open?response-expires=a&versionId=v":    {"response-expires": {"a&versionId=v"}},
-		"x-amz-a\rb:c\n/bucket/open":                     {"X-Amz-A\rb": {"c"}},
-	} {
-		if a := get("/bucket/open", soon, sign("GET\n\n\n"+soon+"\n"+name), values); a.code() != "SignatureDoesNotMatch" {
-			t.Errorf("%q: %d %s", name, a.status, a.body)
-		}
-	}
-	if a := get("/bucket/open", soon, sign("GET\nsum\n\n"+soon+"\n/bucket/open"), url.Values{"Content-Md5": {"sum"}}); a.status != 403 {
-		t.Errorf("a signed checksum in the query, where nobody checks it: %d", a.status)
-	}
-	name := `attachment; filename="é & b.txt"`
-	if a := get("/bucket/open", soon, sign("GET\n\n\n"+soon+"\n/bucket/open?response-content-disposition="+name), url.Values{"response-content-disposition": {name}}); string(a.body) != "open" {
-		t.Errorf("a name without control bytes: %d %s", a.status, a.body)
-	}
-}
 
 // TestQueryIsWhole: every part of the query is signed.
 func TestQueryIsWhole(t *testing.T) {

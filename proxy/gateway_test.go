@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"io"
 	"net"
 	"net/http/httptest"
 	"path/filepath"
@@ -15,7 +14,6 @@ import (
 
 	"coffer/proxy/sign"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/upstream/folder"
 )
 
@@ -139,26 +137,3 @@ func (g *gateway) storedName(bucket, key, version string) string {
 	}
 	return "s3/" + folder + "/" + name + ".v" + version
 }
-
-// locking is a storage for tests of object lock. It enforces nothing: TestLockOverMinIO shows that a
-// real one does.
-type locking struct{ upstream.ObjectStore }
-
-func (locking) Retains(context.Context) error { return nil }
-
-func (l locking) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	o.Retention = nil
-	return l.ObjectStore.Put(ctx, name, body, size, o)
-}
-
-func (l locking) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	o.Retention = nil
-	return l.ObjectStore.Copy(ctx, dst, src, o)
-}
-
-func (l locking) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	o.Retention = nil
-	return l.ObjectStore.StartMultipart(ctx, name, o)
-}
-
-func withLock(c *Config) { c.Bucket = locking{c.Bucket} }

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"coffer/proxy/index"
 	"coffer/proxy/objects"
@@ -28,7 +27,7 @@ func entity(o *index.Object) *s3.Entity {
 
 // find returns the version that a request names. For a delete marker, it returns an error and sets the headers that
 // describe the marker.
-func (p *Proxy) find(h http.Header, rq *request) (*objects.Version, error) {
+func find(h http.Header, rq *request) (*objects.Version, error) {
 	return findVersion(h, rq, rq.bucket, rq.key, rq.query.Get("versionId"))
 }
 
@@ -60,7 +59,7 @@ func describeVersion(h http.Header, v *objects.Version) {
 
 // reading calls find, and then read with the version that find returned. If the target has a newer object than the
 // index, reading repeats both calls, unless the response has begun.
-func (p *Proxy) reading(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
+func reading(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
 	for try := 0; ; try++ {
 		v, err := find()
 		if err != nil {
@@ -81,13 +80,10 @@ func (p *Proxy) reading(rq *request, find func() (*objects.Version, error), read
 
 // getObject answers GET and HEAD.
 func (p *Proxy) getObject(w http.ResponseWriter, rq *request) error {
-	if err := s3.CheckEncryption(rq.Header); err != nil {
-		return err
-	}
-	return p.reading(rq, func() (*objects.Version, error) { return p.find(w.Header(), rq) }, func(v *objects.Version) error { return p.sendObject(w, rq, v) })
+	return reading(rq, func() (*objects.Version, error) { return find(w.Header(), rq) }, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
 
-func (p *Proxy) sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
+func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 	o := v.Object
 	if err := s3.CheckRead(rq.Header, *entity(o)); err != nil {
 		if errors.Is(err, s3.ErrNotModified) {
@@ -175,15 +171,8 @@ func describeObject(h http.Header, rq *request, v *objects.Version) {
 	h.Set("X-Amz-Server-Side-Encryption", "AES256")
 	h.Set("X-Amz-Storage-Class", storageClass(o.Headers))
 	describeVersion(h, v)
-	if len(o.Tags) > 0 {
-		h.Set("X-Amz-Tagging-Count", strconv.Itoa(len(o.Tags)))
-	}
-	if o.Retention != nil {
-		h.Set("X-Amz-Object-Lock-Mode", o.Retention.Mode)
-		h.Set("X-Amz-Object-Lock-Retain-Until-Date", time.Unix(o.Retention.Until, 0).UTC().Format(time.RFC3339))
-	}
-	if o.Hold != "" {
-		h.Set("X-Amz-Object-Lock-Legal-Hold", o.Hold)
+	if o.Lost {
+		h.Set(s3.LostHeader, "true")
 	}
 }
 
@@ -264,4 +253,12 @@ func wantedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error)
 		h.Set("X-Amz-Checksum-Type", o.Checksum.Type)
 	}
 	return span, nil
+}
+
+// getTagging answers that an object has no tags. The AWS command line asks before it copies a large object.
+func (p *Proxy) getTagging(w http.ResponseWriter, rq *request) error {
+	if _, err := find(w.Header(), rq); err != nil {
+		return err
+	}
+	return writeXML(w, http.StatusOK, s3.Tagging{})
 }

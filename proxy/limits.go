@@ -33,7 +33,7 @@ func newAdmission(places int) *admission {
 	return &admission{free: places, running: make(map[string]int), left: make(chan struct{})}
 }
 
-// enter waits for a free place. client is the id of the access key, or "" for a form whose signature is not known yet.
+// enter waits for a free place. client is the id of the access key.
 func (a *admission) enter(ctx context.Context, client string) (leave func(), err error) {
 	timer := time.NewTimer(maxWait)
 	defer timer.Stop()

@@ -55,8 +55,8 @@ func (l *listing) result(page index.Page) s3.Listing {
 	return out
 }
 
-// readCount reads a number from a query or a header. It returns missing if there is none.
-func readCount(from interface{ Get(string) string }, name string, missing int) (int, error) {
+// readCount reads a number from a query. It returns missing if there is none.
+func readCount(from url.Values, name string, missing int) (int, error) {
 	s := from.Get(name)
 	if s == "" {
 		return missing, nil
@@ -66,17 +66,6 @@ func readCount(from interface{ Get(string) string }, name string, missing int) (
 		return 0, s3.ErrInvalidArgument.WithMessage("Argument %s must be an integer between 0 and 2147483647", name)
 	}
 	return int(n), nil
-}
-
-// pageOfParts returns at most limit of the parts whose number is higher than marker, and whether more follow.
-func pageOfParts[P any](parts []P, number func(P) int, marker, limit int) (page []P, truncated bool) {
-	for i, part := range parts {
-		if number(part) > marker {
-			page = parts[i:]
-			break
-		}
-	}
-	return page[:min(len(page), limit)], len(page) > limit
 }
 
 // listObjects answers version 1 of ListObjects.

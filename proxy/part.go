@@ -19,9 +19,6 @@ func (p *Proxy) uploadPart(w http.ResponseWriter, rq *request) error {
 	if rq.Header.Values("X-Amz-Copy-Source") != nil {
 		return p.uploadPartCopy(w, rq)
 	}
-	if err := s3.CheckEncryption(rq.Header); err != nil {
-		return err
-	}
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err
@@ -30,7 +27,7 @@ func (p *Proxy) uploadPart(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	b, err := p.openBody(rq, true)
+	b, err := openBody(rq, true)
 	if err != nil {
 		return err
 	}
@@ -72,9 +69,8 @@ func uploadAlgorithm(u *index.Upload) s3.Algorithm {
 }
 
 func (p *Proxy) completeUpload(w http.ResponseWriter, rq *request) error {
-	wr := &objects.Write{Bucket: rq.bucket, Key: rq.key}
-	setCondition(wr, rq.Header)
-	if err := rq.store.Begin(rq.Context(), wr); err != nil {
+	wr, err := newWrite(rq) // only its conditions count: the upload has its attributes already
+	if err != nil {
 		return err
 	}
 	// The checksum headers describe the object, not the body of the request.
@@ -83,13 +79,13 @@ func (p *Proxy) completeUpload(w http.ResponseWriter, rq *request) error {
 		return strings.HasPrefix(name, "X-Amz-Checksum-") || name == "X-Amz-Sdk-Checksum-Algorithm"
 	})
 	var in s3.CompleteUpload
-	if err := p.readXML(rq, &in); err != nil {
+	if err := readXML(rq, &in); err != nil {
 		return err
 	}
 	id := rq.query.Get("uploadId")
 	describeWrite(w.Header(), rq.store.UploadVersion(rq.bucket, rq.key, id))
 	var o *index.Object
-	err := p.keepAlive(rq, func() (err error) {
+	err = p.keepAlive(rq, func() (err error) {
 		o, err = rq.store.Complete(rq.Context(), wr, id, func(u *index.Upload, stored []index.Part) (objects.Choice, error) {
 			return chooseParts(u, stored, in.Parts, expected)
 		})

@@ -207,7 +207,7 @@ func TestS5cmd(t *testing.T) {
 	s.run(s5cmd, "rb", "s3://five")
 }
 
-// TestMC: MinIO's client signs the chunks of its bodies, looks for versions, locks and tags, and mirrors. "make tools"
+// TestMC: MinIO's client signs the chunks of its bodies and mirrors. "make tools"
 // builds it.
 func TestMC(t *testing.T) {
 	t.Parallel()
@@ -238,7 +238,6 @@ func TestMC(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.same("tail", filepath.Join(tree, "dir/parts.bin"), 31457270, 10)
-	s.run(mc, "tag", "set", "c/mmm/t/one", "k=v")
 	if out := s.run(mc, "stat", "c/mmm/t/one"); !strings.Contains(out, "one") {
 		t.Errorf("stat: %s", out)
 	}

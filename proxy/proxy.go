@@ -12,7 +12,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,12 +49,10 @@ type Config struct {
 // Proxy is the gateway: an [http.Handler].
 type Proxy struct {
 	config  Config
-	access  atomic.Pointer[map[string]*AccessKey] // by id; replaced as a whole
-	domain  string                                // for BUCKET.DOMAIN in the Host header
+	access  atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
 	log     *zap.Logger
 	metrics *metrics
 	admit   *admission
-	now     func() time.Time
 
 	lateAfter time.Duration // see keepAlive; shorter in tests
 
@@ -84,7 +81,7 @@ func New(c Config) (*Proxy, error) {
 		c.Log = zap.NewNop()
 	}
 	p := &Proxy{
-		config: c, domain: "localhost", log: c.Log, metrics: newMetrics(c.Metrics), now: time.Now, lateAfter: lateAfter, admit: newAdmission(maxRequests),
+		config: c, log: c.Log, metrics: newMetrics(c.Metrics), lateAfter: lateAfter, admit: newAdmission(maxRequests),
 	}
 	p.SetAccess(c.Access)
 	p.ending, p.end = context.WithCancel(context.Background())
@@ -170,7 +167,7 @@ func (p *Proxy) openStore(keys *seal.Keys) error {
 	}
 	s, err := objects.Open(p.ending, objects.Config{
 		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir,
-		Log: p.log, Now: func() time.Time { return p.now() }, Term: p.config.Term,
+		Log: p.log, Term: p.config.Term,
 	})
 	if err == nil {
 		p.open.Store(s)
@@ -187,15 +184,20 @@ func (p *Proxy) close() error {
 	return p.closeStore()
 }
 
-// Hold returns the store for work that is not a request, such as a backup of a bucket. The gateway does not close the
-// store before release is called. Hold fails while the key is locked.
-func (p *Proxy) Hold(ctx context.Context) (s *objects.Store, release func(), err error) {
+// Check compares the index with the target, and returns the first objects that are lost. With read, it also verifies
+// the content of all objects. With giveUp, it deletes the lost objects.
+func (p *Proxy) Check(ctx context.Context, read, giveUp bool) ([]index.Name, error) {
 	p.life.RLock()
-	if s, err = p.store(ctx); err != nil {
-		p.life.RUnlock()
-		return nil, nil, err
+	defer p.life.RUnlock()
+	s, err := p.store(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return s, p.life.RUnlock, nil
+	if err = s.Compare(ctx, read); err == nil && giveUp {
+		err = s.GiveUp(ctx)
+	}
+	lost, failed := s.Lost()
+	return lost, errors.Join(err, failed)
 }
 
 // Lost returns the result of [objects.Store.Lost] without waiting. It returns nil while the store is not open.
@@ -207,9 +209,4 @@ func (p *Proxy) Lost() (lost []index.Name) {
 		}
 	}
 	return lost
-}
-
-// NewBody makes the body of an object from content that no S3 client sent, such as a file in a backup.
-func (p *Proxy) NewBody(content io.Reader, size int64) objects.Body {
-	return p.innerBody(content, size, s3.Declared{Algorithm: s3.DefaultAlgorithm})
 }

@@ -9,36 +9,16 @@ import (
 	"coffer/proxy/s3"
 )
 
-// newWrite prepares the write that a request asks for. h contains its conditions and attributes.
-func (p *Proxy) newWrite(rq *request, h http.Header) (*objects.Write, error) {
-	a, err := s3.ReadAttributes(h, p.now())
-	if err != nil {
-		return nil, err
-	}
-	w := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: a.Headers, Meta: a.Meta, Tags: a.Tags, Hold: a.Hold}
-	if a.LockMode != "" {
-		w.Retention = &index.Retention{Mode: a.LockMode, Until: a.LockUntil.Unix()}
-	}
-	setCondition(w, h)
-	return w, rq.store.Begin(rq.Context(), w)
-}
-
-func setCondition(w *objects.Write, h http.Header) {
-	if c := s3.ReadWriteCondition(h); c != (s3.WriteCondition{}) {
-		w.Absent = c.Absent()
-		w.Check = func(newest *index.Object) error { return c.Check(entity(newest)) }
-	}
-}
-
+// putObject stores the body of a PUT. The store reads it while it arrives, and the body verifies itself at its end.
 func (p *Proxy) putObject(w http.ResponseWriter, rq *request) error {
 	if rq.Header.Values("X-Amz-Copy-Source") != nil {
 		return p.copyObject(w, rq)
 	}
-	wr, err := p.newWrite(rq, rq.Header)
+	wr, err := newWrite(rq)
 	if err != nil {
 		return err
 	}
-	b, err := p.openBody(rq, true)
+	b, err := openBody(rq, true)
 	if err != nil {
 		return err
 	}
@@ -52,6 +32,20 @@ func (p *Proxy) putObject(w http.ResponseWriter, rq *request) error {
 	h.Set("X-Amz-Object-Size", strconv.FormatInt(o.Size, 10))
 	describeChecksum(h, o)
 	return nil
+}
+
+// newWrite prepares the write that a request asks for, with its attributes and conditions.
+func newWrite(rq *request) (*objects.Write, error) {
+	a, err := s3.ReadAttributes(rq.Header)
+	if err != nil {
+		return nil, err
+	}
+	w := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: a.Headers, Meta: a.Meta}
+	if c := s3.ReadWriteCondition(rq.Header); c != (s3.WriteCondition{}) {
+		w.Absent = c.Absent()
+		w.Check = func(newest *index.Object) error { return c.Check(entity(newest)) }
+	}
+	return w, rq.store.Begin(rq.Context(), w)
 }
 
 // describeWrite sets the headers that the responses to all writes share. The version is "" in a bucket that keeps no

@@ -4,14 +4,11 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"net"
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"go.uber.org/zap"
 
@@ -23,8 +20,6 @@ import (
 )
 
 var errReopening = s3.ErrServiceUnavailable.WithMessage("The gateway waits for running requests, and then opens its index again. Try again later.")
-
-const maxKey = 1024 // bytes in the key of an object
 
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
@@ -68,12 +63,12 @@ func (a *answer) Write(b []byte) (int, error) {
 // ServeHTTP answers one S3 request. If something fails after the first byte of the response, it panics with
 // [http.ErrAbortHandler] to close the connection.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	start := p.now()
+	start := time.Now()
 	continueEmpty(w, r)
 	a := &answer{ResponseWriter: w}
 	r = r.WithContext(r.Context()) // net/http must see its own body
 	r.Body = clientBody{r.Body}
-	rq := &request{Request: r, id: newRequestID(), query: r.URL.Query(), op: unknownOperation, answer: a}
+	rq := &request{Request: r, id: newRequestID(), op: &operation{name: "Unknown"}, answer: a}
 	h := w.Header()
 	h.Set("X-Amz-Request-Id", rq.id)
 	h.Set("X-Amz-Id-2", rq.id)
@@ -92,7 +87,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
-	p.account(a, rq, p.now().Sub(start), err)
+	p.account(a, rq, time.Since(start), err)
 	if err != nil && a.status == statusHungUp {
 		panic(http.ErrAbortHandler)
 	}
@@ -113,54 +108,17 @@ func newRequestID() string {
 	return strings.ToUpper(hex.EncodeToString(b[:]))
 }
 
-// serve finds the operation, verifies the signature before it reads any of the body, and calls the handler.
-func (p *Proxy) serve(w http.ResponseWriter, rq *request) error {
-	var err error
-	if rq.bucket, rq.key, err = p.target(rq.Request); err != nil {
+// serve takes a request through the steps that all operations share, and then calls its handler.
+func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
+	if err := rq.route(); err != nil {
 		return err
 	}
-	if rq.Method == http.MethodOptions {
-		return p.preflight(w, rq)
-	}
-	p.allowOrigin(w, rq)                                       // also for errors, or the browser hides them from the page
-	if _, err := url.ParseQuery(rq.URL.RawQuery); err != nil { // otherwise, malformed parameters would be ignored
-		return s3.ErrInvalidURI.WithCause(err)
-	}
-	if isPostForm(rq) {
-		return p.postForm(w, rq)
-	}
-	rq.op = route(rq)
 	if err := p.authenticate(rq); err != nil {
 		return err
 	}
-	return p.run(w, rq, rq.op.handle)
-}
-
-// authenticate verifies the signature and the rights of a request.
-func (p *Proxy) authenticate(rq *request) error {
-	signed, err := p.verifier().Verify(rq.Request)
-	if err != nil {
+	if err := s3.CheckFeatures(rq.Header); err != nil {
 		return err
 	}
-	rq.who, rq.payload = p.accessKey(signed.Key.ID), signed.Payload
-	if rq.who == nil { // the access key was removed just now
-		return s3.ErrAccessDenied
-	}
-	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"
-		if len(values) > 1 {
-			rq.Header.Set(name, strings.Join(values, ","))
-		}
-	}
-	for name, values := range signed.Headers {
-		if len(rq.Header.Values(name)) == 0 {
-			rq.Header[name] = values
-		}
-	}
-	return p.authorize(rq)
-}
-
-// run waits until [admission] lets a verified request run, finds its bucket, and calls its handler.
-func (p *Proxy) run(w http.ResponseWriter, rq *request, handle func(*Proxy, http.ResponseWriter, *request) error) error {
 	leave, err := p.admit.enter(rq.Context(), rq.who.ID)
 	if err != nil {
 		return err
@@ -180,55 +138,14 @@ func (p *Proxy) run(w http.ResponseWriter, rq *request, handle func(*Proxy, http
 			return err
 		}
 	}
-	return handle(p, w, rq)
-}
-
-// target returns the bucket and the key that a request names. The bucket is in the path or in the host name.
-func (p *Proxy) target(r *http.Request) (bucket, key string, err error) {
-	path := strings.TrimPrefix(p.pathStyle(r).Path, "/")
-	bucket, key, _ = strings.Cut(path, "/")
-	if bucket == "" && key != "" {
-		return "", "", s3.ErrInvalidBucketName
-	}
-	return bucket, key, checkKey(key)
-}
-
-// checkKey refuses the keys that S3 refuses: those that are too long, not UTF-8, or leave the bucket by "..".
-func checkKey(key string) error {
-	if len(key) > maxKey {
-		return s3.ErrKeyTooLong
-	}
-	relative := strings.TrimLeft(key, "/")
-	if !utf8.ValidString(key) || relative != "" && !filepath.IsLocal(relative) {
-		return s3.ErrInvalidURI
-	}
-	return nil
-}
-
-// pathStyle returns the URL of r with the bucket in the path.
-func (p *Proxy) pathStyle(r *http.Request) *url.URL {
-	host := r.Host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	host = strings.ToLower(host)
-	bucket, ok := strings.CutSuffix(host, "."+p.domain)
-	if !ok || bucket == "" {
-		return r.URL
-	}
-	u := *r.URL
-	u.Path = "/" + bucket + u.Path
-	if u.RawPath != "" {
-		u.RawPath = "/" + bucket + u.RawPath
-	}
-	return &u
+	return rq.op.handle(p, w, rq)
 }
 
 // account counts and logs a response. It logs bucket and key only for errors of the gateway or the storage.
 func (p *Proxy) account(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
 	level := zap.InfoLevel
-	if a.status >= 500 {
+	if a.status >= 500 && a.status != http.StatusNotImplemented {
 		level = zap.WarnLevel
 	}
 	fields := []zap.Field{

@@ -35,20 +35,10 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 		_, err := a.Write(b.Bytes())
 		return err
 	}
-	return send(w, status, b.Bytes())
-}
-
-// sendXML sends a fixed document.
-func sendXML(w http.ResponseWriter, document string) error {
-	return send(w, http.StatusOK, []byte(xml.Header+document))
-}
-
-func send(w http.ResponseWriter, status int, document []byte) error {
-	h := w.Header()
-	h.Set("Content-Type", "application/xml")
-	h.Set("Content-Length", strconv.Itoa(len(document)))
+	w.Header().Set("Content-Type", "application/xml")
+	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
 	w.WriteHeader(status)
-	_, err := w.Write(document)
+	_, err := w.Write(b.Bytes())
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coffer/proxy/sign"
@@ -66,23 +67,25 @@ func example(t testing.TB) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.domain = "s3.amazonaws.com"
 	return p
 }
 
 var signedAt = time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC)
 
-// authenticateAll authenticates a request and reads its body to the end.
-func authenticateAll(p *Proxy, r *http.Request) error {
-	rq := &request{Request: r, query: r.URL.Query(), op: unknownOperation}
-	if err := p.authenticate(rq); err != nil {
-		return err
-	}
-	b, err := p.openBody(rq, true)
-	if err != nil {
-		return err
-	}
-	return b.CopyTo(io.Discard)
+// authenticateAll authenticates a request some time after it was signed, and reads its body to the end.
+func authenticateAll(t *testing.T, p *Proxy, r *http.Request, after time.Duration) (err error) {
+	synctest.Test(t, func(*testing.T) {
+		time.Sleep(time.Until(signedAt.Add(after)))
+		rq := &request{Request: r, op: new(operation)}
+		var b *body
+		if err = p.authenticate(rq); err == nil {
+			b, err = openBody(rq, true)
+		}
+		if err == nil {
+			err = b.CopyTo(io.Discard)
+		}
+	})
+	return err
 }
 
 // TestVectors: examples of Amazon's documentation, and variations of them.
@@ -93,12 +96,11 @@ func TestVectors(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", v.name, err)
 		}
-		p.now = func() time.Time { return signedAt.Add(v.after) }
 		got := "ok"
 		if r.ContentLength == 0 {
 			r.Header.Set("Content-Length", "0")
 		}
-		if err := authenticateAll(p, r); err != nil {
+		if err := authenticateAll(t, p, r, v.after); err != nil {
 			got = errorResponse(err).Code
 		}
 		if got != v.expect {
@@ -113,7 +115,6 @@ func FuzzRequest(f *testing.F) {
 		f.Add(v.raw)
 	}
 	p := example(f)
-	p.now = func() time.Time { return signedAt }
 	good := make(map[string]bool)
 	for _, v := range vectors(f) {
 		if v.expect == "ok" {
@@ -125,7 +126,7 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		err = authenticateAll(p, r)
+		err = authenticateAll(t, p, r, 0)
 		if err == nil && !good[signatureIn(raw)] {
 			t.Errorf("a forged request is accepted: %q", raw)
 		}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ func (p *Proxy) createUpload(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	wr, err := p.newWrite(rq, rq.Header)
+	wr, err := newWrite(rq)
 	if err != nil {
 		return err
 	}
@@ -82,8 +83,9 @@ func (p *Proxy) listParts(w http.ResponseWriter, rq *request) error {
 		StorageClass: storageClass(u.Object.Headers), PartNumberMarker: marker, MaxParts: min(limit, maxListed),
 		ChecksumAlgorithm: cmp.Or(u.Algorithm, "null"), ChecksumType: cmp.Or(u.Type, "null"), // as S3 does
 	}
-	parts, out.IsTruncated = pageOfParts(parts, func(p index.Part) int { return p.Number }, marker, out.MaxParts)
-	for _, part := range parts {
+	parts = slices.DeleteFunc(parts, func(p index.Part) bool { return p.Number <= marker })
+	out.IsTruncated = len(parts) > out.MaxParts
+	for _, part := range parts[:min(len(parts), out.MaxParts)] {
 		entry := s3.PartEntry{PartNumber: part.Number, LastModified: s3.Timestamp(time.Unix(0, part.Modified)), ETag: s3.Quote(part.ETag), Size: part.Size}
 		if u.Algorithm != "" {
 			entry.Checksum = s3.ChecksumXML(part.Checksum.Algo, part.Checksum.Value, "")

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,9 +17,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup"
 	"coffer/backup/osfs"
-	"coffer/backup/scan"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -28,11 +25,9 @@ import (
 	"coffer/internal/serve"
 	"coffer/internal/telemetry"
 	"coffer/machine"
-	"coffer/machine/history"
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/proxy/sign"
-	"coffer/proxy/source"
 	"coffer/upstream"
 )
 
@@ -269,56 +264,17 @@ func (g *gateway) current() (*endpoint, error) {
 	return g.now, nil
 }
 
-// openBucket opens a bucket for a backup.
-func (g *gateway) openBucket(ctx context.Context, bucket string) (scan.Dir, error) {
-	e, err := g.current()
-	if err != nil {
-		return nil, fmt.Errorf("backing up bucket %q: %w", bucket, err)
-	}
-	return source.Open(ctx, e.Proxy, bucket)
-}
-
-// restoreBucket restores the objects that are missing in a bucket.
-func (g *gateway) restoreBucket(ctx context.Context, bucket, target, id string) (int64, error) {
-	e, err := g.current()
-	if err != nil {
-		return 0, fmt.Errorf("restoring bucket %q: %w", bucket, err)
-	}
-	t, err := g.repo.machine().Target(target)
-	if err != nil {
-		return 0, err
-	}
-	h, err := history.All(ctx, t, time.Time{})
-	if err != nil {
-		return 0, explain(err, t)
-	}
-	i := slices.IndexFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == id })
-	if i < 0 {
-		return 0, fmt.Errorf("%q: %w", id, backup.ErrNoSnapshot)
-	}
-	r, err := source.Restore(ctx, e.Proxy, bucket, h.Repo(h.Backups[i]).Repo, h.Backups[i])
-	return int64(r.Restored), err
-}
-
 // checkObjects implements [daemon.Config.CheckObjects].
 func (g *gateway) checkObjects(ctx context.Context, q daemon.ObjectCheck) (names []string, err error) {
 	e, err := g.current()
 	if err != nil {
 		return nil, err
 	}
-	s, release, err := e.Hold(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	if err = s.Compare(ctx, q.Read); err == nil && q.GiveUp {
-		err = s.GiveUp(ctx)
-	}
-	lost, failed := s.Lost()
+	lost, err := e.Check(ctx, q.Read, q.GiveUp)
 	for _, n := range lost {
 		names = append(names, n.String())
 	}
-	return names, errors.Join(err, failed)
+	return names, err
 }
 
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
@@ -327,8 +283,5 @@ func (g *gateway) url() string {
 	if err != nil {
 		return ""
 	}
-	if e.cert.Load() != nil {
-		return "https://" + e.settings.Listen
-	}
-	return "http://" + e.settings.Listen
+	return e.settings.URL()
 }

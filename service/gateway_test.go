@@ -20,6 +20,8 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/machine"
+	"coffer/machine/history"
 )
 
 // s3 runs an S3 client. Its environment variables contain the address of the gateway and the access key.
@@ -151,6 +153,12 @@ func TestTLS(t *testing.T) {
 func TestBucketAsFolder(t *testing.T) {
 	m := newMachine(t)
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
+	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.config.Gateway.Listen = free.Addr().String()
+	free.Close()
 	m.writeConfig()
 	p := m.start()
 	url := "http://" + p.logged("gateway")["listen"].(string)
@@ -171,16 +179,22 @@ func TestBucketAsFolder(t *testing.T) {
 	curl("-X", "DELETE", url+"/photos/a")
 	curl("-X", "DELETE", url+"/photos/a//c")
 	curl("-X", "PUT", "--data-binary", "newer", url+"/photos/a/b")
-	if n, err := p.RestoreBucket(t.Context(), "photos", "disk", last[0].Snapshot); n != 2 || err != nil {
-		t.Errorf("restored %d objects, want 2; %v", n, err)
+	var r history.Restored
+	here, err := machine.Open(m.path("coffer.toml"), machine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := history.Open(t.Context(), here, history.From{})
+	if err == nil {
+		r, err = h.Restore(t.Context(), history.RestoreOptions{Path: "/s3/photos"})
+	}
+	if r.Files != 2 || err != nil {
+		t.Errorf("restored %d objects, want 2; %v", r.Files, err)
 	}
 	for key, want := range map[string]string{"a": "content of a", "a/b": "newer", "a//c": "content of a//c"} {
 		if got := curl(url + "/photos/" + key); got != want {
 			t.Errorf("%s contains %q, want %q", key, got, want)
 		}
-	}
-	if _, err := p.RestoreBucket(t.Context(), "photos", "nowhere", last[0].Snapshot); err == nil {
-		t.Error("a restore from an unknown target succeeded")
 	}
 	p.stop()
 }

@@ -147,7 +147,6 @@ func run(ctx context.Context, args []string) error {
 	repo := newRepository(m)
 	listen, vault := new(ports), &vaultWatch{repo: repo}
 	gateway := newGateway(c, repo, listen, log, reg)
-	m.OpenBucket, m.RestoreBucket = gateway.openBucket, gateway.restoreBucket
 	page := &webPage{repo: repo, ports: listen, log: log.Named("web"), links: make(chan func() string)}
 	systemd := telemetry.NewNotifier(log)
 	people := notify.New(c, log.Named("notify"))
@@ -163,7 +162,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	d := daemon.New(daemon.Config{
 		Settings: settings(c, c, repo, log), StateDir: c.StateDir, Host: c.Host, Version: coffer.Version(),
-		Open: repo.openToBackUp, Run: apps.RunShell, Hold: supply.Hold, Reload: reload.reload, RestoreBucket: gateway.restoreBucket,
+		Open: repo.openToBackUp, Run: apps.RunShell, Hold: supply.Hold, Reload: reload.reload,
 		Inspect: repo.checkPrograms,
 		Problems: func() []daemon.Problem {
 			return slices.Concat(repo.problems(), listen.problems(), gateway.problems(), vault.problems())
@@ -173,17 +172,15 @@ func run(ctx context.Context, args []string) error {
 		Log: log.Named("daemon"), Metrics: telemetry.Prefix(reg, ""),
 	})
 	reload.d, repo.reload = d, func() { d.ReloadSettings() }
-	health := new(telemetry.Health)
-	health.Live("daemon", d.Alive)
 	forPeople, forSystemd := d.Subscribe(ctx), d.Subscribe(ctx) // before the first event
 	g.Go(func() error { return running(d.Run(ctx)) })
 	g.Go(func() error { return gateway.run(ctx) })
 	g.Go(func() error { return page.run(ctx, d) })
-	g.Go(func() error { return serveMetrics(ctx, c, listen, reg, health, log) })
+	g.Go(func() error { return serveMetrics(ctx, c, listen, reg, log) })
 	g.Go(func() error { return vault.run(ctx) })
 	g.Go(func() error { return people.Run(ctx, forPeople) })
 	g.Go(func() error { return supply.Run(ctx, d.Busy) })
-	g.Go(func() error { return systemd.Watchdog(ctx, health) })
+	g.Go(func() error { return systemd.Watchdog(ctx, d.Alive) })
 	g.Go(func() error { return tellStatus(ctx, d, forSystemd, systemd) })
 	g.Go(func() error { <-ctx.Done(); systemd.Stopping(); return nil })
 	return g.Wait()

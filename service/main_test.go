@@ -476,7 +476,7 @@ func TestHome(t *testing.T) {
 	p.stop()
 }
 
-// TestMetrics: the metrics have the names that the alerts use.
+// TestMetrics: the metrics have the names that the alerts use, and name no folder.
 func TestMetrics(t *testing.T) {
 	m := newMachine(t)
 	m.write("docs/file", "x")
@@ -494,16 +494,16 @@ func TestMetrics(t *testing.T) {
 	}
 	_, text := get("/metrics")
 	for _, want := range []string{
-		`coffer_backup_runs_total{folder="~/docs",result="ok",target="disk"} 1`, `coffer_backup_last_success_timestamp_seconds{folder="~/docs",target="disk"}`,
-		`coffer_backup_uploaded_bytes_total`, `coffer_watch_directories{folder="~/docs"} 1`,
-		`coffer_build_info{`, `coffer_config_last_reload_success 1`, `coffer_backup_lag_seconds{folder="~/docs",target="disk"} 0`,
+		`coffer_backup_runs_total{result="ok",target="disk"} 1`, `coffer_backup_last_success_timestamp_seconds{target="disk"}`,
+		`coffer_backup_uploaded_bytes_total`, `coffer_watch_directories 1`,
+		`coffer_build_info{`, `coffer_config_last_reload_success 1`, `coffer_backup_lag_seconds{target="disk"} 0`,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %s in the metrics", want)
 		}
 	}
-	if code, text := get("/readyz"); code != 200 {
-		t.Errorf("readyz: %d %s", code, text)
+	if strings.Contains(text, "docs") {
+		t.Errorf("the metrics name a folder:\n%s", text)
 	}
 	p.stop()
 }

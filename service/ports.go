@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"coffer/daemon"
-	"coffer/internal/serve"
 )
 
 // ports opens the ports of this process. If another program uses a port, ports reports a problem to the user, and tries
@@ -23,14 +23,23 @@ type ports struct {
 	taken map[string]error // the errors of servers that have no port now, by the names of the servers
 }
 
-// open is like [serve.Open], and remembers errors for the list of problems. what is the name of the server, for example
-// "S3 gateway". If ctx is done first, open returns nil.
+// portRetry is the time between two attempts to open a port that another program uses.
+const portRetry = 2 * time.Second
+
+// open calls listen until it succeeds, and remembers errors for the list of problems. what is the name of the server,
+// for example "S3 gateway". If ctx is done first, open returns nil.
 func (p *ports) open(ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error)) []net.Listener {
-	all, err := serve.Open(ctx, listen, func(err error) { p.note(what, err) })
-	if err != nil {
-		return nil
+	for {
+		all, err := listen(ctx)
+		if p.note(what, err); err == nil {
+			return all
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(portRetry):
+		}
 	}
-	return all
 }
 
 func (p *ports) note(server string, err error) {

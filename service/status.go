@@ -2,12 +2,14 @@ package service
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/serve"
 	"coffer/internal/telemetry"
 )
 
@@ -25,17 +27,15 @@ func tellStatus(ctx context.Context, d *daemon.Daemon, events <-chan daemon.Even
 	}
 }
 
-// serveMetrics serves metrics and health on a local port, if one is configured.
-func serveMetrics(ctx context.Context, c *config.User, p *ports, reg *prometheus.Registry, health *telemetry.Health, log *zap.Logger) error {
+// serveMetrics serves metrics on a local port, if one is configured.
+func serveMetrics(ctx context.Context, c *config.User, p *ports, reg *prometheus.Registry, log *zap.Logger) error {
 	if c.Metrics.Listen == "" {
 		return nil
 	}
-	s, err := telemetry.NewServer(telemetry.ServerConfig{Listen: c.Metrics.Listen, Registry: reg, Health: health, Log: log})
-	if err != nil {
-		return &exitError{err, exitConfig, ""}
+	l := p.open(ctx, "metrics", on(c.Metrics.Listen))
+	if l == nil {
+		return nil
 	}
-	if l := p.open(ctx, "metrics", on(c.Metrics.Listen)); l != nil {
-		return s.Serve(ctx, l[0])
-	}
-	return nil
+	log.Info("metrics", zap.Stringer("listen", l[0].Addr()))
+	return serve.Server{Handler: telemetry.Handler(reg), Drain: time.Second}.Run(ctx, l[0])
 }

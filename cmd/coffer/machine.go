@@ -28,9 +28,6 @@ import (
 // open reads the settings and the key of this machine.
 func (a *app) open() (*machine.Machine, error) {
 	m, err := machine.Open(a.configFile, machine.Options{})
-	if err == nil {
-		m.RestoreBucket = daemon.NewClient(m.Settings.Control).RestoreBucket
-	}
 	return m, a.explainSettings(err)
 }
 

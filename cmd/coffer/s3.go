@@ -188,10 +188,7 @@ func endpoint(ctx context.Context, u *config.User) (url string, serving bool) {
 	if st, err := daemon.NewClient(u.Control).Status(ctx); err == nil && st.Endpoint != "" {
 		return st.Endpoint, true
 	}
-	if u.Gateway.TLSCert != "" {
-		return "https://" + u.Gateway.Listen, false
-	}
-	return "http://" + u.Gateway.Listen, false
+	return u.Gateway.URL(), false
 }
 
 func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {

@@ -15,7 +15,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} backups of {{ $labels.folder }} to {{ $labels.target }} on {{ $labels.instance }} failed in a row"
+          summary: "{{ $value }} backups of a folder to {{ $labels.target }} on {{ $labels.instance }} failed in a row"
           action: "coffer status --full"
       - alert: CofferPaused
         expr: coffer_paused == 1

@@ -6,7 +6,7 @@ tests:
     interval: 5m
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '0x1200'}
-      - {series: 'coffer_backup_failures{folder="docs",target="usb"}', values: '0x1200'}
+      - {series: 'coffer_backup_failures{target="usb"}', values: '0x1200'}
       - {series: coffer_paused, values: '0x1200'}
       - {series: coffer_watch_limit_reached, values: '0x1200'}
       - {series: coffer_config_last_reload_success, values: '1x1200'}
@@ -32,7 +32,7 @@ tests:
     interval: 5m
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '1x1200'}
-      - {series: 'coffer_backup_failures{folder="docs",target="usb"}', values: '5x1200'}
+      - {series: 'coffer_backup_failures{target="usb"}', values: '5x1200'}
       - {series: coffer_paused, values: '1x1200'}
       - {series: coffer_watch_limit_reached, values: '1x1200'}
       - {series: coffer_config_last_reload_success, values: '0x1200'}

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -55,6 +56,24 @@ type Gateway struct {
 // Check returns the first wrong value in the settings of the gateway. [LoadUser] does not return this mistake, so
 // backups continue without the gateway.
 func (g *Gateway) Check() error { return g.fault }
+
+// URL returns the address of the gateway for programs on this machine.
+func (g *Gateway) URL() string {
+	scheme, address := "http://", g.Listen
+	if g.TLSCert != "" {
+		scheme = "https://"
+	}
+	if _, port, _ := net.SplitHostPort(address); g.Everywhere() {
+		address = net.JoinHostPort("127.0.0.1", port)
+	}
+	return scheme + address
+}
+
+// Everywhere reports whether the gateway listens on all addresses of this machine.
+func (g *Gateway) Everywhere() bool {
+	host, _, err := net.SplitHostPort(g.Listen)
+	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
+}
 
 // GatewayKey gives an S3 program access.
 type GatewayKey struct {
@@ -156,6 +175,9 @@ func (u *User) complete(d *document) {
 	u.Log.Level = cmp.Or(u.Log.Level, "info")
 	d.oneOf("log.level", u.Log.Level, "debug", "info", "warn", "error")
 	d.address("metrics.listen", u.Metrics.Listen)
+	if u.Metrics.Listen != "" && !isLoopback(u.Metrics.Listen) {
+		d.fail("metrics.listen", "%q is not a loopback address such as 127.0.0.1", u.Metrics.Listen)
+	}
 }
 
 // completeGateway has a document of its own, because its mistakes are for [Gateway.Check].

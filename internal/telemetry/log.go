@@ -1,4 +1,4 @@
-// Package telemetry provides logs, metrics and health checks, and reports the state to systemd.
+// Package telemetry provides logs and metrics, and reports the state to systemd.
 package telemetry
 
 import (

@@ -14,13 +14,8 @@ type Notifier struct {
 	log *zap.Logger
 }
 
-// NewNotifier returns a Notifier that logs its errors to log, which may be nil.
-func NewNotifier(log *zap.Logger) *Notifier {
-	if log == nil {
-		log = zap.NewNop()
-	}
-	return &Notifier{log}
-}
+// NewNotifier returns a Notifier that logs its errors to log.
+func NewNotifier(log *zap.Logger) *Notifier { return &Notifier{log} }
 
 // Ready reports that the service has started, or has read its settings again.
 func (n *Notifier) Ready() { n.send(daemon.SdNotifyReady) }
@@ -42,9 +37,9 @@ func (n *Notifier) send(state string) {
 	}
 }
 
-// Watchdog pings systemd until ctx is done, but only while [Health.CheckLive] returns nil. Without pings, systemd kills
-// and restarts the process. If the unit has no WatchdogSec, Watchdog only waits.
-func (n *Notifier) Watchdog(ctx context.Context, h *Health) error {
+// Watchdog pings systemd until ctx is done, but only while alive returns nil. Without pings, systemd kills and restarts
+// the process. If the unit has no WatchdogSec, Watchdog only waits.
+func (n *Notifier) Watchdog(ctx context.Context, alive func() error) error {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		n.log.Warn("watchdog is off", zap.Error(err))
@@ -56,7 +51,7 @@ func (n *Notifier) Watchdog(ctx context.Context, h *Health) error {
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
 	for {
-		if err := h.CheckLive(); err != nil {
+		if err := alive(); err != nil {
 			n.log.Error("not healthy: systemd will restart the service", zap.Error(err))
 		} else {
 			n.send(daemon.SdNotifyWatchdog)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
@@ -71,120 +70,16 @@ func TestSyslogLevels(t *testing.T) {
 	}
 }
 
-func TestServer(t *testing.T) {
-	var storage, loop error
-	h := new(Health)
-	h.Live("loop", func() error { return loop })
-	h.Ready("storage", func() error { return storage })
-	reg := NewRegistry("1.2.3")
-	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "runs_total", Help: "Runs."})
-	Prefix(reg, "backup").MustRegister(c)
-	s, err := NewServer(ServerConfig{Listen: "127.0.0.1:0", Registry: reg, Health: h})
-	if err != nil {
-		t.Fatal(err)
-	}
-	get := func(path, host string) (int, string) {
-		r := httptest.NewRequest("GET", path, nil)
-		r.Host = host
+func TestHandler(t *testing.T) {
+	for url, want := range map[string]int{
+		"localhost:1/metrics": 200, "127.0.0.1/metrics": 200, "[::1]:9422/metrics": 200,
+		"evil.example/metrics": 421, "10.0.0.1:80/metrics": 421, "localhost/debug/pprof/": 404,
+	} {
 		w := httptest.NewRecorder()
-		s.ServeHTTP(w, r)
-		return w.Code, w.Body.String()
-	}
-	check := func(path string, code int, holds string) {
-		t.Helper()
-		got, body := get(path, "localhost:1")
-		if got != code || !strings.Contains(body, holds) {
-			t.Errorf("%s: got %d %q, want %d with %q", path, got, body, code, holds)
+		Handler(NewRegistry("1.2.3")).ServeHTTP(w, httptest.NewRequest("GET", "http://"+url, nil))
+		if w.Code != want || strings.Contains(w.Body.String(), "coffer_build_info{") != (want == 200) {
+			t.Errorf("%s: got %d, want %d\n%s", url, w.Code, want, w.Body)
 		}
-	}
-	check("/metrics", 200, `coffer_build_info{`)
-	check("/metrics", 200, "coffer_backup_runs_total 0")
-	check("/livez", 200, "ok")
-	check("/readyz", 200, "ok")
-	check("/debug/pprof/", 200, "goroutine")
-	check("/debug/pprof/cmdline", 404, "")
-	check("/debug/pprof/goroutine?debug=1", 200, "TestServer")
-	check("/debug/pprof/goroutine?debug=2", 403, "") // stacks with the arguments of calls, such as keys
-	storage = errors.New("out of reach")
-	check("/livez", 200, "ok")
-	check("/readyz", 503, "storage: out of reach")
-	loop = errors.New("hangs")
-	check("/livez", 503, "loop: hangs")
-	check("/readyz", 503, "loop: hangs")
-	for _, host := range []string{"evil.example", "10.0.0.1:80", ""} {
-		if code, _ := get("/metrics", host); code != 421 {
-			t.Errorf("host %q: got %d, want 421", host, code)
-		}
-	}
-	for _, host := range []string{"127.0.0.1", "[::1]:9422", "127.0.0.1:9422"} {
-		if code, _ := get("/metrics", host); code != 200 {
-			t.Errorf("host %q: got %d, want 200", host, code)
-		}
-	}
-}
-
-// Another web site cannot make the browser request profiles.
-func TestServerRefusesOtherSites(t *testing.T) {
-	s, err := NewServer(ServerConfig{Listen: "127.0.0.1:0", Registry: NewRegistry("1"), Health: new(Health)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, tt := range []struct {
-		site, dest string
-		code       int
-	}{{"cross-site", "image", 403}, {"same-site", "empty", 403}, {"cross-site", "document", 200}, {"none", "document", 200}, {"", "", 200}} {
-		r := httptest.NewRequest("GET", "/debug/pprof/heap?gc=1", nil)
-		r.Host = "localhost:9422"
-		r.Header.Set("Sec-Fetch-Site", tt.site)
-		r.Header.Set("Sec-Fetch-Dest", tt.dest)
-		w := httptest.NewRecorder()
-		if s.ServeHTTP(w, r); w.Code != tt.code {
-			t.Errorf("%s, %s: got %d, want %d", tt.site, tt.dest, w.Code, tt.code)
-		}
-	}
-}
-
-// TestServerAddress: the address must be on loopback, because profiles contain memory.
-func TestServerAddress(t *testing.T) {
-	for _, listen := range []string{"0.0.0.0:9422", ":9422", "[::]:9422", "192.168.1.1:9422", "example.org:1", "9422"} {
-		if _, err := NewServer(ServerConfig{Listen: listen, Registry: NewRegistry(""), Health: new(Health)}); err == nil {
-			t.Errorf("%s was taken", listen)
-		}
-	}
-}
-
-// TestServerWaits: if another program uses the port, the metrics start when it is free.
-func TestServerWaits(t *testing.T) {
-	other, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := other.Addr().String()
-	s, err := NewServer(ServerConfig{Listen: address, Registry: NewRegistry(""), Health: new(Health)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- s.Run(ctx) }()
-	select {
-	case err := <-ended:
-		t.Fatalf("ended while the port was taken: %v", err)
-	case <-time.After(100 * time.Millisecond):
-	}
-	other.Close()
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		if res, err := http.Get("http://" + address + "/livez"); err == nil {
-			res.Body.Close()
-			break
-		}
-		if time.Since(began) > time.Minute {
-			t.Fatal("not served a minute after the port was free")
-		}
-	}
-	cancel()
-	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
-		t.Error(err)
 	}
 }
 
@@ -233,7 +128,7 @@ func manager(t *testing.T) (next func() string) {
 
 func TestNotify(t *testing.T) {
 	next := manager(t)
-	n := NewNotifier(nil)
+	n := NewNotifier(zap.NewNop())
 	n.Ready()
 	n.Status("waiting")
 	n.Reloading()
@@ -245,14 +140,14 @@ func TestNotify(t *testing.T) {
 	}
 }
 
-// TestWatchdog: systemd gets pings only while all parts are healthy.
+// TestWatchdog: systemd gets pings only while the service is alive.
 func TestWatchdog(t *testing.T) {
 	next := manager(t)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	t.Setenv("WATCHDOG_PID", "")
-	h, fault := new(Health), make(chan error, 1)
+	fault := make(chan error, 1)
 	asked := make(chan struct{}, 1000)
-	h.Live("loop", func() error {
+	alive := func() error {
 		asked <- struct{}{}
 		select {
 		case err := <-fault:
@@ -261,11 +156,11 @@ func TestWatchdog(t *testing.T) {
 		default:
 			return nil
 		}
-	})
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	n := NewNotifier(nil)
-	go func() { done <- n.Watchdog(ctx, h) }()
+	n := NewNotifier(zap.NewNop())
+	go func() { done <- n.Watchdog(ctx, alive) }()
 	for range 3 {
 		if got := next(); got != "WATCHDOG=1" {
 			t.Errorf("got %q, want WATCHDOG=1", got)
@@ -294,7 +189,7 @@ func TestWatchdogOff(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := NewNotifier(nil).Watchdog(ctx, new(Health)); err != nil {
+	if err := NewNotifier(zap.NewNop()).Watchdog(ctx, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/apps"
+	"coffer/machine/bucket"
 	"coffer/upstream"
 )
 
@@ -109,16 +110,12 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 	return done, err
 }
 
-// restoreBucket restores the objects that are missing in a bucket. It replaces no object.
+// restoreBucket restores the objects that are missing or lost in a bucket. It replaces no other object.
 func (h *History) restoreBucket(ctx context.Context, f config.Folder, v Version, path string) (Restored, error) {
-	m := h.Target.Machine
 	if path != f.Path {
 		return Restored{}, fmt.Errorf("%s is in a bucket: restore all of %s, or restore to a folder", path, f.Path)
 	}
-	if m.RestoreBucket == nil {
-		return Restored{}, fmt.Errorf("bucket %q: only the service can restore it, because it runs the S3 gateway", f.Bucket)
-	}
-	n, err := m.RestoreBucket(ctx, f.Bucket, h.Target.Name, v.Backup.ID)
+	n, err := bucket.Restore(ctx, h.Target.Machine.Settings.Gateway, f.Bucket, v.Repo(), v.Backup)
 	return Restored{Path: path, Time: v.Time, Files: n}, err
 }
 

@@ -27,12 +27,9 @@ type Object struct {
 	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope
 	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
 	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
-	Tags       map[string]string `cbor:"15,keyasint,omitempty"`
-	Checksum   seal.Checksum     `cbor:"16,keyasint,omitzero"` // a delete marker has none
-	Retention  *Retention        `cbor:"17,keyasint,omitempty"`
-	Hold       string            `cbor:"18,keyasint,omitempty"` // legal hold: "", ON or OFF
-	Lost       bool              `cbor:"19,keyasint,omitempty"` // the storage does not return this version
-	Stamp      string            `cbor:"20,keyasint,omitempty"` // how a listing of the storage showed it when it was last verified
+	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
+	Lost       bool              `cbor:"16,keyasint,omitempty"` // the storage does not return this version
+	Stamp      string            `cbor:"17,keyasint,omitempty"` // how a listing of the storage showed it when it was last verified
 }
 
 // Name names a version or a bucket.
@@ -48,12 +45,6 @@ func (n Name) String() string {
 		n.Key += "?versionId=" + n.Version
 	}
 	return "s3://" + n.Bucket + "/" + n.Key
-}
-
-// Retention protects a version until a time.
-type Retention struct {
-	Mode  string `cbor:"1,keyasint"` // GOVERNANCE or COMPLIANCE
-	Until int64  `cbor:"2,keyasint"` // seconds since 1970
 }
 
 // ModTime returns when the object was written.
@@ -82,15 +73,9 @@ func (o *Object) Same(other *Object) bool {
 
 // Bucket describes a bucket. The storage has a sealed copy.
 type Bucket struct {
-	Created    int64             `cbor:"1,keyasint"`           // ns since 1970
-	Versioning string            `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
-	Tags       map[string]string `cbor:"4,keyasint,omitempty"`
-	CORS       []byte            `cbor:"5,keyasint,omitempty"` // XML, as the client sent it
-	Lock       bool              `cbor:"6,keyasint,omitempty"` // object lock
-	LockMode   string            `cbor:"7,keyasint,omitempty"` // default retention
-	LockDays   int               `cbor:"8,keyasint,omitempty"`
-	LockYears  int               `cbor:"9,keyasint,omitempty"`
-	Generation uint64            `cbor:"10,keyasint,omitempty"`
+	Created    int64  `cbor:"1,keyasint"`           // ns since 1970
+	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
+	Generation uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 // Marshal encodes the description for the storage.

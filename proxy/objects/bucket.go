@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -15,7 +16,7 @@ import (
 )
 
 // maxSettings is the maximum size of the sealed settings of a bucket, in bytes.
-const maxSettings = 2 << 20
+const maxSettings = 4 << 10
 
 // Bucket returns the settings of a bucket.
 func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.ix.Bucket(name) }
@@ -24,13 +25,12 @@ func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.ix.Bucket(
 func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { return s.ix.Buckets(fn) }
 
 // CreateBucket creates a bucket, or returns ErrBucketExists.
-func (s *Store) CreateBucket(ctx context.Context, name string, b *index.Bucket) error {
+func (s *Store) CreateBucket(ctx context.Context, name string) error {
 	return s.withBucket(ctx, name, func(at location, old *index.Bucket) error {
 		if old != nil {
 			return ErrBucketExists
 		}
-		b.Created = s.now().UnixNano()
-		return s.putBucket(ctx, at, b)
+		return s.putBucket(ctx, at, &index.Bucket{Created: time.Now().UnixNano()})
 	})
 }
 
@@ -49,40 +49,19 @@ func (s *Store) withBucket(ctx context.Context, name string, do func(at location
 	})
 }
 
-// checkLock returns ErrCannotLock if b has object lock and the storage cannot enforce it.
-func (s *Store) checkLock(ctx context.Context, b *index.Bucket) error {
-	if !b.Lock {
-		return nil
-	}
-	storage, ok := s.storage.(upstream.Retainer)
-	if !ok {
-		return ErrCannotLock
-	}
-	err := storage.Retains(ctx)
-	if err != nil && !errors.Is(err, upstream.ErrUnavailable) {
-		err = fmt.Errorf("%w: %w", ErrCannotLock, err)
-	}
-	return err
-}
-
-// ChangeBucket calls change to alter the settings of a bucket, and stores them.
-func (s *Store) ChangeBucket(ctx context.Context, name string, change func(*index.Bucket) error) error {
+// SetVersioning sets whether a bucket keeps versions. status is Enabled or Suspended.
+func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
 	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
-		if err := change(b); err != nil {
-			return err
-		}
+		b.Versioning = status
 		return s.putBucket(ctx, at, b)
 	})
 }
 
 // putBucket stores the settings of a bucket. The caller holds its lock.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
-	if err := s.checkLock(ctx, b); err != nil {
-		return err
-	}
 	if b.Generation, err = s.ix.Next(); err != nil {
 		return err
 	}
@@ -91,9 +70,6 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 		return fmt.Errorf("encoding a bucket: %w", err)
 	}
 	sealed := s.keys.Seal(at.name, plain)
-	if len(sealed) > maxSettings { // readBucket could not read them
-		return ErrSettings
-	}
 	return s.write(ctx, at, false, func(ctx context.Context) error {
 		_, err := s.storage.Put(ctx, at.name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err

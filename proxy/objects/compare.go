@@ -144,7 +144,7 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 		return err
 	}
 	if !old.Marker {
-		_, err := s.deleteVersion(ctx, at, false)
+		_, err := s.deleteVersion(ctx, at)
 		return err
 	}
 	o := *old

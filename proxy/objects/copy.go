@@ -2,9 +2,9 @@ package objects
 
 import (
 	"context"
+	"time"
 
 	"coffer/proxy/index"
-	"coffer/upstream"
 )
 
 // Copy makes a copy of an object within the storage. The content stays encrypted under its data key; a
@@ -34,13 +34,10 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 		return nil, err
 	}
 	src.Object = source
-	o, err := w.object(s.now())
-	if err != nil {
-		return nil, err
-	}
+	o := w.object()
 	o.Size, o.ETag, o.Checksum = source.Size, source.ETag, source.Checksum
 	o.ID, o.Header, o.Salt, o.Sealed, o.PartCount = source.ID, source.Header, source.Salt, source.Sealed, source.PartCount
-	o.Modified = s.now().UnixNano()
+	o.Modified = time.Now().UnixNano()
 	parts, err := s.ix.Parts(src.at.bucket, src.at.key, source)
 	if err != nil {
 		return nil, err
@@ -52,26 +49,19 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 	}
 	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
 		o.Envelope = o.Generation
-		info, err := s.whole(ctx, src.at, source)
+		info, err := s.storage.Head(ctx, src.at.name)
+		if err == nil { // otherwise, the envelope of the copy might authenticate another object
+			err = s.checkStored(src.at, source, info)
+		}
 		if err != nil {
 			return err
 		}
-		options, err := s.options(at, o, true)
+		options, err := s.options(w, at, o, true)
 		if err != nil {
 			return err
 		}
-		options.Source, options.IfAbsent = info.Meta, w.Absent && s.free(at)
+		options.Source = info.Meta
 		_, err = s.storage.Copy(ctx, at.name, src.at.name, options)
 		return err
 	})
-}
-
-// whole returns the metadata of the stored object. It returns an error if this is another object than o, because the
-// envelope of a copy would authenticate the wrong object.
-func (s *Store) whole(ctx context.Context, at location, o *index.Object) (upstream.Info, error) {
-	info, err := s.storage.Head(ctx, at.name)
-	if err == nil {
-		err = s.checkStored(at, o, info)
-	}
-	return info, err
 }

@@ -9,17 +9,10 @@ import (
 	"coffer/seal"
 )
 
-// Modes of retention.
-const (
-	Governance = "GOVERNANCE" // a client may override it
-	Compliance = "COMPLIANCE"
-)
-
 // Deletion describes what to delete.
 type Deletion struct {
 	Bucket, Key string
 	ID          string // of a version; "" means the current version
-	Bypass      bool   // override a retention in governance mode
 
 	// Check decides whether the version may be deleted. It is called while nobody else writes this key, and not
 	// called if there is no such version. Nil allows every deletion.
@@ -77,13 +70,13 @@ func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
 	if err != nil {
 		return Deleted{}, err
 	}
-	o, err := s.deleteVersion(ctx, at, d.Bypass)
+	o, err := s.deleteVersion(ctx, at)
 	return Deleted{Version: d.ID, Marker: o != nil && o.Marker}, err
 }
 
 // deleteVersion deletes the version at a location and returns it. The deletion also covers writes that the index does
 // not know, because it is older than the storage, or because a failed write arrives late.
-func (s *Store) deleteVersion(ctx context.Context, at location, bypass bool) (*index.Object, error) {
+func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, error) {
 	if err := s.settle(ctx, at); err != nil {
 		return nil, err
 	}
@@ -101,9 +94,6 @@ func (s *Store) deleteVersion(ctx context.Context, at location, bypass bool) (*i
 		s.bury(c, at, 0, true)
 		return nil, c.Commit()
 	}
-	if protected(o, s.now(), bypass) {
-		return nil, ErrProtected
-	}
 	return o, s.write(ctx, at, true, func(ctx context.Context) error {
 		return s.storage.Delete(ctx, at.name)
 	}, func(c *index.Change) {
@@ -112,31 +102,10 @@ func (s *Store) deleteVersion(ctx context.Context, at location, bypass bool) (*i
 	})
 }
 
-// protected reports whether object lock prevents the deletion of a version.
-func protected(o *index.Object, now time.Time, bypass bool) bool {
-	return o.Hold == "ON" || o.Retention != nil && o.Retention.Until > now.Unix() && !(o.Retention.Mode == Governance && bypass)
-}
-
-// Retain replaces the retention of a version; nil removes it. A stronger retention is always allowed.
-// A weaker one needs bypass, and is never allowed in compliance mode.
-func (s *Store) Retain(ctx context.Context, v *Version, want *index.Retention, bypass bool) error {
-	return s.Update(ctx, v, func(o *index.Object) error {
-		if now := o.Retention; now != nil && now.Until > s.now().Unix() {
-			weaker := want == nil || want.Until < now.Until || now.Mode == Compliance && want.Mode != Compliance
-			changed := want != nil && want.Mode != now.Mode
-			if weaker && (now.Mode == Compliance || !bypass) || changed && now.Mode == Governance && !bypass {
-				return ErrProtected
-			}
-		}
-		o.Retention = want
-		return nil
-	})
-}
-
 // putMarker makes a delete marker the newest version. It also stores an empty object for the marker, so that a rebuild
 // of the index finds it.
 func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Deleted, error) {
-	w := &Write{Bucket: d.Bucket, Key: d.Key, bucket: b}
+	w := &Write{Bucket: d.Bucket, Key: d.Key}
 	if b.Versioning == "Enabled" {
 		w.version = newVersion()
 	}
@@ -144,7 +113,7 @@ func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Del
 	if err != nil {
 		return Deleted{}, err
 	}
-	o := &index.Object{Marker: true, Modified: s.now().UnixNano()}
+	o := &index.Object{Marker: true, Modified: time.Now().UnixNano()}
 	err = s.replaceLocked(ctx, w, at, o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, o) })
 	return Deleted{Version: o.VersionID(), Marker: true}, err
 }

@@ -21,8 +21,6 @@ const (
 	ownGeneration = "x-coffer-generation" // record, envelope: generation of the version, if it differs from the envelope's
 	ownVersion    = "x-coffer-version"    // envelope: version id of the object
 	ownModified   = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
-	ownRetention  = "x-coffer-retention"  // envelope: "MODE SECONDS"
-	ownHold       = "x-coffer-hold"       // envelope: "ON" or "OFF"
 )
 
 // envelope returns metadata with the envelope that binds o to its location. If replaced is true, the envelope also
@@ -30,7 +28,7 @@ const (
 func (s *Store) envelope(at location, o *index.Object, replaced bool) (map[string]string, error) {
 	e := seal.Envelope{Object: o.ID, Generation: o.Envelope, Deleted: o.Marker, Headers: make(map[string]string)}
 	if replaced {
-		e.Replaced, e.Meta, e.Tags = true, o.Meta, o.Tags
+		e.Replaced, e.Meta = true, o.Meta
 		maps.Copy(e.Headers, o.Headers)
 		e.Headers[ownModified] = strconv.FormatInt(o.Modified, 10)
 	}
@@ -39,12 +37,6 @@ func (s *Store) envelope(at location, o *index.Object, replaced bool) (map[strin
 	}
 	if at.version != "" {
 		e.Headers[ownVersion] = at.version
-	}
-	if o.Retention != nil {
-		e.Headers[ownRetention] = fmt.Sprintf("%s %d", o.Retention.Mode, o.Retention.Until)
-	}
-	if o.Hold != "" {
-		e.Headers[ownHold] = o.Hold
 	}
 	sealed, err := s.keys.SealEnvelope(at.bucket, at.key, e)
 	if err != nil {
@@ -79,7 +71,7 @@ func record(at location, o *index.Object) seal.Record {
 		sums = []seal.Checksum{o.Checksum}
 	}
 	return seal.Record{
-		ETag: o.ETag, Checksums: sums, Headers: headers, Meta: o.Meta, Tags: o.Tags,
+		ETag: o.ETag, Checksums: sums, Headers: headers, Meta: o.Meta,
 		Created: o.ModTime(), Writer: "coffer gateway", Bucket: at.bucket, Key: at.key,
 	}
 }
@@ -147,7 +139,7 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 	o := &index.Object{
 		Generation: e.Generation, Envelope: e.Generation, Version: at.version, Marker: e.Deleted,
 		Size: stored.Size(), ETag: rec.ETag, Modified: rec.Created.UnixNano(), ID: e.Object, Sealed: info.Size,
-		Header: stored.Key().Header(), Headers: rec.Headers, Meta: rec.Meta, Tags: rec.Tags,
+		Header: stored.Key().Header(), Headers: rec.Headers, Meta: rec.Meta,
 	}
 	if len(rec.Checksums) > 0 {
 		o.Checksum = rec.Checksums[0]
@@ -159,7 +151,7 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 	}
 	generation := cmp.Or(e.Headers[ownGeneration], rec.Headers[ownGeneration])
 	if e.Replaced {
-		o.Headers, o.Meta, o.Tags = e.Headers, e.Meta, e.Tags
+		o.Headers, o.Meta = e.Headers, e.Meta
 		modified, err := strconv.ParseInt(e.Headers[ownModified], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("modified %q: %w", e.Headers[ownModified], seal.ErrCorrupt)
@@ -173,13 +165,6 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 		}
 		o.Generation = n
 	}
-	if r := e.Headers[ownRetention]; r != "" {
-		o.Retention = new(index.Retention)
-		if _, err := fmt.Sscanf(r, "%s %d", &o.Retention.Mode, &o.Retention.Until); err != nil {
-			return nil, fmt.Errorf("retention %q: %w", r, seal.ErrCorrupt)
-		}
-	}
-	o.Hold = e.Headers[ownHold]
 	o.Headers = maps.Clone(o.Headers)
 	maps.DeleteFunc(o.Headers, func(name, _ string) bool { return strings.HasPrefix(name, ownPrefix) })
 	return o, nil

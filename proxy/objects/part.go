@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"coffer/internal/durable"
 	"coffer/proxy/index"
@@ -37,9 +38,9 @@ func (s *Store) PutPart(ctx context.Context, bucket, key string, u *index.Upload
 }
 
 // describePart records size, checksums and time of a part after its body was read.
-func (s *Store) describePart(part *index.Part, d Digests, w *seal.PartWriter) {
+func describePart(part *index.Part, d Digests, w *seal.PartWriter) {
 	part.Size, part.Salt, part.MD5, part.Checksum = d.Size, w.Part().Salt, d.MD5, d.Checksum
-	part.ETag, part.Modified = hex.EncodeToString(d.MD5), s.now().UnixNano()
+	part.ETag, part.Modified = hex.EncodeToString(d.MD5), time.Now().UnixNano()
 }
 
 // streamPart sends a part to the storage while it arrives. It sends the last chunk only while it holds the lock of the
@@ -61,7 +62,7 @@ func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upl
 	if err != nil {
 		return up.abort(err)
 	}
-	s.describePart(part, b.Digests(), pw)
+	describePart(part, b.Digests(), pw)
 	unlock, err := s.locks.lock(ctx, fmt.Sprintf("part %s %d", u.ID, part.Number))
 	if err != nil {
 		return up.abort(err)
@@ -93,7 +94,7 @@ func (s *Store) spoolPart(ctx context.Context, bucket, key string, u *index.Uplo
 	if err != nil {
 		return fmt.Errorf("spooling a part: %w", err)
 	}
-	err = s.sealPart(f, object, b, part)
+	err = sealPart(f, object, b, part)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -112,7 +113,7 @@ func (s *Store) spoolPart(ctx context.Context, bucket, key string, u *index.Uplo
 	return err
 }
 
-func (s *Store) sealPart(w io.Writer, object *seal.ObjectKey, b Body, part *index.Part) error {
+func sealPart(w io.Writer, object *seal.ObjectKey, b Body, part *index.Part) error {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	pw, err := object.NewPartWriter(buffered, part.Number)
 	if err != nil {
@@ -121,7 +122,7 @@ func (s *Store) sealPart(w io.Writer, object *seal.ObjectKey, b Body, part *inde
 	if err := b.CopyTo(pw); err != nil {
 		return err
 	}
-	s.describePart(part, b.Digests(), pw)
+	describePart(part, b.Digests(), pw)
 	if err := pw.Close(); err != nil {
 		return err
 	}
@@ -224,7 +225,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 		return nil, err
 	}
 	o := &u.Object
-	o.PartCount, o.Modified, o.Checksum = len(chosen.Parts), s.now().UnixNano(), chosen.Checksum
+	o.PartCount, o.Modified, o.Checksum = len(chosen.Parts), time.Now().UnixNano(), chosen.Checksum
 	sums := md5.New()
 	table := make([]seal.Part, len(chosen.Parts))
 	for i, part := range chosen.Parts {

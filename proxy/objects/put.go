@@ -4,10 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"coffer/proxy/index"
@@ -50,9 +47,7 @@ type Digests struct {
 type Write struct {
 	Bucket, Key string
 
-	Headers, Meta, Tags map[string]string
-	Retention           *index.Retention // nil: the default of the bucket
-	Hold                string           // legal hold: "", ON or OFF
+	Headers, Meta map[string]string
 
 	// Check decides whether the write may replace the newest version, which is nil if there is none. It is
 	// called while nobody else writes this key. Nil allows every write.
@@ -62,7 +57,6 @@ type Write struct {
 	// may have an object that the index does not know.
 	Absent bool
 
-	bucket  *index.Bucket
 	version string
 }
 
@@ -75,29 +69,18 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 	if err := s.settleKey(ctx, w.Bucket, ""); err != nil { // an unfinished removal of the bucket may have succeeded
 		return err
 	}
-	var err error
-	if w.bucket, err = s.ix.Bucket(w.Bucket); err != nil {
-		return err
-	}
-	if w.bucket.Versioning == "Enabled" {
+	b, err := s.ix.Bucket(w.Bucket)
+	if err == nil && b.Versioning == "Enabled" {
 		w.version = newVersion()
 	}
-	return nil
+	return err
 }
 
 // object returns the description of the new version, without the fields that depend on its content.
-func (w *Write) object(now time.Time) (*index.Object, error) {
-	o := &index.Object{Headers: w.Headers, Meta: w.Meta, Tags: w.Tags, Retention: w.Retention, Hold: w.Hold}
-	if (w.Retention != nil || w.Hold != "") && !w.bucket.Lock {
-		return nil, ErrNoLock
-	}
-	if o.Retention == nil && w.bucket.LockMode != "" {
-		o.Retention = &index.Retention{Mode: w.bucket.LockMode, Until: now.AddDate(w.bucket.LockYears, 0, w.bucket.LockDays).Unix()}
-	}
-	return o, nil
-}
+func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
 
-// Put stores an object.
+// Put stores an object. It encrypts the body, and calls [Store.replace] only after all of it has arrived and is correct.
+// When Put returns nil, the storage has the object and the index knows it.
 func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
 	if w.Check != nil {
@@ -112,10 +95,7 @@ func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error
 			return nil, err
 		}
 	}
-	o, err := w.object(s.now())
-	if err != nil {
-		return nil, err
-	}
+	o := w.object()
 	at, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
@@ -126,43 +106,9 @@ func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error
 	return o, s.putStream(ctx, w, at, b, o)
 }
 
-// options returns the options of the request that stores o. Set replaced if the footer contains outdated attributes.
-func (s *Store) options(at location, o *index.Object, replaced bool) (upstream.PutOptions, error) {
-	meta, err := s.envelope(at, o, replaced)
-	return upstream.PutOptions{Meta: meta, Retention: s.retention(o)}, err
-}
-
-// retention returns what the storage must enforce, nil if nothing protects the object now.
-func (s *Store) retention(o *index.Object) *upstream.Retention {
-	r := &upstream.Retention{Hold: o.Hold == "ON"}
-	if o.Retention != nil && o.Retention.Until > s.now().Unix() {
-		r.Mode, r.Until = o.Retention.Mode, time.Unix(o.Retention.Until, 0).UTC()
-	}
-	if !r.Hold && r.Mode == "" {
-		return nil
-	}
-	return r
-}
-
-// free reports whether the storage should have no object at a location. It has one for a delete marker, and it may
-// have brought back a deleted one.
-func (s *Store) free(at location) bool {
-	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	deleted, _ := s.ix.Deletion(at.Name())
-	return err == nil && old == nil && deleted == 0
-}
-
-// finish records size, checksums and time of an object after its body was read.
-func (s *Store) finish(o *index.Object, d Digests) {
-	o.Size, o.ETag, o.Checksum, o.Modified = d.Size, hex.EncodeToString(d.MD5), d.Checksum, s.now().UnixNano()
-}
-
 // putSmall seals the whole body in memory before it changes anything.
 func (s *Store) putSmall(ctx context.Context, w *Write, at location, b Body, o *index.Object) error {
-	sealed := sealedBuffers.Get().(*bytes.Buffer)
-	defer sealedBuffers.Put(sealed) // the storage does not read it after Put has returned
-	sealed.Reset()
-	sealed.Grow(int(seal.SealedSize(b.Size())) + 1024)
+	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(b.Size())+1024)) // with room for a usual footer
 	sw, err := seal.NewWriter(sealed, s.keys, seal.Options{Footer: true})
 	if err != nil {
 		return err
@@ -170,11 +116,9 @@ func (s *Store) putSmall(ctx context.Context, w *Write, at location, b Body, o *
 	if err := b.CopyTo(sw); err != nil {
 		return err
 	}
-	s.finish(o, b.Digests())
+	finish(o, b.Digests())
 	return s.replace(ctx, w, at, o, nil, func(ctx context.Context) error { return s.putSealed(ctx, w, at, o, sw, sealed) })
 }
-
-var sealedBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // putSealed adds the footer to an object in memory and sends it.
 func (s *Store) putSealed(ctx context.Context, w *Write, at location, o *index.Object, sw *seal.Writer, sealed *bytes.Buffer) error {
@@ -184,60 +128,12 @@ func (s *Store) putSealed(ctx context.Context, w *Write, at location, o *index.O
 		return err
 	}
 	sealedBy(o, sw, int64(sealed.Len()))
-	options, err := s.options(at, o, false)
+	options, err := s.options(w, at, o, false)
 	if err != nil {
 		return err
 	}
-	options.IfAbsent = w.Absent && s.free(at)
 	_, err = s.storage.Put(ctx, at.name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
 	return err
-}
-
-// sealedBy records what the index needs to open the object, and its size in the storage.
-func sealedBy(o *index.Object, w *seal.Writer, size int64) {
-	o.ID, o.Header, o.Salt, o.Sealed = w.ObjectKey().ID(), w.ObjectKey().Header(), w.Part().Salt, size
-}
-
-// replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
-// assigns a generation, calls do to change the storage, and commits the change of the index. A null version replaces
-// the previous null version.
-func (s *Store) replace(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
-	defer s.keepBucket(w.Bucket)()
-	return s.locked(ctx, at, func() error { return s.replaceLocked(ctx, w, at, o, parts, do) })
-}
-
-func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
-	b, err := s.ix.Bucket(w.Bucket)
-	if err != nil {
-		return err
-	}
-	if err := s.settle(ctx, at); err != nil {
-		return err
-	}
-	newest, err := s.ix.Newest(w.Bucket, w.Key)
-	if err == nil && w.Check != nil {
-		err = w.Check(newest)
-	}
-	if err != nil {
-		return err
-	}
-	old := newest
-	if newest != nil && newest.Version != at.version {
-		old = nil // o replaces nothing, or an older null version
-		if at.version == "" {
-			if old, err = s.ix.Version(w.Bucket, w.Key, index.NullVersion); err != nil {
-				return err
-			}
-		}
-	}
-	if old != nil && at.version == "" && b.Versioning == "Enabled" {
-		return ErrVersioning
-	}
-	o.Version = at.version
-	if o.Generation, err = s.ix.Next(); err != nil {
-		return err
-	}
-	return s.write(ctx, at, false, do, func(c *index.Change) { c.ReplaceObject(w.Bucket, w.Key, old, o, parts) })
 }
 
 // putStream seals the body while it arrives. It withholds the last chunk and the footer until the body is complete and
@@ -253,12 +149,11 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 		return err
 	}
 	o.ID = key.ID()
-	options, err := s.options(at, o, false)
+	options, err := s.options(w, at, o, false)
 	if err != nil {
 		return err
 	}
-	options.IfAbsent = w.Absent && s.free(at)
-	size, err := s.streamSize(b, o, at)
+	size, err := streamSize(b, o, at)
 	if err != nil {
 		return err
 	}
@@ -275,7 +170,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 	if err != nil {
 		return up.abort(err)
 	}
-	s.finish(o, b.Digests())
+	finish(o, b.Digests())
 	err = s.replace(ctx, w, at, o, nil, func(ctx context.Context) error {
 		defer context.AfterFunc(ctx, stop)()
 		sw.SetRecord(record(at, o))
@@ -293,72 +188,37 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 
 // streamSize returns the size of the sealed object. It returns -1 if the size is unknown or larger than onePut: the
 // storage client then sends parts.
-func (s *Store) streamSize(b Body, o *index.Object, at location) (int64, error) {
+func streamSize(b Body, o *index.Object, at location) (int64, error) {
 	if b.Size() < 0 || b.Size() > onePut {
 		return -1, nil
 	}
 	like := *o // the final footer has the same length as the footer of this copy
-	s.finish(&like, b.Digests())
+	finish(&like, b.Digests())
 	like.Generation = o.Envelope + 1
 	footer, err := seal.FooterSize(record(at, &like))
 	return seal.SealedSize(b.Size()) + int64(footer), err
 }
 
-// transfer is a request to the storage whose body is written with Write.
-type transfer struct {
-	w      *io.PipeWriter
-	size   int64
-	done   chan error
-	result error
-	ended  bool
+// finish records size, checksums and time of an object after its body was read.
+func finish(o *index.Object, d Digests) {
+	o.Size, o.ETag, o.Checksum, o.Modified = d.Size, hex.EncodeToString(d.MD5), d.Checksum, time.Now().UnixNano()
 }
 
-// startTransfer calls put with a reader that returns the data written to the transfer. The caller must call abort or
-// close.
-func startTransfer(put func(io.Reader) error) *transfer {
-	r, w := io.Pipe()
-	t := &transfer{w: w, done: make(chan error, 1)}
-	go func() {
-		err := put(r)
-		if err != nil {
-			r.CloseWithError(err)
-		} else {
-			r.CloseWithError(errors.New("the storage did not read the whole body"))
-		}
-		t.done <- err
-	}()
-	return t
+// sealedBy records what the index needs to open the object, and its size in the storage.
+func sealedBy(o *index.Object, w *seal.Writer, size int64) {
+	o.ID, o.Header, o.Salt, o.Sealed = w.ObjectKey().ID(), w.ObjectKey().Header(), w.Part().Salt, size
 }
 
-func (t *transfer) Write(b []byte) (int, error) {
-	n, err := t.w.Write(b)
-	t.size += int64(n)
-	return n, err
+// options returns the options of the request that stores o. Set replaced if the footer contains outdated attributes.
+func (s *Store) options(w *Write, at location, o *index.Object, replaced bool) (upstream.PutOptions, error) {
+	meta, err := s.envelope(at, o, replaced)
+	return upstream.PutOptions{Meta: meta, IfAbsent: w.Absent && s.free(at)}, err
 }
 
-// close ends the body and waits for the storage.
-func (t *transfer) close() error {
-	t.w.Close()
-	return t.wait()
-}
-
-// abort makes the request fail unless it has ended. It returns the first error.
-func (t *transfer) abort(err error) error {
-	if t.ended {
-		return err
-	}
-	t.w.CloseWithError(fmt.Errorf("the client's upload failed: %w", errAborted))
-	if result := t.wait(); result != nil && !errors.Is(result, errAborted) {
-		return result
-	}
-	return err
-}
-
-var errAborted = errors.New("upload is aborted")
-
-func (t *transfer) wait() error {
-	if !t.ended {
-		t.result, t.ended = <-t.done, true
-	}
-	return t.result
+// free reports whether the storage should have no object at a location. It has one for a delete marker, and it may
+// have brought back a deleted one.
+func (s *Store) free(at location) bool {
+	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+	deleted, _ := s.ix.Deletion(at.Name())
+	return err == nil && old == nil && deleted == 0
 }

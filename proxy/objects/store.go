@@ -42,20 +42,8 @@ var (
 	// ErrNotEmpty means that a bucket with objects cannot be deleted.
 	ErrNotEmpty = errors.New("bucket is not empty")
 
-	// ErrSettings means that the settings of a bucket are too large to be stored.
-	ErrSettings = errors.New("settings of the bucket are too large")
-
 	// ErrVersioning means that the bucket began to keep versions during a write that would replace a version.
 	ErrVersioning = errors.New("the bucket began to keep versions during this write")
-
-	// ErrProtected means that object lock protects the version.
-	ErrProtected = errors.New("version is protected by object lock")
-
-	// ErrNoLock means that a write asks for protection in a bucket without object lock.
-	ErrNoLock = errors.New("bucket has no object lock")
-
-	// ErrCannotLock means that the storage cannot enforce object lock, so the store does not promise it.
-	ErrCannotLock = errors.New("the storage cannot enforce object lock")
 
 	// ErrStateFull means that the disk of the state folder is full. Nothing was written.
 	ErrStateFull = errors.New("disk of the state folder is full")
@@ -70,8 +58,7 @@ type Config struct {
 	Keys    *seal.Keys
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
-	Now     func() time.Time // nil: time.Now
-	Term    Term             // nil: nobody else writes to the storage
+	Term    Term // nil: nobody else writes to the storage
 }
 
 // Term returns the number of the current term. During a term, only this gateway writes to the storage. Each term has a
@@ -86,7 +73,6 @@ type Store struct {
 	ix      *index.Index
 	dir     string
 	log     *zap.Logger
-	now     func() time.Time
 	locks   keyLocks
 	term    term
 
@@ -114,18 +100,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{
-		storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir,
-		log: c.Log, now: c.Now,
-	}
+	s := &Store{storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log}
 	s.term.ask, s.term.first, s.term.fresh = c.Term, first, termTime
 	ix.Seen(number << termBits)
-	if s.log == nil {
-		s.log = zap.NewNop()
-	}
-	if s.now == nil {
-		s.now = time.Now
-	}
 	if !complete {
 		err = s.compare(ctx, look{takeover: true})
 	}
@@ -151,7 +128,7 @@ func (s *Store) Close() error { return s.ix.Close() }
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
 	err := errors.Join(s.settleSome(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
-	if now := s.now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
+	if now := time.Now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
 		daily := errors.Join(s.Compare(ctx, false), s.sweepUploads(ctx))
 		if err, s.tidied = errors.Join(err, daily), now; daily != nil {
 			s.tidied = now.Add(-23 * time.Hour) // a listing is too expensive to repeat every minute

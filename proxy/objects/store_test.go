@@ -13,6 +13,8 @@ import (
 	"slices"
 	"testing"
 
+	"go.uber.org/zap"
+
 	"coffer/proxy/index"
 	"coffer/seal"
 	"coffer/upstream"
@@ -51,7 +53,7 @@ func newStore(t *testing.T) *testStore {
 		t.Fatal(err)
 	}
 	s := &testStore{t: t, faults: faulty.New(folder)}
-	s.config = Config{Storage: s.faults, Keys: seal.NewKey().Keys(seal.NewStoreID()), Dir: filepath.Join(dir, "state")}
+	s.config = Config{Storage: s.faults, Keys: seal.NewKey().Keys(seal.NewStoreID()), Dir: filepath.Join(dir, "state"), Log: zap.NewNop()}
 	s.open()
 	t.Cleanup(func() { s.Close() })
 	return s
@@ -81,8 +83,9 @@ func (s *testStore) reopen(lost bool) {
 
 func (s *testStore) bucket(name, versioning string) {
 	s.t.Helper()
-	if err := s.CreateBucket(s.t.Context(), name, &index.Bucket{Versioning: versioning}); err != nil {
-		s.t.Fatal(err)
+	s.must(s.CreateBucket(s.t.Context(), name))
+	if versioning != "" {
+		s.must(s.SetVersioning(s.t.Context(), name, versioning))
 	}
 }
 
@@ -306,28 +309,6 @@ func TestLateWrite(t *testing.T) {
 	}
 	if got := s.get("key"); string(got) != "late" {
 		t.Errorf("then the object is %q", got)
-	}
-}
-
-// TestSettingsAreBounded: the store refuses settings that it could not read back.
-func TestSettingsAreBounded(t *testing.T) {
-	s := newStore(t)
-	s.bucket("bucket", "")
-	keep := func(size int) error {
-		return s.ChangeBucket(t.Context(), "bucket", func(b *index.Bucket) error {
-			b.CORS = make([]byte, size)
-			return nil
-		})
-	}
-	if err := keep(maxSettings - 100); !errors.Is(err, ErrSettings) {
-		t.Errorf("too large: %v", err)
-	}
-	if err := keep(maxSettings - 4096); err != nil {
-		t.Errorf("the largest: %v", err)
-	}
-	s.reopen(true)
-	if _, err := s.Bucket("bucket"); err != nil {
-		t.Error(err)
 	}
 }
 

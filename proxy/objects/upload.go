@@ -32,10 +32,7 @@ func uploadEnding(object seal.ObjectID) string { return hex.EncodeToString(objec
 
 // StartUpload starts a multipart upload. The algorithm and type of the object's checksum may be "".
 func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind string) (*index.Upload, error) {
-	o, err := w.object(s.now())
-	if err != nil {
-		return nil, err
-	}
+	o := w.object()
 	at, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
@@ -48,7 +45,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 	o.ID, o.Header, o.Version = key.ID(), key.Header(), w.version
-	options, err := s.options(at, o, false) // the storage does not allow a change later
+	meta, err := s.envelope(at, o, false) // the storage does not allow a change later
 	if err != nil {
 		return nil, err
 	}
@@ -56,8 +53,8 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	if _, err := s.ix.Bucket(w.Bucket); err != nil {
 		return nil, err
 	}
-	u := &index.Upload{ID: newUploadID(s.now(), o.ID), Started: s.now().UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
-	if u.Upstream, err = s.storage.StartMultipart(ctx, at.name, options); err != nil {
+	u := &index.Upload{ID: newUploadID(time.Now(), o.ID), Started: time.Now().UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
+	if u.Upstream, err = s.storage.StartMultipart(ctx, at.name, upstream.PutOptions{Meta: meta}); err != nil {
 		return nil, err
 	}
 	c := s.ix.Change()
@@ -140,14 +137,14 @@ func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *ind
 
 // expireUploads removes uploads that nobody completed.
 func (s *Store) expireUploads(ctx context.Context) error {
-	return s.endUploads(ctx, func(_ string, u *index.Upload) bool { return s.now().Sub(time.Unix(0, u.Started)) >= uploadAge })
+	return s.endUploads(ctx, func(_ string, u *index.Upload) bool { return time.Since(time.Unix(0, u.Started)) >= uploadAge })
 }
 
 // sweepUploads removes uploads from the storage that the index no longer knows, because of a crash.
 // MinIO does not list them, but removes them itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
 	return s.storage.ListMultipart(ctx, storagePrefix, func(u upstream.Upload) error {
-		if s.now().Sub(u.Started) < sweepAge {
+		if time.Since(u.Started) < sweepAge {
 			return nil
 		}
 		return s.storage.AbortMultipart(ctx, u.Name, u.ID)

@@ -23,23 +23,16 @@ type ErrorResponse struct {
 }
 
 type BucketList struct {
-	XMLName           xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
-	Owner             *Owner
-	Buckets           []BucketEntry `xml:"Buckets>Bucket"`
-	ContinuationToken string        `xml:",omitempty"`
-	Prefix            string        `xml:",omitempty"`
+	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ ListAllMyBucketsResult"`
+	Owner   *Owner
+	Buckets []BucketEntry `xml:"Buckets>Bucket"`
+	Prefix  string        `xml:",omitempty"`
 }
 
 type BucketEntry struct {
 	Name         string
 	CreationDate Timestamp
 	BucketRegion string
-	BucketArn    string
-}
-
-type CreateBucket struct {
-	XMLName xml.Name `xml:"CreateBucketConfiguration"`
-	Tags    []Tag    `xml:"Tags>Tag"`
 }
 
 type Location struct {
@@ -232,104 +225,8 @@ type UploadEntry struct {
 	ChecksumType      string `xml:",omitempty"`
 }
 
-type PostResponse struct {
-	XMLName  xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ PostResponse"`
-	Location string
-	Bucket   string
-	Key      string
-	ETag     string
-}
-
-type ObjectAttributes struct {
-	XMLName      xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ GetObjectAttributesResponse"`
-	ETag         string       `xml:",omitempty"`
-	Checksum     string       `xml:",innerxml"` // an element Checksum around ChecksumXML
-	ObjectParts  *ObjectParts `xml:",omitempty"`
-	StorageClass string       `xml:",omitempty"`
-	ObjectSize   *int64       `xml:",omitempty"`
-}
-
-type ObjectParts struct {
-	IsTruncated bool
-	MaxParts    int
-	NextMarker  int          `xml:"NextPartNumberMarker"`
-	Marker      int          `xml:"PartNumberMarker"`
-	Parts       []ObjectPart `xml:"Part"`
-	Count       int          `xml:"PartsCount"`
-}
-
-type ObjectPart struct {
-	Checksum   string `xml:",innerxml"` // from ChecksumXML
-	PartNumber int
-	Size       int64
-}
-
+// Tagging is an empty set of tags.
 type Tagging struct {
-	XMLName xml.Name `xml:"Tagging"`
-	Tags    []Tag    `xml:"TagSet>Tag"`
-}
-
-type Tag struct {
-	Key   string
-	Value string
-}
-
-type ObjectLock struct {
-	XMLName xml.Name  `xml:"ObjectLockConfiguration"`
-	Enabled string    `xml:"ObjectLockEnabled,omitempty"`
-	Rule    *LockRule `xml:",omitempty"`
-}
-
-type LockRule struct {
-	Default struct {
-		Mode  string
-		Days  *int `xml:",omitempty"`
-		Years *int `xml:",omitempty"`
-	} `xml:"DefaultRetention"`
-}
-
-type Retention struct {
-	XMLName xml.Name `xml:"Retention"`
-	Mode    string
-	Until   string `xml:"RetainUntilDate"`
-}
-
-type LegalHold struct {
-	XMLName xml.Name `xml:"LegalHold"`
-	Status  string
-}
-
-type CORS struct {
-	XMLName xml.Name   `xml:"CORSConfiguration"`
-	Rules   []CORSRule `xml:"CORSRule"`
-}
-
-type CORSRule struct {
-	ID             string   `xml:",omitempty"`
-	AllowedHeaders []string `xml:"AllowedHeader"`
-	AllowedMethods []string `xml:"AllowedMethod"`
-	AllowedOrigins []string `xml:"AllowedOrigin"`
-	ExposeHeaders  []string `xml:"ExposeHeader"`
-	MaxAgeSeconds  *int     `xml:",omitempty"`
-}
-
-type Encryption struct {
-	XMLName xml.Name `xml:"ServerSideEncryptionConfiguration"`
-	Rules   []struct {
-		Algorithm string `xml:"ApplyServerSideEncryptionByDefault>SSEAlgorithm"`
-	} `xml:"Rule"`
-}
-
-type OwnershipControls struct {
-	XMLName xml.Name `xml:"OwnershipControls"`
-	Rules   []struct {
-		Ownership string `xml:"ObjectOwnership"`
-	} `xml:"Rule"`
-}
-
-type AccessControlPolicy struct {
-	XMLName xml.Name `xml:"AccessControlPolicy"`
-	Grants  []struct {
-		ID string `xml:"Grantee>ID"` // "" for a group
-	} `xml:"AccessControlList>Grant"`
+	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ Tagging"`
+	TagSet  struct{}
 }

@@ -4,6 +4,9 @@ package s3
 
 import "fmt"
 
+// LostHeader marks the response about an object that the target has lost or damaged. Only coffer sends it.
+const LostHeader = "X-Coffer-Lost"
+
 // Error is an S3 error response. Its cause is logged but never sent, because it may contain confidential names.
 type Error struct {
 	Code    string
@@ -44,7 +47,6 @@ func (e *Error) WithMessage(format string, args ...any) *Error {
 
 // The errors of S3 that the gateway returns.
 var (
-	ErrACLNotSupported       = &Error{Code: "AccessControlListNotSupported", Status: 400, Message: "The bucket does not allow ACLs."}
 	ErrAccessDenied          = &Error{Code: "AccessDenied", Status: 403, Message: "Access Denied."}
 	ErrBadDigest             = &Error{Code: "BadDigest", Status: 400, Message: "The Content-MD5 you specified did not match what we received."}
 	ErrBucketNotEmpty        = &Error{Code: "BucketNotEmpty", Status: 409, Message: "The bucket you tried to delete is not empty."}
@@ -59,44 +61,29 @@ var (
 	ErrInvalidArgument       = &Error{Code: "InvalidArgument", Status: 400, Message: "Invalid argument."}
 	ErrInvalidURI            = &Error{Code: "InvalidURI", Status: 400, Message: "Couldn't parse the specified URI."}
 	ErrInvalidBucketName     = &Error{Code: "InvalidBucketName", Status: 400, Message: "The specified bucket is not valid."}
-	ErrInvalidBucketState    = &Error{Code: "InvalidBucketState", Status: 409, Message: "The request is not valid for the current state of the bucket."}
 	ErrInvalidDigest         = &Error{Code: "InvalidDigest", Status: 400, Message: "The Content-Md5 you specified is not valid."}
 	ErrInvalidPart           = &Error{Code: "InvalidPart", Status: 400, Message: "One or more of the specified parts could not be found.  The part may not have been uploaded, or the specified entity tag may not match the part's entity tag."}
 	ErrInvalidPartNumber     = &Error{Code: "InvalidPartNumber", Status: 416, Message: "The requested partnumber is not satisfiable."}
 	ErrInvalidPartOrder      = &Error{Code: "InvalidPartOrder", Status: 400, Message: "The list of parts was not in ascending order. Parts must be ordered by part number."}
 	ErrInvalidRange          = &Error{Code: "InvalidRange", Status: 416, Message: "The requested range is not satisfiable"}
 	ErrInvalidRequest        = &Error{Code: "InvalidRequest", Status: 400, Message: "Invalid request."}
-	ErrInvalidRetention      = &Error{Code: "InvalidRetentionPeriod", Status: 400, Message: "The retention period must be a positive number."}
-	ErrInvalidTag            = &Error{Code: "InvalidTag", Status: 400, Message: "The tag provided was not a valid tag."}
 	ErrKeyTooLong            = &Error{Code: "KeyTooLongError", Status: 400, Message: "Your key is too long."}
-	ErrFormTooLarge          = &Error{Code: "MaxPostPreDataLengthExceeded", Status: 400, Message: "Your POST request fields preceding the upload file were too large."}
-	ErrMalformedPOST         = &Error{Code: "MalformedPOSTRequest", Status: 400, Message: "The body of your POST request is not well-formed multipart/form-data."}
 	ErrMalformedXML          = &Error{Code: "MalformedXML", Status: 400, Message: "The XML you provided was not well-formed or did not validate against our published schema."}
 	ErrMalformedTrailer      = &Error{Code: "MalformedTrailerError", Status: 400, Message: "The request contained trailing data that was not well-formed or did not conform to our published schema."}
 	ErrMetadataTooLarge      = &Error{Code: "MetadataTooLarge", Status: 400, Message: "Your metadata headers exceed the maximum allowed metadata size"}
 	ErrMethodNotAllowed      = &Error{Code: "MethodNotAllowed", Status: 405, Message: "The specified method is not allowed against this resource."}
-	ErrMissingBody           = &Error{Code: "MissingRequestBodyError", Status: 400, Message: "Request Body is empty"}
 	ErrMissingDigest         = &Error{Code: "InvalidRequest", Status: 400, Message: "Missing required header for this request: Content-MD5 OR x-amz-checksum-*"}
 	ErrMissingLength         = &Error{Code: "MissingContentLength", Status: 411, Message: "You must provide the Content-Length HTTP header."}
 	ErrNoSuchBucket          = &Error{Code: "NoSuchBucket", Status: 404, Message: "The specified bucket does not exist."}
-	ErrNoSuchCORS            = &Error{Code: "NoSuchCORSConfiguration", Status: 404, Message: "The CORS configuration does not exist"}
 	ErrNoSuchKey             = &Error{Code: "NoSuchKey", Status: 404, Message: "The specified key does not exist."}
-	ErrNoSuchLifecycle       = &Error{Code: "NoSuchLifecycleConfiguration", Status: 404, Message: "The lifecycle configuration does not exist."}
-	ErrNoSuchLock            = &Error{Code: "ObjectLockConfigurationNotFoundError", Status: 404, Message: "Object Lock configuration does not exist for this bucket."}
-	ErrNoSuchObjectLock      = &Error{Code: "NoSuchObjectLockConfiguration", Status: 404, Message: "The specified object does not have a ObjectLock configuration."}
-	ErrNoSuchPolicy          = &Error{Code: "NoSuchBucketPolicy", Status: 404, Message: "The bucket policy does not exist."}
-	ErrNoSuchReplication     = &Error{Code: "ReplicationConfigurationNotFoundError", Status: 404, Message: "The replication configuration was not found."}
-	ErrNoSuchTagSet          = &Error{Code: "NoSuchTagSet", Status: 404, Message: "The TagSet does not exist."}
 	ErrNoSuchUpload          = &Error{Code: "NoSuchUpload", Status: 404, Message: "The specified multipart upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed."}
 	ErrNoSuchVersion         = &Error{Code: "NoSuchVersion", Status: 404, Message: "The specified version does not exist."}
-	ErrNoSuchWebsite         = &Error{Code: "NoSuchWebsiteConfiguration", Status: 404, Message: "The specified bucket does not have a website configuration"}
 	ErrNotImplemented        = &Error{Code: "NotImplemented", Status: 501, Message: "A header you provided implies functionality that is not implemented."}
 	ErrNotModified           = &Error{Code: "NotModified", Status: 304}
 	ErrPreconditionFailed    = &Error{Code: "PreconditionFailed", Status: 412, Message: "At least one of the pre-conditions you specified did not hold."}
 	ErrRequestTimeout        = &Error{Code: "RequestTimeout", Status: 400, Message: "Your socket connection to the server was not read from or written to within the timeout period."}
 	ErrServiceUnavailable    = &Error{Code: "ServiceUnavailable", Status: 503, Message: "Please try again later."}
 	ErrSignatureMismatch     = &Error{Code: "SignatureDoesNotMatch", Status: 403, Message: "The request signature we calculated does not match the signature you provided. Check your key and signing method."}
-	ErrTooManyTags           = &Error{Code: "BadRequest", Status: 400}
 	ErrVersioningBegan       = &Error{Code: "OperationAborted", Status: 409, Message: "Versioning was enabled for the bucket during this write. Please repeat the request."}
 	ErrFull                  = &Error{Code: "InsufficientStorage", Status: 507, Message: "The target is full. Free some space there and try again. Nothing was written."}
 	ErrSlowDown              = &Error{Code: "SlowDown", Status: 503, Message: "The target cannot be reached. Please try again later."}

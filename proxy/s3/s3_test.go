@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"encoding/xml"
 	"errors"
 	"math/rand/v2"
 	"net/http"
@@ -36,31 +35,15 @@ func FuzzXML(f *testing.F) {
 	for _, s := range []string{
 		`<Delete><Quiet>true</Quiet><Object><Key>a</Key><VersionId>null</VersionId></Object></Delete>`,
 		`<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>"a"</ETag></Part></CompleteMultipartUpload>`,
-		`<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>`,
-		`<CORSConfiguration><CORSRule><AllowedMethod>GET</AllowedMethod><AllowedOrigin>*</AllowedOrigin></CORSRule></CORSConfiguration>`,
 		`<!DOCTYPE x [<!ENTITY a "b">]><Tagging>&a;</Tagging>`,
 	} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		for _, v := range []any{
-			new(DeleteRequest), new(CompleteUpload), new(Tagging), new(CORS), new(Versioning), new(ObjectLock),
-			new(Retention), new(LegalHold), new(CreateBucket), new(Encryption),
-		} {
+		for _, v := range []any{new(DeleteRequest), new(CompleteUpload), new(Versioning)} {
 			if err := ParseXML(raw, v); err != nil && !errors.Is(err, ErrMalformedXML) {
 				t.Errorf("%T: %v", v, err)
 			}
-		}
-		var tags, again Tagging
-		if ParseXML(raw, &tags) != nil {
-			return
-		}
-		data, err := xml.Marshal(tags)
-		if err != nil {
-			return
-		}
-		if err := ParseXML(data, &again); err != nil || len(again.Tags) != len(tags.Tags) {
-			t.Errorf("%q became %q: %v", raw, data, err)
 		}
 	})
 }

@@ -1,5 +1,4 @@
-// Package sign verifies the signatures of S3 requests. It supports version 4 in headers, presigned URLs and upload
-// forms. It also supports version 2 in presigned URLs and forms, because boto3 creates them by default.
+// Package sign verifies the signatures of S3 requests: version 4, in headers and in presigned URLs.
 //
 // [Verifier.Verify] does not read the body. [ChunkReader] decodes a body in chunks, and verifies the signature of each
 // chunk.
@@ -11,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
 	"coffer/proxy/s3"
 )
@@ -78,11 +76,8 @@ func parsePayload(value string) (Payload, error) {
 
 // Verifier verifies requests.
 type Verifier struct {
-	Region  string
-	Key     func(id string) *Key           // nil if there is no such key
-	Path    func(r *http.Request) *url.URL // the URL with the bucket in its path, which version 2 signs
-	Selects func(parameter string) bool    // whether a query parameter selects another operation
-	Now     func() time.Time
+	Region string
+	Key    func(id string) *Key // nil if there is no such key
 }
 
 // Signed describes a verified request.
@@ -112,24 +107,12 @@ func (v *Verifier) Verify(r *http.Request) (Signed, error) {
 		signed.Headers = queryHeaders(q)
 		return signed, err
 	case q.Has("AWSAccessKeyId") && q.Has("Signature"):
-		return v.verifyV2(r, q)
+		return Signed{}, errVersion2
 	}
 	return Signed{}, s3.ErrAccessDenied
 }
 
-// judge returns the error for an access key that does not exist, or for a signature that does not match.
-func judge(k *Key, match bool) error {
-	switch {
-	case k == nil:
-		return s3.ErrInvalidAccessKey
-	case !match:
-		return s3.ErrSignatureMismatch
-	}
-	return nil
-}
-
-// queryHeaders returns the headers in the query of a presigned URL. It ignores headers with several values, because
-// version 2 does not sign them.
+// queryHeaders returns the headers in the query of a presigned URL. It ignores headers with several values.
 func queryHeaders(q url.Values) http.Header {
 	h := make(http.Header)
 	for name, values := range q {

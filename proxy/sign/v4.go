@@ -21,7 +21,7 @@ const (
 	maxExpires     = 7 * 24 * time.Hour
 )
 
-// signature is a parsed signature of version 4, from a header, a presigned URL or a form.
+// signature is a parsed signature of version 4, from a header or a presigned URL.
 type signature struct {
 	accessKey string
 	scope     string        // limits the signing key to one day and region
@@ -56,7 +56,9 @@ func sha256Hex(s string) string {
 // X-Amz-Date or Date.
 func (v *Verifier) parseAuthorization(h http.Header) (*signature, error) {
 	algorithm, rest, _ := strings.Cut(h.Get("Authorization"), " ")
-	if algorithm != sigV4Algorithm {
+	if algorithm == "AWS" {
+		return nil, errVersion2
+	} else if algorithm != sigV4Algorithm {
 		return nil, s3.ErrInvalidRequest.WithMessage("The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.")
 	}
 	fields := make(map[string]string, 3)
@@ -111,7 +113,7 @@ func (v *Verifier) parsePresigned(q url.Values) (*signature, error) {
 	return s, nil
 }
 
-// parseSignature reads what headers, presigned URLs and forms have in common. malformed is the error for a credential
+// parseSignature reads what headers and presigned URLs have in common. malformed is the error for a credential
 // of another day, region or service.
 func (v *Verifier) parseSignature(credential, value string, signed time.Time, malformed *s3.Error) (*signature, error) {
 	scope := signed.UTC().Format("20060102") + "/" + v.Region + "/s3/aws4_request"
@@ -127,7 +129,7 @@ func (v *Verifier) parseSignature(credential, value string, signed time.Time, ma
 
 // verifyV4 verifies a signature with the secret of its access key. payload is the hash that the request declares.
 func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Signed, error) {
-	if err := s.checkTime(v.Now()); err != nil {
+	if err := s.checkTime(time.Now()); err != nil {
 		return Signed{}, err
 	}
 	if err := s.checkHeaders(r.Header); err != nil {
@@ -139,8 +141,10 @@ func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Sign
 	}
 	k := v.Key(s.accessKey)
 	key := signingKey(k.reveal(), s.scope)
-	if err := judge(k, s.matches(r, key, payload)); err != nil {
-		return Signed{}, err
+	if match := s.matches(r, key, payload); k == nil {
+		return Signed{}, s3.ErrInvalidAccessKey
+	} else if !match {
+		return Signed{}, s3.ErrSignatureMismatch
 	}
 	if p.Kind == SignedChunks || p.Kind == SignedChunksTrailer {
 		p.signer = &chunkSigner{key: key, date: s.time.UTC().Format(amzDateLayout), scope: s.scope, previous: hex.EncodeToString(s.value)}

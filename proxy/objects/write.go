@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/proxy/index"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -16,6 +17,48 @@ const (
 	settleTimeout  = 10 * time.Second // right after a write failed
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
+
+// replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
+// assigns a generation, calls do to change the storage, and commits the change of the index. A null version replaces
+// the previous null version.
+func (s *Store) replace(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
+	defer s.keepBucket(w.Bucket)()
+	return s.locked(ctx, at, func() error { return s.replaceLocked(ctx, w, at, o, parts, do) })
+}
+
+func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
+	b, err := s.ix.Bucket(w.Bucket)
+	if err != nil {
+		return err
+	}
+	if err := s.settle(ctx, at); err != nil {
+		return err
+	}
+	newest, err := s.ix.Newest(w.Bucket, w.Key)
+	if err == nil && w.Check != nil {
+		err = w.Check(newest)
+	}
+	if err != nil {
+		return err
+	}
+	old := newest
+	if newest != nil && newest.Version != at.version {
+		old = nil // o replaces nothing, or an older null version
+		if at.version == "" {
+			if old, err = s.ix.Version(w.Bucket, w.Key, index.NullVersion); err != nil {
+				return err
+			}
+		}
+	}
+	if old != nil && at.version == "" && b.Versioning == "Enabled" {
+		return ErrVersioning
+	}
+	o.Version = at.version
+	if o.Generation, err = s.ix.Next(); err != nil {
+		return err
+	}
+	return s.write(ctx, at, false, do, func(c *index.Change) { c.ReplaceObject(w.Bucket, w.Key, old, o, parts) })
+}
 
 // write changes or deletes a stored object. It records the intent and calls do. Then it calls keep, which adds the
 // result to a change of the index, and commits this change. The caller holds the lock of the key and has called settle.

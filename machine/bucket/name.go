@@ -1,4 +1,4 @@
-package source
+package bucket
 
 import (
 	"net/url"
@@ -40,8 +40,8 @@ func unescape(name string) (segment string, ok bool) {
 	return segment, err == nil && segment != ""
 }
 
-// Key returns the key of an object from the path of its file in the backup.
-func Key(path string) (key string, ok bool) {
+// keyOf returns the key of an object from the path of its file in the backup.
+func keyOf(path string) (key string, ok bool) {
 	segments := strings.Split(path, "/")
 	for i, name := range segments {
 		if segments[i], ok = unescape(name); !ok {

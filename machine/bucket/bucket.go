@@ -1,0 +1,145 @@
+// Package bucket lets a backup read a bucket of the S3 endpoint like a folder, and puts the objects of a backup back.
+// It is an ordinary S3 client, so the service must run.
+//
+// Each object is a file, with its headers and metadata in an extended attribute. A backup contains the current
+// versions. Older ones are in earlier backups.
+package bucket
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/crc64"
+	"io"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/backup/scan"
+	"coffer/backup/tree"
+	"coffer/internal/config"
+)
+
+// attribute is the name of the extended attribute that contains the headers of an object, in JSON.
+const attribute = "user.coffer.s3"
+
+// dir is the folder of all keys with one prefix.
+type dir struct {
+	ctx     context.Context
+	client  *client
+	files   map[string]minio.ObjectInfo // by file name
+	folders map[string]string           // prefixes by folder name
+}
+
+// Open returns a bucket as a source of backups.
+func Open(ctx context.Context, g config.Gateway, name string) (scan.Dir, error) {
+	c, err := connect(ctx, g, name, false)
+	if err != nil {
+		return nil, err
+	}
+	return c.list(ctx, "")
+}
+
+func (c *client) list(ctx context.Context, prefix string) (scan.Dir, error) {
+	d := &dir{ctx, c, make(map[string]minio.ObjectInfo), make(map[string]string)}
+	var files []minio.ObjectInfo
+	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix}) {
+		if o.Err != nil {
+			return nil, fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
+		}
+		if segment, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); ok {
+			d.folders[escape(segment)] = o.Key
+		} else {
+			files = append(files, o)
+		}
+	}
+	for _, o := range files {
+		name := escape(strings.TrimPrefix(o.Key, prefix))
+		if d.folders[name] != "" {
+			name += besideFolder
+		}
+		d.files[name] = o
+	}
+	return d, ctx.Err() // a listing ends without an error when ctx is done
+}
+
+func (d *dir) Names() ([]string, error) {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(d.files)), maps.Keys(d.folders))
+	slices.Sort(names)
+	return names, nil
+}
+
+func (d *dir) Stat(name string, e *tree.Entry) error {
+	if o, ok := d.files[name]; ok {
+		return file{info: o}.Stat(e)
+	}
+	if name != "" && d.folders[name] == "" {
+		return fs.ErrNotExist
+	}
+	e.Type, e.Mode, e.UID, e.GID = tree.Dir, 0o700, uint32(os.Getuid()), uint32(os.Getgid())
+	return nil
+}
+
+func (d *dir) Details(string, *tree.Entry) error { return nil }
+
+func (d *dir) Dir(name string) (scan.Dir, error) {
+	if d.folders[name] == "" {
+		return nil, fs.ErrNotExist
+	}
+	return d.client.list(d.ctx, d.folders[name])
+}
+
+func (d *dir) File(name string) (scan.File, error) {
+	o, ok := d.files[name]
+	if !ok {
+		return nil, fs.ErrNotExist
+	}
+	body, info, header, err := minio.Core{Client: d.client.Client}.GetObject(d.ctx, d.client.bucket, o.Key, reading())
+	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+		return nil, fs.ErrNotExist
+	}
+	if err != nil {
+		return nil, fmt.Errorf("object %q: %w", o.Key, err)
+	}
+	return file{body, info, header}, nil
+}
+
+func (d *dir) Close() error { return nil }
+
+// file is an object that is being read.
+type file struct {
+	io.ReadCloser
+	info   minio.ObjectInfo
+	header http.Header
+}
+
+// Stat derives the inode number from the ETag, because S3 gives times in whole seconds.
+func (f file) Stat(e *tree.Entry) error {
+	modified := tree.Time{Sec: f.info.LastModified.Unix()}
+	e.Type, e.Mode, e.UID, e.GID = tree.File, 0o600, uint32(os.Getuid()), uint32(os.Getgid())
+	e.Size, e.Mtime, e.Ctime = f.info.Size, modified, modified
+	e.Inode = crc64.Checksum([]byte(f.info.ETag), crc64.MakeTable(crc64.ISO))
+	return nil
+}
+
+// stored are the headers that a backup keeps, besides the metadata.
+var stored = []string{
+	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "X-Amz-Storage-Class",
+}
+
+func (f file) Details(e *tree.Entry) error {
+	headers := make(map[string]string)
+	for name := range f.header {
+		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(stored, name) {
+			headers[name] = f.header.Get(name)
+		}
+	}
+	value, err := json.Marshal(headers)
+	e.Xattrs = []tree.Xattr{{Name: attribute, Value: value}}
+	return err
+}

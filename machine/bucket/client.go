@@ -1,0 +1,87 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"coffer/internal/config"
+	"coffer/internal/secret"
+	"coffer/upstream"
+)
+
+// client is an S3 client for one bucket of this machine's endpoint.
+type client struct {
+	*minio.Client
+	bucket string
+	exists bool
+}
+
+// connect returns a client with the first access key that may read the bucket, or with write, also change it.
+func connect(ctx context.Context, g config.Gateway, bucket string, write bool) (*client, error) {
+	address, err := url.Parse(g.URL())
+	if err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
+	if g.TLSCert != "" {
+		transport.TLSClientConfig = pinned(g.TLSCert)
+	}
+	for _, k := range g.Keys {
+		if write && k.Rights == "read" {
+			continue
+		}
+		key, err := secret.Read(k.SecretFile)
+		if err != nil {
+			return nil, fmt.Errorf("secret of access key %s: %w", k.AccessKey, err)
+		}
+		c := &client{bucket: bucket}
+		c.Client, err = minio.New(address.Host, &minio.Options{
+			Creds: credentials.NewStaticV4(k.AccessKey, key, ""), Region: g.Region, Secure: g.TLSCert != "",
+			Transport: transport, BucketLookup: minio.BucketLookupPath,
+		})
+		if err == nil {
+			c.exists, err = c.BucketExists(ctx, bucket)
+		}
+		if err == nil {
+			return c, nil
+		}
+		if minio.ToErrorResponse(err).StatusCode != http.StatusForbidden {
+			err = fmt.Errorf("asking the S3 endpoint for bucket %q: %w", bucket, err)
+			return nil, upstream.WithHint(err, "The service must run. To see why it does not answer: coffer status")
+		}
+	}
+	err = fmt.Errorf("no access key of the S3 endpoint opens bucket %q", bucket)
+	return nil, upstream.WithHint(err, "coffer s3 key add --bucket "+bucket)
+}
+
+// pinned accepts only the certificates in a PEM file. The usual check would fail, because the certificate
+// names the machine as other machines know it.
+func pinned(file string) *tls.Config {
+	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(s tls.ConnectionState) error {
+		text, err := os.ReadFile(file)
+		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+			if bytes.Equal(block.Bytes, s.PeerCertificates[0].Raw) {
+				return nil
+			}
+		}
+		return errors.Join(fmt.Errorf("the server does not have the certificate in %s", file), err)
+	}}
+}
+
+// reading returns the options of a GET or HEAD. They replace the header Expires, because minio-go refuses an object
+// with the common value "0". So backups do not keep this header.
+func reading() (o minio.GetObjectOptions) {
+	o.SetReqParam("response-expires", "Thu, 01 Jan 1970 00:00:00 GMT")
+	return o
+}

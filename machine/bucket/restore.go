@@ -1,0 +1,99 @@
+package bucket
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/backup"
+	"coffer/internal/config"
+)
+
+const (
+	// lostHeader is the header with which the endpoint marks an object that its target has lost or damaged.
+	lostHeader = "X-Coffer-Lost"
+
+	maxPut = 5 << 30 // bytes in one PUT
+)
+
+// Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces only objects that
+// are lost. It returns the number of objects that it has written.
+func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, err error) {
+	c, err := connect(ctx, g, name, true)
+	if err != nil {
+		return 0, err
+	}
+	if !c.exists {
+		if err := c.MakeBucket(ctx, name, minio.MakeBucketOptions{}); err != nil {
+			return 0, fmt.Errorf("creating bucket %q: %w", name, err)
+		}
+	}
+	err = repo.Walk(ctx, s, "", func(file string, e backup.Entry) error {
+		if e.Dir() || e.Missing {
+			return nil
+		}
+		file = strings.TrimPrefix(path.Clean(file), "/")
+		written, err := c.restore(ctx, repo, s, file, e)
+		if err != nil {
+			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
+		}
+		if written {
+			n++
+		}
+		return nil
+	})
+	return n, err
+}
+
+// restore writes the object of one file, unless the bucket has it.
+func (c *client) restore(ctx context.Context, repo *backup.Repo, s *backup.Snapshot, file string, e backup.Entry) (written bool, err error) {
+	key, ok := keyOf(file)
+	if !ok || e.Type != "file" {
+		return false, fs.ErrInvalid
+	}
+	o, err := writing(e)
+	if err != nil {
+		return false, err
+	}
+	switch now, err := c.StatObject(ctx, c.bucket, key, reading()); { // the conditions protect a write that comes between
+	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
+		o.SetMatchETagExcept("*")
+	case err == nil && now.Headers.Get(lostHeader) != "":
+		o.SetMatchETag(now.ETag)
+	default:
+		return false, err
+	}
+	content, err := repo.ReadFile(ctx, s, file)
+	if err != nil {
+		return false, err
+	}
+	_, err = c.PutObject(ctx, c.bucket, key, content, e.Size, o)
+	if minio.ToErrorResponse(err).Code == minio.PreconditionFailed {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// writing returns the options of the PUT that restores a file with its headers.
+func writing(e backup.Entry) (minio.PutObjectOptions, error) {
+	var h map[string]string
+	if value, ok := e.Xattrs[attribute]; ok {
+		if err := json.Unmarshal(value, &h); err != nil {
+			return minio.PutObjectOptions{}, fmt.Errorf("headers: %w", err)
+		}
+	}
+	o := minio.PutObjectOptions{
+		CacheControl: h["Cache-Control"], ContentDisposition: h["Content-Disposition"], ContentEncoding: h["Content-Encoding"],
+		ContentLanguage: h["Content-Language"], ContentType: h["Content-Type"], StorageClass: h["X-Amz-Storage-Class"],
+		UserMetadata: h, DisableMultipart: e.Size <= maxPut,
+	}
+	for _, name := range stored {
+		delete(h, name)
+	}
+	return o, nil
+}

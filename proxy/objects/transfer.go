@@ -1,0 +1,66 @@
+package objects
+
+import (
+	"errors"
+	"fmt"
+	"io"
+)
+
+// transfer is a request to the storage whose body is written with Write.
+type transfer struct {
+	w      *io.PipeWriter
+	size   int64
+	done   chan error
+	result error
+	ended  bool
+}
+
+// startTransfer calls put with a reader that returns the data written to the transfer. The caller must call abort or
+// close.
+func startTransfer(put func(io.Reader) error) *transfer {
+	r, w := io.Pipe()
+	t := &transfer{w: w, done: make(chan error, 1)}
+	go func() {
+		err := put(r)
+		if err != nil {
+			r.CloseWithError(err)
+		} else {
+			r.CloseWithError(errors.New("the storage did not read the whole body"))
+		}
+		t.done <- err
+	}()
+	return t
+}
+
+func (t *transfer) Write(b []byte) (int, error) {
+	n, err := t.w.Write(b)
+	t.size += int64(n)
+	return n, err
+}
+
+// close ends the body and waits for the storage.
+func (t *transfer) close() error {
+	t.w.Close()
+	return t.wait()
+}
+
+// abort makes the request fail unless it has ended. It returns the first error.
+func (t *transfer) abort(err error) error {
+	if t.ended {
+		return err
+	}
+	t.w.CloseWithError(fmt.Errorf("the client's upload failed: %w", errAborted))
+	if result := t.wait(); result != nil && !errors.Is(result, errAborted) {
+		return result
+	}
+	return err
+}
+
+var errAborted = errors.New("upload is aborted")
+
+func (t *transfer) wait() error {
+	if !t.ended {
+		t.result, t.ended = <-t.done, true
+	}
+	return t.result
+}
