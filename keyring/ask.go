@@ -12,47 +12,98 @@ import (
 	"coffer/vault/client"
 )
 
-// AskPaper asks for the paper key, one line at a time. ask shows a prompt and returns what the user types. first is
-// line 1 if the user has typed it already. With kits, the user may type two sheets instead.
-func AskPaper(first string, ask func(prompt string) (string, error), kits ...Method) (seal.Key, error) {
-	var raw []byte
-	line, prompt := first, "Line 1 of your paper key"+Kits(kits).Or()+": "
-	for n := 1; n <= PaperLines; {
-		if line == "" {
-			var err error
-			if line, err = ask(prompt); err != nil {
-				return seal.Key{}, err
-			}
-		}
-		if n == 1 && BeginsSheet(line) {
-			return askSheets(line, ask, kits)
-		}
-		part, err := ParsePaperLine(n, line)
-		if n == 1 && LikeNumber(line) {
-			err = new(HeirSheet).Set(1, line)
-		}
-		line = ""
+// Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password.
+type Dialog struct {
+	Public // of the backups, as far as they are found; if there is a card, an empty line selects it
+
+	Ask, AskSecret func(prompt string) (string, error) // show a prompt, and return the line that the person types
+	Password       string                              // if not empty, it is tried once, and nobody is asked for another
+	Tries          string                              // see [client.Recovery.Remember]; may be empty
+
+	Recovery *client.Recovery  // set by UseCard
+	Got      *client.Recovered // set by Keys if the key came from the vault
+}
+
+// UseCard finds the vault of a card. Then [Dialog.Keys] begins with the password.
+func (d *Dialog) UseCard(ctx context.Context, card client.Card) (err error) {
+	if d.Recovery, err = client.Find(ctx, card); err != nil || d.Tries == "" {
+		return err
+	}
+	return d.Recovery.Remember(d.Tries)
+}
+
+// Keys returns the key. If it comes from a vault, the older keys follow.
+func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
+	paper := "line 1 of your paper key"
+	if len(d.Kits) > 0 {
+		paper += ", or number 1 of a sheet"
+	}
+	if d.Recovery != nil {
+		return d.password(ctx, "Password, or "+paper)
+	}
+	question := "Card, or " + paper + ": "
+	if d.Card != nil {
+		question = "Enter to use your password, or " + paper + ": "
+	}
+	for prompt := question; ; {
+		line, err := d.Ask(prompt)
 		if err != nil {
-			prompt = fmt.Sprintf("✗ %s Again: ", human.Sentence(err.Error()))
-			continue
+			return nil, err
 		}
-		raw = append(raw, part...)
-		n++
-		prompt = fmt.Sprintf("Line %d: ", n)
+		if line == "" && d.Card != nil {
+			line = d.Card.String()
+		}
+		card, noCard := client.ParseCard(line)
+		switch _, noPaper := ParsePaperLine(1, line); {
+		case noCard == nil:
+			if err = d.UseCard(ctx, card); err == nil {
+				return d.password(ctx, "Password")
+			}
+		case noPaper == nil, likeNumber(line):
+			return d.paper(line)
+		case strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2: // an address, and a code
+			err = upstream.WithHint(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card, and type it again.")
+		default:
+			err = upstream.WithHint(fmt.Errorf("this looks like a paper key: %w", noPaper), "Compare it with the paper, and type it again.")
+		}
+		prompt = again(err, question)
 	}
-	return seal.KeyFromBytes(raw)
 }
 
-// Or returns the words that a prompt for the paper key needs if there are sheets, too.
-func (kits Kits) Or() string {
-	if len(kits) == 0 {
-		return ""
+// again returns a prompt that explains a mistake first. The mistake may be nil.
+func again(mistake error, prompt string) string {
+	if mistake == nil {
+		return prompt
 	}
-	return ", or number 1 of a sheet"
+	return human.Printable(strings.TrimSpace("✗ "+human.Sentence(mistake.Error())+" "+upstream.Hint(mistake))) + "\n" + prompt
 }
 
-// LikeNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
-func LikeNumber(text string) bool {
+// paper asks for the paper key or the sheets. line is what the person has typed first.
+func (d *Dialog) paper(line string) (_ []seal.Key, err error) {
+	var raw []byte
+	for n := 1; err == nil; {
+		if n == 1 && BeginsSheet(line) {
+			key, err := askSheets(line, d.Ask, d.Kits)
+			return []seal.Key{key}, err
+		}
+		part, mistake := ParsePaperLine(n, line)
+		if n == 1 && likeNumber(line) {
+			mistake = new(HeirSheet).Set(1, line)
+		}
+		if mistake != nil {
+			line, err = d.Ask(fmt.Sprintf("✗ %s Again: ", human.Sentence(mistake.Error())))
+		} else if raw, n = append(raw, part...), n+1; n <= PaperLines {
+			line, err = d.Ask(fmt.Sprintf("Line %d: ", n))
+		} else {
+			key, err := seal.KeyFromBytes(raw)
+			return []seal.Key{key}, err
+		}
+	}
+	return nil, err
+}
+
+// likeNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
+func likeNumber(text string) bool {
 	return text != "" && len(text) < 10 && strings.Trim(text, "0123456789 ") == ""
 }
 
@@ -66,10 +117,7 @@ func askSheets(line string, ask func(prompt string) (string, error), kits Kits) 
 	for i, n := 0, 1; ; line = "" {
 		if line == "" {
 			prompt := fmt.Sprintf("%s sheet, number %d: ", []string{"First", "Second"}[i], n)
-			if mistake != nil {
-				prompt = strings.TrimSpace("✗ "+human.Sentence(mistake.Error())+" "+upstream.Hint(mistake)) + "\n" + prompt
-			}
-			if line, err = ask(prompt); err != nil {
+			if line, err = ask(again(mistake, prompt)); err != nil {
 				return key, err
 			}
 		}
@@ -93,28 +141,37 @@ func askSheets(line string, ask func(prompt string) (string, error), kits Kits) 
 	}
 }
 
-// AskPassword asks for the password until the vault returns the key, or no tries are left. ask shows a prompt and
-// returns what the user types. If the user types a line of the paper key, got is nil.
-func AskPassword(ctx context.Context, r *client.Recovery, question string, ask func(prompt string) (string, error)) (typed string, got *client.Recovered, err error) {
-	prompt := fmt.Sprintf("%s (%s left): ", question, tries(r.Left()))
+// password asks for the password until the vault returns the key, or no tries are left. It also accepts the paper key.
+func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, error) {
+	prompt := fmt.Sprintf("%s (%s left): ", question, tries(d.Recovery.Left()))
 	for {
-		if typed, err = ask(prompt); err != nil || IsPaperLine(typed) {
-			return typed, nil, err
-		}
+		typed, err := d.Password, error(nil)
 		if typed == "" {
+			typed, err = d.AskSecret(prompt)
+		}
+		switch {
+		case err != nil:
+			return nil, err
+		case IsPaperLine(typed):
+			return d.paper(typed)
+		case typed == "":
 			continue
 		}
-		got, err = r.Try(ctx, typed)
+		d.Got, err = d.Recovery.Try(ctx, typed)
 		var wrong *client.WrongPassword
 		var away *client.Unreachable
 		switch {
+		case err == nil:
+			return Recovered(d.Got), nil
+		case d.Password != "":
+			return nil, err
 		case errors.As(err, &away), errors.As(err, &wrong) && len(wrong.Missing) > 0:
 			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
 			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
 		case errors.As(err, &wrong) && wrong.Left > 0:
 			prompt = fmt.Sprintf("✗ Wrong password. %s left: ", tries(wrong.Left))
 		default:
-			return typed, got, err
+			return nil, err
 		}
 	}
 }

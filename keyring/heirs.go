@@ -141,21 +141,6 @@ func SheetDate(t time.Time) string { return t.UTC().Format("2 January 2006") }
 // Kits are methods with a [Kit]. They need no verification, because a forged kit opens with no real sheet.
 type Kits []Method
 
-// FindKits returns the kits of all repositories at a target. It reads both copies of each profile, because one may be
-// damaged.
-func FindKits(ctx context.Context, b upstream.Bucket) (kits Kits) {
-	all, _ := List(ctx, b)
-	for _, p := range all {
-		for _, name := range profileNames {
-			raw, _ := load(ctx, Repository(b, p.Store), name, maxProfile)
-			if p, err := parseProfile(raw); err == nil && p.Heirs().Kit != nil {
-				kits = append(kits, p.Heirs())
-			}
-		}
-	}
-	return kits
-}
-
 // Dates returns the dates on the sheets, joined with "or".
 func (kits Kits) Dates() string {
 	var all []string
@@ -193,29 +178,11 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 	return seal.Key{}, upstream.WithHint(errors.New("these two sheets do not belong together"), "Both must have the same title and date. If they do, compare all numbers again.")
 }
 
-// RemoveKits makes the repositories of keys at a target refuse their sheets.
-func RemoveKits(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys []seal.Key) error {
-	for _, key := range keys {
-		k := key.Repository(target)
-		for _, name := range profileNames { // an interrupted call may have changed only one copy
-			raw, err := load(ctx, Repository(b, k.Store()), name, maxProfile)
-			if err != nil && !lost(err) {
-				return err
-			}
-			if p, err := parseProfile(raw); err != nil || p.Heirs().Kit == nil {
-				continue
-			}
-			p, err := LoadProfile(ctx, b, k, "")
-			if err == nil {
-				p, err = SyncProfile(ctx, b, k, p) // merge the copies, so that the removal is newer than both
-			}
-			if err == nil {
-				_, err = SyncProfile(ctx, b, k, p.With(Method{Kind: MethodHeirs}))
-			}
-			if err != nil && !errors.Is(err, ErrVersion) { // a thief with the old key must not stop backups with the new one
-				return err
-			}
-		}
+// removeKit makes the repository of keys at the target b refuse its sheets.
+func removeKit(ctx context.Context, b upstream.Bucket, keys *seal.Keys) error {
+	copies, err := profiles(ctx, b, keys.Store())
+	if err == nil && slices.ContainsFunc(copies, func(p Profile) bool { return p.Heirs().Kit != nil }) {
+		_, err = SyncProfile(ctx, b, keys, new(Profile).mergeSigned(keys, copies).With(Method{Kind: MethodHeirs}))
 	}
-	return nil
+	return err
 }

@@ -88,15 +88,17 @@ func TestAskSheets(t *testing.T) {
 	one, three := numbersOf(k.Sheet(key, 1)), numbersOf(k.Sheet(key, 3))
 	typed := slices.Concat(one[1:5], []string{one[6]}, one[5:], one[:1], numbersOf(newKit(key, []byte("old")).Sheet(key, 2)), three)
 	screen := ""
-	got, err := AskPaper(one[0], func(prompt string) (line string, err error) {
+	d := Dialog{Public: Public{Kits: Kits{{Kit: k, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}}}
+	d.Ask = func(prompt string) (line string, err error) {
 		if screen += prompt; len(typed) == 0 {
 			return "", io.EOF
 		}
 		line, typed = typed[0], typed[1:]
 		return line, nil
-	}, Method{Kit: k, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)})
+	}
+	got, err := d.paper(one[0])
 	for _, want := range []string{"Number 6 has a typing mistake.\nFirst sheet, number 6", "same sheet twice", "Is this a sheet of 21 December 2026?"} {
-		if !strings.Contains(screen, want) || err != nil || !got.Equal(key) || !IsPaperLine(one[0]) {
+		if !strings.Contains(screen, want) || err != nil || !got[0].Equal(key) || !IsPaperLine(one[0]) {
 			t.Errorf("%v, want %q in\n%s", err, want, screen)
 		}
 	}
@@ -115,11 +117,13 @@ func TestKitOnDisk(t *testing.T) {
 	forged := p.With(Method{Kind: MethodHeirs, Kit: NewKit(seal.NewKey())})
 	for _, content := range [][]byte{[]byte("?"), encode(forged)} {
 		err = errors.Join(err, put(t.Context(), Repository(b, keys.Store()), profileNames[0], content, upstream.PutOptions{}))
-		if got, e := FindKits(t.Context(), b).Open(k.Sheet(key, 1), k.Sheet(key, 2)); err != nil || e != nil || !got.Equal(key) {
+		public, _ := Look(t.Context(), b)
+		if got, e := public.Kits.Open(k.Sheet(key, 1), k.Sheet(key, 2)); err != nil || e != nil || !got.Equal(key) {
 			t.Errorf("with %s: %v, %v", content, err, e)
 		}
 	}
-	if err := RemoveKits(t.Context(), b, target, []seal.Key{key}); err != nil || len(FindKits(t.Context(), b)) > 0 {
+	must(t, removeKit(t.Context(), b, keys))
+	if public, err := Look(t.Context(), b); err != nil || len(public.Kits) > 0 {
 		t.Errorf("a kit remains: %v", err)
 	}
 }

@@ -1,120 +1,221 @@
-// Package keyring creates the backup key, keeps it on this machine and recovers it. While
-// the key is unlocked, the package provides the keys of each target.
+// Package keyring creates the backup key, keeps it on this machine ([Ring]) and gets it back ([Dialog]).
 //
-// The key is 256 random bits. Its owner keeps it on paper ([Paper]), behind a password in a vault ([Vault]), or
-// both. A [Passkey] can open it, too. On this machine, the key is in a systemd credential or a file (see [Load]).
+// The key is 256 random bits. Its owner keeps it on paper ([Paper]), behind a password in a vault ([Vault]), or both.
+// Two sheets for heirs open it, too ([Kit]).
 //
 // A target has one repository for each key. Its public [Profile] says whether there is a paper key or a password, but a
-// key needs no profile ([Find]). A new key also opens the older ones ([Link], [Reach]).
-//
-// This package encrypts only the backup key, for passkeys. Package seal encrypts the backups.
+// key needs no profile ([Open]). A new key also opens the older ones ([Ring.Sync], [Reach]).
 package keyring
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
 
+	"coffer/internal/durable"
+	"coffer/internal/flock"
+	"coffer/internal/human"
+	"coffer/internal/secret"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
-// ErrLocked means that the backup key is not in memory.
-var ErrLocked = errors.New("the backups are locked")
+// keyFile is in the state folder, and contains a [State]. So each change of the keys is one atomic write.
+const keyFile = "backup.key"
 
-// Ring contains the keys of this machine while it is unlocked. It is safe for concurrent use.
-type Ring struct {
-	dir string // the state folder
+// nextTime is how long an unused key is offered again. An older one may have been seen meanwhile.
+const nextTime = 24 * time.Hour
 
-	mu      sync.Mutex
-	profile Profile    // describes own[0]
-	own     []seal.Key // the newest key, then older ones; empty while locked
-	read    []seal.Key // only for reading
+// State is what a machine knows about keys. The caller must not change the lists.
+type State struct {
+	Own     paperKeys `json:"own"`            // the newest key, then older ones; empty only during the setup
+	Read    paperKeys `json:"read,omitempty"` // keys of other machines, only for reading
+	Next    paperKeys `json:"next,omitempty"` // at most one key, which is not in use yet
+	Made    time.Time `json:"made,omitzero"`  // when Next was made
+	Newer   Newer     `json:"newer,omitzero"` // not zero if another machine has replaced the newest key
+	Profile Profile   `json:"profile"`        // describes the newest key
 }
+
+// All returns the keys of this machine, and then those that are only for reading.
+func (s State) All() []seal.Key { return Union(s.Own, s.Read...) }
+
+// Outdated reports whether a newer key than this machine's is known to exist.
+func (s State) Outdated() bool { return !s.Newer.Since.IsZero() }
+
+// Ending reports whether the newest key is being replaced, here or on another machine.
+func (s State) Ending() bool { return len(s.Next) > 0 || s.Outdated() }
+
+// Ring contains the keys of this machine. Several goroutines and processes may use it at the same time.
+type Ring struct {
+	file string
+	last atomic.Pointer[State] // used while the file cannot be read
+}
+
+// At returns the ring in the state folder dir, which may have no key yet.
+func At(dir string) *Ring {
+	r := &Ring{file: filepath.Join(dir, keyFile)}
+	r.last.Store(new(State))
+	return r
+}
+
+// Load returns the ring in the state folder dir. The error is [ErrNoStore] if the machine has no key.
+func Load(dir string) (*Ring, error) {
+	r := At(dir)
+	s, err := r.read()
+	if err == nil && len(s.Own) == 0 {
+		err = fmt.Errorf("%s: %w", dir, ErrNoStore)
+	}
+	return r, err
+}
+
+// read returns the state in the file. If there is no file, or after an error, it returns the last known state.
+func (r *Ring) read() (s State, err error) {
+	raw, err := os.ReadFile(r.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return *r.last.Load(), nil
+	}
+	if err != nil {
+		return *r.last.Load(), err
+	}
+	if info, err := os.Stat(r.file); err == nil && secret.Exposed(info, 0o077) {
+		err := fmt.Errorf("%s: mode %v lets others read the backup key", r.file, info.Mode().Perm())
+		return *r.last.Load(), upstream.WithHint(err, "chmod 600 "+human.ShellWord(r.file))
+	}
+	if json.Unmarshal(raw, &s) != nil || len(s.Own) > 0 && !s.Profile.Describes(s.Own[0]) {
+		err := fmt.Errorf("%s is damaged", r.file) // the decoder's error may contain a part of a key
+		return *r.last.Load(), upstream.WithHint(err, "Rename this file. Then get the key back: coffer recover")
+	}
+	r.last.Store(&s)
+	return s, nil
+}
+
+// State reads the keys again, because another process may have changed them.
+func (r *Ring) State() State {
+	s, _ := r.read() // Load has reported a bad file, and a running service must go on
+	return s
+}
+
+// Key returns the newest key.
+func (r *Ring) Key() seal.Key { return r.State().Own[0] }
 
 // Profile returns the profile of the newest key.
-func (r *Ring) Profile() Profile {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.profile
-}
+func (r *Ring) Profile() Profile { return r.State().Profile }
 
-// Reload reads the state folder again, because another process may have replaced the key, or got it back.
-func (r *Ring) Reload() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	now, err := Load(r.dir)
+// change lets fn change the state, and saves it unless fn fails. Other processes wait meanwhile.
+func (r *Ring) change(fn func(*State) error) error {
+	if err := durable.MkdirAll(filepath.Dir(r.file), 0o700); err != nil {
+		return err
+	}
+	unlock, err := flock.Lock(filepath.Join(filepath.Dir(r.file), "keys.lock"))
 	if err != nil {
 		return err
 	}
-	if len(now.own) > 0 || now.profile.KeyID != r.profile.KeyID {
-		r.own, r.read = now.own, now.read
+	defer unlock()
+	s, err := r.read()
+	if err != nil {
+		return err
 	}
-	r.profile = now.profile
-	return nil
-}
-
-// Unlock keeps the backup key in memory. It returns [seal.ErrKey] if this is not the newest key of this machine, and
-// [ErrProfile] if the profile was changed.
-func (r *Ring) Unlock(key seal.Key) error {
-	now, err := Load(r.dir)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err != nil { // a damaged key file must not keep the backups locked
-		now = &Ring{profile: r.profile}
+	before := encode(s)
+	if err := fn(&s); err != nil || bytes.Equal(before, encode(s)) {
+		return err
 	}
-	if _, err := now.profile.find([]seal.Key{key}); err != nil {
-		return fmt.Errorf("unlocking store %v: %w", now.profile.Store, err)
+	return durable.WriteFile(r.file, encode(s), 0o600)
+}
+
+// Begin gives keys to a machine that is being set up. p describes the first, which is the newest. An interrupted setup
+// may have left one of the keys. Any other key is an error, because backups may need it.
+func (r *Ring) Begin(p Profile, keys ...seal.Key) error {
+	return r.change(func(s *State) error {
+		if len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal) {
+			return upstream.WithHint(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
+		}
+		*s = State{Own: Union(keys, s.Own...), Profile: p}
+		return nil
+	})
+}
+
+// FirstKey makes a backup key for a machine that is being set up. After an interrupted setup, it returns the same
+// key, because a vault may know it already.
+func FirstKey(dir string) (seal.Key, error) {
+	r := At(dir)
+	if own := r.State().Own; len(own) > 0 {
+		return own[0], nil
 	}
-	r.profile, r.own, r.read = now.profile, Union([]seal.Key{key}, now.own...), now.read
-	return nil
+	return r.Next()
 }
 
-// Lock forgets the key. Keys that [Ring.Keys] has returned remain valid.
-func (r *Ring) Lock() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.own, r.read = nil, nil
+// Next returns a key that is not in use yet, for [Ring.UseNext]. After an interruption, it returns the same key,
+// because it may be on paper already.
+func (r *Ring) Next() (key seal.Key, err error) {
+	err = r.change(func(s *State) error {
+		if len(s.Next) == 0 || len(s.Own) > 0 && time.Since(s.Made).Abs() > nextTime {
+			s.Next, s.Made = paperKeys{seal.NewKey()}, time.Now()
+		}
+		key = s.Next[0]
+		return nil
+	})
+	return key, err
 }
 
-// Locked reports whether the key is not in memory.
-func (r *Ring) Locked() bool {
-	_, err := r.Key()
-	return err != nil
+// DropNext deletes the key of [Ring.Next].
+func (r *Ring) DropNext() error {
+	return r.change(func(s *State) error {
+		s.Next = nil
+		return nil
+	})
 }
 
-// Key returns the newest key, or [ErrLocked].
-func (r *Ring) Key() (seal.Key, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.own) == 0 {
-		return seal.Key{}, ErrLocked
-	}
-	return r.own[0], nil
+// UseNext makes key, the result of [Ring.Next], the newest key. All other keys become older ones. host is the name of
+// this machine, and ways say how the user can get the key back.
+func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
+	return r.change(func(s *State) error {
+		if !slices.ContainsFunc(s.Next, key.Equal) {
+			return errors.New("another command has changed the keys meanwhile, so the new key opens nothing")
+		}
+		target := s.Own[0].Keys(s.Profile.Store).Target()
+		created := after(time.Now(), s.Profile.Created) // a recovery tries the newest card first
+		*s = State{Own: Union(s.Next, s.All()...), Profile: NewProfile(key.Repository(target), host, created, ways...)}
+		return nil
+	})
 }
 
-// Keys returns the keys that verify [Ring.Profile], or [ErrLocked].
-func (r *Ring) Keys() (*seal.Keys, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.own) == 0 {
-		return nil, ErrLocked
-	}
-	return r.own[0].Keys(r.profile.Store), nil
+// Enter adds keys that the user has entered: a result of [Reach], whose first key p describes. If they contain the
+// newest key of this machine, the first one replaces it. Otherwise, they are only for reading, because a thief may have
+// them.
+func (r *Ring) Enter(p Profile, keys []seal.Key) error {
+	return r.change(func(s *State) error {
+		s.Next = nil // an unfinished key must not open a newer one
+		if slices.ContainsFunc(keys[1:], s.Own[0].Equal) {
+			s.Own, s.Profile, s.Newer = Union(keys, s.Own...), p, Newer{}
+		} else {
+			s.Read = Union(s.Read, keys...)
+		}
+		return nil
+	})
 }
 
-// All returns the keys of this machine, the newest first, and the keys that are only for reading. Both are empty while
-// the ring is locked. The caller must not change them.
-func (r *Ring) All() (own, read []seal.Key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.own, r.read
+// Add adds a way to get the newest key back. It replaces a method of the same kind.
+func (r *Ring) Add(way Method) error {
+	return r.update(r.Key(), func(s *State) { s.Profile = s.Profile.With(way) })
 }
 
-// Learn keeps older keys in memory. keys is a result of [Reach] for the keys of this machine.
-func (r *Ring) Learn(keys []seal.Key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.own) > 0 && r.own[0].Equal(keys[0]) {
-		r.own = Union(r.own, keys...)
-	}
+// update lets fn change what is known about key. If key is no longer the newest, nothing changes.
+func (r *Ring) update(key seal.Key, fn func(*State)) error {
+	return r.change(func(s *State) error {
+		if s.Own[0].Equal(key) {
+			fn(s)
+			s.Profile = s.Profile.signed(key.Keys(s.Profile.Store))
+		}
+		return nil
+	})
 }
+
+// Forget deletes all keys from this machine. The description of the vault remains.
+func (r *Ring) Forget() error { return durable.Remove(r.file) }

@@ -11,13 +11,7 @@ import (
 	"coffer/upstream"
 )
 
-// header begins each public file of this package.
-type header struct {
-	Format  string `json:"format"` // such as "coffer target"
-	Version int    `json:"version"`
-}
-
-// encode returns the content of a public file.
+// encode returns the content of a file of this package.
 func encode(v any) []byte {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -26,38 +20,23 @@ func encode(v any) []byte {
 	return append(b, '\n')
 }
 
-// decode reads the result of encode into v. It returns [ErrVersion] for a file of a newer version, and bad for anything
-// else.
-func decode(b []byte, want header, v any, bad error) error {
-	var h header
-	if json.Unmarshal(b, &h) != nil || h.Format != want.Format {
-		return bad
-	}
-	if h.Version != want.Version {
-		return fmt.Errorf("%s of version %d: %w", h.Format, h.Version, ErrVersion)
-	}
-	if json.Unmarshal(b, v) != nil {
-		return bad
-	}
-	if _, err := json.Marshal(v); err != nil || !bytes.Equal(encode(v), b) { // some times can be read, but not written
-		return bad
-	}
-	return nil
-}
+// maxObject limits the size of the objects of this package, in bytes.
+const maxObject = 64 << 10
 
-// load reads an object of a target. It returns at most limit+1 bytes, so the caller notices an object that is too long.
-func load(ctx context.Context, b upstream.Bucket, name string, limit int64) ([]byte, error) {
-	r, _, err := b.Get(ctx, name, 0, limit+1)
-	if err != nil {
+// load reads the first n bytes of an object of a target. It returns nil if the object was deleted or damaged.
+func load(ctx context.Context, b upstream.Bucket, name string, n int64) (content []byte, err error) {
+	r, _, err := b.Get(ctx, name, 0, n)
+	if err == nil {
+		content, err = io.ReadAll(io.LimitReader(r, n))
+		err = errors.Join(err, r.Close())
+	}
+	switch {
+	case errors.Is(err, upstream.ErrNotExist), errors.Is(err, upstream.ErrDamaged):
+		return nil, nil
+	case err != nil:
 		return nil, fmt.Errorf("reading %s: %w", name, err)
 	}
-	content, err := io.ReadAll(io.LimitReader(r, limit+1))
-	return content, errors.Join(err, r.Close())
-}
-
-// lost reports whether err means that an object was deleted or damaged.
-func lost(err error) bool {
-	return errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
+	return content, nil
 }
 
 func put(ctx context.Context, b upstream.Bucket, name string, data []byte, o upstream.PutOptions) error {
@@ -65,4 +44,19 @@ func put(ctx context.Context, b upstream.Bucket, name string, data []byte, o ups
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil
+}
+
+// names returns the first n names of [upstream.Bucket.List].
+func names(ctx context.Context, b upstream.Bucket, prefix, after string, n int) (all []string, err error) {
+	enough := errors.New("enough names")
+	err = b.List(ctx, prefix, after, func(i upstream.Info) error {
+		if all = append(all, i.Name); len(all) == n {
+			return enough
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, enough) {
+		return nil, fmt.Errorf("listing %s: %w", prefix, err)
+	}
+	return all, nil
 }

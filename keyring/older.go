@@ -3,7 +3,9 @@ package keyring
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -27,31 +29,48 @@ type Newer struct {
 	Since time.Time `json:"since"`
 }
 
-// Link lets the first of keys open the others at a target, and stores n in the repositories of the others. It writes
-// only the objects that are missing or damaged.
-func Link(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys []seal.Key, n Newer) error {
-	newest := keys[0].Repository(target)
-	for age, key := range keys[1:] {
+// Sync writes the small files that describe and link the keys at the target b, if they are missing or out of date. It
+// also reads what other machines have written there about the newest key. It returns the profile of this key.
+func (r *Ring) Sync(ctx context.Context, b upstream.Bucket, target seal.StoreID) (Profile, error) {
+	s := r.State()
+	newest := s.Own[0].Repository(target)
+	p, err := SyncProfile(ctx, b, newest, s.Profile)
+	if err != nil {
+		return p, err
+	}
+	for age, key := range s.Own[1:] {
 		old, raw := key.Repository(target), key.Bytes()
 		if err := keepSealed(ctx, b, newest, olderFolder+old.Store().String(), append([]byte{byte(age)}, raw[:]...)); err != nil {
-			return err
+			return p, err
 		}
-		used, err := Exists(ctx, b, old.Store())
-		if used {
-			err = keepSealed(ctx, b, old, newerFolder+newest.Store().String(), encode(n))
+		used, err := names(ctx, b, Folder(old.Store()), "", 1)
+		if len(used) > 0 {
+			err = keepSealed(ctx, b, old, newerFolder+p.Store.String(), encode(Newer{p.Host, p.Created}))
+		}
+		// New sheets open the older backups through the newest key. So the sheets of older keys end as soon as the owner
+		// has made new sheets, or removed them.
+		if err == nil && p.Has(MethodHeirs) {
+			err = removeKit(ctx, b, old)
 		}
 		if err != nil {
-			return err
+			return p, err
 		}
 	}
-	return nil
+	older, err := olderKeys(ctx, b, newest)
+	newer, e := FindNewer(ctx, b, newest)
+	return p, errors.Join(err, e, r.update(s.Own[0], func(s *State) {
+		s.Own, s.Profile = Union(s.Own, older...), s.Profile.Merge(p)
+		if newer.Since.After(s.Newer.Since) {
+			s.Newer = newer
+		}
+	}))
 }
 
 // keepSealed writes an object to the repository of keys, unless an undamaged object has this name.
 func keepSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, name string, plain []byte) error {
 	repo := Repository(b, keys.Store())
-	raw, err := load(ctx, repo, name, maxProfile)
-	if err != nil && !lost(err) {
+	raw, err := load(ctx, repo, name, maxObject)
+	if err != nil {
 		return err
 	}
 	if _, err := keys.Open(name, raw); err == nil {
@@ -63,10 +82,10 @@ func keepSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, name st
 // readSealed returns the contents of the undamaged objects in a folder of the repository of keys, in byte order.
 func readSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, dir string) ([]string, error) {
 	repo, found := Repository(b, keys.Store()), make(map[string]bool)
-	all, err := names(ctx, repo, dir, "", maxKeys)
+	all, err := names(ctx, repo, dir, "", math.MaxInt)
 	for _, name := range all {
-		raw, err := load(ctx, repo, name, maxProfile)
-		if err != nil && !lost(err) {
+		raw, err := load(ctx, repo, name, maxObject)
+		if err != nil {
 			return nil, err
 		}
 		if plain, err := keys.Open(name, raw); err == nil {
@@ -80,17 +99,23 @@ func readSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, dir str
 // has found so far.
 func Reach(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys ...seal.Key) ([]seal.Key, error) {
 	for i := 0; i < len(keys); i++ {
-		older, err := readSealed(ctx, b, keys[i].Repository(target), olderFolder)
-		if err != nil {
+		older, err := olderKeys(ctx, b, keys[i].Repository(target))
+		if keys = Union(keys, older...); err != nil {
 			return keys, err
-		}
-		for _, plain := range older {
-			if key, err := seal.KeyFromBytes([]byte(plain[min(1, len(plain)):])); err == nil {
-				keys = Union(keys, key)
-			}
 		}
 	}
 	return keys, nil
+}
+
+// olderKeys returns the keys in the repository of keys, the newest first.
+func olderKeys(ctx context.Context, b upstream.Bucket, keys *seal.Keys) (older []seal.Key, err error) {
+	all, err := readSealed(ctx, b, keys, olderFolder)
+	for _, plain := range all {
+		if key, err := seal.KeyFromBytes([]byte(plain[min(1, len(plain)):])); err == nil {
+			older = append(older, key)
+		}
+	}
+	return older, err
 }
 
 // Union returns keys, followed by those of more that are new. It does not change keys.
@@ -108,8 +133,9 @@ func FindNewer(ctx context.Context, b upstream.Bucket, keys *seal.Keys) (last Ne
 	all, err := readSealed(ctx, b, keys, newerFolder)
 	for _, plain := range all {
 		var n Newer
-		if json.Unmarshal([]byte(plain), &n) == nil && n.Since.After(last.Since) {
-			last = n
+		// A thief can write a time that JSON can read, but not write.
+		if json.Unmarshal([]byte(plain), &n) == nil && n.Since.After(last.Since) && n.Since.Year() < 9999 {
+			last = Newer{n.Host, n.Since.UTC()}
 		}
 	}
 	return last, err

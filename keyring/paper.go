@@ -3,6 +3,7 @@ package keyring
 import (
 	"crypto/sha256"
 	"encoding/base32"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -18,7 +19,6 @@ const (
 	lineChars    = 16 // in Crockford's base32
 	lineKey      = seal.KeySize / PaperLines
 	lineChecksum = 2
-	maxPaper     = 64 << 10 // bytes of a file that contains a paper key
 )
 
 // crockford leaves out I, L, O and U.
@@ -87,50 +87,48 @@ func IsPaperLine(text string) bool {
 	return BeginsSheet(text)
 }
 
-// ParsePaper reads a paper key from a file, a QR code or one long line. Lines that begin
-// with # are comments.
+// ParsePaper reads a paper key from a file, a QR code or one long line. Lines that begin with # are comments.
 func ParsePaper(text string) (seal.Key, error) {
-	all, err := parsePapers(text)
-	if err == nil && len(all) > 1 {
-		err = ErrPaper
-	}
-	if err != nil {
-		return seal.Key{}, err
-	}
-	return all[0], nil
-}
-
-// parsePapers is like [ParsePaper], but accepts several keys.
-func parsePapers(text string) (all []seal.Key, err error) {
-	if len(text) > maxPaper {
-		return nil, ErrPaper
-	}
-	var b strings.Builder
+	var clean string
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
-			b.WriteString(strings.TrimPrefix(line, paperMark))
+			clean += normalize(strings.TrimPrefix(line, paperMark))
 		}
 	}
-	clean := normalize(b.String())
-	if clean == "" || len(clean)%(PaperLines*lineChars) != 0 {
-		return nil, ErrPaper
+	if len(clean) != PaperLines*lineChars {
+		return seal.Key{}, ErrPaper
 	}
-	for clean != "" {
-		var raw []byte
-		for i := range PaperLines {
-			part, err := ParsePaperLine(i+1, clean[:lineChars])
-			if err != nil {
-				return nil, err
-			}
-			raw, clean = append(raw, part...), clean[lineChars:]
-		}
-		key, err := seal.KeyFromBytes(raw)
+	var raw []byte
+	for i := range PaperLines {
+		part, err := ParsePaperLine(i+1, clean[i*lineChars:][:lineChars])
 		if err != nil {
-			return nil, err
+			return seal.Key{}, err
 		}
-		all = append(all, key)
+		raw = append(raw, part...)
 	}
-	return all, nil
+	return seal.KeyFromBytes(raw)
+}
+
+// paperKeys are keys whose JSON is a list of paper keys.
+type paperKeys []seal.Key
+
+func (all paperKeys) MarshalJSON() ([]byte, error) {
+	var texts []string
+	for _, key := range all {
+		lines := Paper(key)
+		texts = append(texts, strings.Join(lines[:], " "))
+	}
+	return json.Marshal(texts)
+}
+
+func (all *paperKeys) UnmarshalJSON(raw []byte) error {
+	var texts []string
+	err := json.Unmarshal(raw, &texts)
+	for _, text := range texts {
+		key, e := ParsePaper(text)
+		*all, err = append(*all, key), errors.Join(err, e)
+	}
+	return err
 }
 
 // normalize removes separators, and replaces letters that look like 0 or 1.

@@ -8,7 +8,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,26 +23,10 @@ const ProfileName = "key.json"
 // profileNames contain the profile and a copy.
 var profileNames = []string{ProfileName, "key-2.json"}
 
-// maxProfile limits the size of a profile, in bytes.
-const maxProfile = 64 << 10
-
-var profileHeader = header{"coffer key", 1}
-
-var (
-	// ErrNoStore means that the target or this machine is not set up.
-	ErrNoStore = errors.New("there are no coffer backups")
-	// ErrProfile means that the profile is malformed, or was changed without the backup key.
-	ErrProfile = errors.New("key.json was changed")
-	// ErrVersion means that a newer coffer wrote the profile.
-	ErrVersion = errors.New("the target belongs to a newer version of coffer")
-)
-
 // Profile is the public description of a repository: which key opens it, and how its owner keeps the key.
-// [Profile.Verify] detects a change that was made without the backup key.
+// [Profile.Describes] detects a change that was made without the backup key.
 type Profile struct {
-	header
 	Store   seal.StoreID `json:"store"`
-	KeyID   string       `json:"key_id"` // 16 hex digits
 	Created time.Time    `json:"created"`
 	Host    string       `json:"host"`    // name of the machine that created it
 	Methods []Method     `json:"methods"` // how the owner keeps the key: one of each kind, oldest first
@@ -71,10 +54,12 @@ func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) 
 
 // signed returns p as the profile of the repository of keys.
 func (p Profile) signed(keys *seal.Keys) Profile {
-	id := keys.ID()
-	p.header, p.Store, p.KeyID = profileHeader, keys.Store(), hex.EncodeToString(id[:])
+	p.Store, p.MAC = keys.Store(), ""
 	p.Methods = slices.SortedFunc(slices.Values(p.Methods), Method.compare)
-	p.MAC = hex.EncodeToString(p.mac(keys))
+	key := keys.Derive("keyring profile v1")
+	mac := hmac.New(sha256.New, key[:])
+	mac.Write(encode(p))
+	p.MAC = hex.EncodeToString(mac.Sum(nil))
 	return p
 }
 
@@ -88,15 +73,15 @@ func (m Method) compare(o Method) int {
 func (p Profile) With(m Method) Profile {
 	for _, old := range p.Methods {
 		if old.Kind == m.Kind {
-			m.Since = After(m.Since, old.Since)
+			m.Since = after(m.Since, old.Since)
 		}
 	}
 	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
 }
 
-// After returns now, or a time after old if now is not a second later. It ignores an old at the end of the times that
+// after returns now, or a time after old if now is not a second later. It ignores an old at the end of the times that
 // JSON can store, because a thief with the key can write one.
-func After(now, old time.Time) time.Time {
+func after(now, old time.Time) time.Time {
 	if next := old.Add(time.Second); next.After(now) && old.Year() < 9999 {
 		return next
 	}
@@ -106,7 +91,7 @@ func After(now, old time.Time) time.Time {
 // Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
 // old copy brings nothing back. The MAC of the result is not valid.
 func (p Profile) Merge(o Profile) Profile {
-	if cmp.Or(o.Created.Compare(p.Created), cmp.Compare(o.Host, p.Host)) < 0 {
+	if p.Created.IsZero() || cmp.Or(o.Created.Compare(p.Created), cmp.Compare(o.Host, p.Host)) < 0 {
 		p.Created, p.Host = o.Created, o.Host
 	}
 	all := slices.Concat(p.Methods, o.Methods)
@@ -133,84 +118,56 @@ func (p Profile) Has(kind string) bool {
 	return slices.ContainsFunc(p.Methods, func(m Method) bool { return m.Kind == kind })
 }
 
-// mac returns the MAC of the JSON of p without its MAC.
-func (p Profile) mac(keys *seal.Keys) []byte {
-	p.MAC = ""
-	b, err := json.Marshal(p)
-	if err != nil {
-		panic("keyring: internal error: " + err.Error())
-	}
-	key := keys.Derive("keyring profile v1")
-	m := hmac.New(sha256.New, key[:])
-	m.Write(b)
-	return m.Sum(nil)
-}
-
-// Verify returns [seal.ErrKey] if keys belong to another repository, and [ErrProfile] if the profile was
-// changed.
-func (p Profile) Verify(keys *seal.Keys) error {
-	if id := keys.ID(); keys.Store() != p.Store || p.KeyID != hex.EncodeToString(id[:]) {
-		return fmt.Errorf("key id %x, not %s: %w", id, p.KeyID, seal.ErrKey)
-	}
-	if mac, err := hex.DecodeString(p.MAC); err != nil || !hmac.Equal(mac, p.mac(keys)) {
-		return ErrProfile
-	}
-	return nil
-}
-
 // Describes reports whether p is an unchanged profile of key.
-func (p Profile) Describes(key seal.Key) bool { return p.Verify(key.Keys(p.Store)) == nil }
+func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Store)) }
 
-// parseProfile reads an encoded profile. For anything else, it returns [ErrProfile] or [ErrVersion].
-// Call [Profile.Verify] to find out whether the profile was changed.
-func parseProfile(b []byte) (p Profile, err error) {
-	if len(b) > maxProfile {
-		return p, ErrProfile
+func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
+
+// profiles returns both copies of the profile of a repository. They are not verified. In a copy that is lost, damaged or
+// unreadable, only Store is set.
+func profiles(ctx context.Context, b upstream.Bucket, id seal.StoreID) (copies []Profile, err error) {
+	for _, name := range profileNames {
+		var p Profile
+		raw, e := load(ctx, Repository(b, id), name, maxObject)
+		damaged := json.Unmarshal(raw, &p)
+		if _, unwritable := json.Marshal(p); damaged != nil || unwritable != nil || p.Store != id { // some times can only be read
+			p = Profile{Store: id}
+		}
+		copies, err = append(copies, p), cmp.Or(err, e)
 	}
-	err = decode(b, profileHeader, &p, ErrProfile)
-	return p, err
+	return copies, err
+}
+
+// mergeSigned merges p with those copies that keys have signed.
+func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
+	for _, c := range copies {
+		// A thief with the key must not make the profile so large that nobody can read it.
+		if c.signedBy(keys) && len(encode(p.Merge(c))) < maxObject/2 {
+			p = p.Merge(c)
+		}
+	}
+	return p.signed(keys)
 }
 
 // SyncProfile merges p with the profile in the repository of keys, and returns the result. It writes the result
 // where a copy at the target b differs.
 func SyncProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, p Profile) (Profile, error) {
-	repo, there := Repository(b, keys.Store()), make(map[string][]byte)
-	for _, name := range profileNames {
-		raw, err := load(ctx, repo, name, maxProfile)
-		if err != nil && !lost(err) {
-			return p, err
-		}
-		found, err := parseProfile(raw)
-		if errors.Is(err, ErrVersion) {
-			return p, err
-		}
-		// A thief with the key must not make the profile so large that this machine cannot read its own copy.
-		if there[name] = raw; err == nil && found.Verify(keys) == nil && len(encode(p.Merge(found))) < maxProfile/2 {
-			p = p.Merge(found)
+	copies, err := profiles(ctx, b, keys.Store())
+	p = p.mergeSigned(keys, copies)
+	for i, c := range copies {
+		if err == nil && !bytes.Equal(encode(c), encode(p)) {
+			err = put(ctx, Repository(b, p.Store), profileNames[i], encode(p), upstream.PutOptions{Reserve: true})
 		}
 	}
-	p = p.signed(keys)
-	for _, name := range profileNames {
-		if !bytes.Equal(there[name], encode(p)) {
-			if err := put(ctx, repo, name, encode(p), upstream.PutOptions{Reserve: true}); err != nil {
-				return p, err
-			}
-		}
-	}
-	return p, nil
+	return p, err
 }
 
 // LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one
 // for the machine host, without methods.
 func LoadProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, host string) (Profile, error) {
-	for _, name := range profileNames {
-		raw, err := load(ctx, Repository(b, keys.Store()), name, maxProfile)
-		if err != nil && !lost(err) {
-			return Profile{}, err
-		}
-		if p, err := parseProfile(raw); err == nil && p.Verify(keys) == nil {
-			return p, nil
-		}
+	copies, err := profiles(ctx, b, keys.Store())
+	if p := new(Profile).mergeSigned(keys, copies); !p.Created.IsZero() {
+		return p, err
 	}
-	return NewProfile(keys, host, time.Now()), nil
+	return NewProfile(keys, host, time.Now()), err
 }

@@ -34,10 +34,10 @@ func testProfile(t testing.TB, k seal.Key) Profile {
 	return NewProfile(k.Repository(seal.NewStoreID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now}, Method{Kind: MethodPaper, Since: now})
 }
 
-// A key finds its target among other repositories, also without any public file.
-func TestFind(t *testing.T) {
+// A key finds its target among other repositories and junk, also without any public file.
+func TestOpen(t *testing.T) {
 	ctx, b, target, k := t.Context(), newTarget(t), seal.NewStoreID(), testKey(t)
-	if _, err := Find(ctx, b, k); !errors.Is(err, ErrNoStore) {
+	if _, _, err := Open(ctx, b, k); !errors.Is(err, ErrNoStore) {
 		t.Errorf("an empty target: got %v", err)
 	}
 	keys := k.Repository(target)
@@ -49,17 +49,20 @@ func TestFind(t *testing.T) {
 	must(t, put(ctx, repo, "snapshots/0", []byte("damaged"), upstream.PutOptions{}))
 	must(t, put(ctx, repo, "snapshots/1", keys.Seal("snapshots/1", nil), upstream.PutOptions{}))
 	must(t, put(ctx, b, "repo/0", nil, upstream.PutOptions{}))
+	for i := range 260 { // they come first in the list
+		must(t, put(ctx, b, Folder(seal.StoreID{14: byte(i >> 8), 15: byte(i)})+"é", nil, upstream.PutOptions{}))
+	}
 	for _, lose := range append([]string{"nothing"}, profileNames...) {
 		must(t, repo.Delete(ctx, lose))
-		if got, err := Find(ctx, b, seal.NewKey(), k); err != nil || got != target {
+		if got, _, err := Open(ctx, b, seal.NewKey(), k); err != nil || got != target {
 			t.Errorf("without %s: got %v, %v", lose, got, err)
 		}
 	}
-	if _, err := Find(ctx, b, seal.NewKey()); !errors.Is(err, seal.ErrKey) {
+	if _, _, err := Open(ctx, b, seal.NewKey()); !errors.Is(err, seal.ErrKey) {
 		t.Errorf("another key: got %v", err)
 	}
 	b.Add(faulty.Fault{Op: faulty.Get, Err: upstream.ErrUnavailable})
-	if _, err := Find(ctx, b, k); !errors.Is(err, upstream.ErrUnavailable) {
+	if _, _, err := Open(ctx, b, k); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("a target that does not answer: got %v", err)
 	}
 }
@@ -124,54 +127,11 @@ func TestProfileTampered(t *testing.T) {
 	for i := range good {
 		b := bytes.Clone(good)
 		b[i] ^= 1
-		p, err := parseProfile(b)
-		if err == nil {
-			err = p.Verify(k.Keys(p.Store))
-		}
-		if !errors.Is(err, ErrProfile) && !errors.Is(err, seal.ErrKey) && !errors.Is(err, ErrVersion) {
-			t.Fatalf("byte %d, %q: got %v", i, b[max(0, i-10):min(len(b), i+10)], err)
+		var p Profile
+		if err := json.Unmarshal(b, &p); err == nil && p.Describes(k) {
+			t.Fatalf("byte %d, %q is not noticed", i, b[max(0, i-10):min(len(b), i+10)])
 		}
 	}
-}
-
-func TestParseProfileRefuses(t *testing.T) {
-	good := encode(testProfile(t, testKey(t)))
-	for _, tt := range []struct {
-		name string
-		b    []byte
-		want error
-	}{
-		{"nothing", nil, ErrProfile},
-		{"no JSON", []byte("<html>"), ErrProfile},
-		{"other JSON", []byte(`{"hello":1}`), ErrProfile},
-		{"newer", bytes.Replace(good, []byte(`"version": 1`), []byte(`"version": 2, "new": true`), 1), ErrVersion},
-		{"unknown field", bytes.Replace(good, []byte(`"version": 1`), []byte(`"version": 1, "new": true`), 1), ErrProfile},
-		{"cut", good[:len(good)-3], ErrProfile},
-		{"twice", append(bytes.Clone(good), good...), ErrProfile},
-		{"long", append(bytes.Clone(good), bytes.Repeat([]byte(" "), maxProfile)...), ErrProfile},
-		{"compact", func() []byte { var b bytes.Buffer; _ = json.Compact(&b, good); return b.Bytes() }(), ErrProfile},
-	} {
-		if _, err := parseProfile(tt.b); !errors.Is(err, tt.want) {
-			t.Errorf("%s: got %v, want %v", tt.name, err, tt.want)
-		}
-	}
-}
-
-func FuzzParseProfile(f *testing.F) {
-	f.Add(encode(testProfile(f, testKey(f))))
-	f.Add([]byte(`{"format":"coffer key","version":1}`))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		p, err := parseProfile(b)
-		if err != nil {
-			if !errors.Is(err, ErrProfile) && !errors.Is(err, ErrVersion) {
-				t.Errorf("got %v", err)
-			}
-			return
-		}
-		if !bytes.Equal(encode(p), b) {
-			t.Error("parsed profile encodes to other bytes")
-		}
-	})
 }
 
 // What a storage or a thief with the key writes into key.json neither crashes nor stops a machine.
@@ -183,16 +143,16 @@ func TestHostileProfile(t *testing.T) {
 	sheets := with(Method{Kind: MethodHeirs, Since: end, Kit: NewKit(key)})
 	for name, copies := range map[string][2][]byte{
 		"a wrong zone":    {bytes.Replace(sheets, []byte(`59Z"`), []byte(`59+24:00"`), 1)},
+		"no profile":      {[]byte("<html>"), []byte(`{"methods": 1}`)},
 		"the end of time": {sheets, sheets},
-		"a newer version": {sheets, bytes.Replace(sheets, []byte(`"version": 1`), []byte(`"version": 2`), 1)},
 		"too large":       {with(Method{Kind: strings.Repeat("a", 60<<10)}), with(Method{Kind: strings.Repeat("b", 60<<10)})},
 	} {
 		b := newTarget(t)
 		for i, raw := range copies {
 			must(t, put(ctx, Repository(b, keys.Store()), profileNames[i], raw, upstream.PutOptions{}))
 		}
-		err := RemoveKits(ctx, b, target, []seal.Key{key})
-		if p, _ := SyncProfile(ctx, b, keys, good); err != nil || len(encode(p)) > maxProfile {
+		err := removeKit(ctx, b, keys)
+		if p, _ := SyncProfile(ctx, b, keys, good); err != nil || len(encode(p)) > maxObject {
 			t.Errorf("%s: %d bytes, %v", name, len(encode(p)), err)
 		}
 	}

@@ -2,7 +2,6 @@ package keyring
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,7 +59,7 @@ func TestSyncProfile(t *testing.T) {
 	forged := p.With(Method{Kind: MethodPassword})
 	must(t, put(ctx, Repository(b, p.Store), profileNames[0], encode(forged), upstream.PutOptions{}))
 	got, err := SyncProfile(ctx, b, keys, p)
-	there, e := List(ctx, b)
+	there, e := list(ctx, b)
 	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {
 		t.Errorf("got %+v, %v; there is %+v, %v", got, err, there, e)
 	}
@@ -69,7 +68,7 @@ func TestSyncProfile(t *testing.T) {
 func TestForget(t *testing.T) {
 	dir, key := t.TempDir(), seal.NewKey()
 	p := testProfile(t, key)
-	if err := errors.Join(Save(dir, p, key), RememberPaper(dir, p)); err != nil {
+	if err := At(dir).Begin(p, key); err != nil {
 		t.Fatal(err)
 	}
 	// A killed write leaves a part of the key in a temporary file.
@@ -77,10 +76,10 @@ func TestForget(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := Forget(dir); err != nil {
+		if err := At(dir).Forget(); err != nil {
 			t.Error(err)
 		}
-		if all, err := os.ReadDir(dir); err != nil || len(all) != 0 {
+		if all, err := os.ReadDir(dir); err != nil || len(all) != 1 || all[0].Name() != "keys.lock" {
 			t.Errorf("left: %v, %v", all, err)
 		}
 	}

@@ -1,9 +1,10 @@
 package keyring
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -18,34 +19,41 @@ const TargetName = "coffer.json"
 // repositories is the folder of a target that contains a repository for each key.
 const repositories = "repo/"
 
-const (
-	maxRepositories = 256 // that are listed at a target
-	maxProbes       = 16  // objects of a folder on which a key is tried, because some may be damaged
+// maxProbes is the number of objects in a folder on which a key is tried, because some may be damaged.
+const maxProbes = 16
+
+var (
+	// ErrNoStore means that the target or this machine is not set up.
+	ErrNoStore = errors.New("there are no coffer backups")
+	// ErrVersion means that a newer coffer has created the target.
+	ErrVersion = errors.New("the target belongs to a newer version of coffer")
 )
 
-var targetHeader = header{"coffer target", 1}
+const targetFormat = "coffer target"
 
 type targetFile struct {
-	header
-	Target seal.StoreID `json:"target"`
+	Format  string       `json:"format"`
+	Version int          `json:"version"`
+	Target  seal.StoreID `json:"target"`
 }
 
 // LoadTarget reads the id of a target. No key proves it. The error is [ErrNoStore] if it is missing or damaged.
 func LoadTarget(ctx context.Context, b upstream.Bucket) (seal.StoreID, error) {
 	var f targetFile
-	raw, err := load(ctx, b, TargetName, maxProfile)
-	if lost(err) {
-		return f.Target, ErrNoStore
-	}
-	if err == nil {
-		err = decode(raw, targetHeader, &f, ErrNoStore)
+	raw, err := load(ctx, b, TargetName, maxObject)
+	switch damaged := json.Unmarshal(raw, &f); {
+	case err != nil:
+	case f.Format == targetFormat && f.Version > 1:
+		err = ErrVersion
+	case damaged != nil || f.Target == seal.StoreID{}:
+		err = ErrNoStore
 	}
 	return f.Target, err
 }
 
 // SaveTarget writes the id of a target.
 func SaveTarget(ctx context.Context, b upstream.Bucket, id seal.StoreID, o upstream.PutOptions) error {
-	return put(ctx, b, TargetName, encode(targetFile{targetHeader, id}), o)
+	return put(ctx, b, TargetName, encode(targetFile{targetFormat, 1, id}), o)
 }
 
 // Folder returns the folder of a target that contains a repository. It ends with a slash.
@@ -56,81 +64,87 @@ func Repository(b upstream.Bucket, id seal.StoreID) upstream.Bucket {
 	return upstream.Sub(b, Folder(id))
 }
 
-// Exists reports whether the target b contains anything of a repository.
-func Exists(ctx context.Context, b upstream.Bucket, id seal.StoreID) (bool, error) {
-	found, err := names(ctx, b, Folder(id), "", 1)
-	return len(found) > 0, err
-}
-
-// List returns a profile for each repository of a target, the newest key first. The profiles are not verified. If a
-// profile is lost, only its Store is set. The error is [ErrNoStore] if there is no repository.
-func List(ctx context.Context, b upstream.Bucket) (all []Profile, err error) {
+// list returns the profiles of all repositories at a target, the newest key first. It includes a copy that differs, and
+// verifies nothing. The error is [ErrNoStore] if there is no repository.
+//
+// It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
+func list(ctx context.Context, b upstream.Bucket) (all []Profile, err error) {
 	if _, err := LoadTarget(ctx, b); errors.Is(err, ErrVersion) {
 		return nil, err
 	}
-	after := ""
-	for range maxRepositories {
-		next, err := names(ctx, b, repositories, after, 1)
-		if err != nil {
-			return nil, err
-		}
-		if len(next) == 0 {
-			break
-		}
-		after = next[0]
+	next, err := names(ctx, b, repositories, "", 1)
+	for len(next) > 0 {
+		after := next[0]
 		folder, _, inside := strings.Cut(strings.TrimPrefix(after, repositories), "/")
-		if !inside {
-			continue
+		if id, err := seal.ParseStoreID(folder); inside && err == nil {
+			copies, _ := profiles(ctx, b, id) // a key needs no profile
+			all = append(all, slices.CompactFunc(copies, func(a, b Profile) bool { return bytes.Equal(encode(a), encode(b)) })...)
+			after = max(after, Folder(id)+"~") // no name of coffer is behind this one
 		}
-		after = repositories + folder + "/~" // the last name that the folder can contain
-		id, err := seal.ParseStoreID(folder)
-		if err != nil {
-			continue
-		}
-		p := Profile{Store: id}
-		for _, name := range profileNames {
-			raw, _ := load(ctx, Repository(b, id), name, maxProfile) // a key needs no profile
-			if found, err := parseProfile(raw); err == nil && found.Store == id {
-				p = found
-				break
-			}
-		}
-		all = append(all, p)
+		next, err = names(ctx, b, repositories, after, 1)
 	}
-	if len(all) == 0 {
-		return nil, ErrNoStore
+	if err == nil && len(all) == 0 {
+		err = ErrNoStore
 	}
 	slices.SortStableFunc(all, func(a, b Profile) int { return b.Created.Compare(a.Created) })
-	return all, nil
+	return all, err
 }
 
-// Find returns the id of a target at which one of the keys opens a repository. It needs no public file. The error is
-// [ErrNoStore] if the target has no repository, and [seal.ErrKey] if the keys open none.
-func Find(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal.StoreID, err error) {
-	all, err := List(ctx, b)
+// Public is what a target shows without a key. Nothing in it is verified.
+type Public struct {
+	Profile Profile      // of the newest key
+	Kits    Kits         // of all keys
+	Card    *client.Card // of the newest key that has one; may be nil
+}
+
+// Look reads the public files of a target. The error is [ErrNoStore] if it has no repository.
+func Look(ctx context.Context, b upstream.Bucket) (Public, error) {
+	all, err := list(ctx, b)
 	if err != nil {
-		return target, err
+		return Public{}, err
+	}
+	found := Public{Profile: all[0]}
+	for _, p := range all {
+		if p.Heirs().Kit != nil {
+			found.Kits = append(found.Kits, p.Heirs())
+		}
+		if found.Card == nil {
+			found.Card, _ = loadCard(ctx, Repository(b, p.Store)) // the paper key works without a card
+		}
+	}
+	return found, nil
+}
+
+// Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
+// public file. The error is [ErrNoStore] if the target has no repository, and [seal.ErrKey] if the keys open none.
+func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal.StoreID, _ []seal.Key, err error) {
+	all, err := list(ctx, b)
+	if err != nil {
+		return target, nil, err
 	}
 	for _, key := range keys {
 		for _, p := range all {
 			k := key.Keys(p.Store)
-			if ok, err := opens(ctx, Repository(b, p.Store), p, k); ok || err != nil {
-				return k.Target(), err
+			if ok, err := opens(ctx, Repository(b, p.Store), p, k); err != nil {
+				return target, nil, err
+			} else if ok {
+				keys, err = Reach(ctx, b, k.Target(), keys...)
+				return k.Target(), keys, err
 			}
 		}
 	}
-	do := "This key does not open these backups."
+	do := []string{"This key does not open these backups."}
 	for _, p := range all {
 		if !p.Created.IsZero() {
-			do += "\nLook for a paper key from " + p.Created.Local().Format("2 January 2006") + "."
+			do = append(do, "Look for a paper key from "+p.Created.Local().Format("2 January 2006")+".")
 		}
 	}
-	return target, upstream.WithHint(seal.ErrKey, do)
+	return target, nil, upstream.WithHint(seal.ErrKey, strings.Join(slices.Compact(do), "\n"))
 }
 
 // opens reports whether keys have written the profile of a repository, or one of its sealed objects.
 func opens(ctx context.Context, repo upstream.Bucket, p Profile, keys *seal.Keys) (bool, error) {
-	if p.Verify(keys) == nil {
+	if p.signedBy(keys) {
 		return true, nil
 	}
 	for _, dir := range []string{"snapshots/", olderFolder} {
@@ -139,8 +153,8 @@ func opens(ctx context.Context, repo upstream.Bucket, p Profile, keys *seal.Keys
 			return false, err
 		}
 		for _, name := range some {
-			raw, err := load(ctx, repo, name, seal.ObjectHeaderSize-1)
-			if err != nil && !lost(err) {
+			raw, err := load(ctx, repo, name, seal.ObjectHeaderSize)
+			if err != nil {
 				return false, err
 			}
 			if _, err := seal.OpenObjectKey(keys, raw, name); err == nil {
@@ -149,30 +163,4 @@ func opens(ctx context.Context, repo upstream.Bucket, p Profile, keys *seal.Keys
 		}
 	}
 	return false, nil
-}
-
-// names returns the first n names of [upstream.Bucket.List].
-func names(ctx context.Context, b upstream.Bucket, prefix, after string, n int) (all []string, err error) {
-	enough := errors.New("enough names")
-	err = b.List(ctx, prefix, after, func(i upstream.Info) error {
-		if all = append(all, i.Name); len(all) == n {
-			return enough
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, enough) {
-		return nil, fmt.Errorf("listing %s: %w", prefix, err)
-	}
-	return all, nil
-}
-
-// FindCard returns the card of the newest key that has one at the target b.
-func FindCard(ctx context.Context, b upstream.Bucket) (card client.Card, err error) {
-	all, err := List(ctx, b)
-	for _, p := range all {
-		if card, err = LoadCard(ctx, Repository(b, p.Store)); !errors.Is(err, upstream.ErrNotExist) {
-			break
-		}
-	}
-	return card, err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,8 +19,6 @@ const vaultFile = "vault"
 // cardName is the object at a target that contains the card of the vault: the address of a server and a code.
 const cardName = "card.txt"
 
-const maxCard = 1024
-
 // Vault returns the access to the vault of the machine whose state folder is dir. keys are the backup key, and then the
 // older ones.
 func Vault(dir string, keys ...seal.Key) *client.Client {
@@ -35,28 +32,25 @@ func Vault(dir string, keys ...seal.Key) *client.Client {
 // SaveCard stores the card next to the backups. Then the disk and the password are enough to recover. b must be on the
 // user's own disk, because anyone with the card can use up the tries for the password.
 func SaveCard(ctx context.Context, b upstream.Bucket, card client.Card) error {
-	if there, err := LoadCard(ctx, b); err == nil && there == card {
+	if there, _ := loadCard(ctx, b); there != nil && *there == card {
 		return nil
 	}
 	text := "This card and your password open these backups: coffer recover\n\n" + card.String() + "\n"
-	if err := put(ctx, b, cardName, []byte(text), upstream.PutOptions{}); err != nil {
-		return fmt.Errorf("storing the card: %w", err)
-	}
-	return nil
+	return put(ctx, b, cardName, []byte(text), upstream.PutOptions{})
 }
 
-// LoadCard returns the card next to the backups. The error is [upstream.ErrNotExist] if there is none.
-func LoadCard(ctx context.Context, b upstream.Bucket) (client.Card, error) {
-	text, err := load(ctx, b, cardName, maxCard)
-	if err != nil {
-		return client.Card{}, err
+// loadCard returns the card in a repository, or nil if there is none.
+func loadCard(ctx context.Context, b upstream.Bucket) (*client.Card, error) {
+	text, err := load(ctx, b, cardName, maxObject)
+	if text == nil {
+		return nil, err
 	}
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	card, err := client.ParseCard(lines[len(lines)-1])
 	if err != nil {
-		return card, fmt.Errorf("%s: %w", cardName, err)
+		return nil, err
 	}
-	return card, nil
+	return &card, nil
 }
 
 // NoteTarget is a target as the vault's note describes it. A new machine needs nothing else to reach the backups.
@@ -114,16 +108,12 @@ func ParseNote(content []byte) (n Note, err error) {
 	return n, nil
 }
 
-// WithOlder returns key, followed by the older keys in the note that came with it. got may be nil.
-func WithOlder(key seal.Key, got *client.Recovered) []seal.Key {
-	keys := []seal.Key{key}
-	if got == nil {
-		return keys
-	}
+// Recovered returns the key that a vault has returned, followed by the older keys in its note.
+func Recovered(got *client.Recovered) (keys []seal.Key) {
 	n, _ := ParseNote(got.Note) // the key works without its note
-	for _, raw := range n.Older {
-		if older, err := seal.KeyFromBytes(raw); err == nil {
-			keys = Union(keys, older)
+	for _, raw := range append([][]byte{got.Key[:]}, n.Older...) {
+		if key, err := seal.KeyFromBytes(raw); err == nil {
+			keys = Union(keys, key)
 		}
 	}
 	return keys

@@ -39,19 +39,18 @@ func TestAskPasswordDuringOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := client.Find(t.Context(), set.Card)
-	if err != nil {
-		t.Fatal(err)
-	}
+	var d Dialog
+	must(t, d.UseCard(t.Context(), set.Card))
 	v.Servers[0].Mute(protocol.PathGuess, 1000)
 	asked := 0
-	_, got, err := AskPassword(t.Context(), r, "Password", func(string) (string, error) {
+	d.AskSecret = func(string) (string, error) {
 		if asked++; asked == 2 {
 			v.Servers[0].Fault.Store(nil)
 		}
 		return goodPassword, nil
-	})
-	if err != nil || got.Key != v.Laptops[0].Keys[0] || got.Strangers || asked < 2 {
-		t.Errorf("asked %d times: %+v, %v", asked, got, err)
+	}
+	got, err := d.Keys(t.Context())
+	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || asked < 2 {
+		t.Errorf("asked %d times: %+v, %v", asked, d.Got, err)
 	}
 }

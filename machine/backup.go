@@ -85,7 +85,7 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 	if o.SkipUnchanged && len(repos) > i+1 { // the last backup must not have an older key, or a restore doubts it
 		o.SkipUnchanged = !overtaken(ctx, repos[i], repos[i+1:], f.Name)
 	}
-	oldKey := i > 0 || t.Machine.KeyEnds()
+	oldKey := t.Machine.Ring.State().Ending() || repos[i].ID != t.newest()
 	if oldKey { // a thief with this key must not get the new access keys
 		o.Private = slices.Concat(o.Private, t.Machine.Settings.Private(f.Path, filepath.Join(filepath.Dir(t.Machine.File), SecretsFolder)))
 	}

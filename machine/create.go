@@ -66,10 +66,6 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID,
 
 // AddTarget creates a target with the key of this machine, and adds it to the settings.
 func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
-	own, read := m.Ring.All()
-	if len(own) == 0 {
-		return keyring.ErrLocked
-	}
 	next := *m.Settings
 	next.Targets = append(slices.Clone(m.Settings.Targets), c)
 	whole, err := next.Completed(filepath.Dir(m.File))
@@ -83,7 +79,7 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	if err := m.apart(&t.Target); err != nil {
 		return err
 	}
-	if _, err := t.Create(ctx, slices.Concat(own, read)...); err != nil {
+	if _, err := t.Create(ctx, m.Ring.State().All()...); err != nil {
 		return fmt.Errorf("%s: %w", c.Name, err)
 	}
 	if err := t.SyncKey(ctx); err != nil {
@@ -109,7 +105,7 @@ func (m *Machine) apart(c *config.Target) error {
 // Off removes the key and the state of the targets from this machine. It renames the settings file, and returns the new
 // name. The backups stay.
 func (m *Machine) Off() (settings string, err error) {
-	if err := keyring.Forget(m.Settings.StateDir); err != nil {
+	if err := m.Ring.Forget(); err != nil {
 		return "", err
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, backup.HistoryFile))); err != nil {

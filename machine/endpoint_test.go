@@ -34,7 +34,7 @@ func testEndpointTerm(t *testing.T) {
 	id := seal.NewStoreID()
 	newTarget := func(host string) *Target {
 		dir := t.TempDir()
-		err := keyring.Save(dir, keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
+		err := keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
 		ring, e := keyring.Load(dir)
 		x := &Target{Target: config.Target{Name: "target"}, Machine: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, bucket: bucket}
 		if err := errors.Join(err, e, x.Remember(id)); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"coffer/backup"
 	"coffer/keyring"
@@ -18,28 +17,21 @@ import (
 // the new one has every folder. Then they go only to the new one, and never to the old one again: otherwise, a thief
 // who deletes new backups could read the next ones.
 
-// UseKey switches to key, which [keyring.Ring.Next] has returned. ways say how the user can get it back.
-func (m *Machine) UseKey(key seal.Key, ways []keyring.Method) error {
-	created := keyring.After(time.Now(), m.Ring.Profile().Created) // a recovery tries the newest card first
-	return m.Ring.UseNext(key, keyring.NewProfile(key.Repository(m.targets[0].State().ID), m.Settings.Host, created, ways...))
-}
-
 // EnterKey adds a key that the user has entered, as [keyring.Ring.Enter] says. It returns the profile of the key.
 func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
-	keys, found := []seal.Key{key}, m.Ring.Profile().Describes(key)
-	for _, t := range slices.Backward(m.targets) { // the profile of the first target counts, because it has the passkeys
-		id, e := keyring.Find(ctx, t.bucket, key)
-		if e == nil {
-			keys, e = keyring.Reach(ctx, t.bucket, id, keys...)
-		}
-		if e == nil {
+	var keys []seal.Key
+	for _, t := range m.targets {
+		id, more, e := keyring.Open(ctx, t.bucket, key)
+		if e == nil && keys == nil {
 			p, e = keyring.LoadProfile(ctx, t.bucket, key.Repository(id), m.Settings.Host)
 		}
-		if found = found || e == nil; e != nil {
-			err = fmt.Errorf("%s: %w", t.Name, e)
+		if e != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", t.Name, e))
+			continue
 		}
+		keys = keyring.Union(keys, more...)
 	}
-	if !found {
+	if keys == nil {
 		return p, err
 	}
 	return p, m.Ring.Enter(p, keys)
@@ -52,37 +44,24 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := t.syncKey(ctx, id); err != nil {
+	folder := keyring.Folder(t.newest())
+	if _, err := t.bucket.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
+		if err := t.bucket.CreateFolders(ctx, open.Folders(folder)); err != nil {
+			return fmt.Errorf("%s: %w", t.Name, err)
+		}
+	}
+	p, err := t.Machine.Ring.Sync(ctx, t.bucket, id)
+	if err == nil {
+		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), t.chooseKey(ctx, p.Store))
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", t.Name, err)
 	}
 	return nil
 }
 
-func (t *Target) syncKey(ctx context.Context, id seal.StoreID) error {
-	p := t.Machine.Ring.Profile()
-	own, _ := t.Machine.Ring.All()
-	if len(own) == 0 || !p.Describes(own[0]) { // the key was locked or replaced a moment ago
-		return keyring.ErrLocked
-	}
-	newest := own[0].Repository(id)
-	if _, err := t.bucket.Head(ctx, keyring.Folder(newest.Store())+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
-		if err := t.bucket.CreateFolders(ctx, open.Folders(keyring.Folder(newest.Store()))); err != nil {
-			return err
-		}
-	}
-	p, err := keyring.SyncProfile(ctx, t.bucket, newest, p)
-	if err != nil {
-		return err
-	}
-	if err := keyring.Link(ctx, t.bucket, id, own, keyring.Newer{Host: p.Host, Since: p.Created}); err != nil {
-		return err
-	}
-	newer, err := keyring.FindNewer(ctx, t.bucket, newest)
-	if err == nil && !newer.Since.IsZero() {
-		err = t.Update(func(s *State) { s.Newer, s.Replaced = newer, newest.Store() })
-	}
-	return errors.Join(err, t.Machine.Ring.Merge(own[0], p), t.syncHeirs(ctx, id, own, p), t.chooseKey(ctx, newest.Store()))
-}
+// newest returns the ID of the repository of the newest key. The id of the target must be known.
+func (t *Target) newest() seal.StoreID { return t.Machine.Ring.Key().Repository(t.State().ID).Store() }
 
 // chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
 // this machine has given up, because the repository in use has the same files.
@@ -92,15 +71,12 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
 		return nil
 	}
 	repos, err := t.Writable(ctx)
-	if err != nil {
+	if err != nil || repos[0].ID != newest { // another process has just switched to an even newer key
 		return err
 	}
 	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before })
-	if before == none {
+	if using < 0 {
 		using = len(repos) - 1
-	}
-	if using < 0 { // another process has a newer key
-		return nil
 	}
 	own := make([][]*backup.Snapshot, using+1)
 	for i := 0; using > 0 && i < len(own); i++ {
@@ -168,75 +144,14 @@ func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 
 // HasNewestKey reports whether backups to the target use only the newest key of this machine.
 func (t *Target) HasNewestKey() bool {
-	own, _ := t.Machine.Ring.All()
-	s := t.State()
-	return len(own) == 0 || len(own) == 1 && s.Using == none || s.Using == own[0].Repository(s.ID).Store()
+	using := t.State().Using
+	return using == t.newest() || using == none && len(t.Machine.Ring.State().Own) == 1
 }
 
 // NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].
 func (t *Target) NeedsNewBackups() bool {
 	s := t.State()
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
-}
-
-// NewerKey returns what the targets have said about a replacement of this machine's newest key, or the zero value.
-func (m *Machine) NewerKey() (n keyring.Newer) {
-	for _, t := range m.targets {
-		s := t.State()
-		if keys, err := t.keyOf(s.ID, none); err == nil && keys.Store() == s.Replaced && s.Newer.Since.After(n.Since) {
-			n = s.Newer
-		}
-	}
-	return n
-}
-
-// Outdated reports whether a newer key than this machine's is known to exist.
-func (m *Machine) Outdated() bool { return !m.NewerKey().Since.IsZero() }
-
-// KeyEnds reports whether the newest key of this machine is being replaced, here or on another machine.
-func (m *Machine) KeyEnds() bool {
-	_, pending := m.Ring.Pending()
-	return pending || m.Outdated()
-}
-
-// keyOf returns the keys of a repository at the target. id may be zero, and then means the newest key.
-func (t *Target) keyOf(target, id seal.StoreID) (*seal.Keys, error) {
-	own, read := t.Machine.Ring.All()
-	if len(own) == 0 {
-		return nil, keyring.ErrLocked
-	}
-	for _, key := range slices.Concat(own, read) {
-		if keys := key.Repository(target); id == keys.Store() || id == none {
-			return keys, nil
-		}
-	}
-	return nil, fmt.Errorf("%s: an older key is missing: %w", t.Name, upstream.ErrUnavailable)
-}
-
-// reach is like keyOf, but also looks for older keys at the target. A machine needs this if it has got only its newest
-// key back.
-func (t *Target) reach(ctx context.Context, target, id seal.StoreID) (*seal.Keys, error) {
-	if keys, err := t.keyOf(target, id); !errors.Is(err, upstream.ErrUnavailable) {
-		return keys, err
-	}
-	if err := t.Machine.Ring.Reload(); err != nil { // another process may have switched to a new key
-		return nil, err
-	}
-	if _, err := t.ownKeys(ctx, target); err != nil {
-		return nil, err
-	}
-	return t.keyOf(target, id)
-}
-
-// ownKeys returns the keys of this machine, and the older ones that they open at the target.
-func (t *Target) ownKeys(ctx context.Context, target seal.StoreID) ([]seal.Key, error) {
-	own, _ := t.Machine.Ring.All()
-	if len(own) == 0 {
-		return nil, keyring.ErrLocked
-	}
-	own, err := keyring.Reach(ctx, t.bucket, target, own...)
-	t.Machine.Ring.Learn(own)
-	return own, err
 }
 
 // MeetEndpoint returns the keys of the S3 endpoint. It keeps the key with which it began, because its objects cannot
@@ -246,85 +161,56 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	if used := t.State().Endpoint; used != none {
-		return t.reach(ctx, id, used)
+	if t.State().Endpoint != none {
+		return t.EndpointKeys()
 	}
-	own, err := t.ownKeys(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	for _, key := range own {
-		keys := key.Repository(id)
-		if _, err := t.bucket.Head(ctx, endpoints+keys.Store().String()); err == nil || errors.Is(err, upstream.ErrDamaged) {
-			return t.useForEndpoint(keys)
+	used := t.newest()
+	for _, key := range t.Machine.Ring.State().Own {
+		repo := key.Repository(id).Store()
+		if _, err := t.bucket.Head(ctx, endpoints+repo.String()); err == nil || errors.Is(err, upstream.ErrDamaged) {
+			used = repo
+			break
 		} else if !errors.Is(err, upstream.ErrNotExist) {
 			return nil, err
 		}
 	}
-	return t.useForEndpoint(own[0].Repository(id))
+	if err := t.Update(func(s *State) { s.Endpoint = used }); err != nil {
+		return nil, err
+	}
+	return t.EndpointKeys()
+}
+
+// EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [upstream.ErrUnavailable] if a request
+// is necessary.
+func (t *Target) EndpointKeys() (*seal.Keys, error) {
+	if keys := t.endpointKeys.Load(); keys != nil {
+		return keys, nil
+	}
+	s, own := t.State(), t.Machine.Ring.State().Own
+	for _, key := range own {
+		if keys := key.Repository(s.ID); keys.Store() == s.Endpoint || s.ID != none && s.Endpoint == none && len(own) == 1 {
+			t.endpointKeys.Store(keys)
+			return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
+		}
+	}
+	return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
 }
 
 // EndpointHasOldKey reports whether the S3 endpoint is known to use another key than the newest.
 func (t *Target) EndpointHasOldKey() bool {
-	s := t.State()
-	newest, err := t.keyOf(s.ID, none)
-	return err == nil && s.Endpoint != none && s.Endpoint != newest.Store()
-}
-
-func (t *Target) useForEndpoint(keys *seal.Keys) (*seal.Keys, error) {
-	return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
-}
-
-// EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [keyring.ErrLocked] while the key is
-// locked, and [upstream.ErrUnavailable] if a request is necessary.
-func (t *Target) EndpointKeys() (*seal.Keys, error) {
-	own, _ := t.Machine.Ring.All()
-	t.mu.Lock()
-	keys := t.endpointKeys
-	t.mu.Unlock()
-	if len(own) == 0 {
-		return nil, keyring.ErrLocked
-	}
-	if keys != nil {
-		return keys, nil
-	}
-	s := t.State()
-	if s.ID == none || s.Endpoint == none && len(own) > 1 {
-		return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
-	}
-	keys, err := t.keyOf(s.ID, s.Endpoint)
-	if err == nil && s.Endpoint == none {
-		_, err = t.useForEndpoint(keys)
-	}
-	if err != nil {
-		return nil, err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.endpointKeys = keys
-	return keys, nil
+	used := t.State().Endpoint
+	return used != none && used != t.newest()
 }
 
 // NewestFolder returns the folder of the target that belongs to the newest key.
 func (t *Target) NewestFolder(ctx context.Context) (upstream.Bucket, error) {
-	id, err := t.identify(ctx, false)
-	if err != nil {
-		return nil, err
-	}
-	keys, err := t.keyOf(id, none)
-	if err != nil {
-		return nil, err
-	}
-	return keyring.Repository(t.bucket, keys.Store()), nil
+	_, err := t.identify(ctx, false)
+	return keyring.Repository(t.bucket, t.newest()), err
 }
 
 // AddWay adds a way to open the backups, such as a password, to the public description of each connected target.
 func (m *Machine) AddWay(ctx context.Context, way keyring.Method) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
-	}
-	err = m.Ring.Merge(key, m.Ring.Profile().With(way))
+	err := m.Ring.Add(way)
 	for _, t := range m.targets {
 		if e := t.SyncKey(ctx); !errors.Is(e, upstream.ErrUnavailable) {
 			err = errors.Join(err, e)
@@ -333,23 +219,7 @@ func (m *Machine) AddWay(ctx context.Context, way keyring.Method) error {
 	return err
 }
 
-// syncHeirs completes [Target.SyncKey], which has written p for own[0]. New sheets open the older backups through the
-// newest key. So the sheets of older keys end as soon as the owner has made new sheets, or removed them.
-func (t *Target) syncHeirs(ctx context.Context, id seal.StoreID, own []seal.Key, p keyring.Profile) error {
-	if !p.Has(keyring.MethodHeirs) {
-		return nil
-	}
-	own, err := keyring.Reach(ctx, t.bucket, id, own...)
-	if err == nil {
-		err = keyring.RemoveKits(ctx, t.bucket, id, own[1:])
-	}
-	if err != nil {
-		return err
-	}
-	return t.Update(func(s *State) { s.Sheets = Sheets(p) })
-}
-
 // Sheets returns a value that changes whenever the sheets do.
 func Sheets(p keyring.Profile) string {
-	return p.KeyID + " " + p.Heirs().Since.UTC().Format(time.RFC3339)
+	return fmt.Sprint(p.Created.Unix(), p.Heirs().Since.Unix())
 }

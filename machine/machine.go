@@ -49,7 +49,7 @@ type Machine struct {
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns
-// [keyring.ErrNoStore] if this computer was never set up. The key may be locked.
+// [keyring.ErrNoStore] if this computer was never set up.
 func Open(file string, o Options) (*Machine, error) {
 	settings, err := config.LoadUser(file)
 	if err != nil {
@@ -113,17 +113,6 @@ func (m *Machine) Target(name string) (*Target, error) {
 
 // Gateway returns the target where the S3 gateway stores its objects.
 func (m *Machine) Gateway() (*Target, error) { return m.Target(m.Settings.Gateway.Target) }
-
-// Lock removes the key from memory, and closes every repository that uses it. It does not wait for a target.
-func (m *Machine) Lock() {
-	m.Ring.Lock()
-	for _, t := range m.targets {
-		t.forget()
-	}
-}
-
-// Locked reports whether the key is missing.
-func (m *Machine) Locked() bool { return m.Ring.Locked() }
 
 // Others opens the repositories of all targets that answer, except t. Their backups can repair t.
 func (m *Machine) Others(ctx context.Context, t *Target) (all []*backup.Repo) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"coffer/backup"
-	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -26,26 +25,29 @@ type Repository struct {
 // NewKeyName returns the name of the repository of a new key at a target, until backups go only there.
 func NewKeyName(target string) string { return target + ", new key" }
 
-// Open returns the repository that backups go to. It stays open until [Machine.Lock].
+// Open returns the repository that backups go to.
 func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
-	id, err := t.identify(ctx, false)
+	return t.openIf(ctx, func(r *Repository) bool { return r.InUse })
+}
+
+// OpenNewest returns the repository of the newest key, unless the target has no room for it.
+func (t *Target) OpenNewest(ctx context.Context) (*backup.Repo, error) {
+	return t.openIf(ctx, func(r *Repository) bool { return r.InUse || t.NeedsNewBackups() })
+}
+
+// openIf returns the first repository that fits, or otherwise the newest.
+func (t *Target) openIf(ctx context.Context, fits func(*Repository) bool) (*backup.Repo, error) {
+	all, err := t.Repositories(ctx)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := t.reach(ctx, id, t.State().Using)
-	if err != nil {
-		return nil, err
-	}
-	return t.open(keys)
+	return all[max(0, slices.IndexFunc(all, fits))].Repo, nil
 }
 
 // open opens the repository of keys. It sends no request.
 func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.Machine.Locked() {
-		return nil, keyring.ErrLocked
-	}
 	if repo := t.repos[keys.Store()]; repo != nil {
 		return repo, nil
 	}
@@ -64,29 +66,18 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 
 // Repositories returns a repository for each key of this machine, the newest key first. Some may be empty.
 func (t *Target) Repositories(ctx context.Context) ([]*Repository, error) {
-	id, err := t.identify(ctx, false)
-	if err != nil {
+	if _, err := t.identify(ctx, false); err != nil {
 		return nil, err
-	}
-	if _, err = t.reach(ctx, id, t.State().Using); err == nil {
-		_, err = t.ownKeys(ctx, id)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
 	return t.repositories(t.open)
 }
 
 // repositories is like [Target.Repositories], but sends no request.
 func (t *Target) repositories(open func(*seal.Keys) (*backup.Repo, error)) (all []*Repository, err error) {
-	own, read := t.Machine.Ring.All()
-	s, name := t.State(), NewKeyName(t.Name)
-	if len(own) == 0 {
-		return nil, keyring.ErrLocked
-	}
-	for age, key := range keyring.Union(own, read...) {
+	ring, s, name := t.Machine.Ring.State(), t.State(), NewKeyName(t.Name)
+	for age, key := range ring.All() {
 		keys := key.Repository(s.ID)
-		r := &Repository{Name: name, ReadOnly: age >= len(own), ID: keys.Store(), Age: age}
+		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.Store(), Age: age}
 		if r.InUse = s.Using == r.ID || s.Using == none && age == 0; r.InUse {
 			r.Name = t.Name
 		}
@@ -123,18 +114,6 @@ func (r *Repository) Delete(ctx context.Context, all []*backup.Snapshot, chosen 
 		_, err = r.Forget(ctx, backup.ForgetOptions{IDs: ids})
 	}
 	return err
-}
-
-// OpenNewest returns the repository of the newest key, unless the target has no room for it.
-func (t *Target) OpenNewest(ctx context.Context) (*backup.Repo, error) {
-	if !t.NeedsNewBackups() {
-		return t.Open(ctx)
-	}
-	repos, err := t.Writable(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return repos[0].Repo, nil
 }
 
 // Copy copies the backups in several repositories to another one, those with the oldest key first.

@@ -8,9 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -37,9 +37,9 @@ type Target struct {
 	bucket  open.Storage
 	metrics telemetry.Lease
 
-	mu           sync.Mutex // never held during a request; protects the fields below
+	mu           sync.Mutex // never held during a request; protects repos
 	repos        map[seal.StoreID]*backup.Repo
-	endpointKeys *seal.Keys // cached by EndpointKeys
+	endpointKeys atomic.Pointer[seal.Keys] // cached by EndpointKeys
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
@@ -63,7 +63,6 @@ func (t *Target) Bucket() upstream.Bucket { return t.bucket }
 const targetsFolder = "targets"
 
 // StateDir returns the folder for what this machine knows about the target.
-// State returns what this machine knows about the target.
 func (t *Target) StateDir() string {
 	return filepath.Join(t.Machine.Settings.StateDir, targetsFolder, t.Name)
 }
@@ -75,9 +74,6 @@ type State struct {
 	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
 	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
-
-	Newer    keyring.Newer `json:"newer,omitzero"`    // another machine has replaced a key
-	Replaced seal.StoreID  `json:"replaced,omitzero"` // the repository of that key
 
 	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
 	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
@@ -130,11 +126,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 	if id := t.State().ID; id != none {
 		return id, nil
 	}
-	own, read := t.Machine.Ring.All()
-	if len(own) == 0 {
-		return none, keyring.ErrLocked
-	}
-	id, err := findTarget(ctx, t.bucket, slices.Concat(own, read))
+	id, err := findTarget(ctx, t.bucket, t.Machine.Ring.State().All())
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(err))
 	}
@@ -143,7 +135,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 
 // findTarget returns the id of the target b. If it has repositories, one of the keys must open one.
 func findTarget(ctx context.Context, b upstream.Bucket, keys []seal.Key) (seal.StoreID, error) {
-	id, err := keyring.Find(ctx, b, keys...)
+	id, _, err := keyring.Open(ctx, b, keys...)
 	switch {
 	case errors.Is(err, keyring.ErrNoStore):
 		return keyring.LoadTarget(ctx, b)
@@ -177,9 +169,6 @@ var ErrOtherTarget = errors.New("this folder or bucket contains another target")
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error) {
-	if t.Machine.Locked() {
-		return none, keyring.ErrLocked
-	}
 	id, err := t.id(ctx)
 	if err != nil {
 		return id, err
@@ -189,8 +178,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 		return id, nil
 	}
 	if err = t.explainMissing(err); err == nil { // the backups prove more than this public file
-		own, _ := t.Machine.Ring.All()
-		if found, _ := keyring.Find(ctx, t.bucket, own...); found != id {
+		if found, _, _ := keyring.Open(ctx, t.bucket, t.Machine.Ring.State().Own...); found != id {
 			err = ErrOtherTarget
 		}
 	} else if !errors.Is(err, upstream.ErrUnavailable) && (!repair || errors.Is(err, keyring.ErrNoStore)) {
@@ -224,14 +212,6 @@ func (t *Target) cacheDir(id seal.StoreID) string {
 		return ""
 	}
 	return filepath.Join(t.Machine.Settings.CacheDir, id.String())
-}
-
-// forget closes the repositories and removes their keys from memory.
-func (t *Target) forget() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	clear(t.repos)
-	t.endpointKeys = nil
 }
 
 // Kind returns "disk", "folder", "bucket" or "server".

@@ -134,9 +134,6 @@ func run(ctx context.Context, args []string) error {
 	}
 	c, log, reg := s.c, s.log, s.reg
 	ring, err := keyring.Load(c.StateDir)
-	if err == nil {
-		_, err = ring.Key()
-	}
 	if err != nil {
 		return &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
 	}

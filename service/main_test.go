@@ -68,7 +68,7 @@ func newMachine(t *testing.T) *computer {
 	m.writeConfig()
 	profile := keyring.NewProfile(m.key.Repository(seal.NewStoreID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
-	if err := keyring.Save(m.config.StateDir, profile, m.key); err != nil {
+	if err := keyring.At(m.config.StateDir).Begin(profile, m.key); err != nil {
 		t.Fatal(err)
 	}
 	m.putProfile()
@@ -739,7 +739,7 @@ func TestNewKey(t *testing.T) {
 	endpoint, err := m.Targets()[0].MeetEndpoint(t.Context())
 	must(t, err)
 	next, err := m.Ring.Next()
-	must(t, errors.Join(err, m.UseKey(next, nil)))
+	must(t, errors.Join(err, m.Ring.UseNext(next, "laptop")))
 	p.until("the new key", func(st daemonStatus) bool { return m.Targets()[0].HasNewestKey() && st.Targets[0].NewKey == "" })
 	since := time.Now()
 	c.write("docs/letter", "only for the new key")

@@ -97,9 +97,6 @@ func (r *reloader) apply(next *config.User) error {
 	if err := r.level.UnmarshalText([]byte(next.Log.Level)); err != nil {
 		return err
 	}
-	if err := r.repo.machine().Ring.Reload(); err != nil { // "coffer key replace" may have replaced the key
-		return err
-	}
 	if err := r.repo.use(next); err != nil { // also without a change in next, because a file with an access key may have changed
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
-	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/seal"
@@ -117,8 +116,7 @@ func (r *repository) followKeys() {
 
 // keyState identifies the key in the state folder, and the targets that need a second entry.
 func (r *repository) keyState() string {
-	p, _ := keyring.ReadProfile(r.machine().Settings.StateDir)
-	state := p.KeyID
+	state := r.machine().Ring.Profile().Store.String()
 	for _, t := range r.machine().Targets() {
 		if t.NeedsNewBackups() {
 			state += "\n" + t.Name

@@ -26,7 +26,7 @@ func settings(c, running *config.User, repo *repository, log *zap.Logger) daemon
 		entry := daemon.Target{Name: t.Name, Kind: kinds[t.Kind()], Address: t.Address(), Disk: t.Disk, Network: t.URL != ""}
 		if s.Targets = append(s.Targets, entry); t.NeedsNewBackups() {
 			entry.Name, entry.Of = machine.NewKeyName(t.Name), t.Name
-			entry.Address += " " + repo.machine().Ring.Profile().KeyID // so another key does not inherit the records
+			entry.Address += " " + repo.machine().Ring.Profile().Store.String() // so another key does not inherit the records
 			s.Targets = append(s.Targets, entry)
 		}
 	}

@@ -84,11 +84,7 @@ func (h *history) coffer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	key, err := ring.Key()
-	if err != nil {
-		return err
-	}
-	raw := key.Bytes()
+	raw := ring.Key().Bytes()
 	child := strings.Join([]string{target, filepath.Join(h.r.dir, "history-cache"), h.source, hex.EncodeToString(raw[:]), ring.Profile().Store.String()}, "\n")
 	env := append(os.Environ(), "COFFER_TEST_BACKUP_CHILD="+child, "COFFER_TEST_BACKUP_FOLDER="+keyring.Folder(ring.Profile().Store),
 		fmt.Sprint("COFFER_TEST_BACKUP_HISTORY=", historySnapshots-1))

@@ -24,17 +24,13 @@ type saved struct {
 	machine string // Host; perhaps with a number, see separate
 }
 
-// openBackups returns the newest backups that key opens on the disk b. If there are any, the error names others that
+// openBackups returns the newest backups that keys open on the disk b. If there are any, the error names others that
 // cannot be read.
-func openBackups(ctx context.Context, b upstream.Bucket, key seal.Key) (list []saved, err error) {
-	target, err := keyring.Find(ctx, b, key)
+func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (list []saved, err error) {
+	target, keys, err := keyring.Open(ctx, b, keys...)
 	if errors.Is(err, seal.ErrKey) {
 		return nil, errors.New(strings.TrimSuffix(strings.ReplaceAll(upstream.Hint(err), "\n", " "), "."))
 	}
-	if err != nil {
-		return nil, err
-	}
-	keys, err := keyring.Reach(ctx, b, target, key)
 	for _, key := range keys {
 		k := key.Repository(target)
 		repo, e := backup.Open(backup.Config{Bucket: keyring.Repository(b, k.Store()), Keys: k})

@@ -25,7 +25,6 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
-	"coffer/vault/client"
 )
 
 func main() {
@@ -68,16 +67,16 @@ func (r *restorer) run(ctx context.Context) error {
 		return fmt.Errorf("there are no backups in %s. Name their folder with -from FOLDER: %w", *from, err)
 	}
 	defer bucket.Close()
-	profiles, err := keyring.List(ctx, bucket)
+	public, err := keyring.Look(ctx, bucket)
 	if err != nil {
 		return err
 	}
-	say("This disk has backups%s.", profiles[0].Of())
-	key, err := r.key(ctx, bucket, *paper)
+	say("This disk has backups%s.", public.Profile.Of())
+	keys, err := r.keys(ctx, public, *paper)
 	if err != nil {
 		return err
 	}
-	all, err := openBackups(ctx, bucket, key)
+	all, err := openBackups(ctx, bucket, keys...)
 	if len(all) == 0 {
 		return err
 	}
@@ -87,45 +86,17 @@ func (r *restorer) run(ctx context.Context) error {
 	return r.restore(ctx, all, flag.Arg(0))
 }
 
-// key gets the key from a file, from paper, or from the vault for a password.
-func (r *restorer) key(ctx context.Context, bucket *folder.Bucket, file string) (key seal.Key, err error) {
-	if file != "" {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return key, err
-		}
-		return keyring.ParsePaper(string(text))
+// keys reads the paper key from a file, or asks for a key.
+func (r *restorer) keys(ctx context.Context, public keyring.Public, file string) ([]seal.Key, error) {
+	if file == "" {
+		return (&keyring.Dialog{Public: public, Ask: r.ask, AskSecret: askSecret}).Keys(ctx)
 	}
-	kits := keyring.FindKits(ctx, bucket)
-	card, err := keyring.FindCard(ctx, bucket)
-	if err != nil { // the paper key works without a card
-		return keyring.AskPaper("", r.ask, kits...)
-	}
-	for {
-		line, err := r.ask("Line 1 of your paper key" + kits.Or() + ", or Enter to use your password: ")
-		if err != nil {
-			return key, err
-		}
-		if line == "" {
-			break
-		}
-		if _, err = keyring.ParsePaperLine(1, line); err == nil || keyring.LikeNumber(line) {
-			return keyring.AskPaper(line, r.ask, kits...)
-		}
-		say("✗ %s", human.Sentence(err.Error()))
-	}
-	recovery, err := client.Find(ctx, card)
+	text, err := os.ReadFile(file)
 	if err != nil {
-		return key, err
+		return nil, err
 	}
-	typed, got, err := keyring.AskPassword(ctx, recovery, "Password", askSecret)
-	switch {
-	case err != nil:
-		return key, err
-	case got == nil:
-		return keyring.AskPaper(typed, r.ask, kits...)
-	}
-	return seal.KeyFromBytes(got.Key[:])
+	key, err := keyring.ParsePaper(string(text))
+	return []seal.Key{key}, err
 }
 
 // restore writes each backup to TO/MACHINE/PATH.

@@ -48,12 +48,12 @@ func TestTyping(t *testing.T) {
 		cmd := exec.Command(os.Args[0], "-from", disk)
 		cmd.Env = append(os.Environ(), "COFFER_TEST_IS_PROGRAM=1")
 		s := testuser.Start(t, cmd)
-		s.Reads("or Enter to use your password: ")
+		s.Reads("Enter to use your password, or line 1 of your paper key: ")
 		return s
 	}
 	s := start()
 	s.Types("correct horse")
-	s.Reads("✗ .*\r\n.*or Enter to use your password: ")
+	s.Reads("✗ .*\r\nEnter to use your password")
 	s.Types("")
 	s.Reads("127.0.0.1:1 does not answer")
 	s = start()
@@ -140,8 +140,9 @@ func TestDamagedCard(t *testing.T) {
 	}
 	key := seal.NewKey()
 	r := restorer{in: bufio.NewScanner(strings.NewReader(keyring.PaperText(key)))}
-	if got, err := r.key(t.Context(), b, ""); err != nil || !got.Equal(key) {
-		t.Errorf("the paper key: %v", err)
+	public, e := keyring.Look(t.Context(), b)
+	if got, err := r.keys(t.Context(), public, ""); err != nil || e != nil || !got[0].Equal(key) {
+		t.Errorf("the paper key: %v, %v", err, e)
 	}
 }
 

@@ -42,7 +42,8 @@ func (p *page) choose(a []js.Value) (any, error) {
 		return nil, errors.New("there are no backups in this folder")
 	}
 	for _, t := range p.targets {
-		p.kits = append(p.kits, keyring.FindKits(p.ctx, t)...)
+		public, _ := keyring.Look(p.ctx, t) // open reports the error
+		p.kits = append(p.kits, public.Kits...)
 	}
 	return p.kits.Dates(), nil
 }

@@ -30,7 +30,6 @@ const (
 	exitUsage       = 2
 	exitIncomplete  = 3
 	exitNoBackups   = 10
-	exitLocked      = 11
 	exitWrongKey    = 12
 	exitNoVault     = 13
 	exitDestroyed   = 15
@@ -50,7 +49,6 @@ var exitTexts = []struct {
 	{exitUsage, "mistake in the command line"},
 	{exitIncomplete, "done, but some files could not be read or written"},
 	{exitNoBackups, "there are no backups, or this machine is not set up"},
-	{exitLocked, "the key is not on this machine"},
 	{exitWrongKey, "wrong password or paper key"},
 	{exitNoVault, "too few servers of the vault answer"},
 	{exitDestroyed, "no tries left: the vault has destroyed its key"},
@@ -100,7 +98,6 @@ var statuses = []struct {
 	{client.ErrOtherVault, exitFailed, "To leave your vault for this one: coffer friends join --new"},
 	{client.ErrTaken, exitFailed, "To destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up"},
 	{client.ErrNoVote, exitFailed, "coffer friends"},
-	{keyring.ErrLocked, exitLocked, "Open them: coffer recover"},
 	{daemon.ErrUnknown, exitUsage, "coffer status"},
 	{daemon.ErrNotRunning, exitFailed, startService()},
 	{daemon.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},
@@ -121,7 +118,6 @@ var statuses = []struct {
 	{machine.ErrCopy, exitFailed, "Choose an empty folder."},
 	{machine.ErrOthersBackups, exitWrongKey, "Get them back with coffer recover, or choose another folder or bucket."},
 	{keyring.ErrNoStore, exitNoBackups, "Begin with coffer setup, or get your backups with coffer recover."},
-	{keyring.ErrProfile, exitDamaged, "Rename this file and the settings. Then: coffer recover --no-files"},
 	{keyring.ErrVersion, exitFailed, "Install a newer coffer."},
 	{seal.ErrKey, exitWrongKey, "This key does not open these backups."},
 	{seal.ErrVersion, exitFailed, "Install a newer coffer."},

@@ -171,14 +171,13 @@ func TestSameDisk(t *testing.T) {
 func TestDamagedKeyFile(t *testing.T) {
 	p := ready(t)
 	p.write(".local/state/coffer/backup.key", "")
-	if got := p.run(exitWrongKey, "backup"); !strings.Contains(got, "Rename this file. Then get the key back: coffer recover") {
+	if got := p.run(exitFailed, "backup"); !strings.Contains(got, "Rename this file. Then get the key back: coffer recover") {
 		t.Errorf("got %s", got)
 	}
 	if err := os.Rename(p.path(".local/state/coffer/backup.key"), p.path("damaged")); err != nil {
 		t.Fatal(err)
 	}
-	p.run(exitOK, "recover", "--paper-key", p.home+".key")
-	p.run(exitOK, "backup")
+	p.says("coffer recover --no-files", exitFailed, "recover") // TestLostState continues from here
 }
 
 // A setup fails after it has written the paper key, because the target has other backups. With another target, the same

@@ -82,11 +82,10 @@ type friendShown struct {
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
 	r, found := vault.Check(ctx, m, 0)
 	if r == nil {
-		_, err := vault.Client(m)
 		if len(found) > 0 {
-			err = errors.New(found[0].Text)
+			return errors.New(found[0].Text)
 		}
-		return cmp.Or(err, client.ErrNoVault)
+		return client.ErrNoVault
 	}
 	a.printFriends(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
@@ -132,10 +131,9 @@ func (a *app) printFriends(found []machine.Finding) {
 	}
 }
 
-func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	v, err := vault.Client(m)
+func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
+	v := vault.Client(m)
 	switch {
-	case err != nil:
 	case a.interactive():
 		f.joined, err = a.askLine(ctx, v, "", f.fresh)
 	default:
@@ -220,10 +218,7 @@ type invited struct {
 }
 
 func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
-	v, err := vault.Client(m)
-	if err != nil {
-		return err
-	}
+	v := vault.Client(m)
 	i, err := v.Invite(ctx, name, func() (string, error) {
 		if !a.interactive() {
 			return "", nil
@@ -242,10 +237,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v, err := vault.Client(m)
-	if err == nil {
-		name, err = v.Remove(ctx, name)
-	}
+	v := vault.Client(m)
+	name, err := v.Remove(ctx, name)
 	var r *client.Report
 	if err == nil {
 		r, err = v.Check(ctx)

@@ -95,10 +95,7 @@ func (a *app) heirsList(m *machine.Machine) error {
 
 // heirsMake makes new sheets. Nothing changes until the owner has them.
 func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
-	}
+	key := m.Ring.Key()
 	disks, err := heirs.Disks(m)
 	if err != nil {
 		return err
@@ -175,11 +172,9 @@ So choose three people you trust, in three homes, and keep the disk where they c
 
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
 // its own, so that no printer puts two of them on one piece of paper.
-func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string) error {
-	key, err := m.Ring.Key()
+func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string) (err error) {
+	key := m.Ring.Key()
 	switch {
-	case err != nil:
-		return err
 	case len(named.People) == 0:
 		return hint(usagef("the settings lack the names for the sheets"), "Fill in owner, people and place under [heirs]: coffer config edit")
 	case output == "" && !a.interactive():
@@ -276,8 +271,8 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 }
 
 func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) error {
-	key, err := m.Ring.Key()
-	kit := m.Ring.Profile().Heirs().Kit
+	var err error
+	key, kit := m.Ring.Key(), m.Ring.Profile().Heirs().Kit
 	try := func(typed string) error {
 		var s keyring.HeirSheet
 		if err := s.Set(1, typed); err != nil {
@@ -294,7 +289,6 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 		return heirs.Remember(m, s.Person(), now())
 	}
 	switch {
-	case err != nil:
 	case kit == nil:
 		err = errNoSheets
 	case len(args) > 0:

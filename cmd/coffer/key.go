@@ -52,10 +52,7 @@ type keyPrinted struct {
 }
 
 func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, show bool) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
-	}
+	key := m.Ring.Key()
 	switch {
 	case show:
 		if file, err := os.Readlink("/proc/self/fd/1"); err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") { // as in "> FILE"
@@ -93,34 +90,22 @@ func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 }
 
 func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error {
-	key, err := m.Ring.Key()
-	if err != nil {
+	own := m.Ring.State().Own
+	if file == "" && a.interactive() {
+		return a.tryPaperKey(ctx, own[0])
+	} else if file == "" {
+		return usagef("missing --paper-key FILE")
+	}
+	typed, err := a.readPaperKey(file)
+	switch age := slices.IndexFunc(own, typed.Equal); {
+	case err != nil:
 		return err
-	}
-	typed := key
-	switch {
-	case file != "":
-		typed, err = a.readPaperKey(file)
-	case a.interactive():
-		err = a.tryPaperKey(ctx, key)
-	default:
-		err = usagef("missing --paper-key FILE")
-	}
-	if err != nil {
-		return err
-	}
-	if own, _ := m.Ring.All(); !typed.Equal(key) && slices.ContainsFunc(own, typed.Equal) {
+	case age > 0:
 		return hint(errors.New("this is an old paper key"), "Keep it, because it opens your older backups. Print the new one: coffer key print")
-	}
-	if !typed.Equal(key) {
+	case age < 0:
 		return hint(errors.New("this is another paper key"), "Print the right one: coffer key print\nKeep this one if it still opens other backups.")
 	}
-	if file != "" {
-		a.printText("✓ Correct.")
-	}
-	if err := keyring.RememberPaper(m.Settings.StateDir, m.Ring.Profile()); err != nil {
-		return err
-	}
+	a.printText("✓ Correct.")
 	return a.answer(passwordSet{OK: true})
 }
 
@@ -128,27 +113,14 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error
 type wayIn struct {
 	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
 	Since time.Time `json:"since"`
-	Tried time.Time `json:"tried,omitzero"`
 }
 
 func (a *app) keyList(m *machine.Machine) error {
-	all := []wayIn{}
-	p := m.Ring.Profile()
-	for _, way := range p.Ways() {
-		w := wayIn{Kind: way.Kind, Since: way.Since}
-		if way.Kind == keyring.MethodPaper {
-			w.Tried = keyring.PaperTried(m.Settings.StateDir, p)
-		}
-		all = append(all, w)
-	}
-	t := a.table()
-	for _, w := range all {
-		name := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family"}[w.Kind]
-		tried := ""
-		if !w.Tried.IsZero() {
-			tried = "tried " + w.Tried.Local().Format("2 January 2006")
-		}
-		fmt.Fprintf(t, "%s\tsince %s\t%s\n", name, w.Since.Local().Format("2 January 2006"), tried)
+	names := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family"}
+	all, t := []wayIn{}, a.table()
+	for _, way := range m.Ring.Profile().Ways() {
+		all = append(all, wayIn{way.Kind, way.Since})
+		fmt.Fprintf(t, "%s\tsince %s\n", names[way.Kind], way.Since.Local().Format("2 January 2006"))
 	}
 	printFindings(t, checkup.Keys(m))
 	return errors.Join(a.answer(all), t.Flush())

@@ -15,6 +15,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/history"
+	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -54,10 +55,7 @@ type keyReplaced struct {
 }
 
 func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
-	key, err := m.Ring.Key()
-	if err != nil {
-		return err
-	}
+	key := m.Ring.Key()
 	asks := f.paperKey == "" && f.password.file == ""
 	switch {
 	case asks && !a.interactive():
@@ -133,7 +131,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 		return err
 	}
 	hadPaper := m.Ring.Profile().Has(keyring.MethodPaper)
-	if err := m.UseKey(next, ways); err != nil {
+	if err := m.Ring.UseNext(next, m.Settings.Host, ways...); err != nil {
 		return err
 	}
 	a.printText("✓ Your new key is ready.")
@@ -164,7 +162,7 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
 // has chosen for the old key.
 func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key) (ways []keyring.Method, err error) {
 	asks, before := f.paperKey == "" && f.password.file == "", m.Ring.Profile()
-	own, _ := m.Ring.All()
+	own := m.Ring.State().Own
 	if f.password.file != "" || asks && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined() {
 		if asks {
 			a.printText("The new key needs a different password, because each card has its own ten tries.")
@@ -192,10 +190,28 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 	return append(ways, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), err
 }
 
-// enterKey adds a key that the user has entered on a machine that is set up.
-func (a *app) enterKey(ctx context.Context, m *machine.Machine, f *recoverFlags, key seal.Key) error {
-	locked := m.Locked()
-	if own, _ := m.Ring.All(); slices.ContainsFunc(own, key.Equal) {
+// enterKey is "recover" on a machine that is set up. It takes the key of another machine.
+func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
+	m, err := a.openToWrite()
+	switch {
+	case errors.Is(err, keyring.ErrNoStore):
+		return hint(errors.New("this machine has its settings, but its key is lost"),
+			fmt.Sprintf("Begin again. Your files stay as they are:\nmv %s %[1]s.old; coffer recover --no-files", shellPath(a.configFile)))
+	case err != nil:
+		return err
+	case f.rewind != "":
+		return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
+	case f.paperKey == "" && f.password.card == "" && f.password.file == "" && !m.Ring.State().Outdated():
+		return hint(errors.New("this machine is set up, and has its key"),
+			"To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
+	}
+	public, _ := setup.Look(ctx, m.Settings.Targets[0]) // there are other ways to the key
+	keys, err := a.getKeys(ctx, f, public)
+	if err != nil {
+		return err
+	}
+	key := keys[0]
+	if slices.ContainsFunc(m.Ring.State().Own, key.Equal) {
 		return hint(errors.New("this machine is set up, and has this key already"), "To get files back: coffer restore PATH")
 	}
 	p, err := m.EnterKey(ctx, key)
@@ -205,10 +221,6 @@ func (a *app) enterKey(ctx context.Context, m *machine.Machine, f *recoverFlags,
 	if !m.Ring.Profile().Describes(key) {
 		a.printText("✓ This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
 		return a.applied(ctx, m.Settings)
-	}
-	if locked {
-		a.printText("✓ The key is back.")
-		return nil
 	}
 	a.printText("✓ This machine has the new key, too.")
 	a.spreadKey(ctx, m)

@@ -123,11 +123,6 @@ func (a *app) tryPaperKey(ctx context.Context, key seal.Key) error {
 	return err
 }
 
-// askPaperKey reads the paper key line by line, or two sheets of the heirs. first is line 1 if it was typed already.
-func (a *app) askPaperKey(ctx context.Context, first string) (seal.Key, error) {
-	return keyring.AskPaper(first, func(prompt string) (string, error) { return a.ask(ctx, prompt) }, a.kits...)
-}
-
 // hasPaperKey reports whether file contains key.
 func (a *app) hasPaperKey(file string, key seal.Key) bool {
 	written, err := a.readPaperKey(file)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -92,11 +91,7 @@ func (a *app) setPassword(ctx context.Context, m *machine.Machine, f *passwordFl
 
 // newPasswordFor protects the key of a machine that is set up.
 func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	keys, _ := m.Ring.All()
-	if len(keys) == 0 {
-		return keyring.ErrLocked
-	}
-	way, err := a.protect(ctx, f, m.Settings, keys...)
+	way, err := a.protect(ctx, f, m.Settings, m.Ring.State().Own...)
 	if err != nil {
 		return err
 	}
@@ -171,11 +166,7 @@ func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Mac
 	if f.got == nil {
 		return nil
 	}
-	v, err := vault.Client(m)
-	if err == nil {
-		err = f.recovery.Save(v)
-	}
-	if err != nil || !f.got.Strangers {
+	if err := f.recovery.Save(vault.Client(m)); err != nil || !f.got.Strangers {
 		return err
 	}
 	card, err := vault.Card(ctx, m, true)
@@ -216,43 +207,6 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 	return a.answer(passwordSet{OK: true, Card: card.String()})
 }
 
-// useCard finds the vault of a card, for [app.keyByPassword].
-func (a *app) useCard(ctx context.Context, f *passwordFlags, card client.Card) error {
-	r, err := client.Find(ctx, card)
-	if err != nil {
-		return err
-	}
-	f.recovery = r
-	return r.Remember(filepath.Join(filepath.Dir(a.configFile), "tries"))
-}
-
-// keyByPassword asks for the password, and gets the key from the vault that [app.useCard] has found. If the user types
-// the paper key instead, f.got stays nil.
-func (a *app) keyByPassword(ctx context.Context, f *passwordFlags, question string) (key seal.Key, err error) {
-	var typed string
-	if f.file == "" {
-		typed, f.got, err = keyring.AskPassword(ctx, f.recovery, question, func(prompt string) (string, error) { return a.password(ctx, "", prompt) })
-		if err == nil && f.got == nil {
-			return a.askPaperKey(ctx, typed)
-		}
-	} else if typed, err = a.readSecret(f.file); err == nil {
-		if keyring.IsPaperLine(typed) {
-			return key, hint(usagef(`"%s" contains a line of a paper key, not the password`, f.file), "coffer recover --paper-key FILE")
-		}
-		f.got, err = f.recovery.Try(ctx, typed)
-	}
-	if err != nil {
-		return key, err
-	}
-	if f.got.Strangers {
-		a.printText("! There were tries that this machine has not made. If they were not yours, someone has your card.")
-	}
-	if f.got.Warning != nil {
-		a.note("! %s", human.Sentence(f.got.Warning.Error()))
-	}
-	return seal.KeyFromBytes(f.got.Key[:])
-}
-
 // newPassword gets a password from a file, or twice from the terminal.
 func (a *app) newPassword(ctx context.Context, file string, check func(string) error) (string, error) {
 	for {
@@ -286,10 +240,7 @@ func (a *app) password(ctx context.Context, file, prompt string) (string, error)
 }
 
 func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
-	v, err := vault.Client(m)
-	if err != nil {
-		return err
-	}
+	v := vault.Client(m)
 	password, err := a.password(ctx, file, "Password: ")
 	if err == nil {
 		err = v.Try(ctx, password)
@@ -302,11 +253,7 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 }
 
 func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
-	v, err := vault.Client(m)
-	if err == nil {
-		err = v.Renew(ctx)
-	}
-	if err != nil {
+	if err := vault.Client(m).Renew(ctx); err != nil {
 		return err
 	}
 	_, found := vault.Check(ctx, m, 0)

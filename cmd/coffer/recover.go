@@ -21,7 +21,6 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/heirs"
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/machine/vault"
@@ -38,6 +37,8 @@ type recoverFlags struct {
 	password passwordFlags
 	yes      bool
 	noFiles  bool
+
+	asks bool // a user answers the questions that no flag answers
 }
 
 func (a *app) recoverCommand() *cobra.Command {
@@ -51,8 +52,7 @@ already and differ move to the folder "Replaced". Then it backs this machine up,
 If the old machine was stolen, say when you last had it. Recover then ignores all backups
 that were stored later, because the thief may have changed their files and settings.
 
-On a machine that is set up, recover takes a key: one that it has lost, or a new one from
-another machine.`,
+On a machine that is set up, recover takes a new key from another machine.`,
 		Example: `  coffer recover
   coffer recover --card card --password-file password
   coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
@@ -72,32 +72,26 @@ another machine.`,
 }
 
 func (a *app) recover(ctx context.Context, f *recoverFlags) error {
-	settings := new(config.User)
+	f.asks = !f.yes && a.interactive()
 	if _, err := os.Lstat(a.configFile); err == nil {
-		if f.rewind != "" {
-			return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
-		}
-		return a.recoverKey(ctx, f)
+		return a.enterKey(ctx, f)
 	}
 	stolen, err := parseTheft(f.rewind)
 	if err != nil {
 		return err
 	}
-	key, err := a.findBackups(ctx, f, settings)
+	settings := new(config.User)
+	keys, err := a.findBackups(ctx, f, settings)
+	if err == nil && stolen.IsZero() && f.asks {
+		stolen, err = a.askTheft(ctx)
+	}
+	if err == nil && !stolen.IsZero() {
+		err = a.confirmAddress(ctx, f, settings.Targets[0])
+	}
 	if err != nil {
 		return err
 	}
-	if stolen.IsZero() && !f.yes && a.interactive() {
-		if stolen, err = a.askTheft(ctx); err != nil {
-			return err
-		}
-	}
-	if t := settings.Targets[0]; !stolen.IsZero() && f.password.got != nil && f.target == "" && (t.URL != "" || strings.HasPrefix(filepath.ToSlash(t.Path), "//")) {
-		if err := a.confirmAddress(ctx, f, cmp.Or(t.URL, t.Path)); err != nil {
-			return err
-		}
-	}
-	r, err := setup.OpenRecovery(ctx, a.configFile, settings, keyring.WithOlder(key, f.password.got), stolen)
+	r, err := setup.OpenRecovery(ctx, a.configFile, settings, keys, stolen)
 	if err != nil {
 		return err
 	}
@@ -105,14 +99,10 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		a.note("! This key was replaced %s, on %q. The paper key from that day also opens the later backups.", shownTime(n.Since), n.Host)
 	}
 	r.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, last, later) }
+	r.TrustOld = func(last *backup.Snapshot) error { return a.trustOld(ctx, f, last) }
 	replaced, err := a.chooseMachine(ctx, r.Machines, f)
 	if err != nil {
 		return err
-	}
-	if f.password.got != nil { // the vault's note has the access keys of the other targets
-		if _, err := vault.TargetsOfNote(a.configFile, f.password.got.Note, settings.Targets...); err != nil {
-			return err
-		}
 	}
 	m, missing, err := r.Replace(ctx, replaced)
 	if err != nil {
@@ -136,7 +126,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		a.note("! Enter the access key of %q again: coffer target add %s", t.Name, t.URL)
 	}
 	err = errors.Join(incomplete, a.keepPassword(ctx, &f.password, m))
-	if !stolen.IsZero() && !f.yes && a.interactive() {
+	if !stolen.IsZero() && f.asks {
 		a.printText("\nThe thief has your key, so you need a new one.")
 		a.explainNewKey(ctx, m)
 		err = errors.Join(err, a.newKey(ctx, m, new(replaceFlags)))
@@ -145,10 +135,10 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 	if m.Settings.Gateway.Listen != "" {
 		a.printText("  To continue with the objects of its S3 endpoint: coffer s3 on")
 	}
-	switch _, pending := m.Ring.Pending(); {
-	case pending:
+	switch {
+	case len(m.Ring.State().Next) > 0:
 		a.printText("! The thief has your key. Shut him out now: coffer key replace")
-	case stolen.IsZero() && (f.yes || !a.interactive()):
+	case stolen.IsZero() && !f.asks:
 		a.printText("  Was the old machine stolen? Then these settings may be the thief's: coffer off; coffer recover --rewind TIME")
 	}
 	return err
@@ -156,8 +146,12 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 
 // confirmAddress asks whether an address from the vault is the user's. A thief can store his own there, and his storage
 // can claim any time for a backup.
-func (a *app) confirmAddress(ctx context.Context, f *recoverFlags, address string) error {
-	if !f.yes && a.interactive() {
+func (a *app) confirmAddress(ctx context.Context, f *recoverFlags, t config.Target) error {
+	address := cmp.Or(t.URL, t.Path)
+	if f.password.got == nil || f.target != "" || t.URL == "" && !strings.HasPrefix(filepath.ToSlash(t.Path), "//") {
+		return nil
+	}
+	if f.asks {
 		if sure, err := a.sure(ctx, fmt.Sprintf("The thief may have changed the address of your backups. Is %q yours?", address)); sure || err != nil {
 			return err
 		}
@@ -196,154 +190,160 @@ func (a *app) askTheft(ctx context.Context) (at time.Time, err error) {
 	return at, err
 }
 
-// findBackups finds a target with backups, and asks for its key. If no disk with backups is plugged in, the user enters
-// card and password, and the vault returns the addresses of the targets. With a paper key, the user must enter an
-// address.
-func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config.User) (key seal.Key, err error) {
-	disks, closed, err := setup.FindOnDisks()
+// findBackups makes a place with backups the target in the settings, and returns its keys. If the place is clear, it
+// comes first, because it may have a card. Otherwise, the key comes first, because a vault also returns the addresses.
+func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config.User) (keys []seal.Key, err error) {
+	places, err := a.findPlaces(ctx, f)
 	if err != nil {
-		return key, err
+		return nil, err
 	}
-	ask := f.target == "" && f.password.card == "" && f.paperKey == ""
-	for _, folder := range closed {
-		if !ask || !a.interactive() {
-			break
-		}
-		yours, err := a.yes(ctx, folder+" belongs to another user of this machine. Are these your backups?")
-		if err != nil {
-			return key, err
-		}
-		if yours {
-			return key, hint(fmt.Errorf("%s must belong to you first", folder), "Type this, then coffer recover again: "+takeOver(folder))
-		}
+	var public keyring.Public
+	placeFirst := f.target != "" || len(places) == 1 && f.password.card == ""
+	if placeFirst {
+		public, err = a.chooseBackups(ctx, f, settings, places)
+		places = settings.Targets
 	}
-	known := true // we have the key
-	switch {
-	case ask && len(disks) != 1 && a.interactive():
-		if len(disks) == 0 {
-			a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
-		}
-		a.kits = heirs.FindKits(ctx, disks...)
-		key, err = a.askKey(ctx, f)
-	case f.target == "" && f.password.card != "":
-		key, err = a.keyByCard(ctx, f)
-	default:
-		known = false
+	for i := 0; !placeFirst && i < len(places); i++ {
+		found, _ := setup.Look(ctx, places[i]) // there are other ways to the key
+		public.Kits = append(public.Kits, found.Kits...)
 	}
-	if err != nil {
-		return key, err
+	if err == nil {
+		keys, err = a.getKeys(ctx, f, public)
 	}
-	var places []config.Target
-	if f.password.got != nil {
-		if places, err = vault.TargetsOfNote(a.configFile, f.password.got.Note); err != nil {
-			return key, err
-		}
+	var noted []config.Target
+	if err == nil && f.password.got != nil { // this also saves the access keys of the other targets
+		noted, err = vault.TargetsOfNote(a.configFile, f.password.got.Note, places...)
 	}
+	if err == nil && !placeFirst {
+		_, err = a.chooseBackups(ctx, f, settings, append(places, noted...), keys...)
+	}
+	return keys, err
+}
+
+// findPlaces returns the place that the flags name, or otherwise the disks with backups.
+func (a *app) findPlaces(ctx context.Context, f *recoverFlags) ([]config.Target, error) {
 	if f.target != "" {
 		t, err := a.newTarget(ctx, f.target)
-		if err != nil {
-			return key, err
+		return []config.Target{t}, err
+	}
+	disks, closed, err := setup.FindOnDisks()
+	if err != nil || f.password.card != "" || f.paperKey != "" || !a.interactive() {
+		return disks, err
+	}
+	for _, folder := range closed {
+		if yours, err := a.yes(ctx, folder+" belongs to another user of this machine. Are these your backups?"); err != nil || yours {
+			return nil, cmp.Or(err, hint(fmt.Errorf("%s must belong to you first", folder), "Type this, then coffer recover again: "+takeOver(folder)))
 		}
-		places = []config.Target{t}
-	} else if known || len(disks) == 1 {
-		places = append(places, disks...) // also try the connected disks, because their paths may have changed
 	}
-	var keys []seal.Key
-	if known {
-		keys = keyring.WithOlder(key, f.password.got)
+	if len(disks) == 0 {
+		a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
 	}
-	t, err := a.chooseBackups(ctx, f, settings, places, keys)
-	if err != nil || known {
-		return key, err
-	}
-	return a.getKey(ctx, f, t)
+	return disks, nil
 }
 
 // chooseBackups finds the first place with backups, and makes it the target in the settings. If there are keys, they
 // must open it. If there is no such place, it asks for another place.
-func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, settings *config.User, places []config.Target, keys []seal.Key) (config.Target, error) {
+func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, settings *config.User, places []config.Target, keys ...seal.Key) (none keyring.Public, _ error) {
 	for {
 		var failed error
 		for _, t := range places {
-			profile, err := a.lookAt(ctx, settings, t, keys)
+			settings.Targets = []config.Target{t}
+			public, err := a.lookAt(ctx, settings, keys)
 			if err == nil {
-				a.printText("✓ Found backups%s on %q.", profile.Of(), t.Name)
-				return t, nil
+				a.printText("✓ Found backups%s on %q.", public.Profile.Of(), t.Name)
+				return public, nil
 			}
 			failed = cmp.Or(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
-		if f.target != "" || f.yes || !a.interactive() || ctx.Err() != nil {
-			return config.Target{}, cmp.Or(failed, hint(usagef("where are the backups?"), "coffer recover --target PLACE"))
+		if f.target != "" || !f.asks || ctx.Err() != nil {
+			return none, cmp.Or(failed, hint(usagef("where are the backups?"), "coffer recover --target PLACE"))
 		}
 		if failed != nil {
 			a.printError(failed)
 		}
 		t, err := a.askTarget(ctx, "Where are your backups?", 0)
 		if err != nil {
-			return t, err
+			return none, err
 		}
 		places = []config.Target{t}
 	}
 }
 
-// lookAt makes t the target in the settings, and reads the public description of the backups there.
-func (a *app) lookAt(ctx context.Context, settings *config.User, t config.Target, keys []seal.Key) (p keyring.Profile, err error) {
-	settings.Targets = []config.Target{t}
+// lookAt calls [setup.Look] for the target in the settings.
+func (a *app) lookAt(ctx context.Context, settings *config.User, keys []seal.Key) (public keyring.Public, err error) {
 	whole, err := settings.Completed(filepath.Dir(a.configFile)) // the files of the access key have relative paths
 	if err != nil {
-		return p, err
+		return public, err
 	}
-	p, err = setup.FindBackups(ctx, whole.Targets[0], keys...)
-	folder := whole.Targets[0].Dir()
-	switch {
-	case errors.Is(err, fs.ErrPermission) && folder != "":
-		err = hint(fmt.Errorf("%s belongs to another user of this machine", folder), "If these are your backups: "+takeOver(folder))
-	case t.URL == "" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, keyring.ErrNoStore)):
+	t := whole.Targets[0]
+	switch public, err = setup.Look(ctx, t, keys...); {
+	case t.URL != "":
+	case errors.Is(err, fs.ErrPermission):
+		err = hint(fmt.Errorf("%s belongs to another user of this machine", t.Dir()), "If these are your backups: "+takeOver(t.Dir()))
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNoStore):
 		err = hint(keyring.ErrNoStore, "Plug the disk in. If it is here, choose the folder of the backups itself: coffer recover --target FOLDER")
 	}
-	return p, err
+	return public, err
 }
 
-// askKey asks for the card and its password, or for the paper key.
-func (a *app) askKey(ctx context.Context, f *recoverFlags) (key seal.Key, err error) {
-	paper := ""
-	err = a.askUntil(ctx, "Card, or line 1 of your paper key"+a.kits.Or()+": ", func(line string) error {
-		card, noCard := client.ParseCard(line)
-		_, noPaper := keyring.ParsePaperLine(1, line)
-		switch {
-		case noCard == nil:
-			return a.useCard(ctx, &f.password, card)
-		case noPaper == nil, keyring.LikeNumber(line):
-			paper = line
-			return nil
-		case strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2: // an address, and a code
-			return hint(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card, and type it again.")
+// getKeys reads a key from the files that f names, or asks for it. public describes the backups that are known.
+func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Public) (keys []seal.Key, err error) {
+	if f.paperKey != "" && (f.paperKey != "-" || !a.interactive()) {
+		key, err := a.readPaperKey(f.paperKey)
+		return []seal.Key{key}, err
+	}
+	d := &keyring.Dialog{
+		Public: keyring.Public{Kits: public.Kits}, Tries: filepath.Join(filepath.Dir(a.configFile), "tries"),
+		Ask:       func(prompt string) (string, error) { return a.ask(ctx, prompt) },
+		AskSecret: func(prompt string) (string, error) { return a.password(ctx, "", prompt) },
+	}
+	if err := a.findVault(ctx, f, d, public.Card); err != nil {
+		return nil, err
+	}
+	if d.Recovery == nil && !a.interactive() {
+		return nil, hint(usagef("what opens the backups?"), "coffer recover --paper-key FILE, or --card FILE --password-file FILE")
+	}
+	if f.password.file != "" {
+		if d.Password, err = a.readSecret(f.password.file); err != nil {
+			return nil, err
+		} else if keyring.IsPaperLine(d.Password) {
+			return nil, hint(usagef(`"%s" contains a line of a paper key, not the password`, f.password.file), "coffer recover --paper-key FILE")
 		}
-		return hint(fmt.Errorf("this looks like a paper key: %w", noPaper), "Compare it with the paper, and type it again.")
-	})
-	switch {
-	case err != nil:
-		return key, err
-	case paper != "":
-		return a.askPaperKey(ctx, paper)
 	}
-	return a.keyByPassword(ctx, &f.password, "Password")
+	keys, err = d.Keys(ctx)
+	f.password.recovery, f.password.got = d.Recovery, d.Got
+	if d.Got != nil && d.Got.Strangers {
+		a.printText("! There were tries that this machine has not made. If they were not yours, someone has your card.")
+	}
+	if d.Got != nil && d.Got.Warning != nil {
+		a.note("! %s", human.Sentence(d.Got.Warning.Error()))
+	}
+	return keys, err
 }
 
-// keyByCard gets the key with the card that f names.
-func (a *app) keyByCard(ctx context.Context, f *recoverFlags) (key seal.Key, err error) {
-	line, err := a.readSecret(f.password.card)
-	if err != nil {
-		return key, err
+// findVault lets d use the card that f names, or otherwise the card on the disk, which may be nil or old.
+func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog, onDisk *client.Card) error {
+	if f.password.card != "" {
+		line, err := a.readSecret(f.password.card)
+		card, mistake := client.ParseCard(line)
+		if err = cmp.Or(err, mistake); err != nil {
+			return err
+		}
+		return d.UseCard(ctx, card)
 	}
-	card, err := client.ParseCard(line)
+	if onDisk == nil || f.paperKey != "" || f.password.file == "" && !a.interactive() {
+		return nil
+	}
+	err := d.UseCard(ctx, *onDisk)
 	if err == nil {
-		err = a.useCard(ctx, &f.password, card)
+		return nil
 	}
-	if err != nil {
-		return key, err
+	err = fmt.Errorf("the card on the disk does not work: %w", err)
+	if f.password.file != "" {
+		return hint(err, "Use your own card, or the paper key: coffer recover --card FILE")
 	}
-	return a.keyByPassword(ctx, &f.password, "Password")
+	a.printError(hint(err, "Use your own card, or the paper key."))
+	return nil
 }
 
 // chooseMachine asks which machine this one replaces, if there are several.
@@ -366,7 +366,7 @@ func (a *app) chooseMachine(ctx context.Context, all []*history.History, f *reco
 		return nil, hint(usagef("there are no backups of %q", f.from), "There are backups of "+strings.Join(names, ", ")+".")
 	case len(named) == 1:
 		return named[0], nil
-	case f.yes || !a.interactive():
+	case !f.asks:
 		a.note("! This machine replaces %s, and not %s.", described[0], strings.Join(described[1:], ", nor "))
 		return named[0], nil
 	}
@@ -377,7 +377,7 @@ func (a *app) chooseMachine(ctx context.Context, all []*history.History, f *reco
 // chooseLater asks whether to use the backup later, which has an older key than last. The owner may have continued with
 // an old paper key, or a thief may have forged it.
 func (a *app) chooseLater(ctx context.Context, f *recoverFlags, last, later *backup.Snapshot) (bool, error) {
-	if f.yes || !a.interactive() {
+	if !f.asks {
 		a.note("! A backup of %s from %s has an older key, and is not used.\n  If it is yours: coffer restore %s --at %.8s",
 			later.Source, shownTime(later.Time), human.ShellWord(later.Source), later.ID)
 		return false, nil
@@ -386,6 +386,18 @@ func (a *app) chooseLater(ctx context.Context, f *recoverFlags, last, later *bac
 		fmt.Sprintf("%s, %s in %s", shownTime(last.Time), human.Size(last.Stats.Bytes), last.Source),
 		fmt.Sprintf("%s, %s in %s, with an older key. Choose it only if you still used this machine at that time.", shownTime(later.Time), human.Size(later.Stats.Bytes), later.Source))
 	return n == 1, err
+}
+
+// trustOld warns that the last backup has an older key than the user has entered, and asks whether to use it.
+func (a *app) trustOld(ctx context.Context, f *recoverFlags, last *backup.Snapshot) error {
+	a.note("! The last backup here is from %s, and has an older key than yours.\n  Anyone with that key may have written its files and settings.", shownTime(last.Time))
+	if !f.asks {
+		return nil
+	}
+	if sure, err := a.sure(ctx, "Is it yours?"); sure || err != nil {
+		return err
+	}
+	return hint(errors.New("nothing was recovered"), "Name a time when only you had the old key: coffer recover --rewind TIME")
 }
 
 // putBack restores all folders to their old places.
@@ -402,7 +414,7 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 		a.note("  When it answers, look for files and folders that are missing here: coffer history")
 	}
 	files, bytes, last := h.Newest()
-	if !f.yes && a.interactive() {
+	if f.asks {
 		yes, err := a.yes(ctx, fmt.Sprintf("Put %s (%s) back, last saved %s?", human.Count(files, "file"), human.Size(bytes), shownTime(last)))
 		if err != nil || !yes {
 			return err
@@ -460,65 +472,6 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 		a.printText("  %s contains %s that differed.", config.FolderName(dir), human.Count(replaced[dir], "file"))
 	}
 	return failed
-}
-
-// recoverKey takes a key on a machine that still has its settings.
-func (a *app) recoverKey(ctx context.Context, f *recoverFlags) error {
-	m, err := a.open()
-	if errors.Is(err, keyring.ErrNoStore) {
-		return hint(errors.New("this machine has its settings, but its state folder is lost"),
-			fmt.Sprintf("Begin again. Your files stay as they are:\nmv %s %[1]s.old; coffer recover --no-files", shellPath(a.configFile)))
-	}
-	if err != nil {
-		return err
-	}
-	if !m.Locked() {
-		if f.paperKey == "" && f.password.card == "" && f.password.file == "" && !m.Outdated() {
-			return hint(errors.New("this machine is set up, and has its key"), "To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
-		}
-	}
-	key, err := a.getKey(ctx, f, m.Settings.Targets[0])
-	if err != nil {
-		return err
-	}
-	return a.enterKey(ctx, m, f, key)
-}
-
-// getKey asks for the key that opens the backups at t.
-func (a *app) getKey(ctx context.Context, f *recoverFlags, t config.Target) (key seal.Key, err error) {
-	card, noCard := vault.FindCard(ctx, t)
-	a.kits = heirs.FindKits(ctx, t)
-	switch {
-	case f.paperKey == "-" && a.interactive():
-		key, err = a.askPaperKey(ctx, "")
-	case f.paperKey != "":
-		key, err = a.readPaperKey(f.paperKey)
-	case f.password.card != "":
-		key, err = a.keyByCard(ctx, f)
-	case noCard == nil && (f.password.file != "" || a.interactive()):
-		key, err = a.keyByDisk(ctx, f, card)
-	case !a.interactive():
-		return key, hint(usagef("what opens the backups?"), "coffer recover --paper-key FILE, or --card FILE --password-file FILE")
-	default:
-		key, err = a.askKey(ctx, f)
-	}
-	return key, err
-}
-
-// keyByDisk gets the key with the card on a disk and a password. The card on the disk may be old. Then keyByDisk asks
-// for another card or the paper key.
-func (a *app) keyByDisk(ctx context.Context, f *recoverFlags, card client.Card) (key seal.Key, err error) {
-	err = a.useCard(ctx, &f.password, card)
-	if err == nil {
-		return a.keyByPassword(ctx, &f.password, "Password, or line 1 of your paper key"+a.kits.Or())
-	}
-	err = fmt.Errorf("the card on the disk does not work: %w", err)
-	const do = "Use your own card, or the paper key."
-	if f.password.file != "" || !a.interactive() {
-		return key, hint(err, do+" coffer recover --card FILE")
-	}
-	a.printError(hint(err, do))
-	return a.askKey(ctx, f)
 }
 
 // shownTime formats a time relative to now, for example "today 18:40".

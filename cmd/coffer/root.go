@@ -10,7 +10,6 @@ import (
 
 	"coffer"
 	"coffer/internal/config"
-	"coffer/keyring"
 )
 
 // app is one run of coffer.
@@ -21,7 +20,6 @@ type app struct {
 	configFile string // --config
 	json       bool   // --json
 
-	kits keyring.Kits // of the targets that recover has found
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks and buckets of your choice.

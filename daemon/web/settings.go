@@ -69,9 +69,6 @@ func (w *Web) renderForm(rw http.ResponseWriter, name, title string, failed erro
 	status, text := http.StatusOK, ""
 	if failed != nil {
 		p := w.explain(failed)
-		if p.status == http.StatusLocked {
-			return failed
-		}
 		status, text = p.status, strings.TrimSpace(p.text+" "+p.hint)
 	}
 	w.render(rw, status, name, page{Title: title, View: "/settings", Problem: text, Body: body})

@@ -2,9 +2,7 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"regexp"
 	"testing"
 
 	"coffer/internal/testminio"
@@ -128,18 +126,5 @@ Where to?`)
 …`, "status")
 	anna.Write("gate", "")
 	s.Sees(`✓ … is backed up to "Backup": 0 files, 0 B. 0 files new or changed.`)
-	s.Ends(0)
-
-	service.Stop()
-	must(t, os.Remove(anna.Path(".local/state/coffer/backup.key")))
-	paper, err := os.ReadFile(key)
-	must(t, err)
-	lines := regexp.MustCompile(`(?m)^\w{4}-\w{4}-\w{4}-\w{4}$`).FindAllString(string(paper), -1)
-	s = anna.Types("coffer", "recover")
-	for i, question := range []string{"Card, or line 1 of your paper key: ", "Line 2: ", "Line 3: ", "Line 4: "} {
-		s.Sees(question)
-		s.Types(lines[i])
-	}
-	s.Sees("✓ The key is back.")
 	s.Ends(0)
 }

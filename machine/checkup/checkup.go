@@ -16,7 +16,6 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/internal/secret"
-	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/heirs"
@@ -40,7 +39,8 @@ type findings struct {
 func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	f := &findings{Machine: m}
 	f.OK("settings", "%s is valid", m.File)
-	f.key()
+	f.OK("key", "the key is on this machine")
+	f.Findings = append(f.Findings, Keys(m)...)
 	for _, t := range m.Targets() {
 		f.target(ctx, t)
 	}
@@ -56,22 +56,12 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 // testTimeout is how long a test of a target or a server may take. Tests change it.
 var testTimeout = 30 * time.Second
 
-func (f *findings) key() {
-	if f.Locked() {
-		f.Fail("key", keyring.ErrLocked, "coffer recover")
-		return
-	}
-	f.OK("key", "the key is on this machine")
-	f.Findings = append(f.Findings, Keys(f.Machine)...)
-}
-
 // Deleted returns a finding if somebody else has deleted backups of this machine at the target. It sends no request:
 // each backup looks for this.
 func Deleted(t *machine.Target) []machine.Finding {
 	var ids []string
 	var noticed time.Time
-	own, _ := t.Machine.Ring.All()
-	for _, key := range own {
+	for _, key := range t.Machine.Ring.State().Own {
 		if more, at := backup.Deleted(t.Machine.Settings.StateDir, key.Repository(t.State().ID).Store()); len(more) > 0 {
 			ids, noticed = append(ids, more...), at
 		}
@@ -170,11 +160,11 @@ func (f *findings) room() {
 
 // Keys says what remains to be done about keys. It sends no request to a target.
 func Keys(m *machine.Machine) []machine.Finding {
-	f := &findings{Machine: m}
-	if _, ok := m.Ring.Pending(); ok {
+	f, ring := &findings{Machine: m}, m.Ring.State()
+	if len(ring.Next) > 0 {
 		f.Warn("next key", "To finish, or to keep the old key: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
 	}
-	if n := m.NewerKey(); m.Outdated() {
+	if n := ring.Newer; ring.Outdated() {
 		f.Warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
 			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
 	}

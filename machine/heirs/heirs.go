@@ -50,18 +50,6 @@ func Disks(m *machine.Machine) (all []*machine.Target, err error) {
 	return all, nil
 }
 
-// FindKits returns the kits at targets that are not set up on this machine. It ignores errors, because there are other
-// ways to the key.
-func FindKits(ctx context.Context, targets ...config.Target) (kits keyring.Kits) {
-	for _, t := range targets {
-		if b, err := machine.OpenStorage(ctx, t); err == nil {
-			kits = append(kits, keyring.FindKits(ctx, b)...)
-			_ = b.Close()
-		}
-	}
-	return kits
-}
-
 // Set makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
 // Targets that do not answer follow with their next backup.
 func Set(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyring.Method) error {

@@ -128,7 +128,7 @@ func (w *keyWorld) step(text string) {
 	}
 	m := w.open(name)
 	t := m.Targets()[0]
-	next, pending := m.Ring.Pending()
+	ring := m.Ring.State()
 	switch verb {
 	case "saves", "begins", "completes": // the last two make the first backup with a new key
 		if verb != "saves" && !t.NeedsNewBackups() {
@@ -143,15 +143,15 @@ func (w *keyWorld) step(text string) {
 			return
 		}
 		w.must(err)
-		own, _ := m.Ring.All()
+		own := m.Ring.State().Own
 		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).Store() == t.State().Using })]}
 	case "prints":
 		next, err := m.Ring.Next()
 		w.must(err)
 		w.papers = keyring.Union(w.papers, next)
 	case "uses":
-		if pending && slices.ContainsFunc(w.papers, next.Equal) {
-			w.must(m.UseKey(next, nil))
+		if len(ring.Next) > 0 && slices.ContainsFunc(w.papers, ring.Next[0].Equal) {
+			w.must(m.Ring.UseNext(ring.Next[0], name))
 		}
 	case "seals":
 		w.must(t.SyncKey(ctx))
@@ -205,6 +205,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 		i, want = 0, &kept{Snapshot: new(backup.Snapshot)} // an old paper key opens only earlier backups
 	}
 	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.ID, nil }
+	r.TrustOld = func(*backup.Snapshot) error { return nil }
 	m, _, err := r.Replace(ctx, r.Machines[i])
 	w.must(errors.Join(err, r.Finish()))
 	h, err := history.Open(ctx, m, history.From{})
@@ -237,13 +238,8 @@ func (w *keyWorld) reach(keys []seal.Key) []seal.Key {
 // check fails if the last backup of a machine is lost or locked, or if the thief gets a newer key.
 func (w *keyWorld) check() {
 	if w.thief != "" {
-		ring := w.open(w.thief).Ring
-		own, read := ring.All()
-		known := slices.Concat(own, read)
-		if next, ok := ring.Pending(); ok {
-			known = append(known, next)
-		}
-		for _, key := range w.reach(known) {
+		ring := w.open(w.thief).Ring.State()
+		for _, key := range w.reach(keyring.Union(ring.All(), ring.Next...)) {
 			if slices.ContainsFunc(w.papers[w.safe:], key.Equal) {
 				w.Fatal("the thief has a key that is newer than the theft")
 			}

@@ -22,22 +22,21 @@ import (
 	"coffer/upstream"
 )
 
-// FindBackups describes the newest repository at a target that is not set up on this machine. If there are keys, one
-// of them must open a repository. The errors are those of [keyring.Find].
-func FindBackups(ctx context.Context, t config.Target, keys ...seal.Key) (keyring.Profile, error) {
+// Look reads the public files at a target that need not be set up on this machine. If there are keys, one of them must
+// open a repository. The errors are those of [keyring.Open].
+func Look(ctx context.Context, t config.Target, keys ...seal.Key) (public keyring.Public, err error) {
 	b, err := machine.OpenStorage(ctx, t)
 	if err != nil {
-		return keyring.Profile{}, err
+		return public, err
 	}
 	defer b.Close()
-	all, err := keyring.List(ctx, b)
-	if err == nil && len(keys) > 0 {
-		_, err = keyring.Find(ctx, b, keys...)
+	if public, err = keyring.Look(ctx, b); err == nil && len(keys) > 0 {
+		_, _, err = keyring.Open(ctx, b, keys...)
 	}
-	if err != nil {
-		return keyring.Profile{}, err
+	if t.URL != "" { // coffer stores no card there, so the provider has made it
+		public.Card = nil
 	}
-	return all[0], nil
+	return public, err
 }
 
 // Recovery sets up a new machine that continues existing backups. It has the key, but no settings yet.
@@ -49,6 +48,8 @@ type Recovery struct {
 	Newer keyring.Newer
 	// ChooseLater asks whether to use later, which has an older key than last.
 	ChooseLater func(last, later *backup.Snapshot) (bool, error)
+	// TrustOld returns an error unless the user trusts last. It has an older key, and no day of a theft protects it.
+	TrustOld func(last *backup.Snapshot) error
 
 	stolen   time.Time
 	file     string
@@ -92,10 +93,7 @@ func (r *Recovery) open(ctx context.Context, t config.Target, keys []seal.Key) (
 	if err != nil {
 		return nil, err
 	}
-	if r.target, err = keyring.Find(ctx, b, keys...); err == nil {
-		r.keys, err = keyring.Reach(ctx, b, r.target, keys...)
-	}
-	if err == nil {
+	if r.target, r.keys, err = keyring.Open(ctx, b, keys...); err == nil {
 		r.Newer, err = keyring.FindNewer(ctx, b, keys[0].Repository(r.target))
 	}
 	if err != nil {
@@ -118,7 +116,7 @@ func (r *Recovery) open(ctx context.Context, t config.Target, keys []seal.Key) (
 func (r *Recovery) Replace(ctx context.Context, h *history.History) (m *machine.Machine, missing []config.Target, err error) {
 	var used *backup.Snapshot    // its settings are in force
 	var found []*history.History // at the targets of these settings
-	asked, later := false, false
+	asked, later, trusted := false, false, !r.stolen.IsZero()
 	for mine := []*history.History{h}; ; {
 		last, doubtful := history.Last(mine)
 		if doubtful != nil && !asked {
@@ -137,6 +135,13 @@ func (r *Recovery) Replace(ctx context.Context, h *history.History) (m *machine.
 				}
 			}
 			return m, missing, errors.Join(err, r.takeOver(ctx, m, last, found), ctx.Err())
+		}
+		oldKey := func(h *history.History) bool { return h.Repo(last) != nil && h.Repo(last).Age > 0 }
+		if !trusted && !later && slices.ContainsFunc(mine, oldKey) { // a thief may have deleted the backups with the new key
+			if err := r.TrustOld(last); err != nil {
+				return nil, nil, err
+			}
+			trusted = true
 		}
 		if m, missing, err = r.replace(ctx, h, last); err != nil { // newer settings may contain more folders and targets
 			return nil, nil, err
@@ -201,16 +206,22 @@ func (r *Recovery) Finish() error { return config.WriteUser(r.file, r.settings) 
 
 // establish prepares this machine for backups that exist. The first target must answer.
 func (r *Recovery) establish(ctx context.Context, settings *config.User) (*machine.Machine, error) {
-	first := settings.Targets[0].Name
-	return establish(r.file, settings, r.keys, func(t *machine.Target) (p keyring.Profile, err error) {
-		if err := os.RemoveAll(t.StateDir()); err != nil || t.Name != first { // an earlier, interrupted recovery may have had another target of this name
-			return p, err
-		}
-		if p, err = keyring.LoadProfile(ctx, t.Bucket(), r.keys[0].Repository(r.target), t.Machine.Settings.Host); err != nil {
-			return p, err
-		}
-		return p, t.Remember(r.target)
-	})
+	m, err := prepare(r.file, settings)
+	if err != nil {
+		return nil, err
+	}
+	first := m.Targets()[0]
+	p, err := keyring.LoadProfile(ctx, first.Bucket(), r.keys[0].Repository(r.target), m.Settings.Host)
+	if err == nil {
+		err = m.Ring.Begin(p, r.keys...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range m.Targets() { // an interrupted recovery may have had other targets with these names
+		err = errors.Join(err, os.RemoveAll(t.StateDir()))
+	}
+	return m, errors.Join(err, first.Remember(r.target))
 }
 
 // folders derives the folders of the settings from the backups.

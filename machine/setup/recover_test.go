@@ -34,7 +34,7 @@ func TestImportSecrets(t *testing.T) {
 // If the state folder cannot be read, for example because it belongs to root, the error says so.
 func TestUnreadableState(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, "state/key.json"), 0o700); err != nil { // also root cannot read a folder as a file
+	if err := os.MkdirAll(filepath.Join(dir, "state/backup.key"), 0o700); err != nil { // also root cannot read a folder as a file
 		t.Fatal(err)
 	}
 	settings := &config.User{StateDir: filepath.Join(dir, "state"), Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}}}

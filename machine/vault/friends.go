@@ -19,10 +19,10 @@ import (
 
 // Check looks after the vault, and stores the card on the disks. It returns what the user should know, the most
 // urgent first. Servers may be silent for the time of patience without a warning. Both results are nil if this machine
-// uses no vault, or is locked.
+// uses no vault.
 func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
-	v, err := Client(m)
-	if err != nil || !v.Joined() {
+	v := Client(m)
+	if !v.Joined() {
 		return nil, nil
 	}
 	f := &findings{Machine: m}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -23,13 +22,9 @@ import (
 	"coffer/vault/client"
 )
 
-// Client returns the access to the vault, or [keyring.ErrLocked].
-func Client(m *machine.Machine) (*client.Client, error) {
-	own, _ := m.Ring.All()
-	if len(own) == 0 {
-		return nil, keyring.ErrLocked
-	}
-	return keyring.Vault(m.Settings.StateDir, own...), nil
+// Client returns the access to the vault.
+func Client(m *machine.Machine) *client.Client {
+	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
 // KeepCard stores the card on each connected disk, unless the settings forbid it. It also updates the vault's note, a
@@ -39,11 +34,8 @@ func KeepCard(ctx context.Context, m *machine.Machine, card client.Card) error {
 }
 
 // keepCard does not wake a disk that had the card less than trust ago.
-func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust time.Duration) error {
-	v, failed := Client(m)
-	if failed != nil {
-		return failed
-	}
+func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust time.Duration) (failed error) {
+	v := Client(m)
 	var targets []keyring.NoteTarget
 	for _, t := range m.Targets() {
 		if err := saveCard(ctx, t, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
@@ -53,7 +45,7 @@ func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust t
 		failed = errors.Join(failed, err)
 		targets = append(targets, n)
 	}
-	if m.KeyEnds() { // a thief with this key can read its note
+	if m.Ring.State().Ending() { // a thief with this key can read its note
 		return failed
 	}
 	return errors.Join(failed, keyring.UpdateNote(ctx, v, targets, func(old keyring.NoteTarget) bool {
@@ -123,26 +115,10 @@ func TargetsOfNote(file string, content []byte, working ...config.Target) (targe
 	return targets, err
 }
 
-// FindCard returns the card next to the backups on a disk or in a folder.
-func FindCard(ctx context.Context, t config.Target) (client.Card, error) {
-	if t.URL != "" {
-		return client.Card{}, fs.ErrNotExist
-	}
-	b, err := machine.OpenStorage(ctx, t)
-	if err != nil {
-		return client.Card{}, err
-	}
-	defer b.Close()
-	return keyring.FindCard(ctx, b)
-}
-
 // Card returns the card, and stores it on connected disks. The hourly check stores it on the others. If renew is set,
 // Card makes a new card, and the old one stops working.
 func Card(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
-	v, err := Client(m)
-	if err != nil {
-		return client.Card{}, err
-	}
+	v := Client(m)
 	card, err := v.Card(ctx, renew)
 	if err != nil {
 		return client.Card{}, err

@@ -1,0 +1,83 @@
+package keyring
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/seal"
+)
+
+// An interrupted setup continues with the same key, and never overwrites another one.
+func TestBegin(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "state", "coffer")
+	k, err := FirstKey(dir)
+	must(t, err)
+	if _, err := Load(dir); !errors.Is(err, ErrNoStore) {
+		t.Errorf("before: got %v", err)
+	}
+	for range 2 {
+		if again, err := FirstKey(dir); err != nil || !again.Equal(k) {
+			t.Errorf("the second setup has another key: %v", err)
+		}
+		must(t, At(dir).Begin(testProfile(t, k), k))
+	}
+	if other := seal.NewKey(); At(dir).Begin(testProfile(t, other), other) == nil {
+		t.Error("another key has replaced the first")
+	}
+	if r, err := Load(dir); err != nil || !r.Key().Equal(k) || r.State().Ending() {
+		t.Errorf("Load returned another key: %v", err)
+	}
+}
+
+// A bad file is refused and never overwritten, but a running service keeps its key.
+func TestLoadRefuses(t *testing.T) {
+	k := testKey(t)
+	line := Paper(k)[1]
+	for _, tt := range []struct {
+		old, new string
+		mode     os.FileMode
+		say      string
+	}{
+		{"", "", 0o640, "lets others read"},
+		{line, line[1:], 0o600, "is damaged"},
+		{line, `"` + line, 0o600, "is damaged"},
+		{MethodPaper, MethodHeirs, 0o600, "is damaged"},
+	} {
+		dir := t.TempDir()
+		running := At(dir)
+		must(t, running.Begin(testProfile(t, k), k))
+		running.State()
+		raw, err := os.ReadFile(running.file)
+		must(t, errors.Join(err, os.WriteFile(running.file, []byte(strings.Replace(string(raw), tt.old, tt.new, 1)), 0), os.Chmod(running.file, tt.mode)))
+		if _, err = Load(dir); err == nil || !strings.Contains(err.Error(), tt.say) || strings.Contains(err.Error(), line[5:]) {
+			t.Errorf("%+v: got %v", tt, err)
+		}
+		if _, err := running.Next(); err == nil || !running.Key().Equal(k) {
+			t.Errorf("%+v: the file was overwritten, or the key is lost", tt)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// testKey is the same key with each call.
+func testKey(t testing.TB) seal.Key {
+	t.Helper()
+	raw := make([]byte, seal.KeySize)
+	for i := range raw {
+		raw[i] = byte(i * 17)
+	}
+	k, err := seal.KeyFromBytes(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return k
+}
