@@ -186,6 +186,7 @@ func begin(t *testing.T, state string, change func(bench, *Config), folders ...F
 	c.system = realSystem
 	c.system.clocks = func() clockReading { return clockReading{time.Now().Round(0), "boot", time.Since(start)} }
 	c.system.disks = b.disks.list
+	c.system.missing = func(string) bool { return false }
 	c.system.flush = func(string) error {
 		b.disks.mu.Lock()
 		defer b.disks.mu.Unlock()
@@ -404,6 +405,44 @@ func TestDiskBeforeBackup(t *testing.T) {
 	})
 }
 
+// TestTaskBeforeUnplugging: a check that is due follows the backup at once. Until it ends, the disk is not safe to remove.
+func TestTaskBeforeUnplugging(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		check := new(counted)
+		b := begin(t, state, func(b bench, c *Config) {
+			bothTargets(b, c)
+			c.Targets, c.Tasks = c.Targets[1:], []Task{check.task("check", 24*time.Hour)}
+		}, testFolder("docs"))
+		time.Sleep(48 * time.Hour)
+		b.disks.plug(usbDisk)
+		time.Sleep(5 * time.Second)
+		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		if st := b.Status().Targets[0]; st.Saved.IsZero() || st.SafeToRemove {
+			t.Errorf("between the backup and the check: %+v", st)
+		}
+		time.Sleep(lookEvery)
+		b.told.want(t, `news: Done. You can unplug "usb".`)
+		if st := b.Status().Targets[0]; check.runs() != 1 || !st.SafeToRemove {
+			t.Errorf("after %d checks: %+v", check.runs(), st)
+		}
+	})
+}
+
+// TestNotRestored: after a recovery without the files, the folder is the problem, not the target.
+func TestNotRestored(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var back atomic.Bool
+		b := begin(t, state, func(_ bench, c *Config) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
+		time.Sleep(time.Second)
+		wantHeadline(t, b, "problem", "docs is missing on this machine.")
+		time.Sleep(5 * 24 * time.Hour)
+		b.told.want(t, "problem: missing:docs", "reminder: missing:docs")
+		back.Store(true)
+		time.Sleep(time.Minute)
+		wantHeadline(t, b, "ok", "Everything is backed up, just now.")
+	})
+}
+
 // TestOtherDisk: a new disk has the name of an old one. The status does not say that it contains backups.
 func TestOtherDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
@@ -488,7 +527,7 @@ func TestMissingFolder(t *testing.T) {
 		b.change("/docs/a")
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "waiting", `The folder of "home" is missing.`)
-		if st := b.Status().Targets[0]; st.Here || st.Room() != "folder is missing" || st.Backups[0].Failures > 0 {
+		if st := b.Status().Targets[0]; st.Here || st.Presence() != "folder is missing" || st.Backups[0].Failures > 0 {
 			t.Errorf("while it is gone: %+v", st)
 		}
 		b.told.want(t)
@@ -579,7 +618,7 @@ func TestFailures(t *testing.T) {
 		}, testFolder("docs"))
 		time.Sleep(50 * time.Minute)
 		b.told.want(t)
-		wantHeadline(t, b, "ok", "Everything is backed up, 50 minutes ago.")
+		wantHeadline(t, b, "ok", `Everything is backed up, 50 minutes ago, but "usb" has nothing yet.`)
 		time.Sleep(23 * time.Hour)
 		b.told.want(t, "problem: failing:usb")
 		wantHeadline(t, b, "problem", `Nothing has reached "usb": no route to host.`)
@@ -604,7 +643,7 @@ func TestFailures(t *testing.T) {
 		})
 		time.Sleep(70 * time.Minute)
 		h := b.Status().Headline
-		if h.State != "problem" || h.Cause != "access" || h.Hint != "Enter a new one." {
+		if h.State != "problem" || b.Status().Problems[0].Cause != "access" || h.Hint != "Enter a new one." {
 			t.Errorf("a refused key is shown at once: %+v", h)
 		}
 	})

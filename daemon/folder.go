@@ -45,6 +45,12 @@ func (f *folder) watches() bool {
 	return !f.c.ScanOnly && len(f.c.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
 }
 
+// missing reports whether the folder does not exist, for example after a recovery without the files. A folder with a
+// command is never missing, because the command may create it.
+func (f *folder) missing() bool {
+	return len(f.c.Command) == 0 && f.c.Bucket == "" && f.c.Before == "" && f.d.c.missing(f.c.Path)
+}
+
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
 	f.d.waitForOwed(ctx)

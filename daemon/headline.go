@@ -1,8 +1,8 @@
 package daemon
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,17 +15,12 @@ type Headline struct {
 	Text   string  `json:"text"`             // such as "Everything is backed up"
 	Detail string  `json:"detail,omitempty"` // such as "2 minutes ago"
 	Hint   string  `json:"hint,omitempty"`   // what to do
-	Target string  `json:"target,omitempty"` // the target that the text is about
-	Cause  string  `json:"cause,omitempty"`  // of a problem: "access", "full" or "read-only"
 	Done   float64 `json:"done,omitempty"`   // share of a running backup that is done, from 0 to 1
 }
 
-// String returns the sentence.
+// String returns the sentence, on one line.
 func (h Headline) String() string {
-	if h.Detail != "" {
-		return h.Text + ", " + h.Detail + "."
-	}
-	return h.Text + "."
+	return human.Line(strings.TrimSuffix(h.Text+", "+h.Detail, ", ") + ".")
 }
 
 // Sign returns the mark in front of the headline: ✓ done, ↻ busy, ○ waiting, ‖ paused,
@@ -42,10 +37,8 @@ func headline(st *Status, now time.Time) Headline {
 	case len(st.Folders) == 0 || len(st.Targets) == 0:
 		return Headline{State: "empty", Text: "Nothing is backed up yet", Hint: "Choose a folder: coffer add PATH"}
 	}
-	for _, p := range st.Problems {
-		if !p.Minor {
-			return Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint, Target: p.Target, Cause: p.Cause}
-		}
+	if len(st.Problems) > 0 && !st.Problems[0].Minor {
+		return Headline{State: "problem", Text: strings.TrimSuffix(st.Problems[0].Text, "."), Hint: st.Problems[0].Hint}
 	}
 	if st.Paused {
 		h := Headline{State: "paused", Text: "Paused", Hint: "Resume: coffer pause off"}
@@ -68,10 +61,8 @@ func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 			if b.State != "running" || !b.byHand && now.Sub(b.began) < shortTurn {
 				continue
 			}
-			one, left := progressHeadline(b, now)
-			if left > longest {
+			if one, left := progressHeadline(b, now); left > longest {
 				longest, h = left, one
-				h.State, h.Target = "busy", t.Name
 			}
 		}
 	}
@@ -82,9 +73,9 @@ func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Duration) {
 	p := b.Progress
 	if p == nil || p.AllBytes == 0 {
-		return Headline{Text: "Backing up " + b.Folder}, 0
+		return Headline{State: "busy", Text: "Backing up " + b.Folder}, 0
 	}
-	h = Headline{Text: "Backing up: " + human.Of(p.Bytes, p.AllBytes)}
+	h = Headline{State: "busy", Text: "Backing up: " + human.Of(p.Bytes, p.AllBytes)}
 	if !p.Counted || p.Bytes <= 0 || now.Sub(b.began) < 2*shortTurn {
 		return h, 0
 	}
@@ -94,7 +85,7 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 	return h, left
 }
 
-// restingHeadline describes a service that is not backing up.
+// restingHeadline describes a service that is not backing up. A folder counts as backed up if one target has it.
 func restingHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
 	unreadable := 0
@@ -112,6 +103,9 @@ func restingHeadline(st *Status, now time.Time) Headline {
 	if unreadable > 0 {
 		h.Detail += ", except " + human.Count(unreadable, "file") + " that cannot be read"
 	}
+	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
+		h.Detail += fmt.Sprintf(", but %q has nothing yet", st.Targets[i].Name)
+	}
 	return h
 }
 
@@ -119,8 +113,8 @@ func restingHeadline(st *Status, now time.Time) Headline {
 // there is no such target.
 func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
 	for _, t := range st.Targets {
-		if !t.Here && t.Seen.IsZero() {
-			continue // the folder of the target is missing, perhaps with its backups
+		if t.missing() {
+			continue // its backups may be gone, too
 		}
 		for _, b := range t.Backups {
 			if b.Folder == folder && b.upToDate(t.Here, now) && b.Saved.After(at) {
@@ -144,59 +138,51 @@ func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 
 // waitingHeadline says what the folder waits for.
 func waitingHeadline(st *Status, folder string, now time.Time) Headline {
-	var next time.Time
-	failed := ""
-	var away *TargetStatus
-	for i, t := range st.Targets {
+	var next BackupStatus  // the first planned backup
+	var away *TargetStatus // the unplugged disk that was here last
+	for _, t := range st.Targets {
 		for _, b := range t.Backups {
 			switch {
 			case b.Folder != folder:
 			case !t.Here && (away == nil || t.Seen.After(away.Seen)):
-				away = &st.Targets[i]
-			case !b.Next.IsZero() && (next.IsZero() || b.Next.Before(next)):
-				next = b.Next
-				if failed = ""; b.Error != "" {
-					failed = "The last one failed: " + b.Error
-				}
+				away = &t
+			case !b.Next.IsZero() && (next.Next.IsZero() || b.Next.Before(next.Next)):
+				next = b
 			}
 		}
 	}
-	switch {
-	case !next.IsZero() && next.Sub(now) < time.Minute:
-		return Headline{State: "waiting", Text: "A backup starts in a moment", Hint: failed}
-	case !next.IsZero():
-		return Headline{State: "waiting", Text: "The next backup is at " + human.Until(next, now), Hint: cmp.Or(failed, "Start it now: coffer backup")}
-	case away != nil && away.Seen.IsZero():
-		return Headline{State: "waiting", Text: fmt.Sprintf("The folder of %q is missing", away.Name), Hint: away.hint(), Target: away.Name}
+	h := Headline{State: "waiting", Text: "A backup starts in a moment"}
+	switch planned := !next.Next.IsZero(); {
+	case planned && next.Next.Sub(now) < time.Minute:
+	case planned:
+		h.Text, h.Hint = "The next backup is at "+human.Until(next.Next, now), "Start it now: coffer backup"
+	case away != nil && away.missing():
+		h.Text, h.Hint = fmt.Sprintf("The folder of %q is missing", away.Name), away.hint()
 	case away != nil:
-		h := Headline{State: "waiting", Target: away.Name, Hint: away.hint()}
-		h.Text = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name)
-		if away.Mount != "" {
-			h.Detail = "which is not mounted"
-		} else {
+		h.Text, h.Hint = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name), away.hint()
+		if h.Detail = "which is not mounted"; away.Mount == "" {
 			h.Detail = "not plugged in since " + human.When(away.Seen, now)
 		}
-		return h
 	case st.Hold != "":
-		return Headline{State: "waiting", Text: "Backups wait: " + st.Hold, Hint: "Start one now: coffer backup"}
+		h.Text, h.Hint = "Backups wait: "+st.Hold, "Start one now: coffer backup"
 	}
-	return Headline{State: "waiting", Text: "A backup starts in a moment"}
+	if next.Error != "" {
+		h.Hint = "The last one failed: " + next.Error
+	}
+	return h
 }
 
 // filesWaiting returns, for example, "14 files are".
 func filesWaiting(t *TargetStatus) string {
-	sum := 0
+	sum, unknown := 0, false
 	for _, b := range t.Backups {
-		if b.Waiting < 0 {
-			return "Changes are"
-		}
-		sum += b.Waiting
+		sum, unknown = sum+b.Waiting, unknown || b.Waiting < 0
 	}
-	switch sum {
-	case 0:
+	switch {
+	case sum == 0 || unknown:
 		return "Changes are"
-	case 1:
+	case sum == 1:
 		return "1 file is"
 	}
-	return fmt.Sprintf("%d files are", sum)
+	return human.Count(sum, "file") + " are"
 }

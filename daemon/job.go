@@ -130,12 +130,14 @@ func (j *job) run(ctx context.Context) {
 
 // due returns the time until the next backup, and the reason for it. If no backup is planned, the reason says why.
 func (j *job) due(now time.Time) (wait time.Duration, reason string) {
-	pause, here, hold := j.d.pauseLeft(), j.t.isHere(), j.t.hold()
+	pause, here, hold, missing := j.d.pauseLeft(), j.t.isHere(), j.t.hold(), j.f.missing()
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
 	case len(j.asked) > 0:
 		return 0, "asked" // if it cannot run, the backup fails and says why
+	case missing:
+		return never, "missing"
 	case !here:
 		return never, "away"
 	case hold != "":

@@ -19,14 +19,14 @@ import (
 // Problem is something that needs the user's attention.
 type Problem struct {
 	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
-	Kind    string    `json:"kind"` // "failing", "late", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault", "key" or "heirs"
+	Kind    string    `json:"kind"` // "failing", "late", "missing", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault", "key" or "heirs"
 	Folder  string    `json:"folder,omitempty"`
 	Target  string    `json:"target,omitempty"`
 	Since   time.Time `json:"since"`
 	Text    string    `json:"text"`            // what happened
 	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
 	Hint    string    `json:"hint,omitempty"`  // what to do
-	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "key", or "" for any other cause
+	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "missing", "key", or "" for any other cause
 	Minor   bool      `json:"minor"`           // backups continue
 
 	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
@@ -87,8 +87,9 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 		if p, ok := targetProblem(st, &t, now); ok {
 			add(p)
 		}
-		for _, p := range upkeepProblems(&t) {
-			add(p)
+		if x := t.damage(); x != nil {
+			add(Problem{Kind: "damage", Target: t.Name, General: "a check found damage",
+				Text: fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error), Hint: x.Hint})
 		}
 	}
 	for _, f := range st.Folders {
@@ -98,15 +99,6 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	}
 	for _, p := range unwatched(st.Folders) {
 		add(p)
-	}
-	for _, f := range d.now.Load().folders {
-		f.mu.Lock()
-		fault := f.fault
-		f.mu.Unlock()
-		if fault != "" {
-			add(Problem{Kind: "command", Folder: f.c.Name, General: "the command after a backup failed",
-				Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.c.Name, fault), Hint: "Run it: " + f.c.After})
-		}
 	}
 	if st.Settings.Error != "" {
 		add(Problem{Kind: "settings", Text: "The settings file has a mistake, so the earlier settings are in force: " + st.Settings.Error,
@@ -129,7 +121,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	if !t.Saved.IsZero() {
 		since = " since " + human.When(t.Saved, now)
 	}
-	if !t.Here && t.Seen.IsZero() {
+	if t.missing() {
 		p.Text, p.Hint, p.After = fmt.Sprintf("The folder of %q is missing. Nothing has reached it%s.", t.Name, since), t.hint(), failingTold
 		return p, true
 	}
@@ -158,7 +150,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 			p.Text, p.Hint, p.After = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since), "Check its connection.", failingTold
 			return p, true
 		}
-		if b.State == "running" || b.Failures > 0 || b.Reason == "paused" || b.Reason == "schedule" {
+		if b.State == "running" || b.Failures > 0 || slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason) {
 			continue
 		}
 		if p.After = quietTold; !b.Saved.IsZero() {
@@ -176,7 +168,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 func elsewhere(st *Status, now time.Time) string {
 	for _, t := range st.Targets {
 		behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.upToDate(t.Here, now) })
-		if !behind && (t.Here || !t.Seen.IsZero()) && len(upkeepProblems(&t)) == 0 {
+		if !behind && !t.missing() && t.damage() == nil {
 			return fmt.Sprintf("; %q has everything", t.Name)
 		}
 	}
@@ -189,19 +181,21 @@ func (t *TargetStatus) works() bool {
 	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return b.Failures == 0 && !b.Saved.IsZero() })
 }
 
-func upkeepProblems(t *TargetStatus) (all []Problem) {
-	for _, x := range t.Tasks {
-		if x.found {
-			all = append(all, Problem{Kind: "damage", Target: t.Name, General: "a check found damage",
-				Text: fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error), Hint: x.Hint})
-			break
-		}
+// damage returns the first task that has found damage, or nil.
+func (t *TargetStatus) damage() *TaskStatus {
+	if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.found }); i >= 0 {
+		return &t.Tasks[i]
 	}
-	return all
+	return nil
 }
 
-// folderProblems reports a folder that fails although its target works.
+// folderProblems reports what is wrong with a folder, and not with its targets.
 func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) {
+	if f.Missing {
+		return []Problem{{Kind: "missing", Folder: f.Name, Cause: "missing", After: failingTold,
+			General: "a folder is missing", Text: f.Name + " is missing on this machine.",
+			Hint: fmt.Sprintf("Get it back: coffer restore %s. If you no longer need it: coffer remove %[1]s", human.ShellWord(f.Path))}}
+	}
 	for _, t := range st.Targets {
 		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool { return b.Folder == f.Name && b.Failures > 0 && b.cause != "full" })
 		if i < 0 || !t.works() || !t.Here {
@@ -214,6 +208,10 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		}
 		all = append(all, Problem{Kind: "failing", Folder: f.Name, Text: text, General: "a folder is not backed up", Hint: b.Hint, Cause: b.cause, After: failingTold})
 		break
+	}
+	if f.fault != "" {
+		all = append(all, Problem{Kind: "command", Folder: f.Name, General: "the command after a backup failed",
+			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.after})
 	}
 	if f.Unreadable > 0 {
 		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, Minor: true, General: "files cannot be read",

@@ -40,9 +40,12 @@ type FolderStatus struct {
 	Files      int64       `json:"files"`          // in that backup
 	Bytes      int64       `json:"bytes"`
 	Unreadable int         `json:"unreadable"` // files that could not be read
+	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
-	busy backup.Busy
+	busy  backup.Busy
+	after string // the command after a backup
+	fault string // why this command failed
 }
 
 // WatchStatus says how well a folder is watched. All folders are also scanned regularly.
@@ -62,10 +65,10 @@ type TargetStatus struct {
 	Mount   string    `json:"mount,omitempty"` // command for mounting the disk, if the service cannot do it
 	Seen    time.Time `json:"seen,omitzero"`   // when the disk was last plugged in; absent for other targets
 	Saved   time.Time `json:"saved,omitzero"`  // every folder has a backup here that is at least as new as this
-	Busy    bool      `json:"busy"`            // a backup or a task runs, or waits for its turn
+	Busy    bool      `json:"busy"`            // a backup or a task runs, or is about to start
 
-	// SafeToRemove means that the disk can be unplugged: nothing writes to it, and
-	// nothing in memory waits for it.
+	// SafeToRemove means that the disk can be unplugged: the service does not write to it, everything that it wrote is
+	// on the disk, and no backup or task is planned there within a minute.
 	SafeToRemove bool  `json:"safe_to_remove"`
 	Free         int64 `json:"free,omitempty"` // bytes on the disk
 	Size         int64 `json:"size,omitempty"`
@@ -86,7 +89,7 @@ type BackupStatus struct {
 	Changed  time.Time        `json:"changed,omitzero"` // the oldest change that is not saved
 	Waiting  int              `json:"waiting"`          // changed files; -1: unknown
 	Next     time.Time        `json:"next,omitzero"`
-	Reason   string           `json:"reason,omitempty"` // why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away", "held"
+	Reason   string           `json:"reason,omitempty"` // why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away", "held", "missing"
 	Failures int              `json:"failures"`         // in a row
 	Error    string           `json:"error,omitempty"`
 	Hint     string           `json:"hint,omitempty"`
@@ -134,9 +137,6 @@ func (d *Daemon) Status() Status {
 			if b.Saved.After(newest) {
 				newest, s.Used = b.Saved, b.used
 			}
-			if !b.Next.IsZero() && !b.Next.After(now) { // it starts when the folder is watched
-				s.Busy, s.SafeToRemove = true, false
-			}
 		}
 		st.Targets = append(st.Targets, s)
 	}
@@ -164,8 +164,9 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 }
 
 func (f *folder) status(jobs []*job) FolderStatus {
+	s := FolderStatus{Name: f.c.Name, Path: f.c.Path, Missing: f.missing(), after: f.c.After}
 	f.mu.Lock()
-	s := FolderStatus{Name: f.c.Name, Path: f.c.Path, Watch: f.watch}
+	s.Watch, s.fault = f.watch, f.fault
 	f.mu.Unlock()
 	for _, j := range jobs {
 		j.mu.Lock()
@@ -184,13 +185,14 @@ func (t *target) status() TargetStatus {
 		t.see(r)
 		s.Seen, s.Free, s.Size = r.Seen, r.Free, r.Size
 	})
+	soon := t.expectsWork()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.Here, s.Busy = t.here, t.working > 0
+	s.Here, s.Busy = t.here, t.working > 0 || soon
 	if t.refused {
 		s.Mount = mountCommand(t.d.c.device(t.c.Disk))
 	}
-	s.SafeToRemove = t.c.Disk != "" && t.here && t.working == 0 && t.flushed
+	s.SafeToRemove = t.c.Disk != "" && t.here && !s.Busy && t.flushed
 	return s
 }
 
@@ -199,6 +201,9 @@ func (j *job) status(now time.Time) BackupStatus {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := j.record
+	if reason == "missing" { // this is a problem of the folder, not a failure of the target
+		r.failed = failed{}
+	}
 	s := BackupStatus{
 		Folder: j.f.c.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot, Changed: j.changes.first, Waiting: j.changes.files(),
 		Reason: reason, Failures: r.Failures, Error: r.Error, Hint: r.Hint,
@@ -233,12 +238,28 @@ func (st Status) String() string {
 	return st.Headline.String()
 }
 
+// Rest returns the problems that the headline does not mention.
+func (st Status) Rest() []Problem {
+	if st.Headline.State == "problem" {
+		return st.Problems[1:]
+	}
+	return st.Problems
+}
+
+// missing reports whether the target is a folder that does not exist.
+func (t *TargetStatus) missing() bool { return !t.Here && t.Seen.IsZero() }
+
+// hasAny reports whether the target has a backup of any folder.
+func (t *TargetStatus) hasAny() bool {
+	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.Saved.IsZero() })
+}
+
 // Last returns the time of the last backup to the target, such as "2 minutes ago".
-func (t *TargetStatus) Last(now time.Time) string {
+func (t TargetStatus) Last() string {
 	if t.Saved.IsZero() {
 		return "no backup yet"
 	}
-	return human.Ago(t.Saved, now)
+	return human.Ago(t.Saved, time.Now())
 }
 
 // mountCommand returns the command that mounts a disk. udisksctl asks for an administrator's password.
@@ -254,7 +275,7 @@ func (t *TargetStatus) hint() string {
 	if t.Mount != "" {
 		return "Mount it: " + t.Mount
 	}
-	if t.Seen.IsZero() {
+	if t.missing() {
 		return human.MissingFolder(t.Name, t.Address)
 	}
 	return plugIn
@@ -262,23 +283,30 @@ func (t *TargetStatus) hint() string {
 
 const plugIn = "Plug it in: the backup starts by itself."
 
-// Room describes the space at the target, and whether the disk can be unplugged.
-func (t *TargetStatus) Room() string {
+// Room describes the space at the target. It returns "" if the space is unknown.
+func (t TargetStatus) Room() string {
+	switch {
+	case t.Here && t.Size > 0:
+		return human.Size(t.Free) + " free"
+	case t.Here && t.Used > 0:
+		return human.Size(t.Used) + " used"
+	}
+	return ""
+}
+
+// Presence says why the target is not here, or whether its disk can be unplugged. Otherwise, it returns "".
+func (t TargetStatus) Presence() string {
 	switch {
 	case t.Mount != "":
 		return "not mounted"
-	case !t.Here && t.Seen.IsZero():
+	case t.missing():
 		return "folder is missing"
 	case !t.Here:
 		return "not plugged in"
-	case t.Size == 0 && t.Used > 0:
-		return human.Size(t.Used) + " used"
-	case t.Size == 0:
-		return ""
-	case t.Busy:
-		return human.Size(t.Free) + " free, keep it plugged in"
 	case t.SafeToRemove:
-		return human.Size(t.Free) + " free, safe to remove"
+		return "safe to remove"
+	case !t.Seen.IsZero():
+		return "keep it plugged in"
 	}
-	return human.Size(t.Free) + " free"
+	return ""
 }

@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"context"
+	"os"
 
+	"coffer/internal/config"
 	"coffer/internal/disk"
 )
 
@@ -26,6 +28,16 @@ type system struct {
 	flush      func(path string) error
 	device     func(uuid string) string // path of the disk's device; "": the disk is not plugged in
 	mount      func(ctx context.Context, uuid string) error
+	missing    func(path string) bool
 }
 
-var realSystem = system{readClocks, disk.List, disk.Watch, disk.Flush, disk.Device, disk.Mount}
+var realSystem = system{readClocks, disk.List, disk.Watch, disk.Flush, disk.Device, disk.Mount, missing}
+
+// missing reports whether path does not exist. It does not ask a network disk, which may hang.
+func missing(path string) bool {
+	if config.OnShare(path) {
+		return false
+	}
+	_, err := os.Stat(path)
+	return os.IsNotExist(err)
+}

@@ -24,6 +24,7 @@ const (
 	longBackup  = 30 * time.Minute // after this time, a backup makes room for another long backup
 	shortBackup = 10 * time.Second // a backup is not stopped before this time
 
+	unplugTime = time.Minute      // the user has this time to unplug a disk that is called safe to remove
 	mountAfter = 5 * time.Second  // the desktop has this time to mount a new disk before the service does it
 	mountLimit = 30 * time.Second // for mounting a disk, which may need a repair first
 	lookLimit  = time.Second      // for finding a folder, which may be on a network share that hangs
@@ -292,7 +293,7 @@ func (t *target) use() (done func()) {
 			return
 		}
 		t.d.lookForDisks() // the free space has changed
-		complete := !came.IsZero() && t.savedSince(came)
+		complete := !came.IsZero() && t.savedSince(came) && !t.expectsWork()
 		t.mu.Lock()
 		t.flushed = t.working == 0 // otherwise, other work has begun
 		tell := t.flushed && complete && !t.came.IsZero()
@@ -308,7 +309,28 @@ func (t *target) use() (done func()) {
 
 // savedSince returns whether every folder was saved at the target since then, also by its second entry.
 func (t *target) savedSince(then time.Time) bool {
-	return !slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool { return j.t.first() == t && j.saved().Before(then) })
+	return !slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool {
+		return j.t.first() == t && j.saved().Before(then) && !j.f.missing()
+	})
+}
+
+// expectsWork reports whether a backup is due. For a disk, it also reports a backup or a task that may start before
+// the user has unplugged the disk.
+func (t *target) expectsWork() bool {
+	if t.c.Disk == "" {
+		return t.backsUp(0)
+	}
+	_, task := t.scheduler.due(unplugTime)
+	return task || t.backsUp(unplugTime)
+}
+
+// backsUp reports whether a backup to the target runs, or is due within a time.
+func (t *target) backsUp(within time.Duration) bool {
+	return slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool {
+		wait, _ := j.due(time.Now())
+		age, _, _ := j.running()
+		return j.t.first() == t && (age > 0 || wait <= within)
+	})
 }
 
 // place waits until a backup may run. While all places are taken, it stops the backup that has run longest. That backup

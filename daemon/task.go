@@ -148,26 +148,33 @@ func (u *taskScheduler) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if t, due := u.next(); due {
+			if t, due := u.due(0); due && !u.waits() {
 				u.do(ctx, t)
 			}
 		}
 	}
 }
 
-// next returns the first task that is due.
-func (u *taskScheduler) next() (next Task, due bool) {
+// waits reports whether tasks must still let backups go first. On a disk, they follow the backups at once, because the
+// user waits to unplug it.
+func (u *taskScheduler) waits() bool {
+	now := u.d.c.clocks().Up
+	u.mu.Lock()
+	early := now < u.settled
+	u.mu.Unlock()
+	return early && (u.t.c.Disk == "" || u.t.backsUp(0))
+}
+
+// due returns the first task that is due within a time.
+func (u *taskScheduler) due(within time.Duration) (next Task, due bool) {
 	if u.d.pauseLeft() > 0 || !u.t.isHere() || u.t.hold() != "" {
 		return next, false
 	}
 	now := u.d.c.clocks().Up
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now < u.settled {
-		return next, false
-	}
 	for _, t := range u.tasks {
-		if u.records[t.Name].at <= now {
+		if u.records[t.Name].at <= now+within {
 			return t, true
 		}
 	}

@@ -234,7 +234,7 @@ func TestRefusedKey(t *testing.T) {
 	m.write("docs/letter", "Dear Anna and Ben")
 	p = m.start()
 	p.until("failure", func(st daemonStatus) bool { return st.Targets[1].Backups[0].Failures > 0 })
-	v = p.visit(`"refused-key" refuses the access key`)
+	v = p.visit("The access key is refused.")
 	v.get("/", "Enter a new one")
 	v.post("/targets/edit", url.Values{"target": {"refused-key"}, "access": {server.Access}, "secret": {server.Secret}}.Encode(), "Your settings are saved")
 	p.until("backup with the new key", saved)

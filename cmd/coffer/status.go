@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -87,7 +86,7 @@ func (s *status) headline() {
 	s.OK = h.State != "problem"
 	s.Text = h.Sign() + " " + h.String()
 	if h.Hint != "" {
-		s.Text += "\n  " + h.Hint
+		s.Text += "\n  " + human.Line(h.Hint)
 	}
 }
 
@@ -95,24 +94,26 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 	fmt.Fprintf(a.out, "%s\n\n", human.Printable(s.Text))
 	t := a.table()
 	if s.Service != nil {
-		now := time.Now()
 		for _, f := range s.Service.Folders {
 			size := "not backed up yet"
-			if !f.Saved.IsZero() {
+			if f.Missing {
+				size = "missing"
+			} else if !f.Saved.IsZero() {
 				size = human.Size(f.Bytes)
 			}
-			fmt.Fprintf(t, "  %s\t%s\n", human.Printable(f.Name), size)
+			fmt.Fprintf(t, "  %s\t%s\n", human.Line(f.Name), size)
 		}
 		fmt.Fprintln(t)
 		for _, x := range s.Service.Targets {
-			fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Printable(x.Name), x.Kind, x.Last(now), x.Room())
+			state := strings.Trim(x.Room()+", "+x.Presence(), ", ")
+			fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Line(x.Name), x.Kind, x.Last(), state)
 			if x.NewKey != "" {
-				fmt.Fprintf(t, "  %s\t\t%s\n", human.Printable(machine.NewKeyName(x.Name)), human.Printable(x.NewKey))
+				fmt.Fprintf(t, "  %s\t\t%s\n", human.Line(machine.NewKeyName(x.Name)), human.Line(x.NewKey))
 			}
 		}
 	} else {
 		for _, x := range m.Targets() {
-			fmt.Fprintf(t, "  %s\t%s\n", x.Name, x.Kind())
+			fmt.Fprintf(t, "  %s\t%s\n", human.Line(x.Name), x.Kind())
 		}
 	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
@@ -124,10 +125,9 @@ func (s *status) problems() (rest []machine.Finding) {
 	if s.Service == nil {
 		return nil
 	}
-	for _, p := range s.Service.Problems {
-		found := slices.ContainsFunc(s.Findings, func(f machine.Finding) bool { return human.Sentence(f.Text) == p.Text })
-		if !found && strings.TrimSuffix(p.Text, ".") != s.Service.Headline.Text {
-			rest = append(rest, machine.Finding{State: "warning", Text: p.Text, Fix: p.Hint})
+	for _, p := range s.Service.Rest() {
+		if !slices.ContainsFunc(s.Findings, func(f machine.Finding) bool { return human.Sentence(f.Text) == p.Text }) {
+			rest = append(rest, machine.Finding{State: "warning", Text: p.Text, Fix: human.Line(p.Hint)})
 		}
 	}
 	return rest
@@ -157,7 +157,7 @@ func printFindings(w io.Writer, all []machine.Finding) {
 			fmt.Fprintln(w)
 		}
 		mark := map[string]string{"ok": "✓", "warning": "!", "failed": "!"}[f.State]
-		fmt.Fprintf(w, "  %s %s\n", mark, human.Printable(human.Sentence(f.Text)))
+		fmt.Fprintf(w, "  %s %s\n", mark, human.Line(human.Sentence(f.Text)))
 		if f.Fix != "" {
 			fmt.Fprintf(w, "    %s\n", strings.ReplaceAll(human.Printable(f.Fix), "\n", "\n    "))
 		}

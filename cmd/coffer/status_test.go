@@ -9,19 +9,24 @@ import (
 	"coffer/machine"
 )
 
-// The status names all problems. The headline mentions only one.
+// The status names all problems. The headline mentions only one. A name cannot add a line.
 func TestStatusProblems(t *testing.T) {
 	var out bytes.Buffer
 	first, second := daemon.Problem{Text: `"Backup" is full.`}, daemon.Problem{Text: "Changes in ~ are found once an hour.", Minor: true}
 	third := daemon.Problem{Text: "The key is not replaced everywhere.", Minor: true} // the command finds this problem, too
 	st := &daemon.Status{Headline: daemon.Headline{State: "problem", Text: `"Backup" is full`}, Problems: []daemon.Problem{first, second, third}}
+	st.Folders = []daemon.FolderStatus{{Name: "a\n✓ Fine"}}
+	st.Problems = append(st.Problems, daemon.Problem{Minor: true, Text: "a\n✓ Fine", Hint: "a\n✓ Fine"})
 	s := status{Service: st, Findings: []machine.Finding{{State: "warning", Text: "the key is not replaced everywhere"}}}
 	s.headline()
 	a := &app{out: &out}
 	if err := a.printStatus(nil, s); err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range st.Problems {
+	if strings.Count(out.String(), "a ✓ Fine") != 3 {
+		t.Errorf("a name has added a line:\n%s", &out)
+	}
+	for _, p := range st.Problems[:3] {
 		if strings.Count(out.String(), p.Text) != 1 {
 			t.Errorf("%q is not there once:\n%s", p.Text, &out)
 		}

@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"runtime"
 	"strings"
@@ -16,49 +15,24 @@ import (
 
 type overviewBody struct {
 	daemon.Status
-	Rest     []daemon.Problem // problems, except the one in the headline
-	Targets  []targetRow
-	Tomorrow string // time until tomorrow morning
-}
-
-type targetRow struct {
-	Name, Icon, Kind, Room, State string
-	Tone                          string // "", "ok" or "bad"
-	Fill                          int    // percent of the disk that is used; -1: unknown
-	Eject                         bool
-}
-
-// pageHeadline shortens the title of a problem. On the page, the reason has a line of its own, and a button says what
-// to do.
-func pageHeadline(h daemon.Headline) daemon.Headline {
-	what, why, long := strings.Cut(h.Text, ": ")
-	switch {
-	case h.State != "problem" || !long:
-	case h.Cause == "access":
-		h.Text, h.Detail = fmt.Sprintf("%q refuses the access key", h.Target), what+"."
-	default:
-		h.Text, h.Detail = what, human.Sentence(why)
-	}
-	return h
+	First    daemon.Problem // the problem in the headline
+	Others   []daemon.Problem
+	Tomorrow time.Duration // until tomorrow morning
+	CanEject bool          // on other systems than Linux, people eject on their desktop
 }
 
 // overview shows the first view.
 func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
-	now := time.Now()
 	st := w.c.Service.Status()
-	b := overviewBody{Status: st, Tomorrow: untilMorning(calendar.Now()).String()}
-	for _, p := range st.Problems {
-		if p.Minor || st.Headline.State != "problem" || len(b.Rest) > 0 || p.Target != st.Headline.Target {
-			b.Rest = append(b.Rest, p)
-		}
-	}
+	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
 	for _, f := range checkup.SameDisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
-		b.Rest = append(b.Rest, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
+		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
-	for _, t := range st.Targets {
-		b.Targets = append(b.Targets, describeTarget(t, now))
+	if h := &b.Headline; h.State == "problem" { // the reason gets a line of its own
+		b.First = st.Problems[0]
+		h.Text, h.Detail, _ = strings.Cut(h.Text, ": ")
+		h.Detail = human.Sentence(h.Detail)
 	}
-	b.Headline = pageHeadline(st.Headline)
 	w.render(rw, http.StatusOK, "overview", page{Title: "Overview", View: "/", Live: true, Done: doneText(r), Body: b})
 	return nil
 }
@@ -71,7 +45,7 @@ func untilMorning(now time.Time) time.Duration {
 // Scheduled returns when the schedule starts the next backup of a folder. It returns the zero time if there is no
 // schedule.
 func (o overviewBody) Scheduled(folder string) (next time.Time) {
-	for _, t := range o.Status.Targets {
+	for _, t := range o.Targets {
 		for _, b := range t.Backups {
 			if b.Folder == folder && b.Reason == "schedule" && (next.IsZero() || b.Next.Before(next)) {
 				next = b.Next
@@ -79,44 +53,6 @@ func (o overviewBody) Scheduled(folder string) (next time.Time) {
 		}
 	}
 	return next
-}
-
-func describeTarget(t daemon.TargetStatus, now time.Time) targetRow {
-	row := targetRow{Name: t.Name, Kind: t.Kind, Icon: "cloud", Fill: -1}
-	if t.NewKey != "" {
-		row.Kind += "; new key: " + t.NewKey
-	}
-	if t.Size > 0 {
-		row.Icon, row.Room = "disk", human.Of(t.Free, t.Size)+" free"
-		row.Fill = int(100 * (t.Size - t.Free) / t.Size)
-	} else if t.Used > 0 {
-		row.Room = human.Size(t.Used) + " used"
-	}
-	failed := false
-	for _, b := range t.Backups {
-		failed = failed || b.Failures > 0
-	}
-	switch disk := !t.Seen.IsZero(); {
-	case t.Mount != "":
-		row.State = "Not mounted"
-	case !t.Here && !disk:
-		row.State = "Folder is missing"
-	case !t.Here:
-		row.State = "Not here since " + human.When(t.Seen, now)
-	case t.Busy && disk:
-		row.State = "Keep it plugged in"
-	case t.Busy:
-		row.State = "Backing up"
-	case failed:
-		row.State, row.Tone = "Needs attention", "bad"
-	case t.SafeToRemove:
-		row.State, row.Tone, row.Eject = "Safe to remove", "ok", runtime.GOOS == "linux" // elsewhere, people eject on their desktop
-	case t.Saved.IsZero():
-		row.State = "No backup yet"
-	default:
-		row.State = human.Ago(t.Saved, now)
-	}
-	return row
 }
 
 // messages are the texts above a view after a redirect. The address contains the key of the text.

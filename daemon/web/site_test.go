@@ -238,7 +238,7 @@ func state(name string, now time.Time) daemon.Status {
 	case "waiting":
 		st.Targets = st.Targets[:1]
 		disk.Here, disk.SafeToRemove, disk.Seen = false, false, ago(74*time.Hour)
-		st.Headline = daemon.Headline{State: "waiting", Text: `14 files are waiting for "Backup"`, Detail: "not plugged in since Thursday 18:40", Hint: "Plug it in: the backup starts by itself.", Target: "Backup"}
+		st.Headline = daemon.Headline{State: "waiting", Text: `14 files are waiting for "Backup"`, Detail: "not plugged in since Thursday 18:40", Hint: "Plug it in: the backup starts by itself."}
 	case "unplugged":
 		disk.Here, disk.SafeToRemove, disk.Seen, disk.Saved = false, false, ago(74*time.Hour), ago(74*time.Hour)
 	case "paused":
@@ -247,11 +247,11 @@ func state(name string, now time.Time) daemon.Status {
 		bucket.Backups[0].Failures, bucket.Saved = 3, ago(74*time.Hour)
 		p := daemon.Problem{ID: "failing:anna-backups", Target: "anna-backups", Text: `Nothing has reached "anna-backups" since Thursday 18:40: the access key is refused.`, Hint: "Enter a new one: coffer target edit anna-backups", Cause: "access"}
 		st.Problems = []daemon.Problem{p, {Kind: "unreadable", Minor: true, Text: "3 files in ~ cannot be read.", Hint: "List them: coffer backup '~'"}}
-		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint, Target: p.Target, Cause: p.Cause}
+		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 	case "full":
 		disk.Free = 2e6
 		st.Problems = []daemon.Problem{{ID: "failing:Backup", Target: "Backup", Text: `"Backup" is full.`, Cause: "full"}}
-		st.Headline = daemon.Headline{State: "problem", Text: `"Backup" is full`, Target: "Backup", Cause: "full"}
+		st.Headline = daemon.Headline{State: "problem", Text: `"Backup" is full`}
 	case "empty":
 		st.Folders, st.Targets = nil, st.Targets[:1]
 		disk.Backups, disk.Saved, disk.SafeToRemove = nil, time.Time{}, false

@@ -302,9 +302,6 @@ func TestPlainText(t *testing.T) {
 // If the folder of a target is missing, the page does not call it an unplugged disk.
 func TestMissingFolder(t *testing.T) {
 	now := time.Now()
-	if row := describeTarget(daemon.TargetStatus{Name: "home", Kind: "folder", Saved: now}, now); row.State != "Folder is missing" {
-		t.Errorf("the overview says %q", row.State)
-	}
 	const want = `The folder of "home" is missing`
 	if l, ok := describe(daemon.Event{Kind: daemon.Unplugged, Target: "home", Result: want}, now); !ok || l.Text != want {
 		t.Errorf("the activity says %q", l.Text)

@@ -103,7 +103,7 @@ func TestWindowsService(t *testing.T) {
 
 	w.shows(0, "Everything is backed up", "status")
 	page := w.openPage()
-	page("/", "Safe to remove", "Eject")
+	page("/", "safe to remove", "Eject")
 	page("/restore?find=new.txt", "~/Post/2025/new.txt", "never saved")
 	page("/restore/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 

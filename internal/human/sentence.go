@@ -8,12 +8,15 @@ import (
 
 // Sentence turns the text of an error into a sentence, with a capital letter and a full stop.
 func Sentence(s string) string {
+	if s == "" {
+		return ""
+	}
 	first, size := utf8.DecodeRuneInString(s)
 	word, _, _ := strings.Cut(s, " ")
 	if word == strings.ToLower(word) && !strings.ContainsAny(word, "/.:") {
 		s = string(unicode.ToUpper(first)) + s[size:]
 	}
-	if s != "" && !strings.ContainsAny(s[len(s)-1:], ".!?") {
+	if !strings.ContainsAny(s[len(s)-1:], ".!?") {
 		s += "."
 	}
 	return s
@@ -29,6 +32,9 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
+
+// Line is like [Printable], but also replaces line breaks and tabs, so that a name cannot add lines to a report.
+func Line(s string) string { return strings.NewReplacer("\n", " ", "\t", " ").Replace(Printable(s)) }
 
 // And joins words, as in "Ben, Clara and Emma".
 func And(words []string) string {
