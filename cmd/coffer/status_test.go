@@ -15,15 +15,15 @@ func TestStatusProblems(t *testing.T) {
 	first, second := daemon.Problem{Text: `"Backup" is full.`}, daemon.Problem{Text: "Changes in ~ are found once an hour.", Minor: true}
 	third := daemon.Problem{Text: "The key is not replaced everywhere.", Minor: true} // the command finds this problem, too
 	st := &daemon.Status{Headline: daemon.Headline{State: "problem", Text: `"Backup" is full`}, Problems: []daemon.Problem{first, second, third}}
-	st.Folders = []daemon.FolderStatus{{Name: "a\n✓ Fine"}}
-	st.Problems = append(st.Problems, daemon.Problem{Minor: true, Text: "a\n✓ Fine", Hint: "a\n✓ Fine"})
+	st.Folders = []daemon.FolderStatus{{Name: "A\n✓ Fine"}}
+	st.Problems = append(st.Problems, daemon.Problem{Minor: true, Text: "A\n✓ Fine", Hint: "A\n✓ Fine"})
 	s := status{Service: st, Findings: []machine.Finding{{State: "warning", Text: "the key is not replaced everywhere"}}}
 	s.headline()
 	a := &app{out: &out}
 	if err := a.printStatus(nil, s); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Count(out.String(), "a ✓ Fine") != 3 {
+	if strings.Count(out.String(), "A ✓ Fine") != 3 {
 		t.Errorf("a name has added a line:\n%s", &out)
 	}
 	for _, p := range st.Problems[:3] {
