@@ -11,7 +11,7 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
-TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon docker.io exfat-fuse exfatprogs fish fuse3 iproute2 mandoc mariadb-server openssh-server podman polkitd poppler-utils postgresql prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 udisks2 wine wine64 zbar-tools zsh
+TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables mandoc mariadb-server openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 udisks2 wine wine64 zbar-tools zsh
 
 unexport AWS_CA_BUNDLE
 
@@ -44,7 +44,7 @@ test: need-test tools check-fast ## all tests, with short searches
 	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
 
 # the tests in internal/e2e that the tag exhaustive adds or extends
-SLOW := TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestDatabaseServers/MariaDB
+SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
@@ -132,16 +132,16 @@ release: $(PACKAGING) ## packages, archives and images for all systems, into dis
 	packaging/release.sh dist $(KEY)
 
 .PHONY: bench-backup
-bench-backup: build tools ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -reps 1" for a short look)
+bench-backup: ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -reps 1" for a short look)
 	go run ./bench/backup $(ARGS)
 
 .PHONY: bench-gateway
-bench-gateway: build tools $(TOOLS)/rclone ## the gateway against rclone serve s3 over crypt, both over MinIO
+bench-gateway: ## the gateway against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
 	go run ./bench/gateway $(ARGS)
 
 .PHONY: bench-daemon
-bench-daemon: build ## the cost of cofferd with a million files, and the time until a saved file is at the target (ARGS="-scale 0.05" for a short look)
+bench-daemon: ## the cost of cofferd with a million files, and the time until a saved file is at the target (ARGS="-scale 0.05" for a short look)
 	go run ./bench/daemon $(ARGS)
 
 FUZZTIME ?= 60s

@@ -1,48 +1,36 @@
 // Command backup compares coffer with restic over the same MinIO server. It measures a first backup, a
 // run without changes, an edit in a large file, a restore, and a prune after half of the files were
-// deleted. Then it lists, searches and restores from 1,000 backups. It prints coffer's cost as a fraction
-// of restic's.
+// deleted. It prints coffer's cost as a fraction of restic's.
 package main
 
 import (
-	"context"
 	"flag"
 	"fmt"
+	"io"
+	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"testing"
 
 	"coffer/bench"
+	"coffer/internal/testfiles"
+	"coffer/internal/testminio"
+	"coffer/internal/testuser"
 )
 
-func main() {
-	coffer := flag.String("coffer", "bin/coffer", "the coffer program")
-	restic := flag.String("restic", ".cache/bin/restic", "the restic program")
-	minio := flag.String("minio", ".cache/bin/minio", "the MinIO server")
-	scale := flag.Float64("scale", 1, "size of the workloads; 1 is the full size")
-	reps := flag.Int("reps", 3, "repetitions, of which the median counts")
-	workload := flag.String("work", "large,small,tree,big,history", "workloads, separated by commas")
-	bench.Main("", func(ctx context.Context, dir string) (bool, error) {
-		r := &runner{programs: map[string]string{"coffer": *coffer, "restic": *restic}, minioProgram: *minio,
-			scale: *scale, reps: *reps, workload: strings.Split(*workload, ","), dir: dir, target: filepath.Join(dir, "restored"), costs: make(map[string][]bench.Cost)}
-		return r.all(ctx)
-	})
-}
+var (
+	scale = flag.Float64("scale", 1, "size of the workloads; 1 is the full size")
+	reps  = flag.Int("reps", 3, "repetitions, of which the median counts")
+	work  = flag.String("work", "large,small,tree,big", "workloads, separated by commas; \"history\" takes about an hour")
 
-// runner is one run of the benchmark.
-type runner struct {
-	programs     map[string]string
-	minioProgram string
-	scale        float64
-	reps         int
-	workload     []string
-
-	dir    string
-	target string // folder for restored files
-	minio  *bench.MinIO
-	costs  map[string][]bench.Cost // by "tool workload step"
-}
+	must    = testfiles.Must
+	samples = bench.Samples{} // by "tool workload/step/quantity"
+)
 
 // limits are the maximum times of coffer as a fraction of restic's, by workload and step.
 var limits = map[string]float64{
@@ -53,137 +41,143 @@ var limits = map[string]float64{
 	"large/prune": 0.5, "small/prune": 0.5, "tree/prune": 0.5,
 }
 
-// all runs all workloads.
-func (r *runner) all(ctx context.Context) (ok bool, err error) {
-	for name, p := range r.programs {
-		if r.programs[name], err = filepath.Abs(p); err != nil {
-			return false, err
-		}
-	}
-	for _, workload := range r.workload {
-		if workload == "history" {
-			if err := r.history(ctx); err != nil {
-				return false, err
+func main() {
+	bench.Main(os.TempDir(), func(t *testing.T) {
+		for _, workload := range strings.Split(*work, ",") {
+			if workload == "history" {
+				t.Run(workload, history)
+				continue
 			}
-			continue
-		}
-		if err := makeSource(filepath.Join(r.dir, workload), workload, r.scale); err != nil {
-			return false, err
-		}
-		for rep := range r.reps {
-			if err := r.repetition(ctx, workload, rep); err != nil {
-				return false, err
+			for rep := range *reps {
+				t.Run(workload, func(t *testing.T) { repetition(t, workload, rep) })
 			}
 		}
-		os.RemoveAll(filepath.Join(r.dir, workload))
-	}
-	return r.report(), nil
+		report(t)
+	})
 }
 
+// tool is coffer or restic, with an empty repository in the bucket of its name.
+type tool struct {
+	*testuser.Machine
+	name     string
+	restored string            // the folder into which it restores the source
+	commands map[string]string // arguments of the program
+}
+
+func newTools(t *testing.T, server *testminio.Server, source string) []tool {
+	coffer := testuser.New(t, server.Env()...)
+	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Endpoint+"/coffer", "--paper-key", "key")
+	coffer.Append("coffer.toml", "\n[keep]\ndaily = 1\n")
+	restic := testuser.New(t, append(server.Env(), "RESTIC_REPOSITORY=s3:"+server.Endpoint+"/restic", "RESTIC_PASSWORD=bench")...)
+	restic.Must(testuser.Program(t, "restic"), "init")
+	return []tool{
+		{coffer, "coffer", filepath.Join("out", filepath.Base(source)), map[string]string{
+			"backup": "backup", "restore": "restore " + source + " --to out", "forget": "forget", "prune": "forget --now",
+		}},
+		{restic, "restic", filepath.Join("out", source), map[string]string{
+			"backup": "backup -q " + source, "restore": "restore -q latest --target out", "forget": "forget -q --keep-last 1", "prune": "prune -q",
+		}},
+	}
+}
+
+func (o tool) run(command string) bench.Cost {
+	return bench.Run(o.Machine, testuser.Program(o.T, o.name), strings.Fields(o.commands[command])...)
+}
+
+// verify compares the restored files with the source, and deletes them.
+func (o tool) verify(source string) { o.Sh("diff -rq " + source + " " + o.restored + "; rm -r out") }
+
 // repetition runs all steps with both tools on a new server. In every second repetition, restic begins.
-func (r *runner) repetition(ctx context.Context, workload string, rep int) error {
-	storage := filepath.Join(r.dir, "storage")
-	if err := os.MkdirAll(storage, 0o755); err != nil {
-		return err
-	}
-	defer os.RemoveAll(storage)
-	server, err := bench.StartMinIO(ctx, r.minioProgram, storage)
-	if err != nil {
-		return err
-	}
-	defer server.Stop()
-	r.minio = server
-	tools, err := newTools(r, workload)
-	if err != nil {
-		return err
-	}
+func repetition(t *testing.T, workload string, rep int) {
+	source, server := makeSource(t, workload), testminio.Start(t)
+	tools := newTools(t, server, source.Home)
 	if rep%2 == 1 {
 		slices.Reverse(tools)
 	}
-	steps := []string{"first", "unchanged", "restore", "prune"}
+	step := func(name, command string) {
+		for _, o := range tools {
+			measure(o, server, workload+"/"+name, command)
+			if command == "prune" {
+				o.run("restore")
+			}
+			if command != "backup" {
+				o.verify(source.Home)
+			}
+		}
+	}
+	step("first", "backup")
 	if workload == "big" {
-		steps = []string{"first", "insert", "restore"}
+		source.Sh("half=$(($(stat -c %s big) / 2)); { head -c $half; printf !; cat; } <big >new; mv new big")
+		step("insert", "backup")
+		step("restore", "restore")
+		return
 	}
-	for _, t := range tools {
-		if err := r.prepare(ctx, t); err != nil {
-			return err
-		}
+	step("unchanged", "backup")
+	step("restore", "restore")
+	source.Sh("find -type f | sort | sed -n '1~2p' | xargs -d '\\n' rm")
+	for _, o := range tools {
+		o.run("backup")
+		o.run("forget")
 	}
-	for _, step := range steps {
-		if step == "insert" {
-			if err := insertByte(filepath.Join(r.dir, workload, "big.bin")); err != nil {
-				return err
-			}
-		}
-		if step == "prune" {
-			half, err := takeHalf(filepath.Join(r.dir, workload), filepath.Join(r.dir, "aside"))
-			if err != nil {
-				return err
-			}
-			defer half.putBack()
-		}
-		for _, t := range tools {
-			if err := r.measure(ctx, t, workload, step); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	step("prune", "prune")
 }
 
-// measure runs one step and records its cost. It does not measure the preparation of a prune.
-func (r *runner) measure(ctx context.Context, t *tool, workload, step string) error {
-	command := step
-	switch step {
-	case "first", "unchanged", "insert":
-		command = "backup"
-	case "prune":
-		for _, before := range []string{"backup", "forget"} {
-			if _, err := r.run(ctx, t, before); err != nil {
-				return err
-			}
-		}
+// measure runs one command, and records its cost.
+func measure(o tool, server *testminio.Server, step, command string) {
+	bench.TouchMemory(o.Machine, int64(2.5**scale*(1<<30)))
+	sentBefore, requestsBefore := counters(o.T, server)
+	cost := o.run(command)
+	sent, requests := counters(o.T, server)
+	sent, requests = (sent-sentBefore)/1e6, requests-requestsBefore
+	stored := sum(o.Must("find", filepath.Join(server.Dir, o.name), "-type", "f", "-printf", "size %s\n"), "size") / 1e6
+	for quantity, value := range map[string]float64{"wall": cost.Wall, "sent": sent, "requests": requests, "stored": stored} {
+		samples.Add(o.name+" "+step+"/"+quantity, value)
 	}
-	if err := bench.TouchMemory(r.dir, int64(2.5*r.scale*(1<<30))); err != nil {
-		return err
-	}
-	received, requests, err := r.minio.Counters(ctx)
-	if err != nil {
-		return err
-	}
-	cost, err := r.run(ctx, t, command)
-	if err != nil {
-		return err
-	}
-	received2, requests2, err := r.minio.Counters(ctx)
-	if err != nil {
-		return err
-	}
-	cost.Sent, cost.Requests = received2-received, requests2-requests
-	if cost.Stored, err = r.minio.Stored(ctx, t.name); err != nil {
-		return err
-	}
-	key := t.name + " " + workload + "/" + step
-	r.costs[key] = append(r.costs[key], cost)
-	fmt.Printf("%-7s %-16s wall %7.2f s  cpu %7.2f s  peak %4d MiB  sent %8.1f MB  requests %6d  stored %8.1f MB\n", t.name, workload+"/"+step,
-		cost.Wall.Seconds(), cost.CPU.Seconds(), cost.PeakRSS>>20, float64(cost.Sent)/1e6, cost.Requests, float64(cost.Stored)/1e6)
-	return r.verify(ctx, t, workload, step)
+	samples.Add(o.name+" peak", cost.Peak)
+	fmt.Printf("%-7s %-16s wall %7.2f s  cpu %7.2f s  peak %4.0f MiB  sent %8.1f MB  requests %6.0f  stored %8.1f MB\n",
+		o.name, step, cost.Wall, cost.CPU, cost.Peak, sent, requests, stored)
 }
 
-// verify compares restored files with the source. After a prune, it restores them first.
-func (r *runner) verify(ctx context.Context, t *tool, workload, step string) error {
-	switch step {
-	case "restore":
-	case "prune":
-		if _, err := r.run(ctx, t, "restore"); err != nil {
-			return err
+// counters returns how many bytes and S3 requests the server has received.
+func counters(t testing.TB, server *testminio.Server) (received, requests float64) {
+	resp, err := http.Get(server.Endpoint + "/minio/metrics/v3/api/requests")
+	must(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("reading MinIO's metrics: %s, %v", resp.Status, err)
+	}
+	return sum(string(text), "minio_api_requests_traffic_received_bytes"), sum(string(text), "minio_api_requests_total")
+}
+
+// sum adds the numbers at the end of all lines that begin with name.
+func sum(text, name string) (total float64) {
+	for _, line := range regexp.MustCompile(`(?m)^`+name+`.* (\S+)$`).FindAllStringSubmatch(text, -1) {
+		value, _ := strconv.ParseFloat(line[1], 64)
+		total += value
+	}
+	return total
+}
+
+// report divides coffer's medians by restic's.
+func report(t *testing.T) {
+	for _, step := range slices.Sorted(maps.Keys(limits)) {
+		if samples["restic "+step+"/wall"] == nil {
+			continue
 		}
-	default:
-		return nil
+		ratio := func(quantity string, limit float64) {
+			name := step + "/" + quantity
+			bench.Want(t, name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", limit)
+		}
+		ratio("wall", limits[step])
+		ratio("requests", 1.5) // coffer asks whether each new pack was stored
+		switch step {
+		case "tree/first", "tree/prune":
+			ratio("sent", 1)
+			ratio("stored", 1)
+		case "big/insert":
+			bench.Want(t, step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
+		}
 	}
-	defer os.RemoveAll(r.target)
-	if _, _, err := bench.Run(ctx, nil, "diff", "-rq", filepath.Join(r.dir, workload), t.restored); err != nil {
-		return fmt.Errorf("%s restored something else: %w", t.name, err)
-	}
-	return nil
+	bench.Want(t, "coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
 }

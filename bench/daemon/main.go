@@ -3,192 +3,72 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
+	"testing"
 	"time"
 
 	"coffer/bench"
 	"coffer/daemon"
+	"coffer/internal/testuser"
 )
 
-// The tree at scale 1.
-const (
-	fullDirs    = 20_000
-	filesPerDir = 50
-	quiet       = 5 * time.Second // how long cofferd waits after a change, by default
+var (
+	scale = flag.Float64("scale", 1, "size of the tree, 1 is 20,000 directories with a million files")
+	saves = flag.Int("saves", 9, "files saved, of which the median counts")
+	idle  = flag.Duration("idle", time.Minute, "how long nothing happens")
 )
 
-func main() {
-	b := new(benchmark)
-	flag.StringVar(&b.bin, "bin", "bin", "folder of coffer and cofferd")
-	flag.Float64Var(&b.scale, "scale", 1, "size of the tree, 1 is 20,000 directories with a million files")
-	flag.IntVar(&b.saves, "saves", 9, "files saved, of which the median counts")
-	flag.DurationVar(&b.idle, "idle", time.Minute, "how long nothing happens")
-	bench.Main("/dev/shm", b.run)
-}
+func main() { bench.Main("/dev/shm", run) }
 
-// benchmark is one run.
-type benchmark struct {
-	bin   string
-	scale float64
-	saves int
-	idle  time.Duration
+func run(t *testing.T) {
+	m, dirs := testuser.New(t), max(int(20_000**scale), 10)
+	dir := func(i int) string { return fmt.Sprintf("src/top%04d/folder%02d/", i/100, i%100) }
+	for i := range 50 * dirs {
+		m.Write(fmt.Sprint(dir(i/50), i%50), fmt.Sprint("file ", i))
+	}
+	m.SetUp(m.Path("target"))
 
-	dir    string
-	env    []string
-	dirs   []string
-	client *daemon.Client
-}
-
-func (b *benchmark) run(ctx context.Context, dir string) (ok bool, err error) {
-	b.dir = dir
-	if err := b.makeTree(); err != nil {
-		return false, err
-	}
-	if err := b.setUp(ctx); err != nil {
-		return false, err
-	}
-	began := time.Now()
-	p, err := bench.Start(b.env, filepath.Join(b.dir, "log"), filepath.Join(b.bin, "cofferd"))
-	if err != nil {
-		return false, err
-	}
-	defer p.Stop()
-	b.client = daemon.NewClient(filepath.Join(b.dir, "control.sock"))
-	started, err := b.until(ctx, began, func(f daemon.FolderStatus, _ daemon.BackupStatus) bool { return f.Watch.Directories >= len(b.dirs) })
-	if err != nil {
-		return false, err
-	}
-	startCPU, err := p.CPU()
-	if err != nil {
-		return false, err
-	}
-	fmt.Printf("start      %d directories watched after %v, %v of the processor (the first backup has begun meanwhile)\n", len(b.dirs), started, startCPU)
-	first, err := b.until(ctx, began, func(_ daemon.FolderStatus, s daemon.BackupStatus) bool { return !s.Saved.IsZero() && s.State == "idle" })
-	if err != nil {
-		return false, err
-	}
-	peak, err := p.PeakRSS()
-	if err != nil {
-		return false, err
-	}
-	fmt.Printf("first      backup saved after %v, %d MiB at its peak\n", first, peak>>20)
-	return b.measure(ctx, p, started)
-}
-
-// measure prints the cost of an idle daemon, and the time until a saved file is backed up.
-func (b *benchmark) measure(ctx context.Context, p *bench.Process, started time.Duration) (ok bool, err error) {
-	scan, err := b.cost(p, func() error {
-		_, err := b.client.Backup(ctx, daemon.BackupRequest{}, nil)
-		return err
-	})
-	if err != nil {
-		return false, err
-	}
-	fmt.Printf("scan       of all files: %v, %v of the processor\n", scan.Wall, scan.CPU)
-	idle, err := b.cost(p, func() error { return wait(ctx, b.idle) })
-	if err != nil {
-		return false, err
-	}
-	rss, err := p.RSS()
-	if err != nil {
-		return false, err
-	}
-	// There is one scan every hour.
-	core := idle.CPU.Seconds()/idle.Wall.Seconds() + scan.CPU.Seconds()/time.Hour.Seconds()
-	fmt.Printf("idle       %.3f %% of a core, the hourly scan included; %d MiB\n", 100*core, rss>>20)
-	var safe []time.Duration
-	all, err := b.cost(p, func() error {
-		for i := range b.saves {
-			took, err := b.save(ctx, i)
-			if err != nil {
-				return err
-			}
-			safe = append(safe, took)
-		}
-		return nil
-	})
-	if err != nil {
-		return false, err
-	}
-	slices.Sort(safe)
-	p50 := safe[len(safe)/2]
-	peak, err := p.PeakRSS()
-	if err != nil {
-		return false, err
-	}
-	load, _ := os.ReadFile("/proc/loadavg") // printed below, to show how busy the machine was
-	fmt.Printf("safe       a saved file is upstream after %v (median) or %v (longest), including a quiet time of %v; %v of processor time for each file; load %s",
-		p50, safe[len(safe)-1], quiet, (all.CPU / time.Duration(b.saves)).Round(10*time.Millisecond), load)
-	return bench.Print([]bench.Ratio{
-		{What: "daemon-start-seconds", Value: started.Seconds(), Sign: "<=", Limit: 10},
-		{What: "daemon-idle-core", Value: core, Sign: "<=", Limit: 0.01},
-		{What: "daemon-idle-MiB", Value: float64(rss) / (1 << 20), Sign: "<=", Limit: 200},
-		{What: "daemon-peak-MiB", Value: float64(peak) / (1 << 20), Sign: "<=", Limit: 200},
-		{What: "daemon-safe-p50-seconds", Value: p50.Seconds(), Sign: "<=", Limit: 10},
-	}), nil
-}
-
-// cost returns the time of fn, and the processor time that the daemon uses meanwhile.
-func (b *benchmark) cost(p *bench.Process, fn func() error) (c bench.Cost, err error) {
-	before, err := p.CPU()
-	if err != nil {
-		return c, err
-	}
-	began := time.Now()
-	if err := fn(); err != nil {
-		return c, err
-	}
-	c.Wall = time.Since(began)
-	after, err := p.CPU()
-	c.CPU = after - before
-	return c, err
-}
-
-// save writes a file and waits until a backup contains it.
-func (b *benchmark) save(ctx context.Context, i int) (time.Duration, error) {
-	st, err := b.client.Status(ctx)
-	if err != nil {
-		return 0, err
-	}
-	before := st.Targets[0].Backups[0].Snapshot
-	began := time.Now()
-	if err := os.WriteFile(filepath.Join(b.dirs[(i*7919)%len(b.dirs)], fmt.Sprintf("saved-%d", i)), fmt.Appendf(nil, "save %d", i), 0o600); err != nil {
-		return 0, err
-	}
-	return b.until(ctx, began, func(_ daemon.FolderStatus, s daemon.BackupStatus) bool { return s.Snapshot != before })
-}
-
-// until waits until done returns true for the status of the service. It returns the time since began.
-func (b *benchmark) until(ctx context.Context, began time.Time, done func(daemon.FolderStatus, daemon.BackupStatus) bool) (time.Duration, error) {
-	for {
-		st, err := b.client.Status(ctx)
-		if err == nil && len(st.Folders) == 1 {
-			if s := st.Targets[0].Backups[0]; s.Error != "" {
-				return 0, fmt.Errorf("the daemon says: %s", s.Error)
-			} else if done(st.Folders[0], s) {
-				return time.Since(began).Round(10 * time.Millisecond), nil
+	service, client := m.Start("cofferd"), daemon.NewClient(m.Path(".local/state/coffer/control.sock"))
+	var backup daemon.BackupStatus
+	// until waits for a status, and returns the seconds that it has waited.
+	until := func(ok func(daemon.FolderStatus) bool) float64 {
+		for began := time.Now(); !service.Ended(); time.Sleep(50 * time.Millisecond) {
+			if st, err := client.Status(t.Context()); err == nil && len(st.Folders) == 1 {
+				if backup = st.Targets[0].Backups[0]; backup.Error != "" {
+					break
+				} else if ok(st.Folders[0]) {
+					return time.Since(began).Seconds()
+				}
 			}
 		}
-		if time.Since(began) > time.Hour {
-			return 0, errors.Join(errors.New("the daemon takes longer than an hour"), err)
-		}
-		if err := wait(ctx, 50*time.Millisecond); err != nil {
-			return 0, err
-		}
+		t.Fatal("the service has failed: ", backup.Error)
+		return 0
 	}
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
+	cpu := func(f func()) float64 {
+		before := bench.Used(service).CPU
+		f()
+		return bench.Used(service).CPU - before
 	}
+	started := until(func(f daemon.FolderStatus) bool { return f.Watch.Directories >= dirs })
+	first := until(func(daemon.FolderStatus) bool { return !backup.Saved.IsZero() && backup.State == "idle" })
+	fmt.Printf("first  backup of %d directories saved after %.1f s\n", dirs, started+first)
+	scan := cpu(func() { m.Must("coffer", "backup") })
+	fmt.Printf("scan   of all files: %.2f s of the processor\n", scan)
+	core := cpu(func() { time.Sleep(*idle) })/idle.Seconds() + scan/time.Hour.Seconds() // there is one scan every hour
+	rss, samples := bench.Used(service).RSS, bench.Samples{}
+	until(func(daemon.FolderStatus) bool { return true })
+	saving := cpu(func() {
+		for i := range *saves {
+			before := backup.Snapshot
+			m.Write(fmt.Sprint(dir(i*7919%dirs), "saved-", i), "new")
+			samples.Add("safe", until(func(daemon.FolderStatus) bool { return backup.Snapshot != before }))
+		}
+	})
+	fmt.Printf("safe   after %.1f s, with a quiet time of 5 s; %.2f s of the processor for each file\n", samples["safe"], saving/float64(*saves))
+	bench.Want(t, "daemon-start-seconds", started, "<=", 10)
+	bench.Want(t, "daemon-idle-core", core, "<=", 0.01)
+	bench.Want(t, "daemon-idle-MiB", rss, "<=", 200)
+	bench.Want(t, "daemon-peak-MiB", bench.Used(service).Peak, "<=", 200)
+	bench.Want(t, "daemon-safe-p50-seconds", samples.Median("safe"), "<=", 10)
 }

@@ -15,11 +15,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"coffer/bench"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/vault/client"
 	"coffer/vault/friends"
@@ -34,16 +37,11 @@ func main() {
 	boxes := flag.Int("boxes", 2000, "boxes to guess at, at most 2,700; each gets four guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
-	bench.Main("", func(ctx context.Context, dir string) (bool, error) {
-		recovery, err := with(ctx, filepath.Join(dir, "hsm"), "hsm", func(v *vault) (float64, error) { return v.recoveries(ctx, 20) })
-		if err != nil {
-			return false, err
-		}
-		guesses, err := with(ctx, filepath.Join(dir, "memory"), "memory", func(v *vault) (float64, error) { return v.guesses(ctx, *boxes, *clients) })
-		return bench.Print([]bench.Ratio{
-			{What: "recovery/ms-without-argon2", Value: recovery, Sign: "<=", Limit: 100},
-			{What: "guesses/per-s-of-two-cores", Value: guesses, Sign: ">=", Limit: 1500},
-		}), err
+	bench.Main(os.TempDir(), func(t *testing.T) {
+		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
+		bench.Want(t, "recovery/ms-without-argon2", recovery, "<=", 100)
+		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
+		bench.Want(t, "guesses/per-s-of-two-cores", guesses, ">=", 1500)
 	})
 }
 
@@ -51,36 +49,25 @@ func main() {
 type vault struct {
 	laptops   []*client.Client
 	servers   []*friends.Peer
-	processes []*bench.Process
+	processes []*testuser.Process
 }
 
 // with starts a vault, calls measure, and stops the vault. keys is "hsm" or "memory".
-func with(ctx context.Context, dir, keys string, measure func(*vault) (float64, error)) (float64, error) {
+func with(t *testing.T, keys string, measure func(*vault) (float64, error)) float64 {
 	v := new(vault)
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return 0, err
-	}
-	for i := range 3 {
-		address, err := bench.FreeAddress()
-		if err != nil {
-			return 0, err
-		}
-		home := filepath.Join(dir, fmt.Sprint(i))
-		p, err := bench.Start(nil, home+".log", "/proc/self/exe", "server", home, address, keys)
-		if err != nil {
-			return 0, err
-		}
-		defer p.Stop()
+	for range 3 {
+		m := testuser.New(t)
+		p := m.Start("/proc/self/exe", "server", m.Path("server"), testuser.FreeAddress(t), keys)
+		defer p.Kill()
 		v.processes = append(v.processes, p)
-		if err := v.join(ctx, home); err != nil {
-			return 0, err
-		}
+		testfiles.Must(t, v.join(t.Context(), m.Path("server")))
 	}
 	time.Sleep(time.Second) // the last server calls the others
-	if _, err := v.laptops[0].Check(ctx); err != nil {
-		return 0, err
-	}
-	return measure(v)
+	_, err := v.laptops[0].Check(t.Context())
+	testfiles.Must(t, err)
+	result, err := measure(v)
+	testfiles.Must(t, err)
+	return result
 }
 
 // join waits until a server has written its line to a file, and makes its owner a friend.
@@ -194,13 +181,9 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 func (v *vault) cpu() time.Duration {
 	sum := bench.OwnCPU()
 	for _, p := range v.processes {
-		used, err := p.CPU()
-		if err != nil {
-			panic(err)
-		}
-		sum += used
+		sum += bench.Used(p).CPU
 	}
-	return sum
+	return time.Duration(sum * float64(time.Second))
 }
 
 // box creates a box at the servers, and returns four guesses for it.
