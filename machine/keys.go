@@ -46,7 +46,7 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	}
 	folder := keyring.Folder(t.newest())
 	if _, err := t.bucket.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
-		if err := t.bucket.CreateFolders(ctx, open.Folders(folder)); err != nil {
+		if err := open.CreateFolders(ctx, t.bucket, folder); err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}

@@ -13,6 +13,10 @@ description: |
 license: Apache-2.0
 section: utils
 priority: optional
+recommends: [openssh-client] # for sftp:// targets
+overrides:
+  rpm:
+    recommends: [openssh-clients]
 contents:
   - {src: root/, dst: /, type: tree}
 scripts:

@@ -10,12 +10,6 @@ import (
 	"sync"
 )
 
-// Errors of a body whose length differs from the size given to Put.
-var (
-	ErrLong  = errors.New("body is longer than its size")
-	ErrShort = fmt.Errorf("body is shorter than its size: %w", io.ErrUnexpectedEOF)
-)
-
 // CutRange converts the range of a Get to an offset and a length within an object
 // of size bytes.
 func CutRange(off, n, size int64) (int64, int64) {
@@ -45,60 +39,43 @@ func Rewinder(body io.Reader) func() error {
 	}
 }
 
-var copyBuffers = sync.Pool{New: func() any { b := make([]byte, 256<<10); return &b }}
+var copyBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
 
 // CopyBody writes size bytes of body to w, or the whole body if size is -1.
-func CopyBody(ctx context.Context, w io.Writer, body io.Reader, size int64) (int64, error) {
-	if b, ok := body.(*bytes.Reader); ok && (size < 0 || size == int64(b.Len())) {
+func CopyBody(ctx context.Context, w io.Writer, body io.Reader, size int64) (total int64, err error) {
+	if b, ok := body.(*bytes.Reader); ok && size == int64(b.Len()) {
 		return b.WriteTo(w) // one call, no copy
 	}
-	if body == nil {
-		body = bytes.NewReader(nil)
-	}
-	if size == 0 {
-		return 0, atEnd(body, nil)
-	}
-	if size > 0 {
+	if size >= 0 {
 		body = ExactBody(body, size)
 	}
-	buffer := copyBuffers.Get().(*[]byte)
+	buffer := copyBuffers.Get().(*[256 << 10]byte)
 	defer copyBuffers.Put(buffer)
-	var total int64
-	for {
-		if err := ctx.Err(); err != nil {
-			return total, err
-		}
-		n, end, err := Fill(body, *buffer)
-		if err != nil {
+	for end := false; !end; {
+		var n int
+		if n, end, err = Fill(body, buffer[:]); err != nil {
 			return total, fmt.Errorf("reading the body: %w", err)
 		}
-		if _, err := w.Write((*buffer)[:n]); err != nil {
-			return total, err
+		if _, err := w.Write(buffer[:n]); err != nil || ctx.Err() != nil {
+			return total, cmp.Or(err, ctx.Err())
 		}
-		if total += int64(n); end {
-			return total, nil
-		}
+		total += int64(n)
 	}
+	return total, nil
 }
 
 // Fill reads until buffer is full or r ends. io.ReadFull returns io.ErrUnexpectedEOF if r ends early, which is also the
 // error of an HTTP body that was cut off. Fill tells the two apart.
 func Fill(r io.Reader, buffer []byte) (n int, end bool, err error) {
-	for idle := 0; n < len(buffer); idle++ {
-		m, err := r.Read(buffer[n:])
+	for n < len(buffer) && err == nil {
+		var m int
+		m, err = r.Read(buffer[n:])
 		n += m
-		switch {
-		case err == io.EOF:
-			return n, true, nil
-		case err != nil:
-			return n, false, err
-		case m > 0:
-			idle = 0
-		case idle > 100:
-			return n, false, io.ErrNoProgress
-		}
 	}
-	return n, false, nil
+	if err == io.EOF {
+		return n, true, nil
+	}
+	return n, false, err
 }
 
 // ExactBody returns a reader of r, which must have exactly size bytes. If r is shorter or longer, the reader fails
@@ -111,48 +88,24 @@ type exactReader struct {
 	err  error // returned by all further reads
 }
 
-func (e *exactReader) Read(p []byte) (int, error) {
+func (e *exactReader) Read(p []byte) (n int, err error) {
 	if e.err != nil {
 		return 0, e.err
 	}
-	if len(p) == 0 {
-		return 0, nil
+	if e.left > 0 {
+		n, err = e.r.Read(p[:min(int64(len(p)), e.left)])
+		e.left -= int64(n)
 	}
-	if e.left == 0 { // an empty body
-		e.err = cmp.Or(atEnd(e.r, nil), io.EOF)
-		return 0, e.err
-	}
-	n, err := e.r.Read(p[:min(int64(len(p)), e.left)])
-	e.left -= int64(n)
-	if e.left == 0 {
-		if e.err = atEnd(e.r, err); e.err != nil {
-			return 0, e.err
+	switch {
+	case e.left > 0 && err == io.EOF:
+		err = fmt.Errorf("body is shorter than its size: %w", io.ErrUnexpectedEOF)
+	case e.left == 0 && err == nil:
+		if _, err = io.ReadFull(e.r, make([]byte, 1)); err == nil {
+			err = errors.New("body is longer than its size")
 		}
-		e.err = io.EOF
-		return n, nil
 	}
-	if err == io.EOF {
-		err = ErrShort
+	if e.err = err; err != nil && err != io.EOF {
+		return 0, err
 	}
-	e.err = err
 	return n, err
-}
-
-// atEnd returns an error if r has more bytes, or fails. err is the result of the last Read of r.
-func atEnd(r io.Reader, err error) error {
-	var b [1]byte
-	for tries := 0; err == nil; tries++ {
-		var n int
-		n, err = r.Read(b[:])
-		if n > 0 {
-			return ErrLong
-		}
-		if tries == 100 {
-			return io.ErrNoProgress
-		}
-	}
-	if err != io.EOF {
-		return err
-	}
-	return nil
 }

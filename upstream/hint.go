@@ -1,6 +1,9 @@
 package upstream
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 type hintedError struct {
 	error
@@ -32,3 +35,10 @@ func (e rewordedError) Unwrap() error { return e.error }
 
 // Reword returns err with another text.
 func Reword(err error, text string) error { return rewordedError{err, text} }
+
+// Describe puts a text such as `reading "name"` before *err, unless *err is nil. Call it with defer.
+func Describe(err *error, format string, args ...any) {
+	if *err != nil {
+		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
+	}
+}

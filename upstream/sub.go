@@ -44,14 +44,6 @@ func (s sub) List(ctx context.Context, prefix, after string, fn func(Info) error
 
 func (s sub) Delete(ctx context.Context, name string) error { return s.Bucket.Delete(ctx, s.dir+name) }
 
-func (s sub) DeleteEach(ctx context.Context, names []string) []error {
-	all := make([]string, len(names))
-	for i, name := range names {
-		all[i] = s.dir + name
-	}
-	return DeleteEach(ctx, s.Bucket, all)
-}
-
 func (s sub) Locker() Locker {
 	if s.Bucket.Locker() == nil {
 		return nil

@@ -1,12 +1,8 @@
 // Package upstream defines the interface of storage that is not trusted.
 //
 // [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every store can hold them. The S3 gateway also needs [Copier] and [Multipart], which only some
-// stores implement.
-//
-// Each optional ability has its own interface, and a caller asks for it with a type assertion. If a store lacks it, the
-// caller may refuse to work, or work more slowly. Methods that protect data belong to Bucket, so every store and every
-// wrapper has them.
+// need nothing else, so every store can hold them. The S3 gateway needs an [ObjectStore], which only some stores are.
+// Methods that protect data belong to Bucket, so every store and every wrapper has them.
 //
 // Package buckettest tests this contract. Every store passes it.
 package upstream
@@ -67,15 +63,15 @@ type Bucket interface {
 	Close() error
 }
 
-// Copier is a Bucket that copies objects without downloading them.
-type Copier interface {
+// ObjectStore is a Bucket that can hold the data of the S3 gateway. It stores metadata, copies objects without
+// downloading them, and accepts an object in parts.
+type ObjectStore interface {
+	Bucket
+
 	// Copy replaces dst with a copy of src. The copy gets the metadata o.Meta. dst
 	// may be src. If the metadata of src is not o.Source, the error is ErrNotExist.
 	Copy(ctx context.Context, dst, src string, o PutOptions) (Info, error)
-}
 
-// Multipart is a Bucket that accepts an object in parts.
-type Multipart interface {
 	// StartMultipart begins an upload. The object gets the metadata o.Meta. The
 	// store removes abandoned uploads after some days.
 	StartMultipart(ctx context.Context, name string, o PutOptions) (id string, err error)
@@ -98,11 +94,13 @@ type Multipart interface {
 	ListMultipart(ctx context.Context, prefix string, fn func(Upload) error) error
 }
 
-// ObjectStore is a Bucket that can hold the data of the S3 gateway.
-type ObjectStore interface {
-	Bucket
-	Copier
-	Multipart
+// Locker protects objects from deletion for some time. Each object is locked when it
+// is written.
+type Locker interface {
+	// Extend renews the lock of the object, for the full time from now. written is the time of the last write. If it
+	// was a short time ago, Extend does nothing and returns false. If the object is absent or hidden, the error is
+	// ErrNotExist.
+	Extend(ctx context.Context, name string, written time.Time) (bool, error)
 }
 
 // Retainer is a Bucket that can protect single objects. Until the protection ends, no access key can delete their

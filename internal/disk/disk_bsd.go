@@ -11,9 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Shares returns nil: coffer treats network disks like other disks here.
-func Shares() []string { return nil }
-
 // List returns the mounted external disks. Their UUID is the mount point, because macOS and FreeBSD derive it from the
 // name of the disk.
 func List() ([]Disk, error) {

@@ -1,14 +1,11 @@
 package disk
 
 import (
-	"bufio"
 	"encoding/hex"
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"unsafe"
 
@@ -17,15 +14,13 @@ import (
 
 // List returns the mounted disks in the order in which they were mounted.
 func List() ([]Disk, error) {
-	f, err := os.Open(mountTable)
+	table, err := mounts()
 	if err != nil {
 		return nil, fmt.Errorf("listing disks: %w", err)
 	}
-	defer f.Close()
 	var all []Disk
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		m, ok := parseMount(lines.Text())
-		if !ok {
+	for _, m := range table {
+		if !m.isDisk() {
 			continue
 		}
 		d := Disk{Path: m.path, ReadOnly: m.readOnly}
@@ -47,40 +42,8 @@ func List() ([]Disk, error) {
 	return all, nil
 }
 
-// remote matches the file systems of other machines and of programs in the mount table.
-var remote = regexp.MustCompile(`^(fuse|fuse\..*|nfs4?|cifs|smb3|9p|ceph|afs|autofs) `)
-
-// Shares returns the mount points of network disks, and of file systems that a program provides. Access to them may
-// take for ever, so Shares only reads the mount table.
-func Shares() (all []string) {
-	table, _ := os.ReadFile(mountTable)
-	for line := range strings.Lines(string(table)) {
-		mount, kind, _ := strings.Cut(line, " - ")
-		if f := strings.Fields(mount); len(f) > 4 && remote.MatchString(kind) {
-			all = append(all, unescape(f[4]))
-		}
-	}
-	return all
-}
-
-const mountTable = "/proc/self/mountinfo"
-
-// mount is a mounted block device in the mount table.
-type mount struct {
-	number   string // major:minor
-	path     string
-	readOnly bool
-}
-
-func parseMount(line string) (m mount, ok bool) {
-	own, fs, ok := strings.Cut(line, " - ")
-	a, b := strings.Fields(own), strings.Fields(fs)
-	if !ok || len(a) < 6 || len(b) < 2 || a[3] != "/" || !strings.HasPrefix(b[1], "/dev/") {
-		return m, false
-	}
-	options := strings.Split(a[5]+","+b[len(b)-1], ",")
-	return mount{a[2], unescape(a[4]), slices.Contains(options, "ro")}, true
-}
+// isDisk reports whether m is a whole file system on a block device.
+func (m mount) isDisk() bool { return m.root == "/" && strings.HasPrefix(m.source, "/dev/") }
 
 // external reports whether a disk can probably be unplugged. It looks at the bus and the mount point.
 func external(m mount) bool {
@@ -126,12 +89,4 @@ func kernelUUID(path string) string {
 	}
 	u := hex.EncodeToString(answer.uuid[:])
 	return u[:8] + "-" + u[8:12] + "-" + u[12:16] + "-" + u[16:20] + "-" + u[20:]
-}
-
-// unescape replaces escapes such as \040 in the mount table and \x20 in udev's files. Go has the same escapes.
-func unescape(s string) string {
-	if plain, err := strconv.Unquote(`"` + strings.ReplaceAll(s, `"`, `\"`) + `"`); err == nil {
-		return plain
-	}
-	return s
 }

@@ -11,9 +11,6 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Shares returns nil: coffer treats network disks like other disks here.
-func Shares() []string { return nil }
-
 // List returns the drives with a file system, without network drives and CDs. A disk has the same UUID as on Linux.
 func List() ([]Disk, error) {
 	var all []Disk

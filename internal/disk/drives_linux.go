@@ -7,21 +7,15 @@ import (
 	"strings"
 )
 
-// mountOf returns the device number, the type and the source of the file system at path.
-func mountOf(path string) (number, kind, source string) {
-	table, _ := os.ReadFile(mountTable)
-	var at string
-	for line := range strings.Lines(string(table)) {
-		own, fs, _ := strings.Cut(line, " - ")
-		a, b := strings.Fields(own), strings.Fields(fs)
-		if len(a) < 5 || len(b) < 2 {
-			continue
-		}
-		if dir := unescape(a[4]); len(dir) >= len(at) && strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") {
-			at, number, kind, source = dir, a[2], b[0], unescape(b[1])
+// mountOf returns the file system at path.
+func mountOf(path string) (found mount) {
+	table, _ := mounts()
+	for _, m := range table {
+		if len(m.path) >= len(found.path) && below(path, m.path) {
+			found = m
 		}
 	}
-	return number, kind, source
+	return found
 }
 
 // Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
@@ -29,10 +23,10 @@ func Unportable(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
 	}
-	switch _, kind, source := mountOf(path); {
-	case !slices.Contains([]string{"vfat", "exfat", "ntfs", "ntfs3", "fuseblk"}, kind):
-		return "it has the file system " + kind
-	case strings.HasPrefix(source, "/dev/mapper/") || strings.HasPrefix(source, "/dev/dm-"):
+	switch m := mountOf(path); {
+	case !slices.Contains([]string{"vfat", "exfat", "ntfs", "ntfs3", "fuseblk"}, m.kind):
+		return "it has the file system " + m.kind
+	case strings.HasPrefix(m.source, "/dev/mapper/") || strings.HasPrefix(m.source, "/dev/dm-"):
 		return "it is encrypted, or uses LVM"
 	}
 	return ""
@@ -41,8 +35,8 @@ func Unportable(path string) string {
 // Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they
 // are unknown, as on a network disk. It does not access path.
 func Drives(path string) []string {
-	number, kind, source := mountOf(path)
-	switch kind {
+	m := mountOf(path)
+	switch source := m.source; m.kind {
 	case "":
 		return nil
 	case "btrfs": // it has no device number, and may have several devices
@@ -58,9 +52,9 @@ func Drives(path string) []string {
 		pool, _, _ := strings.Cut(source, "/")
 		return []string{"zfs " + pool}
 	case "overlay", "tmpfs":
-		return []string{number}
+		return []string{m.number}
 	}
-	return drivesOf("/sys/dev/block/" + number)
+	return drivesOf("/sys/dev/block/" + m.number)
 }
 
 // drivesOf follows a block device in sysfs through partitions, LVM, LUKS and RAID.

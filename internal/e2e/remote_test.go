@@ -26,8 +26,7 @@ func TestRemoteTargets(t *testing.T) {
 	t.Parallel()
 	t.Run("sftp", func(t *testing.T) {
 		server, dir := testssh.Start(t), t.TempDir()
-		m := newMachine(t)
-		m.Sh("mkdir .ssh; ln -s " + server.Config + " .ssh/config")
+		m := newMachine(t, "PATH="+server.Path)
 		testRemote(t, m, "sftp://"+server.Address+dir, func(int) {
 			server.Kill()
 			server.Restart()
@@ -44,8 +43,7 @@ func TestRemoteTargets(t *testing.T) {
 func TestShortOutage(t *testing.T) {
 	t.Parallel()
 	server, dir := testssh.Start(t), t.TempDir()
-	m := newMachine(t)
-	m.Sh("mkdir .ssh; ln -s " + server.Config + " .ssh/config")
+	m := newMachine(t, "PATH="+server.Path)
 	data := random(64 << 20)
 	m.Write("files/big", data)
 	m.Must("coffer", "setup", "--yes", "--folder", m.Path("files"), "--target", "sftp://"+server.Address+dir, "--paper-key", m.Path("key"))

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -17,7 +18,7 @@ import (
 // Server is an OpenSSH server. Its keys, known_hosts and client settings are in Dir.
 type Server struct {
 	Address string // 127.0.0.1:PORT
-	Config  string // ssh_config of a client that may log in
+	Path    string // a value for PATH, with which ssh uses the file ssh_config in Dir and may log in
 	Dir     string
 
 	tb  testing.TB
@@ -25,9 +26,8 @@ type Server struct {
 	log bytes.Buffer // of the current process; read it only after Kill
 }
 
-// Start starts a server that runs until the end of the test. extra are lines for sshd_config. They take precedence over
-// the lines of this package.
-func Start(tb testing.TB, extra ...string) *Server {
+// Start starts a server that runs until the end of the test.
+func Start(tb testing.TB) *Server {
 	tb.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -37,25 +37,28 @@ func Start(tb testing.TB, extra ...string) *Server {
 	_ = l.Close() // it has only found a free port
 	host, port, _ := net.SplitHostPort(s.Address)
 	for _, key := range []string{"host", "client"} {
-		s.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.File(key))
+		if out, err := exec.Command("ssh-keygen", "-t", "ed25519", "-N", "", "-f", s.File(key)).CombinedOutput(); err != nil {
+			tb.Fatalf("ssh-keygen: %v\n%s", err, out)
+		}
 	}
 	public, err := os.ReadFile(s.File("host.pub"))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	s.write("known_hosts", fmt.Sprintf("[%s]:%s %s", host, port, public))
-	s.write("sshd_config", strings.Join(extra, "\n")+fmt.Sprintf(`
+	s.write("sshd_config", fmt.Sprintf(`
 ListenAddress %s
 HostKey %s
 AuthorizedKeysFile %s
 PidFile none
 StrictModes no
 UsePAM no
-PasswordAuthentication no
+PasswordAuthentication yes
 Subsystem sftp internal-sftp
 `, s.Address, s.File("host"), s.File("client.pub")))
-	s.Config = s.File("ssh_config")
-	s.write("ssh_config", fmt.Sprintf("IdentityFile %s\nUserKnownHostsFile %s\nIdentityAgent none\n", s.File("client"), s.File("known_hosts")))
+	s.write("ssh", fmt.Sprintf("#!/bin/sh\nexec /usr/bin/ssh -F '%s' \"$@\"\n", s.File("ssh_config"))) // ssh ignores $HOME
+	s.Path = s.Dir + ":" + os.Getenv("PATH")
+	s.write("ssh_config", fmt.Sprintf("IdentityFile %s\nUserKnownHostsFile %s\nIdentityAgent none\nIdentitiesOnly yes\n", s.File("client"), s.File("known_hosts")))
 	if os.Getuid() == 0 { // sshd wants this folder, which packages create at boot
 		if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
 			tb.Fatal(err)
@@ -71,15 +74,10 @@ func (s *Server) File(name string) string { return filepath.Join(s.Dir, name) }
 
 func (s *Server) write(name, content string) {
 	s.tb.Helper()
-	if err := os.WriteFile(s.File(name), []byte(content), 0o600); err != nil {
+	syscall.ForkLock.RLock() // a child that inherits the open script would make it busy
+	defer syscall.ForkLock.RUnlock()
+	if err := os.WriteFile(s.File(name), []byte(content), 0o700); err != nil {
 		s.tb.Fatal(err)
-	}
-}
-
-func (s *Server) run(name string, args ...string) {
-	s.tb.Helper()
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		s.tb.Fatalf("%s: %v\n%s", name, err, out)
 	}
 }
 

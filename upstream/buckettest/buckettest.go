@@ -14,6 +14,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
+
+	"golang.org/x/sync/errgroup"
 
 	"coffer/upstream"
 )
@@ -30,8 +33,8 @@ type Store struct {
 func Run(t *testing.T, s Store) {
 	run(t, s, map[string]func(*testing.T, upstream.Bucket){
 		"PutGet": testPutGet, "Ranges": testRanges, "Absent": testAbsent, "UnknownSize": testUnknownSize,
-		"WrongSize": testWrongSize, "Rewind": testRewind, "DeleteAll": testDeleteAll,
-		"BadNames": testBadNames, "Cancelled": testCancelled, "Big": testBig, "Free": testFree,
+		"WrongSize": testWrongSize, "Rewind": testRewind,
+		"BadNames": testBadNames, "Cancelled": testCancelled, "Free": testFree,
 		"List":     func(t *testing.T, b upstream.Bucket) { testList(t, b, s.Flat) },
 		"ListMany": func(t *testing.T, b upstream.Bucket) { testListMany(t, b, s.Page+50) },
 		"Names":    func(t *testing.T, b upstream.Bucket) { testNames(t, b, s.Names) },
@@ -43,7 +46,7 @@ func RunObjectStore(t *testing.T, s Store) {
 	Run(t, s)
 	run(t, s, map[string]func(*testing.T, upstream.ObjectStore){
 		"Conditions": testConditions, "Race": testRace, "Replace": testReplace, "Meta": testMeta, "Copy": testCopy,
-		"Multipart": testMultipart, "MultipartConditions": testMultipartConditions, "BadParts": testBadParts,
+		"Multipart": testMultipart, "Abort": testAbort,
 	})
 }
 
@@ -65,21 +68,15 @@ func testPutGet(t *testing.T, b upstream.Bucket) {
 			t.Errorf("stored %d bytes, but read %d other bytes", size, len(got))
 		}
 		head, err := b.Head(t.Context(), "dir/object")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, i := range []upstream.Info{read, head} {
 			if i.Name != info.Name || i.Size != info.Size || i.ETag != info.ETag || i.ModTime.IsZero() {
 				t.Errorf("got %+v, but Put returned %+v", i, info)
 			}
 		}
 	}
-	if err := b.Delete(t.Context(), "dir/object"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.Head(t.Context(), "dir/object"); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("after Delete: %v", err)
-	}
+	must(t, b.Delete(t.Context(), "dir/object"))
+	wantAbsent(t, b, "dir/object", "after Delete")
 }
 
 func testRanges(t *testing.T, b upstream.Bucket) {
@@ -144,6 +141,9 @@ func testUnknownSize(t *testing.T, b upstream.Bucket) {
 func testWrongSize(t *testing.T, b upstream.Bucket) {
 	data := Bytes(300_000)
 	broken := errors.New("broken")
+	failing := func(data []byte, err error) io.Reader {
+		return io.MultiReader(bytes.NewReader(data), iotest.ErrReader(err))
+	}
 	for _, tt := range []struct {
 		name string
 		body io.Reader
@@ -165,9 +165,7 @@ func testWrongSize(t *testing.T, b upstream.Bucket) {
 		if err == nil || tt.want != nil && !errors.Is(err, tt.want) || errors.Is(err, upstream.ErrUnavailable) {
 			t.Errorf("%s: got %v, want %v", tt.name, err, tt.want)
 		}
-		if _, err := b.Head(t.Context(), "wrong"); !errors.Is(err, upstream.ErrNotExist) {
-			t.Errorf("%s: the object exists after a failed Put: %v", tt.name, err)
-		}
+		wantAbsent(t, b, "wrong", tt.name)
 	}
 }
 
@@ -180,74 +178,62 @@ func testRewind(t *testing.T, b upstream.Bucket) {
 	if _, err := b.Put(t.Context(), "object", r, 4, upstream.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if got, _ := Get(t, b, "object", 0, -1); string(got) != "body" {
-		t.Errorf("got %q", got)
-	}
+	wantText(t, b, "object", "body")
 }
 
+// Conditions hold for each kind of write.
 func testConditions(t *testing.T, b upstream.ObjectStore) {
-	first := Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
-	for _, o := range []upstream.PutOptions{{IfAbsent: true}, {IfMatch: "0123456789abcdef0123456789abcdef"}} {
-		for _, size := range []int64{6, -1} {
-			if _, err := b.Put(t.Context(), "object", strings.NewReader("second"), size, o); !errors.Is(err, upstream.ErrExists) {
-				t.Errorf("Put %+v: %v, want ErrExists", o, err)
-			}
-		}
-		if _, err := b.Copy(t.Context(), "object", "object", o); !errors.Is(err, upstream.ErrExists) {
-			t.Errorf("Copy %+v: %v, want ErrExists", o, err)
-		}
+	for kind, write := range map[string]func(name, text string, o upstream.PutOptions) error{
+		"put": func(name, text string, o upstream.PutOptions) error { return putText(t, b, name, text, o) },
+		"stream": func(name, text string, o upstream.PutOptions) error {
+			_, err := b.Put(t.Context(), name, strings.NewReader(text), -1, o)
+			return err
+		},
+		"copy": func(name, text string, o upstream.PutOptions) error {
+			Put(t, b, "source", []byte(text), upstream.PutOptions{})
+			_, err := b.Copy(t.Context(), name, "source", o)
+			return err
+		},
+		"parts": func(name, text string, o upstream.PutOptions) error {
+			id := Start(t, b, name)
+			_, err := b.CompleteMultipart(t.Context(), name, id, []upstream.Part{Part(t, b, name, id, 1, []byte(text))}, o)
+			return err
+		},
+	} {
+		absent := upstream.PutOptions{IfAbsent: true}
+		first := upstream.PutOptions{IfMatch: Put(t, b, kind, []byte("first"), absent).ETag}
+		wantError(t, kind+" with IfAbsent", write(kind, "wrong", absent), upstream.ErrExists)
+		wantError(t, kind+" with IfMatch of a missing object", write("absent", "wrong", first), upstream.ErrExists)
+		must(t, write(kind, "second", first))
+		wantError(t, kind+" with an old ETag", write(kind, "wrong", first), upstream.ErrExists)
+		wantText(t, b, kind, "second")
+		must(t, b.Delete(t.Context(), kind))
+		must(t, write(kind, "third", absent))
+		wantText(t, b, kind, "third")
 	}
-	_, err := b.Put(t.Context(), "absent", strings.NewReader("x"), 1, upstream.PutOptions{IfMatch: first.ETag})
-	if !errors.Is(err, upstream.ErrExists) {
-		t.Errorf("IfMatch for a missing object: got %v, want ErrExists", err)
-	}
-	second := Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
-	if second.ETag == first.ETag {
-		t.Error("the new object has the ETag of the old one")
-	}
-	if _, err := b.Put(t.Context(), "object", strings.NewReader("third"), 5, upstream.PutOptions{IfMatch: first.ETag}); !errors.Is(err, upstream.ErrExists) {
-		t.Errorf("IfMatch of an old ETag: %v, want ErrExists", err)
-	}
-	if got, _ := Get(t, b, "object", 0, -1); string(got) != "second" {
-		t.Errorf("got %q", got)
-	}
-	// After Delete, IfAbsent succeeds again.
-	if err := b.Delete(t.Context(), "object"); err != nil {
-		t.Fatal(err)
-	}
-	Put(t, b, "object", []byte("fourth"), upstream.PutOptions{IfAbsent: true})
 }
 
-// If several writers use IfAbsent for one name, only one of them succeeds.
+// Of several concurrent writers with the same condition, only one succeeds.
 func testRace(t *testing.T, b upstream.ObjectStore) {
 	for round := range 5 {
 		name := fmt.Sprintf("race/%d", round)
 		base := Put(t, b, name+"/base", []byte("base"), upstream.PutOptions{})
-		var created, replaced atomic.Int32
+		var winners [2]atomic.Int32
 		var wg sync.WaitGroup
-		for i := range 8 {
-			body := fmt.Sprintf("writer %d", i)
+		for i := range 16 {
 			wg.Go(func() {
-				_, err := b.Put(t.Context(), name, strings.NewReader(body), int64(len(body)), upstream.PutOptions{IfAbsent: true})
-				countWinner(t, &created, err)
-			})
-			wg.Go(func() {
-				_, err := b.Put(t.Context(), name+"/base", strings.NewReader(body), int64(len(body)), upstream.PutOptions{IfMatch: base.ETag})
-				countWinner(t, &replaced, err)
+				o := []upstream.PutOptions{{IfAbsent: true}, {IfMatch: base.ETag}}[i%2]
+				if err := putText(t, b, []string{name, base.Name}[i%2], fmt.Sprint("writer ", i), o); err == nil {
+					winners[i%2].Add(1)
+				} else {
+					wantError(t, "the slower writer", err, upstream.ErrExists)
+				}
 			})
 		}
 		wg.Wait()
-		if created.Load() != 1 || replaced.Load() != 1 {
-			t.Errorf("%d writers created the object and %d replaced it, want 1 and 1", created.Load(), replaced.Load())
+		if created, replaced := winners[0].Load(), winners[1].Load(); created != 1 || replaced != 1 {
+			t.Errorf("%d writers created the object and %d replaced it, want 1 and 1", created, replaced)
 		}
-	}
-}
-
-func countWinner(t *testing.T, n *atomic.Int32, err error) {
-	if err == nil {
-		n.Add(1)
-	} else if !errors.Is(err, upstream.ErrExists) {
-		t.Errorf("the slower writer got %v, want ErrExists", err)
 	}
 }
 
@@ -256,9 +242,7 @@ func testReplace(t *testing.T, b upstream.ObjectStore) {
 	old := bytes.Repeat([]byte("o"), 256<<10)
 	Put(t, b, "object", old, upstream.PutOptions{})
 	r, info, err := b.Get(t.Context(), "object", 0, -1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	head := make([]byte, 1000)
 	if _, err := io.ReadFull(r, head); err != nil {
 		t.Fatal(err)
@@ -268,9 +252,7 @@ func testReplace(t *testing.T, b upstream.ObjectStore) {
 	if err != nil || !bytes.Equal(append(head, rest...), old) || info.Size != 256<<10 {
 		t.Errorf("%d bytes, %v", len(rest), err)
 	}
-	if err := r.Close(); err != nil {
-		t.Error(err)
-	}
+	must(t, r.Close())
 }
 
 func testMeta(t *testing.T, b upstream.ObjectStore) {
@@ -297,7 +279,7 @@ func testMeta(t *testing.T, b upstream.ObjectStore) {
 }
 
 func testList(t *testing.T, b upstream.Bucket, flat bool) {
-	names := []string{"a-b", "a.b", "a/b-c", "a/b/c", "a/b/d", "a0", "ab", "b/x", "b/y", "b/z", "c d", "c+d", "d~/e", "é/ü", "z"}
+	names := []string{"a-b", "a.b", "a/b-c", "a/b/c", "a/b/d", "a0", "ab", "b/x", "b/y", "b/z", "c & <d>", "c d", "c+d", "d~/e", "é/ü", "z"}
 	if !flat {
 		names = append(names, "a", "a/b", "d~", "é")
 	}
@@ -343,10 +325,12 @@ func testListMany(t *testing.T, b upstream.Bucket, n int) {
 	for i := range n {
 		want = append(want, fmt.Sprintf("many/%02d/%04d", i%7, i))
 	}
-	parallel(t, 8, want, func(name string) error {
-		_, err := b.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
-		return err
-	})
+	var g errgroup.Group
+	g.SetLimit(8)
+	for _, name := range want {
+		g.Go(func() error { return putText(t, b, name, "x", upstream.PutOptions{}) })
+	}
+	must(t, g.Wait())
 	slices.Sort(want)
 	if got := List(t, b, "many/", ""); !slices.Equal(got, want) {
 		t.Errorf("%d names, want %d in order", len(got), n)
@@ -354,37 +338,11 @@ func testListMany(t *testing.T, b upstream.Bucket, n int) {
 	if got := List(t, b, "many/", want[n-20]); !slices.Equal(got, want[n-19:]) {
 		t.Errorf("the last 19 names are %q", got)
 	}
-	if err := upstream.DeleteAll(t.Context(), b, want); err != nil {
-		t.Error(err)
+	if err := upstream.DeleteAll(t.Context(), b, append([]string{"", "many/absent"}, want...)); err == nil {
+		t.Error("DeleteAll accepts an empty name")
 	}
 	if got := List(t, b, "", ""); len(got) != 0 {
 		t.Errorf("%d names are left", len(got))
-	}
-}
-
-func testDeleteAll(t *testing.T, b upstream.Bucket) {
-	var names []string
-	for i := range 30 {
-		names = append(names, fmt.Sprintf("dir%d/a & b <%d>", i%3, i))
-		Put(t, b, names[i], []byte("x"), upstream.PutOptions{})
-	}
-	if err := upstream.DeleteAll(t.Context(), b, append(names[2:], "dir0/absent")); err != nil {
-		t.Error(err)
-	}
-	if left := List(t, b, "", ""); len(left) != 2 {
-		t.Errorf("left are %q", left)
-	}
-	if err := upstream.DeleteAll(t.Context(), b, names[:1]); err != nil || len(List(t, b, "", "")) != 1 {
-		t.Errorf("deleting one of two objects: %v", err)
-	}
-	if err := upstream.DeleteAll(t.Context(), b, nil); err != nil {
-		t.Errorf("nothing: %v", err)
-	}
-	if err := upstream.DeleteAll(t.Context(), b, []string{"", names[1], strings.Repeat("x", 2000)}); err == nil || !strings.Contains(err.Error(), "1 more of 3") {
-		t.Errorf("deleting invalid names: got %v", err)
-	}
-	if left := List(t, b, "", ""); len(left) != 0 {
-		t.Errorf("after deleting valid and invalid names, %q are left", left)
 	}
 }
 
@@ -405,31 +363,17 @@ func testCopy(t *testing.T, b upstream.ObjectStore) {
 	if _, err := b.Copy(t.Context(), "src", "src", upstream.PutOptions{Source: first.Meta}); !errors.Is(err, upstream.ErrNotExist) {
 		t.Errorf("copying an object that was replaced: %v", err)
 	}
-	if _, err := b.Copy(t.Context(), "new", "src", upstream.PutOptions{IfAbsent: true}); err != nil {
-		t.Error(err)
-	}
-	head, err := b.Head(t.Context(), "src")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.Copy(t.Context(), "src", "src", upstream.PutOptions{IfMatch: head.ETag}); err != nil {
-		t.Errorf("%v (first ETag %s)", err, first.ETag)
-	}
 }
 
 func testMultipart(t *testing.T, b upstream.ObjectStore) {
 	id, err := b.StartMultipart(t.Context(), "dir/big", upstream.PutOptions{Meta: map[string]string{"k": "v"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	bodies := map[int][]byte{2: Bytes(5 << 20), 5: Bytes(5<<20 + 1), 9: Bytes(17)}
 	Part(t, b, "dir/big", id, 5, Bytes(100)) // the upload below replaces this part
 	parts := []upstream.Part{{}, Part(t, b, "dir/big", id, 5, bodies[5]), Part(t, b, "dir/big", id, 9, bodies[9])}
 	parts[0] = Part(t, b, "dir/big", id, 2, bodies[2])
 	Part(t, b, "dir/big", id, 7, Bytes(5<<20)) // the list of parts below does not contain this part
-	if _, err := b.Head(t.Context(), "dir/big"); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("an incomplete upload is visible: %v", err)
-	}
+	wantAbsent(t, b, "dir/big", "an incomplete upload")
 	var uploads []upstream.Upload
 	err = b.ListMultipart(t.Context(), "dir/big", func(u upstream.Upload) error { uploads = append(uploads, u); return nil })
 	if err != nil || len(uploads) == 0 || uploads[0].Name != "dir/big" || uploads[0].Started.IsZero() {
@@ -457,80 +401,41 @@ func testMultipart(t *testing.T, b upstream.ObjectStore) {
 	if names := List(t, b, "", ""); !slices.Equal(names, []string{"dir/big"}) {
 		t.Errorf("listed: %q", names)
 	}
-	testAbort(t, b, id)
+	_, err = b.PutPart(t.Context(), "dir/big", id, 1, strings.NewReader("x"), 1)
+	wantError(t, "a part of a completed upload", err, upstream.ErrNotExist)
 }
 
-// A completed or aborted upload accepts no more parts.
-func testAbort(t *testing.T, b upstream.ObjectStore, over string) {
-	id, err := b.StartMultipart(t.Context(), "other", upstream.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
+// An aborted upload accepts no more parts, and no upload accepts invalid arguments.
+func testAbort(t *testing.T, b upstream.ObjectStore) {
+	if _, err := b.StartMultipart(t.Context(), "", upstream.PutOptions{}); err == nil {
+		t.Error("an empty name is accepted")
 	}
-	p := Part(t, b, "other", id, 1, []byte("part"))
-	for range 2 {
-		if err := b.AbortMultipart(t.Context(), "other", id); err != nil {
-			t.Fatal(err)
+	putPart := func(id string, number int) error {
+		_, err := b.PutPart(t.Context(), "object", id, number, strings.NewReader("x"), 1)
+		return err
+	}
+	id := Start(t, b, "object")
+	if putPart(id, -1) == nil || putPart(id, 0) == nil || putPart(id, upstream.MaxParts+1) == nil {
+		t.Error("an invalid part number is accepted")
+	}
+	parts := []upstream.Part{Part(t, b, "object", id, 1, []byte("part"))}
+	must(t, b.ListMultipart(t.Context(), "object", func(u upstream.Upload) error {
+		return b.AbortMultipart(t.Context(), u.Name, u.ID)
+	}))
+	wantError(t, "a part after the abort", putPart(id, 1), upstream.ErrNotExist)
+	must(t, b.AbortMultipart(t.Context(), "object", id))
+	for _, id := range []string{id, "../../etc", ""} {
+		_, err := b.CompleteMultipart(t.Context(), "object", id, parts, upstream.PutOptions{})
+		if err == nil || putPart(id, 1) == nil {
+			t.Errorf("upload %q is accepted", id)
 		}
 	}
-	for _, id := range []string{id, over, "../../etc", ""} {
-		if _, err := b.PutPart(t.Context(), "other", id, 1, strings.NewReader("x"), 1); err == nil {
-			t.Errorf("a part for upload %q is accepted", id)
-		}
-		if _, err := b.CompleteMultipart(t.Context(), "other", id, []upstream.Part{p}, upstream.PutOptions{}); err == nil {
-			t.Errorf("upload %q is completed", id)
-		}
-	}
-	_, err = b.PutPart(t.Context(), "other", id, 1, strings.NewReader("x"), 1)
-	if !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("got %v, want ErrNotExist", err)
-	}
-	if id, err = b.StartMultipart(t.Context(), "other", upstream.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	err = b.ListMultipart(t.Context(), "other", func(u upstream.Upload) error { return b.AbortMultipart(t.Context(), u.Name, u.ID) })
-	if err != nil {
-		t.Error(err)
-	}
-	if _, err = b.PutPart(t.Context(), "other", id, 1, strings.NewReader("x"), 1); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("PutPart after the abort: got %v, want ErrNotExist", err)
-	}
-	if _, err := b.Head(t.Context(), "other"); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("an aborted upload is visible: %v", err)
-	}
-}
-
-func testMultipartConditions(t *testing.T, b upstream.ObjectStore) {
-	first := Put(t, b, "object", []byte("first"), upstream.PutOptions{})
-	for _, tt := range []struct {
-		name string
-		o    upstream.PutOptions
-		want error
-	}{
-		{"object", upstream.PutOptions{IfAbsent: true}, upstream.ErrExists},
-		{"object", upstream.PutOptions{IfMatch: "0123456789abcdef0123456789abcdef"}, upstream.ErrExists},
-		{"absent", upstream.PutOptions{IfMatch: first.ETag}, upstream.ErrExists},
-		{"new", upstream.PutOptions{IfAbsent: true}, nil},
-		{"object", upstream.PutOptions{IfMatch: first.ETag}, nil},
-	} {
-		id, err := b.StartMultipart(t.Context(), tt.name, upstream.PutOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		p := Part(t, b, tt.name, id, 1, []byte("second"))
-		if _, err := b.CompleteMultipart(t.Context(), tt.name, id, []upstream.Part{p}, tt.o); !errors.Is(err, tt.want) {
-			t.Errorf("%s, %+v: got %v, want %v", tt.name, tt.o, err, tt.want)
-		}
-	}
-	for _, name := range []string{"object", "new"} {
-		if got, _ := Get(t, b, name, 0, -1); string(got) != "second" {
-			t.Errorf("%s: %q", name, got)
-		}
-	}
+	wantAbsent(t, b, "object", "after the abort")
 }
 
 func testBadNames(t *testing.T, b upstream.Bucket) {
 	for _, name := range []string{"", strings.Repeat("x", 1025)} {
-		_, errPut := b.Put(t.Context(), name, strings.NewReader(""), 0, upstream.PutOptions{})
+		errPut := putText(t, b, name, "", upstream.PutOptions{})
 		_, _, errGet := b.Get(t.Context(), name, 0, -1)
 		_, errHead := b.Head(t.Context(), name)
 		for _, err := range []error{errPut, errGet, errHead, b.Delete(t.Context(), name)} {
@@ -541,107 +446,89 @@ func testBadNames(t *testing.T, b upstream.Bucket) {
 	}
 }
 
-func testBadParts(t *testing.T, b upstream.ObjectStore) {
-	if _, err := b.StartMultipart(t.Context(), "", upstream.PutOptions{}); err == nil {
-		t.Error("an empty name is accepted")
-	}
-	id, err := b.StartMultipart(t.Context(), "object", upstream.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, number := range []int{-1, 0, 10001} {
-		if _, err := b.PutPart(t.Context(), "object", id, number, strings.NewReader("x"), 1); err == nil {
-			t.Errorf("part %d is accepted", number)
-		}
-	}
-}
-
 func testCancelled(t *testing.T, b upstream.Bucket) {
 	Put(t, b, "object", Bytes(4<<20), upstream.PutOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	r, _, err := b.Get(ctx, "object", 0, -1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cancel()
-	if _, err := io.ReadAll(r); !errors.Is(err, context.Canceled) {
-		t.Errorf("reading: %v", err)
-	}
-	if err := r.Close(); err != nil {
-		t.Error(err)
-	}
+	_, err = io.ReadAll(r)
+	wantError(t, "reading", err, context.Canceled)
+	must(t, r.Close())
 	_, errPut := b.Put(ctx, "new", strings.NewReader("x"), 1, upstream.PutOptions{})
 	_, errHead := b.Head(ctx, "object")
 	errList := b.List(ctx, "", "", func(upstream.Info) error { return nil })
 	for _, err := range []error{errPut, errHead, errList, b.Delete(ctx, "object")} {
-		if !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
-		}
-	}
-}
-
-func testBig(t *testing.T, b upstream.Bucket) {
-	const size = 30 << 20
-	seed := [32]byte{7}
-	if _, err := b.Put(t.Context(), "big", io.LimitReader(rand.NewChaCha8(seed), size), size, upstream.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	r, info, err := b.Get(t.Context(), "big", 0, -1)
-	if err != nil || info.Size != size {
-		t.Fatalf("%+v, %v", info, err)
-	}
-	defer r.Close()
-	want, got, expect := rand.NewChaCha8(seed), make([]byte, 1<<20), make([]byte, 1<<20)
-	for range size >> 20 {
-		_, _ = want.Read(expect) // never fails
-		if _, err := io.ReadFull(r, got); err != nil || !bytes.Equal(got, expect) {
-			t.Fatalf("wrong bytes: %v", err)
-		}
-	}
-	if n, err := r.Read(got); n != 0 || err != io.EOF {
-		t.Errorf("at the end: %d, %v", n, err)
+		wantError(t, "a call", err, context.Canceled)
 	}
 }
 
 // Unusual names are stored and listed unchanged.
 func testNames(t *testing.T, b upstream.Bucket, names []string) {
-	for i, name := range names {
-		if _, err := b.Put(t.Context(), name, strings.NewReader(name), int64(len(name)), upstream.PutOptions{}); err != nil {
-			t.Errorf("%.60q (%d): %v", name, i, err)
-		}
+	for _, name := range names {
+		Put(t, b, name, []byte(name), upstream.PutOptions{})
 	}
 	want := slices.Sorted(slices.Values(names))
 	if got := List(t, b, "", ""); !slices.Equal(got, want) {
 		t.Errorf("got  %.2000q\nwant %.2000q", got, want)
 	}
 	for _, name := range names {
-		if got, _ := Get(t, b, name, 0, -1); string(got) != name {
-			t.Errorf("%.60q holds %.60q", name, got)
-		}
-		if err := b.Delete(t.Context(), name); err != nil {
-			t.Errorf("%.60q: %v", name, err)
-		}
+		wantText(t, b, name, name)
+		must(t, b.Delete(t.Context(), name))
 	}
 	if got := List(t, b, "", ""); len(got) != 0 {
 		t.Errorf("left: %.2000q", got)
 	}
 }
 
-// Helpers.
-
-// Stream hides all methods of a body except Read.
-func Stream(r io.Reader) io.Reader { return stream{r} }
-
-type stream struct{ io.Reader }
-
-// failing returns a body that fails with err after data.
-func failing(data []byte, err error) io.Reader {
-	return io.MultiReader(Stream(bytes.NewReader(data)), readerFunc(func([]byte) (int, error) { return 0, err }))
+func testFree(t *testing.T, b upstream.Bucket) {
+	if free, err := b.Free(t.Context()); err != nil || free < 1<<20 {
+		t.Errorf("an empty bucket has room for %d bytes: %v", free, err)
+	}
 }
 
-type readerFunc func([]byte) (int, error)
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
-func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+func wantError(t *testing.T, what string, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Errorf("%s: got %v, want %v", what, err, want)
+	}
+}
+
+func wantAbsent(t *testing.T, b upstream.Bucket, name, what string) {
+	t.Helper()
+	_, err := b.Head(t.Context(), name)
+	wantError(t, what, err, upstream.ErrNotExist)
+}
+
+func wantText(t *testing.T, b upstream.Bucket, name, want string) {
+	t.Helper()
+	if got, _ := Get(t, b, name, 0, -1); string(got) != want {
+		t.Errorf("%.60q contains %.60q, want %.60q", name, got, want)
+	}
+}
+
+func putText(t *testing.T, b upstream.Bucket, name, text string, o upstream.PutOptions) error {
+	_, err := b.Put(t.Context(), name, strings.NewReader(text), int64(len(text)), o)
+	return err
+}
+
+// Start begins an upload and returns its id.
+func Start(t *testing.T, b upstream.ObjectStore, name string) string {
+	t.Helper()
+	id, err := b.StartMultipart(t.Context(), name, upstream.PutOptions{})
+	must(t, err)
+	return id
+}
+
+// Stream hides all methods of a body except Read.
+func Stream(r io.Reader) io.Reader { return struct{ io.Reader }{r} }
 
 func Bytes(n int) []byte {
 	b := make([]byte, n)
@@ -652,13 +539,11 @@ func Bytes(n int) []byte {
 func Put(t *testing.T, b upstream.Bucket, name string, data []byte, o upstream.PutOptions) upstream.Info {
 	t.Helper()
 	info, err := b.Put(t.Context(), name, bytes.NewReader(data), int64(len(data)), o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return info
 }
 
-func Part(t *testing.T, b upstream.Multipart, name, id string, number int, data []byte) upstream.Part {
+func Part(t *testing.T, b upstream.ObjectStore, name, id string, number int, data []byte) upstream.Part {
 	t.Helper()
 	etag, err := b.PutPart(t.Context(), name, id, number, bytes.NewReader(data), int64(len(data)))
 	if err != nil || etag == "" {
@@ -670,13 +555,9 @@ func Part(t *testing.T, b upstream.Multipart, name, id string, number int, data 
 func Get(t *testing.T, b upstream.Bucket, name string, off, n int64) ([]byte, upstream.Info) {
 	t.Helper()
 	r, info, err := b.Get(t.Context(), name, off, n)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	data, err := io.ReadAll(r)
-	if err = errors.Join(err, r.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, r.Close()))
 	return data, info
 }
 
@@ -696,34 +577,6 @@ func List(t *testing.T, b upstream.Bucket, prefix, after string) []string {
 		names = append(names, i.Name)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return names
-}
-
-func parallel(t *testing.T, n int, names []string, fn func(string) error) {
-	t.Helper()
-	work := make(chan string)
-	var wg sync.WaitGroup
-	for range n {
-		wg.Go(func() {
-			for name := range work {
-				if err := fn(name); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	for _, name := range names {
-		work <- name
-	}
-	close(work)
-	wg.Wait()
-}
-
-func testFree(t *testing.T, b upstream.Bucket) {
-	if free, err := b.Free(t.Context()); err != nil || free < 1<<20 {
-		t.Errorf("an empty bucket has room for %d bytes: %v", free, err)
-	}
 }

@@ -2,6 +2,7 @@
 package faulty
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -66,7 +67,7 @@ func (b *Bucket) Calls(op string) int {
 }
 
 // call calls fn, and applies the fault for calls of kind op. It also counts the call.
-func (b *Bucket) call(ctx context.Context, op string, fn func() error) error {
+func (b *Bucket) call(ctx context.Context, op string, fn func() (upstream.Info, error)) (upstream.Info, error) {
 	b.mu.Lock()
 	b.calls[op]++
 	f := b.faults[op]
@@ -74,57 +75,40 @@ func (b *Bucket) call(ctx context.Context, op string, fn func() error) error {
 	select {
 	case <-time.After(f.Delay):
 	case <-ctx.Done():
-		return ctx.Err()
+		return upstream.Info{}, ctx.Err()
 	}
 	if f.Err != nil && !f.After {
-		return f.Err
+		return upstream.Info{}, f.Err
 	}
-	if err := fn(); err != nil {
-		return err
-	}
-	return f.Err
+	info, err := fn()
+	return info, cmp.Or(err, f.Err)
 }
 
-func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (info upstream.Info, err error) {
-	err = b.call(ctx, Put, func() error {
-		info, err = b.ObjectStore.Put(ctx, name, body, size, o)
-		return err
-	})
-	return info, err
+func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Put, func() (upstream.Info, error) { return b.ObjectStore.Put(ctx, name, body, size, o) })
 }
 
 func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
-	err = b.call(ctx, Get, func() error {
+	info, err = b.call(ctx, Get, func() (upstream.Info, error) {
 		r, info, err = b.ObjectStore.Get(ctx, name, off, n)
-		return err
+		return info, err
 	})
 	return r, info, err
 }
 
-func (b *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
-	err = b.call(ctx, Head, func() error {
-		info, err = b.ObjectStore.Head(ctx, name)
-		return err
-	})
-	return info, err
+func (b *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+	return b.call(ctx, Head, func() (upstream.Info, error) { return b.ObjectStore.Head(ctx, name) })
 }
 
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.call(ctx, Delete, func() error { return b.ObjectStore.Delete(ctx, name) })
+	_, err := b.call(ctx, Delete, func() (upstream.Info, error) { return upstream.Info{}, b.ObjectStore.Delete(ctx, name) })
+	return err
 }
 
-func (b *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (info upstream.Info, err error) {
-	err = b.call(ctx, Copy, func() error {
-		info, err = b.ObjectStore.Copy(ctx, dst, src, o)
-		return err
-	})
-	return info, err
+func (b *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Copy, func() (upstream.Info, error) { return b.ObjectStore.Copy(ctx, dst, src, o) })
 }
 
-func (b *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (info upstream.Info, err error) {
-	err = b.call(ctx, Complete, func() error {
-		info, err = b.ObjectStore.CompleteMultipart(ctx, name, id, parts, o)
-		return err
-	})
-	return info, err
+func (b *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Complete, func() (upstream.Info, error) { return b.ObjectStore.CompleteMultipart(ctx, name, id, parts, o) })
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -19,7 +20,7 @@ import (
 
 // writeTemp writes an object to a new file in .coffer/tmp. fill writes its content. The content is
 // durable when writeTemp returns, but the name is not.
-func (f *Bucket) writeTemp(meta map[string]string, fill func(*os.File) (int64, error)) (name string, info upstream.Info, err error) {
+func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, error)) (name string, info upstream.Info, err error) {
 	temp := rand.Text()
 	w, err := f.root.OpenFile(layout.Tmp+"/"+temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -51,16 +52,16 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(*os.File) (int64, e
 	return temp, upstream.Info{Size: size, ModTime: stat.ModTime(), ETag: etag, Meta: meta}, nil
 }
 
-// commit moves the file fromDir/from to the path of the object, if the conditions of o hold. The object is durable when
+// commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable when
 // commit returns nil.
-func (f *Bucket) commit(ctx context.Context, fromDir *os.File, from, name string, o upstream.PutOptions) error {
+func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
 	dir, base := path.Split(layout.Path(name))
 	for range 100 { // a concurrent Delete may remove the empty folder
 		d, err := f.dirs.open(dir)
 		if err != nil {
 			return err
 		}
-		err = f.rename(ctx, fromDir, from, d, base, name, o)
+		err = f.rename(ctx, temp, d, base, name, o)
 		if err == nil {
 			err = durable.SyncNames(d)
 		}
@@ -73,7 +74,7 @@ func (f *Bucket) commit(ctx context.Context, fromDir *os.File, from, name string
 }
 
 // rename replaces the object atomically.
-func (f *Bucket) rename(ctx context.Context, fromDir *os.File, from string, d *os.File, base, name string, o upstream.PutOptions) error {
+func (f *Bucket) rename(ctx context.Context, temp string, d *os.File, base, name string, o upstream.PutOptions) error {
 	unlock, err := f.lock(name)
 	if err != nil {
 		return err
@@ -82,7 +83,7 @@ func (f *Bucket) rename(ctx context.Context, fromDir *os.File, from string, d *o
 	if err := f.condition(ctx, name, o); err != nil {
 		return err
 	}
-	err = f.move(fromDir, from, d, base, o.IfAbsent)
+	err = f.move(temp, d, base, o.IfAbsent)
 	if errors.Is(err, fs.ErrExist) {
 		return upstream.ErrExists
 	}

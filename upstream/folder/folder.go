@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/upstream"
 	"coffer/upstream/layout"
@@ -48,9 +49,9 @@ func Create(dir string) (*Bucket, error) {
 	}
 	dir, err := filepath.Abs(dir)
 	if err == nil {
-		err = checkMounted(dir, "/etc/fstab", "/proc/self/mountinfo")
-	}
-	if err == nil {
+		if point := disk.MissingMount(dir, "/etc/fstab"); point != "" { // objects would go to the disk below it
+			return nil, upstream.WithHint(fmt.Errorf("%s is not mounted: %w", point, upstream.ErrUnavailable), "mount "+point)
+		}
 		err = durable.MkdirAll(dir, 0o700)
 	}
 	if err != nil {
@@ -164,7 +165,7 @@ func (f *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 // putPlain writes body again if the temporary file has disappeared. After a change of the clock, or on a machine with a
 // wrong clock, sweep may have removed it.
 func (f *Bucket) putPlain(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	fill := func(w *os.File) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
+	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
 	rewind := upstream.Rewinder(body)
 	info, err := f.put(ctx, name, o, fill)
 	if errors.Is(err, fs.ErrNotExist) && rewind != nil && rewind() == nil {
@@ -174,8 +175,8 @@ func (f *Bucket) putPlain(ctx context.Context, name string, body io.Reader, size
 }
 
 // put stores an object. fill writes its content.
-func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fill func(*os.File) (int64, error)) (upstream.Info, error) {
-	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), checkRetention(o), ctx.Err()); err != nil {
+func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fill func(io.Writer) (int64, error)) (upstream.Info, error) {
+	if err := checkWrite(ctx, name, o); err != nil {
 		return upstream.Info{}, err
 	}
 	if time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second) {
@@ -190,7 +191,7 @@ func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fi
 	if err != nil {
 		return upstream.Info{}, folderError(err)
 	}
-	if err = f.commit(ctx, f.tmp, temp, name, o); err != nil {
+	if err = f.commit(ctx, temp, name, o); err != nil {
 		_ = f.root.Remove(layout.Tmp + "/" + temp) // on an error, sweep removes it later
 		return upstream.Info{}, folderError(err)
 	}
@@ -215,35 +216,50 @@ func (f *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
 	return info, file.Close()
 }
 
-func (f *Bucket) Delete(ctx context.Context, name string) error {
-	err := errors.Join(upstream.CheckName(name), ctx.Err())
-	if err == nil {
-		err = f.remove(layout.Path(name), name)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		err = f.alive()
-	}
-	if err != nil {
-		return fmt.Errorf("deleting %q: %w", name, folderError(err))
-	}
-	return nil
+func (f *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	var called error // by fn
+	err := layout.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
+		called = fn(i)
+		return called
+	})
+	explain(&err, "listing %q", prefix)
+	return cmp.Or(called, err)
 }
 
-func (f *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Bucket) readDir(dir string) (entries []fs.DirEntry, err error) {
+	d, err := f.root.Open("./" + dir)
+	if err == nil {
+		entries, err = d.ReadDir(-1)
+		err = errors.Join(err, d.Close())
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, f.alive()
+	}
+	return entries, err
+}
+
+func (f *Bucket) Delete(ctx context.Context, name string) (err error) {
+	defer explain(&err, "deleting %q", name)
+	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
+		return err
+	}
+	if err := f.remove(layout.Path(name), name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return f.alive()
+}
+
+func (f *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 	file, info, err := f.open(ctx, src)
-	if err == nil {
-		defer file.Close()
-		err = o.CheckSource(info)
-	}
-	if err == nil {
-		info, err = f.put(ctx, dst, o, func(w *os.File) (int64, error) {
-			return info.Size, copyRange(ctx, w, file, info.Size)
-		})
-	}
 	if err != nil {
-		return upstream.Info{}, fmt.Errorf("copying %q to %q: %w", src, dst, err)
+		return upstream.Info{}, err
 	}
-	return info, nil
+	defer file.Close()
+	if err := o.CheckSource(info); err != nil {
+		return upstream.Info{}, err
+	}
+	return f.put(ctx, dst, o, func(w io.Writer) (int64, error) { return info.Size, copyRange(ctx, w, file, info.Size) })
 }
 
 // open opens the file of an object. The caller closes it.
@@ -308,6 +324,12 @@ func (f *Bucket) alive() error {
 	return nil
 }
 
+// explain is like [upstream.Describe], and applies folderError.
+func explain(err *error, format string, args ...any) {
+	*err = folderError(*err)
+	upstream.Describe(err, format, args...)
+}
+
 // folderError converts an error of the system to an error of package upstream, and adds a hint.
 func folderError(err error) error {
 	switch {
@@ -332,25 +354,16 @@ func isOne(err error, list []syscall.Errno) bool {
 }
 
 // copyRange copies the first size bytes of src to w. Some file systems share the blocks instead of copying.
-func copyRange(ctx context.Context, w *os.File, src *os.File, size int64) error {
+func copyRange(ctx context.Context, w io.Writer, src *os.File, size int64) error {
 	const step = 64 << 20 // ctx is checked after each step
-	for off := int64(0); off < size; {
-		if err := ctx.Err(); err != nil {
-			return err
+	_, err := src.Seek(0, io.SeekStart)
+	for ; size > 0 && err == nil; size -= step {
+		if _, err = io.CopyN(w, src, min(step, size)); err == io.EOF {
+			return io.ErrUnexpectedEOF
 		}
-		if _, err := src.Seek(off, io.SeekStart); err != nil {
-			return err
-		}
-		n, err := w.ReadFrom(io.LimitReader(src, min(step, size-off)))
-		if err == nil && n == 0 {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil {
-			return err
-		}
-		off += n
+		err = cmp.Or(err, ctx.Err())
 	}
-	return nil
+	return err
 }
 
 // fileBody reads a range of an object.
@@ -382,10 +395,11 @@ func (b *fileBody) Read(p []byte) (int, error) {
 
 func (b *fileBody) Close() error { return b.file.Close() }
 
-// checkRetention refuses to protect an object, because everybody who can write to the folder can delete it.
-func checkRetention(o upstream.PutOptions) error {
+// checkWrite refuses invalid arguments. It also refuses to protect an object, because everybody who can write to the
+// folder can delete it.
+func checkWrite(ctx context.Context, name string, o upstream.PutOptions) error {
 	if o.Retention != nil {
 		return fmt.Errorf("object lock: %w", errors.ErrUnsupported)
 	}
-	return nil
+	return errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err())
 }

@@ -3,6 +3,7 @@ package folder
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -238,7 +239,7 @@ func TestFolderFull(t *testing.T) {
 	if _, err := f.Put(t.Context(), "object", strings.NewReader("old"), 3, upstream.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	full := func(*os.File) (int64, error) {
+	full := func(io.Writer) (int64, error) {
 		dev, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 		if err != nil {
 			return 0, err

@@ -48,34 +48,21 @@ func (l *Later) Create(context.Context) error {
 	return b.Close()
 }
 
-// CreateFolders does nothing, because Put creates folders.
-func (l *Later) CreateFolders(context.Context, []string) error { return nil }
-
 // acquire returns the open folder. The caller calls release after its last use.
 func (l *Later) acquire() (*Bucket, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.b == nil {
-		b, err := l.open()
-		if err != nil {
-			return nil, err
+		dir, err := l.find()
+		if err == nil {
+			l.b, err = Open(dir)
 		}
-		l.b = b
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+		}
 	}
 	l.users++
 	return l.b, nil
-}
-
-func (l *Later) open() (*Bucket, error) {
-	dir, err := l.find()
-	var b *Bucket
-	if err == nil {
-		b, err = Open(dir)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
-	}
-	return b, nil
 }
 
 func (l *Later) release() {

@@ -1,7 +1,6 @@
 package folder
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -10,10 +9,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"coffer/internal/durable"
 	"coffer/upstream"
@@ -23,25 +20,14 @@ import (
 const partsFolder = layout.Own + "/parts"
 
 // An upload is the folder .coffer/parts/ID. Its file "upload" contains the name and the metadata of the
-// object. "00001" is part 1. Each part ends with the metadata of the object. So if there is only
-// one part, a rename makes it the object.
+// object. "00001" is part 1.
 
-func (f *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), checkRetention(o), ctx.Err())
-	var id string
-	if err == nil {
-		id, err = f.startParts(name, o.Meta)
+func (f *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
+	defer explain(&err, "starting upload of %q", name)
+	if err := checkWrite(ctx, name, o); err != nil {
+		return "", err
 	}
-	if err != nil {
-		return "", fmt.Errorf("starting upload of %q: %w", name, folderError(err))
-	}
-	return id, nil
-}
-
-func (f *Bucket) startParts(name string, meta map[string]string) (string, error) {
-	temp, _, err := f.writeTemp(meta, func(w *os.File) (int64, error) {
-		return bytes.NewReader([]byte(name)).WriteTo(w)
-	})
+	temp, _, err := f.writeTemp(o.Meta, strings.NewReader(name).WriteTo)
 	if err != nil {
 		return "", err
 	}
@@ -63,7 +49,7 @@ func partsDir(id string) string { return partsFolder + "/" + id }
 func (f *Bucket) moveIn(temp, id, base string) error {
 	d, err := f.root.Open(partsDir(id))
 	if err == nil {
-		err = f.move(f.tmp, temp, d, base, false)
+		err = f.move(temp, d, base, false)
 		if err == nil {
 			err = durable.SyncNames(d)
 		}
@@ -106,25 +92,15 @@ func (f *Bucket) uploadOf(name, id string) (map[string]string, error) {
 	return meta, err
 }
 
-func (f *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
-	etag, err := f.putPart(ctx, name, id, number, body, size)
-	if err != nil {
-		return "", fmt.Errorf("putting part %d of %q: %w", number, name, folderError(err))
-	}
-	return etag, nil
-}
-
-func (f *Bucket) putPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (f *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+	defer explain(&err, "putting part %d of %q", number, name)
 	if number < 1 || number > upstream.MaxParts {
 		return "", fmt.Errorf("part number, want 1 to %d", upstream.MaxParts)
 	}
-	meta, err := f.uploadOf(name, id)
-	if err != nil {
+	if _, err := f.uploadOf(name, id); err != nil {
 		return "", err
 	}
-	temp, info, err := f.writeTemp(meta, func(w *os.File) (int64, error) {
-		return upstream.CopyBody(ctx, w, body, size)
-	})
+	temp, info, err := f.writeTemp(nil, func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) })
 	if err != nil {
 		return "", err
 	}
@@ -133,91 +109,41 @@ func (f *Bucket) putPart(ctx context.Context, name, id string, number int, body 
 
 func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 
-func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	info, err := f.complete(ctx, name, id, parts, o)
-	if err != nil {
-		return upstream.Info{}, fmt.Errorf("completing upload of %q: %w", name, folderError(err))
+func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (info upstream.Info, err error) {
+	defer upstream.Describe(&err, "completing upload of %q", name)
+	o.Meta, err = f.uploadOf(name, id)
+	if err = cmp.Or(folderError(err), upstream.CheckParts(parts)); err != nil {
+		return info, err
 	}
-	return info, nil
+	info, err = f.put(ctx, name, o, func(w io.Writer) (total int64, err error) {
+		for _, p := range parts {
+			n, err := f.copyPart(ctx, w, id, p)
+			if total += n; err != nil {
+				return 0, err
+			}
+		}
+		return total, nil
+	})
+	if err == nil {
+		_ = f.root.RemoveAll(partsDir(id)) // the object is stored; on an error, sweep removes the parts later
+	}
+	return info, err
 }
 
-func (f *Bucket) complete(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	meta, err := f.uploadOf(name, id)
-	if err != nil {
-		return upstream.Info{}, err
-	}
-	if err := upstream.CheckParts(parts); err != nil {
-		return upstream.Info{}, err
-	}
-	if err := f.condition(ctx, name, o); err != nil {
-		return upstream.Info{}, err
-	}
-	var info upstream.Info
-	if len(parts) == 1 {
-		info, err = f.completeOne(ctx, name, id, parts[0], o)
-	} else {
-		o.Meta = meta
-		info, err = f.put(ctx, name, o, func(w *os.File) (int64, error) {
-			return f.join(ctx, w, id, parts)
-		})
-	}
-	if err != nil {
-		return upstream.Info{}, err
-	}
-	_ = f.root.RemoveAll(partsDir(id)) // the object is stored; on an error, sweep removes the parts later
-	return info, nil
-}
-
-// openPart opens a part and compares its ETag.
-func (f *Bucket) openPart(id string, p upstream.Part) (*os.File, upstream.Info, error) {
+// copyPart writes a part to w, if it has the ETag of p.
+func (f *Bucket) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
 	file, info, err := f.openPath(partsDir(id) + "/" + partFile(p.Number))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, upstream.Info{}, fmt.Errorf("part %d was not uploaded", p.Number)
+		return 0, fmt.Errorf("part %d was not uploaded", p.Number)
 	}
 	if err != nil {
-		return nil, upstream.Info{}, err
-	}
-	if info.ETag != p.ETag {
-		_ = file.Close() // only read
-		return nil, upstream.Info{}, fmt.Errorf("part %d has another ETag", p.Number)
-	}
-	return file, info, nil
-}
-
-func (f *Bucket) completeOne(ctx context.Context, name, id string, p upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	file, info, err := f.openPart(id, p)
-	if err != nil {
-		return upstream.Info{}, err
+		return 0, err
 	}
 	defer file.Close()
-	d, err := f.root.Open(partsDir(id))
-	if err != nil {
-		return upstream.Info{}, err
+	if info.ETag != p.ETag {
+		return 0, fmt.Errorf("part %d has another ETag", p.Number)
 	}
-	defer d.Close()
-	now := time.Now()
-	if err := f.root.Chtimes(partsDir(id)+"/"+partFile(p.Number), now, now); err != nil {
-		return upstream.Info{}, err
-	}
-	info.Name, info.ModTime = name, now
-	return info, f.commit(ctx, d, partFile(p.Number), name, o)
-}
-
-// join writes all parts to w.
-func (f *Bucket) join(ctx context.Context, w *os.File, id string, parts []upstream.Part) (int64, error) {
-	var total int64
-	for _, p := range parts {
-		file, info, err := f.openPart(id, p)
-		if err != nil {
-			return 0, err
-		}
-		err = copyRange(ctx, w, file, info.Size)
-		if err = errors.Join(err, file.Close()); err != nil {
-			return 0, err
-		}
-		total += info.Size
-	}
-	return total, nil
+	return info.Size, copyRange(ctx, w, file, info.Size)
 }
 
 func (f *Bucket) AbortMultipart(ctx context.Context, name, id string) error {

@@ -21,9 +21,9 @@ var (
 		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE}
 )
 
-// move renames a file. If absent is set, an existing name is an error. The caller holds the lock of the name.
-func (f *Bucket) move(fromDir *os.File, from string, toDir *os.File, to string, absent bool) error {
-	return renameat(int(fromDir.Fd()), from, int(toDir.Fd()), to, absent)
+// move moves a temporary file. If absent is set, an existing name is an error. The caller holds the lock of the name.
+func (f *Bucket) move(temp string, toDir *os.File, to string, absent bool) error {
+	return renameat(int(f.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
 }
 
 // removed reports whether the open folder was deleted.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/windows"
+
+	"coffer/upstream/layout"
 )
 
 const noFollow = 0 // os.Root follows no link out of the folder
@@ -22,16 +24,14 @@ var (
 		windows.ERROR_UNEXP_NET_ERR, windows.ERROR_SEM_TIMEOUT, windows.ERROR_TOO_MANY_OPEN_FILES}
 )
 
-// move renames a file. The caller holds the lock of the name, and has checked whether it exists.
-func (f *Bucket) move(fromDir *os.File, from string, toDir *os.File, to string, _ bool) error {
-	for i, p := range []*string{&from, &to} {
-		dir, err := filepath.Rel(f.root.Name(), []*os.File{fromDir, toDir}[i].Name())
-		if err != nil {
-			return err
-		}
-		*p = filepath.Join(dir, *p)
+// move moves a temporary file. The caller holds the lock of the name, and has checked whether it exists.
+func (f *Bucket) move(temp string, toDir *os.File, to string, _ bool) error {
+	dir, err := filepath.Rel(f.root.Name(), toDir.Name())
+	if err != nil {
+		return err
 	}
-	return f.root.Rename(from, to) // unlike os.Rename, it replaces files that others read
+	// Unlike os.Rename, this replaces files that others read.
+	return f.root.Rename(filepath.Join(layout.Tmp, temp), filepath.Join(dir, to))
 }
 
 // removed reports whether the open folder was deleted.

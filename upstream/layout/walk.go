@@ -3,26 +3,33 @@ package layout
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io/fs"
 	"slices"
 	"strings"
+
+	"coffer/upstream"
 )
 
-// Walk calls fn for each object whose name begins with prefix and is greater than after, in byte order of the names.
+// List implements [upstream.Bucket.List]. It opens no file, because a hard disk would need minutes for a million
+// objects. So it also lists damaged objects, the size of an object includes its metadata, and the ETag is empty.
 //
 // read returns the entries of a folder, whose path ends in "/". If the folder does not exist, it returns nothing. To
-// hide the latency of a network, Walk reads several folders at once, at most ahead.
-func Walk(ctx context.Context, prefix, after string, ahead int, read func(dir string) ([]fs.DirEntry, error), fn func(name string, file fs.DirEntry) error) error {
+// hide the latency of a network, List reads several folders at once, at most ahead.
+func List(ctx context.Context, prefix, after string, ahead int, read ReadDir, fn func(upstream.Info) error) error {
 	w := walker{ctx: ctx, prefix: prefix, after: after, slots: make(chan struct{}, ahead), read: read, fn: fn}
 	return w.walk(w.start(Dir(prefix), prefix[:strings.LastIndexByte(prefix, '/')+1]))
 }
+
+// ReadDir returns the entries of a folder.
+type ReadDir func(dir string) ([]fs.DirEntry, error)
 
 type walker struct {
 	ctx           context.Context
 	prefix, after string
 	slots         chan struct{} // limits concurrent calls of read
-	read          func(dir string) ([]fs.DirEntry, error)
-	fn            func(name string, file fs.DirEntry) error
+	read          ReadDir
+	fn            func(upstream.Info) error
 }
 
 // folder is a folder that is being read. Its path is dir. The names of all objects in it begin with base.
@@ -69,7 +76,7 @@ func (w *walker) walk(f *folder) error {
 			return err
 		}
 		if !e.file.IsDir() {
-			if err := w.fn(f.base+e.piece, e.file); err != nil {
+			if err := w.report(f.base+e.piece, e.file); err != nil {
 				return err
 			}
 			continue
@@ -86,6 +93,18 @@ func (w *walker) walk(f *folder) error {
 		}
 	}
 	return nil
+}
+
+func (w *walker) report(name string, e fs.DirEntry) error {
+	file, err := e.Info()
+	if errors.Is(err, fs.ErrNotExist) || name == w.after { // deleted meanwhile, or a cloud drive has two such files
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	w.after = name
+	return w.fn(upstream.Info{Name: name, Size: max(file.Size()-TailSize, 0), ModTime: file.ModTime()})
 }
 
 // matching returns the entries of f that can lead to a requested name, in the order of

@@ -1,8 +1,7 @@
-// Package limit bounds the bandwidth and the waiting time of requests to stores.
+// Package limit limits the bandwidth to stores.
 package limit
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -85,66 +84,39 @@ func (l *Limits) refresh(now time.Time) {
 	l.down.SetLimit(down)
 }
 
-func (l *Limits) limiter(upload bool) *rate.Limiter {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.refresh(time.Now())
-	if upload {
-		return l.up
-	}
-	return l.down
-}
-
-// Piece returns the part of p that may be sent or received at once.
-func (l *Limits) Piece(p []byte, upload bool) []byte {
-	if l == nil || len(p) <= limitPiece || l.limiter(upload).Limit() == rate.Inf {
-		return p
-	}
-	return p[:limitPiece]
-}
-
-// Wait waits until n bytes may move, or ctx is done.
-func (l *Limits) Wait(ctx context.Context, n int, upload bool) error {
-	if l == nil || n == 0 {
-		return nil
-	}
-	r := l.limiter(upload)
-	for n > 0 && r.Limit() != rate.Inf { // n is larger than a piece if the limit has just begun
-		step := min(n, limitPiece)
-		if err := r.WaitN(ctx, step); err != nil {
-			return err
-		}
-		n -= step
-	}
-	return nil
-}
-
-// Conn returns conn with the limits of l. A nil l changes nothing.
-func (l *Limits) Conn(conn io.ReadWriteCloser) io.ReadWriteCloser {
+// Upload returns a reader of the bytes of r that will be sent. A read waits for the limit, or until ctx is done.
+func (l *Limits) Upload(ctx context.Context, r io.Reader) io.Reader {
 	if l == nil {
-		return conn
+		return r
 	}
-	return limitedConn{conn, l}
+	return reader{ctx, r, l, l.up}
 }
 
-type limitedConn struct {
-	io.ReadWriteCloser
+// Download is like [Limits.Upload] for bytes that r receives.
+func (l *Limits) Download(ctx context.Context, r io.Reader) io.Reader {
+	if l == nil {
+		return r
+	}
+	return reader{ctx, r, l, l.down}
+}
+
+type reader struct {
+	ctx    context.Context
+	r      io.Reader
 	limits *Limits
+	rate   *rate.Limiter
 }
 
-func (c limitedConn) Read(p []byte) (int, error) {
-	n, err := c.ReadWriteCloser.Read(c.limits.Piece(p, false))
-	return n, cmp.Or(err, c.limits.Wait(context.Background(), n, false))
-}
-
-func (c limitedConn) Write(p []byte) (n int, err error) {
-	for n < len(p) && err == nil {
-		piece := c.limits.Piece(p[n:], true)
-		if err = c.limits.Wait(context.Background(), len(piece), true); err == nil {
-			var m int
-			m, err = c.ReadWriteCloser.Write(piece)
-			n += m
-		}
+func (r reader) Read(p []byte) (int, error) {
+	r.limits.mu.Lock()
+	r.limits.refresh(time.Now())
+	r.limits.mu.Unlock()
+	if r.rate.Limit() == rate.Inf {
+		return r.r.Read(p)
+	}
+	n, err := r.r.Read(p[:min(len(p), limitPiece)])
+	if late := r.rate.WaitN(r.ctx, n); late != nil {
+		return 0, late
 	}
 	return n, err
 }

@@ -2,10 +2,8 @@
 package open
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"path/filepath"
 	"strings"
 
@@ -14,7 +12,6 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/folder"
 	"coffer/upstream/limit"
-	"coffer/upstream/rclone"
 	"coffer/upstream/retry"
 	"coffer/upstream/s3"
 	"coffer/upstream/sftp"
@@ -28,7 +25,7 @@ type Config struct {
 	At   config.Location
 	Disk string // for folders: UUID of the disk that contains At.Path; empty if At.Path is absolute
 
-	s3.Config // Create, Retries and Log apply to all kinds
+	s3.Config // Create, Limits and Log apply to all kinds
 }
 
 // Storage is what each kind of storage implements.
@@ -36,25 +33,27 @@ type Storage interface {
 	upstream.Bucket
 	Open(ctx context.Context) error   // verifies that the bucket exists and can be read
 	Create(ctx context.Context) error // creates what is missing, and opens the bucket
-
-	// CreateFolders creates the folders of a repository, which [Folders] lists. Call it before the first write
-	// there. If two machines created the same folder at the same time, a cloud drive could have two folders of this
-	// name, and show the files of only one.
-	CreateFolders(ctx context.Context, names []string) error
 }
 
 // Later returns the bucket of c without a request, so that a service can start while the bucket is out of reach. During
 // that time, calls return [upstream.ErrUnavailable].
 func Later(c Config) (Storage, error) {
-	switch c.At.Kind {
+	policy := retry.Policy{Retries: retry.Default, Log: c.Log}
+	switch at := c.At; at.Kind {
 	case config.KindFolder:
 		return folder.NewLater(c.folder), nil
 	case config.KindS3:
 		return s3.New(c.Config)
 	case config.KindSFTP:
-		return c.sftp(), nil
+		return sftp.New(sftp.Config{
+			Connect: sftp.SSH(at.User, at.Endpoint, c.Limits), Address: "sftp://" + at.Endpoint + at.Path, Retry: policy,
+			Path: strings.TrimPrefix(at.Path, "/~/"), // as in curl, /~/ is the home folder on the server
+		}), nil
 	case config.KindRclone:
-		return rclone.New(c.At.Path, sftp.Config{Folders: []string{"coffer-test"}, Retry: c.policy()}), nil
+		return sftp.New(sftp.Config{
+			Connect: sftp.Rclone(at.Path, c.Limits), Address: "rclone:" + at.Path, Retry: policy,
+			Path: "/", Drive: true, Folders: []string{"coffer-test"},
+		}), nil
 	}
 	return nil, fmt.Errorf("unknown kind of storage %q", c.At.Kind)
 }
@@ -86,31 +85,18 @@ func (c Config) folder() (string, error) {
 	return filepath.Join(d.Path, c.At.Path), err
 }
 
-func (c Config) policy() retry.Policy {
-	return retry.Policy{Retries: cmp.Or(c.Retries, retry.Default), Log: c.Log}
-}
-
-func (c Config) sftp() *sftp.Bucket {
-	login := sftp.SSH{User: c.At.User, Host: c.At.Endpoint}
-	connect := func(ctx context.Context) (io.ReadWriteCloser, error) {
-		conn, err := login.Connect(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return c.Limits.Conn(conn), nil
+// CreateFolders creates the folders of the repository in root, if b is a cloud drive. root ends with a slash. Call it
+// before the first write there: see [sftp.Config].Folders.
+func CreateFolders(ctx context.Context, b upstream.Bucket, root string) error {
+	drive, ok := b.(*sftp.Bucket)
+	if !ok {
+		return nil
 	}
-	// As in curl, /~/ is the home folder on the server.
-	dir := strings.TrimPrefix(c.At.Path, "/~/")
-	return sftp.New(sftp.Config{Connect: connect, Address: "sftp://" + c.At.Endpoint + c.At.Path, Path: dir, Retry: c.policy()})
-}
-
-// Folders lists the folders of the repository in root, which ends with a slash.
-func Folders(root string) []string {
 	all := []string{root + "index", root + "snapshots", root + "removals", root + "older", root + "newer"}
 	for i := range 256 {
 		all = append(all, fmt.Sprintf("%spacks/%02x", root, i))
 	}
-	return all
+	return drive.CreateFolders(ctx, all)
 }
 
 // FromConfig converts a target of the settings file.

@@ -117,11 +117,9 @@ func (p *Policy) Do(ctx context.Context, again func(error) bool, try func() erro
 		if p.Log != nil {
 			p.Log.Debug("request failed, trying again", zap.Int("tries", n+1), zap.Error(err))
 		}
-		timer := time.NewTimer(delay(n))
 		select {
-		case <-timer.C:
+		case <-time.After(delay(n)):
 		case <-ctx.Done():
-			timer.Stop()
 			return fmt.Errorf("%w; last: %w", ctx.Err(), err)
 		}
 	}

@@ -1,13 +1,13 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
@@ -39,23 +39,22 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 	return nil, errors.New("no access key: neither in the configuration, nor in AWS_ACCESS_KEY_ID, nor in ~/.aws/credentials")
 }
 
-// keyFiles reads the access key again when its files have changed, because a service runs for months.
+// keyFiles reads the access key for each request, because a service runs for months and the files may change.
 type keyFiles struct {
 	access, secret string // paths
-	read           [2]time.Time
+	last           credentials.Value
 }
 
-// Retrieve implements [credentials.Provider].
-func (k *keyFiles) Retrieve() (v credentials.Value, err error) {
-	k.read = k.changed()
-	if v.AccessKeyID, err = readLine(k.access); err != nil {
-		return v, fmt.Errorf("access key: %w", err)
+// Retrieve implements [credentials.Provider]. If a file is missing for a moment, the old key stays in use.
+func (k *keyFiles) Retrieve() (credentials.Value, error) {
+	access, err := readLine(k.access)
+	secret, err2 := readLine(k.secret)
+	if err = cmp.Or(err, err2); err == nil {
+		k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secret, SignerType: credentials.SignatureV4}
+	} else if k.last.AccessKeyID == "" {
+		return k.last, fmt.Errorf("reading the access key: %w", err)
 	}
-	if v.SecretAccessKey, err = readLine(k.secret); err != nil {
-		return v, fmt.Errorf("secret key: %w", err)
-	}
-	v.SignerType = credentials.SignatureV4
-	return v, nil
+	return k.last, nil
 }
 
 // RetrieveWithCredContext implements [credentials.Provider].
@@ -64,26 +63,10 @@ func (k *keyFiles) RetrieveWithCredContext(*credentials.CredContext) (credential
 }
 
 // IsExpired implements [credentials.Provider].
-func (k *keyFiles) IsExpired() bool { return k.changed() != k.read }
-
-// changed returns when each file has changed. If a file is missing for a moment, it returns the old time, so the key
-// stays in use.
-func (k *keyFiles) changed() (at [2]time.Time) {
-	for i, path := range []string{k.access, k.secret} {
-		if at[i] = k.read[i]; path != "" {
-			if info, err := os.Stat(path); err == nil {
-				at[i] = info.ModTime()
-			}
-		}
-	}
-	return at
-}
+func (k *keyFiles) IsExpired() bool { return true }
 
 // readLine reads a file that contains one short line.
 func readLine(path string) (string, error) {
-	if path == "" {
-		return "", errors.New("no file given")
-	}
 	f, err := os.Open(path)
 	if err != nil {
 		return "", err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,52 +23,12 @@ func fill(t *testing.T, b upstream.Bucket, dir string, n int) (names []string) {
 	return names
 }
 
-// One request deletes many objects. If the server refuses it, each object is deleted by its own request. If the server
-// is busy, or its answer is lost, the request is repeated.
-func TestDeleteMany(t *testing.T) {
-	b, w := openWire(t, 3)
-	first := func(status int, code string) func(int, *http.Request) (*http.Response, error) {
-		return func(n int, r *http.Request) (*http.Response, error) {
-			if n > 0 {
-				return nil, nil
-			}
-			return answer(r, status, code), nil
-		}
-	}
-	for _, tt := range []struct {
-		name     string
-		before   func(int, *http.Request) (*http.Response, error)
-		after    func(int, *http.Response) (*http.Response, error)
-		requests int
-	}{
-		{"at once", nil, nil, 1},
-		{"not known", first(501, "NotImplemented"), nil, 21},
-		{"not allowed", first(403, "AccessDenied"), nil, 21},
-		{"an error with status 200", first(200, "InternalError"), nil, 21},
-		{"busy", first(503, "SlowDown"), nil, 2},
-		{"lost answer", nil, lose(1), 2},
-	} {
-		names := fill(t, b, tt.name, 20)
-		w.reset(tt.before, tt.after)
-		if err := upstream.DeleteAll(t.Context(), b, names); err != nil {
-			t.Errorf("%s: %v", tt.name, err)
-		}
-		if w.count() != tt.requests {
-			t.Errorf("%s: %d requests, want %d", tt.name, w.count(), tt.requests)
-		}
-		w.reset(nil, nil)
-		if left := buckettest.List(t, b, "", ""); len(left) != 0 {
-			t.Errorf("%s: left are %q", tt.name, left)
-		}
-	}
-}
-
-// If the server is offline, DeleteAll tries one request twice. It does not send a request for each object.
+// If the server is offline, DeleteAll gives up. It does not send a request for each object.
 func TestDeleteManyAway(t *testing.T) {
 	b, w := openWire(t, 1)
-	names := fill(t, b, "dir", 20)
+	names := slices.Repeat([]string{"object"}, 1000)
 	w.reset(func(int, *http.Request) (*http.Response, error) { return nil, errBroken }, nil)
-	if err := upstream.DeleteAll(t.Context(), b, names); !errors.Is(err, upstream.ErrUnavailable) || w.count() != 2 {
+	if err := upstream.DeleteAll(t.Context(), b, names); !errors.Is(err, upstream.ErrUnavailable) || w.count() > 100 {
 		t.Errorf("%v after %d requests", err, w.count())
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/upstream"
-	"coffer/upstream/limit"
+	"coffer/upstream/retry"
 )
 
 var (
@@ -25,10 +25,9 @@ var (
 	errRange    = errors.New("range is outside of the object")
 )
 
-// do sends a request of a kind, and repeats it as package retry describes.
-func (s *Bucket) do(ctx context.Context, kind string, again func(err error) bool, try func(context.Context) error) error {
-	ctx = limit.WithKind(ctx, kind)
-	return s.retry.Do(ctx, again, func() error { return classify(ctx, try(ctx)) })
+// do sends a request that may be repeated after any failure.
+func (s *Bucket) do(ctx context.Context, try func() error) error {
+	return s.retry.Do(ctx, retry.Always, func() error { return classify(ctx, try()) })
 }
 
 // noEffect reports whether the store has certainly not carried out the request.
@@ -161,6 +160,6 @@ func isUntrusted(err error) bool {
 func isNetwork(err error) bool {
 	var u *url.Error
 	var n net.Error
-	return errors.As(err, &u) || errors.As(err, &n) || errors.Is(err, limit.ErrIdle) ||
+	return errors.As(err, &u) || errors.As(err, &n) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }

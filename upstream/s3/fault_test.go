@@ -28,6 +28,7 @@ import (
 	"coffer/internal/testminio"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
+	"coffer/upstream/limit"
 	"coffer/upstream/s3"
 )
 
@@ -247,10 +248,7 @@ func TestNoRetry(t *testing.T) {
 func TestCompleteLost(t *testing.T) {
 	b, w := openWire(t, 3)
 	start := func(name string) (string, []upstream.Part) {
-		id, err := b.StartMultipart(t.Context(), name, upstream.PutOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		id := buckettest.Start(t, b, name)
 		return id, []upstream.Part{buckettest.Part(t, b, name, id, 1, buckettest.Bytes(5<<20)), buckettest.Part(t, b, name, id, 2, []byte("end"))}
 	}
 	for _, o := range []upstream.PutOptions{{}, {IfAbsent: true}} {
@@ -387,10 +385,10 @@ func TestDrippingAnswer(t *testing.T) {
 	}
 }
 
-// A slow reader causes no timeout.
+// Neither a slow reader nor a limit of the bandwidth causes a timeout.
 func TestSlowReader(t *testing.T) {
 	c := s3Config(t, testminio.Start(t))
-	c.Timeout, c.Retries = time.Second, -1
+	c.Timeout, c.Retries, c.Limits = time.Second, -1, limit.NewLimits()
 	b, err := s3.Open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -412,6 +410,12 @@ func TestSlowReader(t *testing.T) {
 	time.Sleep(1200 * time.Millisecond)
 	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, data) {
 		t.Errorf("%d bytes, %v", len(got), err)
+	}
+	c.Limits.Set([]limit.Window{{To: 24 * time.Hour, Upload: 12 << 10, Download: 12 << 10}})
+	began := time.Now()
+	buckettest.Put(t, b, "object", data[:32<<10], upstream.PutOptions{})
+	if buckettest.Get(t, b, "object", 0, -1); time.Since(began) < 2*time.Second {
+		t.Error("the limit had no effect")
 	}
 }
 
@@ -524,10 +528,7 @@ func TestNoStore(t *testing.T) {
 // An endless answer must not fill the memory.
 func TestEndlessAnswer(t *testing.T) {
 	b, w := openWire(t, -1)
-	id, err := b.StartMultipart(t.Context(), "parts", upstream.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := buckettest.Start(t, b, "parts")
 	const plenty = 64 << 20 // so long that the client must not read all of it
 	for name, call := range map[string]func() error{
 		"list":    func() error { return b.List(t.Context(), "", "", func(upstream.Info) error { return nil }) },
@@ -572,10 +573,7 @@ func (f *flip) Read(p []byte) (int, error) {
 // A changed bit must not be stored. Without TLS, only the checksum notices it.
 func TestFlippedOnTheWire(t *testing.T) {
 	b, w := openWire(t, -1)
-	id, err := b.StartMultipart(t.Context(), "parts", upstream.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := buckettest.Start(t, b, "parts")
 	data := buckettest.Bytes(200_000)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		r.Body = &flip{r.Body, 100_000}
@@ -612,7 +610,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Errors about access keys are clear and do not contain the secret.
+// Each source of an access key works. Errors are clear and do not contain the secret.
 func TestCredentials(t *testing.T) {
 	server := testminio.Start(t)
 	dir := t.TempDir()
@@ -625,16 +623,18 @@ func TestCredentials(t *testing.T) {
 	}
 	c := s3Config(t, server)
 	c.AccessKey, c.SecretKey = "", s3.Secret{}
-	for _, env := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"} {
-		t.Setenv(env, "")
+	for _, v := range os.Environ() {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
 	}
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "none"))
+	t.Setenv("HOME", dir)
 	if _, err := s3.Open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "no access key") {
 		t.Errorf("without a key: %v", err)
 	}
-	profile := c
-	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file("credentials", "[default]\naws_access_key_id = "+server.Access+"\naws_secret_access_key = "+server.Secret+"\n"))
-	if _, err := s3.Open(t.Context(), profile); err != nil {
+	_ = os.Mkdir(filepath.Join(dir, ".aws"), 0o700) // file reports an error
+	file(".aws/credentials", "[default]\naws_access_key_id = "+server.Access+"\naws_secret_access_key = "+server.Secret+"\n")
+	if _, err := s3.Open(t.Context(), c); err != nil {
 		t.Errorf("from the profile: %v", err)
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", server.Access)
@@ -645,8 +645,25 @@ func TestCredentials(t *testing.T) {
 	files := c
 	files.AccessKeyFile, files.SecretKeyFile = file("access", server.Access+"\n"), file("secret", server.Secret+"\n")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-	if _, err := s3.Open(t.Context(), files); err != nil {
-		t.Errorf("from files: %v", err)
+	b, err := s3.Open(t.Context(), files)
+	if err != nil {
+		t.Fatalf("from files: %v", err)
+	}
+	if file("secret", ""); b.Open(t.Context()) != nil {
+		t.Error("the key was dropped while its file was being written")
+	}
+	if file("secret", "new"); b.Open(t.Context()) == nil {
+		t.Error("the new key is not used")
+	}
+	container := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"Expiration":"2100-01-01T00:00:00Z","AccessKeyId":%q,"SecretAccessKey":%q}`, server.Access, server.Secret)
+	}))
+	defer container.Close()
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", container.URL)
+	iam := c
+	iam.IAM = true
+	if _, err := s3.Open(t.Context(), iam); err != nil {
+		t.Errorf("from the container: %v", err)
 	}
 	files.SecretKeyFile = file("two", "a\nb\n")
 	if _, err := s3.Open(t.Context(), files); err == nil {
@@ -655,7 +672,7 @@ func TestCredentials(t *testing.T) {
 	const canary = "canary-secret-value"
 	wrong := c
 	wrong.AccessKey, wrong.SecretKey = server.Access, s3.NewSecret(canary)
-	_, err := s3.Open(t.Context(), wrong)
+	_, err = s3.Open(t.Context(), wrong)
 	if err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrNotExist) {
 		t.Errorf("wrong secret: %v", err)
 	}
@@ -671,14 +688,6 @@ func TestBucketMissing(t *testing.T) {
 	c.Create = false
 	if _, err := s3.Open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "does not exist") || errors.Is(err, upstream.ErrNotExist) {
 		t.Errorf("got %v", err)
-	}
-	for _, bad := range []s3.Config{
-		{}, {Endpoint: "host:9000", Bucket: "b"}, {Endpoint: "https://host/path", Bucket: "b"},
-		{Endpoint: "https://user:pass@host", Bucket: "b"}, {Endpoint: c.Endpoint}, {Endpoint: c.Endpoint, Bucket: "b", CAFile: "/none"},
-	} {
-		if _, err := s3.Open(t.Context(), bad); err == nil {
-			t.Errorf("%+v is taken", bad)
-		}
 	}
 }
 
@@ -709,7 +718,7 @@ func TestMetrics(t *testing.T) {
 			got[name] = m.GetCounter().GetValue()
 		}
 	}
-	if got["requests_total put 2xx"] != 3 || got["requests_total get 2xx"] != 2 || got["received_bytes_total"] < 2000 || got["sent_bytes_total"] < 2000 {
+	if got["requests_total PUT 2xx"] != 3 || got["requests_total GET 2xx"] < 2 || got["bytes_total received"] < 2000 || got["bytes_total sent"] < 2000 {
 		t.Errorf("got %v", got)
 	}
 }

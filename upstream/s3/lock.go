@@ -11,7 +11,6 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // Lock protects objects from deletion for some time, whatever access keys an attacker has. The bucket
@@ -20,13 +19,6 @@ type Lock struct {
 	Mode   string // "governance" (some keys may override the lock), "compliance", or "": no lock
 	Days   int    // number of days from each write and each Extend
 	Prefix string // only names with this prefix are locked
-}
-
-func (l Lock) check() error {
-	if l.Mode != "" && l.Mode != "governance" && l.Mode != "compliance" || (l.Mode == "") != (l.Days == 0) || l.Days < 0 {
-		return fmt.Errorf("object lock has mode %q and %d days, want governance or compliance, and at least 1 day", l.Mode, l.Days)
-	}
-	return nil
 }
 
 func (l Lock) mode() minio.RetentionMode { return minio.RetentionMode(strings.ToUpper(l.Mode)) }
@@ -52,7 +44,7 @@ func (s *Bucket) Extend(ctx context.Context, name string, written time.Time) (bo
 	key, err := s.key(name)
 	if err == nil {
 		mode, until := s.lock.mode(), s.lock.until()
-		err = s.do(ctx, "retain", retry.Always, func(ctx context.Context) error {
+		err = s.do(ctx, func() error {
 			return s.core.PutObjectRetention(ctx, s.bucket, key, minio.PutObjectRetentionOptions{Mode: &mode, RetainUntilDate: &until})
 		})
 	}
@@ -70,7 +62,7 @@ func (s *Bucket) Extend(ctx context.Context, name string, written time.Time) (bo
 // object.
 func (s *Bucket) removable(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
-	err = s.do(ctx, "head", retry.Always, func(ctx context.Context) error {
+	err = s.do(ctx, func() error {
 		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
 		return err
 	})
@@ -85,11 +77,9 @@ func (s *Bucket) removable(ctx context.Context, key string) (version string, err
 	return found.VersionID, nil
 }
 
-func (s *Bucket) Retains(ctx context.Context) error { return s.checkLock(ctx) }
-
-// checkLock returns an error if the bucket has no object lock.
-func (s *Bucket) checkLock(ctx context.Context) error {
-	err := s.do(ctx, "head", retry.Always, func(ctx context.Context) error {
+// Retains returns an error if the bucket has no object lock.
+func (s *Bucket) Retains(ctx context.Context) error {
+	err := s.do(ctx, func() error {
 		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
 		return err
 	})

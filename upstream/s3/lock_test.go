@@ -144,12 +144,6 @@ func TestLockNeedsBucket(t *testing.T) {
 	if _, err := s3.Open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "without object lock") {
 		t.Errorf("got %v", err)
 	}
-	for _, bad := range []s3.Lock{{Mode: "soft", Days: 1}, {Mode: "governance"}, {Days: 3}} {
-		c.Lock = bad
-		if _, err := s3.New(c); err == nil {
-			t.Errorf("%+v is taken", bad)
-		}
-	}
 }
 
 // hidden counts the deleted and replaced objects below repo/ that still exist.

@@ -2,27 +2,21 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5" // S3 stores compute ETags with MD5; it protects nothing
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
-	"hash/crc32"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
 	"coffer/upstream"
-	"coffer/upstream/limit"
-	"coffer/upstream/retry"
 )
 
 func (s *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
@@ -30,7 +24,7 @@ func (s *Bucket) StartMultipart(ctx context.Context, name string, o upstream.Put
 	err = errors.Join(err, upstream.CheckMeta(o.Meta))
 	var id string
 	if err == nil {
-		err = s.do(ctx, "start", retry.Always, func(ctx context.Context) error {
+		err = s.do(ctx, func() error {
 			id, err = s.core.NewMultipartUpload(ctx, s.bucket, key, s.writeOptions(name, o))
 			return err
 		})
@@ -44,15 +38,8 @@ func (s *Bucket) StartMultipart(ctx context.Context, name string, o upstream.Put
 	return id, nil
 }
 
-func (s *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
-	etag, err := s.putPart(ctx, name, id, number, body, size)
-	if err != nil {
-		return "", fmt.Errorf("putting part %d of %q: %w", number, name, err)
-	}
-	return etag, nil
-}
-
-func (s *Bucket) putPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+	defer upstream.Describe(&err, "putting part %d of %q", number, name)
 	key, err := s.key(name)
 	if err != nil {
 		return "", err
@@ -65,50 +52,13 @@ func (s *Bucket) putPart(ctx context.Context, name, id string, number int, body 
 		return "", err
 	}
 	var done minio.ObjectPart
-	var want features
-	if s.local && size > 0 {
-		want = checksums
-	}
-	err = s.do(ctx, "part", func(error) bool { return src.rewind != nil }, func(ctx context.Context) error {
-		return s.negotiate(want, src.rewind != nil, func(use features) error {
-			return src.send(func(r io.Reader) (err error) {
-				var opts minio.PutObjectPartOptions
-				if use&checksums != 0 {
-					summed := newSummedReader(r)
-					r, opts.Trailer, opts.DisableContentSha256 = summed, summed.trailer, true
-				}
-				done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, opts)
-				return answered(done.ETag, err)
-			})
-		})
+	err = s.retry.Do(ctx, func(error) bool { return src.rewind != nil }, func() error {
+		return classify(ctx, src.send(func(r io.Reader) (err error) {
+			done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
+			return answered(done.ETag, err)
+		}))
 	})
 	return unquote(done.ETag), err
-}
-
-// summedReader appends the CRC32C of its bytes as a trailer.
-type summedReader struct {
-	r       io.Reader
-	sum     hash.Hash
-	trailer http.Header
-}
-
-func newSummedReader(r io.Reader) *summedReader {
-	s := &summedReader{r, crc32.New(castagnoli), make(http.Header, 1)}
-	s.tell() // a placeholder of the right length; Read replaces it
-	return s
-}
-
-func (s *summedReader) tell() {
-	s.trailer.Set("X-Amz-Checksum-Crc32c", base64.StdEncoding.EncodeToString(s.sum.Sum(nil)))
-}
-
-func (s *summedReader) Read(p []byte) (int, error) {
-	n, err := s.r.Read(p)
-	s.sum.Write(p[:n])
-	if err == io.EOF {
-		s.tell()
-	}
-	return n, err
 }
 
 func (s *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
@@ -118,10 +68,8 @@ func (s *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts [
 			err = cond
 		}
 	}
-	if err != nil {
-		return upstream.Info{}, fmt.Errorf("completing upload of %q: %w", name, err)
-	}
-	return info, nil
+	upstream.Describe(&err, "completing upload of %q", name)
+	return info, err
 }
 
 func (s *Bucket) complete(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
@@ -143,7 +91,7 @@ func (s *Bucket) complete(ctx context.Context, name, id string, parts []upstream
 		return s.write(ctx, name, o, 0, true, func(use features) (err error) {
 			var opts minio.PutObjectOptions
 			setConditions(&opts, o, use)
-			done, err = s.core.CompleteMultipartUpload(limit.WithKind(ctx, "complete"), s.bucket, key, id, list, opts)
+			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, opts)
 			return err
 		})
 	})
@@ -167,7 +115,7 @@ func joinedETag(parts []upstream.Part) string {
 	sum := md5.New()
 	for _, p := range parts {
 		b, err := hex.DecodeString(p.ETag)
-		if err != nil || !isMD5(p.ETag) {
+		if err != nil || len(b) != md5.Size {
 			return ""
 		}
 		sum.Write(b)
@@ -178,7 +126,7 @@ func joinedETag(parts []upstream.Part) string {
 func (s *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
 	key, err := s.key(name)
 	if err == nil {
-		err = s.do(ctx, "abort", retry.Always, func(ctx context.Context) error {
+		err = s.do(ctx, func() error {
 			return s.core.AbortMultipartUpload(ctx, s.bucket, key, id)
 		})
 	}
@@ -188,21 +136,14 @@ func (s *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
 	return nil
 }
 
-// abandon aborts a failed upload, even if ctx is done.
-func (s *Bucket) abandon(ctx context.Context, name, id string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
-	defer cancel()
-	return s.AbortMultipart(ctx, name, id)
-}
-
-// ListMultipart implements [upstream.Multipart]. MinIO lists uploads only if the prefix is the whole name
+// ListMultipart implements [upstream.ObjectStore]. MinIO lists uploads only if the prefix is the whole name
 // of an object.
 func (s *Bucket) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var uploads []upstream.Upload
 	key, id := "", ""
 	for {
 		var page minio.ListMultipartUploadsResult
-		err := s.do(ctx, "list", retry.Always, func(ctx context.Context) (err error) {
+		err := s.do(ctx, func() (err error) {
 			page, err = s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+prefix, key, id, "", 1000)
 			return err
 		})
@@ -228,88 +169,65 @@ func (s *Bucket) ListMultipart(ctx context.Context, prefix string, fn func(upstr
 	return nil
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// partBuffers hold the parts of bodies of unknown size.
-var partBuffers = sync.Pool{New: func() any { b := make([]byte, partSize); return &b }}
-
-// putUnknown stores a body of unknown size.
-func (s *Bucket) putUnknown(ctx context.Context, name string, body io.Reader, o upstream.PutOptions) (upstream.Info, error) {
-	first := partBuffers.Get().(*[]byte)
-	n, end, err := upstream.Fill(body, *first)
-	if end {
-		defer partBuffers.Put(first)
-		return s.put(ctx, name, bytes.NewReader((*first)[:n]), int64(n), o)
-	}
-	if err == nil {
-		err = s.condition(ctx, name, o) // avoids a useless upload; CompleteMultipart checks again
-	} else {
-		err = &bodyError{err}
-	}
-	if err != nil {
-		partBuffers.Put(first)
-		return upstream.Info{}, err
-	}
+// upload stores an object in parts. send sends the parts, and returns them with the sum of their sizes.
+func (s *Bucket) upload(ctx context.Context, name string, o upstream.PutOptions, send sendParts) (info upstream.Info, err error) {
 	id, err := s.StartMultipart(ctx, name, o)
 	if err != nil {
-		partBuffers.Put(first)
-		return upstream.Info{}, err
+		return info, err
 	}
-	parts, total, err := s.sendParts(ctx, name, id, first, body)
-	var info upstream.Info
+	parts, size, err := send(id)
 	if err == nil {
 		info, err = s.CompleteMultipart(ctx, name, id, parts, o)
 	}
-	if err == nil && info.Size != total {
-		err = fmt.Errorf("storage has %d bytes of %d: %w", info.Size, total, upstream.ErrDamaged)
+	if err == nil && info.Size != size {
+		err = fmt.Errorf("storage has %d bytes of %d: %w", info.Size, size, upstream.ErrDamaged)
 	}
 	if err != nil {
-		return upstream.Info{}, errors.Join(err, s.abandon(ctx, name, id))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+		defer cancel()
+		return upstream.Info{}, errors.Join(err, s.AbortMultipart(ctx, name, id))
 	}
 	return info, nil
 }
 
-// sendParts uploads a full buffer, and then the rest of body.
-func (s *Bucket) sendParts(ctx context.Context, name, id string, first *[]byte, body io.Reader) ([]upstream.Part, int64, error) {
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(3)
-	var mu sync.Mutex
-	var parts []upstream.Part
-	var total int64
-	buffer, size, end := first, partSize, false
-	for number := 1; ; number++ {
-		if number > upstream.MaxParts {
-			_ = g.Wait() // the error below is more useful
-			return nil, 0, fmt.Errorf("body is longer than %d parts of %d bytes", upstream.MaxParts, partSize)
-		}
-		full, data := buffer, (*buffer)[:size]
-		g.Go(func() error {
-			defer partBuffers.Put(full)
-			etag, err := s.putPart(gctx, name, id, number, bytes.NewReader(data), int64(len(data)))
-			mu.Lock()
-			defer mu.Unlock()
-			parts = append(parts, upstream.Part{Number: number, ETag: etag})
-			return err
-		})
-		total += int64(size)
-		if end || gctx.Err() != nil {
-			break
-		}
-		buffer = partBuffers.Get().(*[]byte)
-		var err error
-		if size, end, err = upstream.Fill(body, *buffer); err != nil {
-			partBuffers.Put(buffer)
-			_ = g.Wait() // err is more useful
-			return nil, 0, &bodyError{err}
-		}
-		if size == 0 {
-			partBuffers.Put(buffer)
-			break
-		}
+type sendParts func(id string) (parts []upstream.Part, size int64, err error)
+
+// readPart returns the next partSize bytes of body, or fewer at its end. The library's own upload of a stream is not
+// used, because it takes a body that was cut off for a complete one.
+func readPart(body io.Reader) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(body, partSize))
+	if err != nil {
+		return nil, &bodyError{err}
 	}
-	if err := g.Wait(); err != nil {
-		return nil, 0, err
+	return data, nil
+}
+
+// putUnknown stores a body of unknown size.
+func (s *Bucket) putUnknown(ctx context.Context, name string, body io.Reader, o upstream.PutOptions) (upstream.Info, error) {
+	next, err := readPart(body)
+	if err == nil && len(next) < partSize {
+		return s.put(ctx, name, bytes.NewReader(next), int64(len(next)), o)
 	}
-	slices.SortFunc(parts, func(a, b upstream.Part) int { return a.Number - b.Number })
-	return parts, total, nil
+	if err == nil {
+		err = s.condition(ctx, name, o) // avoids a useless upload; CompleteMultipart checks again
+	}
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	return s.upload(ctx, name, o, func(id string) (_ []upstream.Part, size int64, err error) {
+		g, ctx := errgroup.WithContext(ctx)
+		g.SetLimit(3)
+		parts, n := make([]upstream.Part, upstream.MaxParts+1), 0 // PutPart refuses the last number
+		for ; len(next) > 0 && n < len(parts) && ctx.Err() == nil; n++ {
+			part, data := &parts[n], next
+			part.Number, size = n+1, size+int64(len(data))
+			g.Go(func() (err error) {
+				part.ETag, err = s.PutPart(ctx, name, id, part.Number, bytes.NewReader(data), int64(len(data)))
+				return err
+			})
+			next, err = readPart(body)
+		}
+		stopped := ctx.Err() // an upload that has stopped early must not be completed
+		return parts[:n], size, cmp.Or(err, g.Wait(), stopped)
+	})
 }

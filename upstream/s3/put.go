@@ -8,17 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"hash"
-	"hash/crc32"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
 	"coffer/upstream"
-	"coffer/upstream/limit"
-	"coffer/upstream/retry"
 )
 
 // Put implements [upstream.Bucket]. It sends a long body of unknown size as a multipart upload, with
@@ -28,10 +24,8 @@ func (s *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
 		err = fmt.Errorf("%w: %w", upstream.ErrExists, err) // the ETag does not match an absent object
 	}
-	if err != nil {
-		return upstream.Info{}, fmt.Errorf("putting %q: %w", name, err)
-	}
-	return info, nil
+	upstream.Describe(&err, "putting %q", name)
+	return info, err
 }
 
 func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
@@ -50,10 +44,9 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 		return upstream.Info{}, err
 	}
 	var want features
-	if src.summable() || size > 0 && (s.local || s.locks(name) || o.Retention != nil) { // object lock requires a checksum
+	if src.summable() || size > 0 && (s.locks(name) || o.Retention != nil) { // object lock requires a checksum
 		want = checksums
 	}
-	ctx = limit.WithKind(ctx, "put")
 	return s.retry.Put(ctx, s, name, src.r, func() (upstream.Info, error) {
 		var done minio.UploadInfo
 		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
@@ -62,13 +55,13 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 			var crc, digest string
 			switch {
 			case src.summable() && use&checksums != 0:
-				crc, err = src.checksum(crc32.New(castagnoli))
+				crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
 				opts.UserMetadata["x-amz-checksum-crc32c"], opts.DisableContentSha256 = crc, true // the library sends it as a header
 			case src.summable():
 				digest, err = src.checksum(md5.New())
 				opts.DisableContentSha256 = true
 			case use&checksums != 0:
-				opts.Checksum, opts.DisableContentSha256 = minio.ChecksumCRC32C, s.local // in a trailer
+				opts.Checksum = minio.ChecksumCRC32C // in a trailer
 			}
 			if err != nil {
 				return err
@@ -229,17 +222,10 @@ func (b *sentBody) stop(wait bool) error {
 	return err
 }
 
-// Copy implements [upstream.Copier]. S3 has no conditions for the destination of a copy. So Copy checks them before it
+// Copy implements [upstream.ObjectStore]. S3 has no conditions for the destination of a copy. So Copy checks them before it
 // copies, which is not atomic.
-func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	info, err := s.copy(ctx, dst, src, o)
-	if err != nil {
-		return upstream.Info{}, fmt.Errorf("copying %q to %q: %w", src, dst, err)
-	}
-	return info, nil
-}
-
-func (s *Bucket) copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 	from, err := s.key(src)
 	to, err2 := s.key(dst)
 	if err = errors.Join(err, err2, upstream.CheckMeta(o.Meta)); err != nil {
@@ -266,7 +252,7 @@ func (s *Bucket) copy(ctx context.Context, dst, src string, o upstream.PutOption
 		headers[k] = v[0]
 	}
 	var done minio.ObjectInfo
-	err = s.do(ctx, "copy", retry.Always, func(ctx context.Context) error {
+	err = s.do(ctx, func() error {
 		done, err = s.core.CopyObject(ctx, s.bucket, from, s.bucket, to, headers, minio.CopySrcOptions{}, minio.PutObjectOptions{})
 		return answered(done.ETag, err)
 	})
@@ -283,37 +269,16 @@ func (s *Bucket) condition(ctx context.Context, name string, o upstream.PutOptio
 
 // copyParts copies an object that is too large for one request.
 func (s *Bucket) copyParts(ctx context.Context, dst, to, from string, info upstream.Info, o upstream.PutOptions) (upstream.Info, error) {
-	id, err := s.StartMultipart(ctx, dst, o)
-	if err != nil {
-		return upstream.Info{}, err
-	}
-	step := s.maxCopy
-	var parts []upstream.Part
-	for off := int64(0); off < info.Size && err == nil; off += step {
-		number := len(parts) + 1
-		err = s.do(ctx, "copy", retry.Always, func(ctx context.Context) error {
-			done, err := s.core.CopyObjectPart(ctx, s.bucket, from, s.bucket, to, id, number, off, min(step, info.Size-off),
-				map[string]string{"x-amz-copy-source-if-match": info.ETag})
-			if err = answered(done.ETag, err); err == nil {
-				parts = append(parts[:number-1], upstream.Part{Number: number, ETag: unquote(done.ETag)})
-			}
-			return err
-		})
-	}
-	var result upstream.Info
-	if err == nil {
-		result, err = s.CompleteMultipart(ctx, dst, id, parts, o)
-	}
-	if err == nil && result.Size != info.Size {
-		err = fmt.Errorf("copy has %d bytes, not %d: %w", result.Size, info.Size, upstream.ErrDamaged)
-	}
-	if err != nil {
-		return upstream.Info{}, errors.Join(err, s.abandon(ctx, dst, id))
-	}
-	return result, nil
-}
-
-// isMD5 reports whether an ETag has the form of an MD5.
-func isMD5(etag string) bool {
-	return len(etag) == 32 && strings.Trim(etag, "0123456789abcdef") == ""
+	return s.upload(ctx, dst, o, func(id string) (parts []upstream.Part, size int64, err error) {
+		for off := int64(0); off < info.Size && err == nil; off += s.maxCopy {
+			var done minio.CompletePart
+			err = s.do(ctx, func() (err error) {
+				done, err = s.core.CopyObjectPart(ctx, s.bucket, from, s.bucket, to, id, len(parts)+1,
+					off, min(s.maxCopy, info.Size-off), map[string]string{"x-amz-copy-source-if-match": info.ETag})
+				return answered(done.ETag, err)
+			})
+			parts = append(parts, upstream.Part{Number: len(parts) + 1, ETag: unquote(done.ETag)})
+		}
+		return parts, info.Size, err
+	})
 }

@@ -6,30 +6,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"net/http"
-	"net/netip"
 	"net/url"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/minio/minio-go/v7"
-	"go.uber.org/zap"
 
 	"coffer/upstream"
-	"coffer/upstream/limit"
 	"coffer/upstream/retry"
 )
 
 // Bucket is an [upstream.ObjectStore] in a bucket of an S3 service. It repeats failed
 // requests if that is safe.
 //
-// Every read verifies a sealed object, so uploads use the cheapest checksum that is safe.
-// Over TLS, this is a CRC32C if the body can be read twice, and none otherwise. Plain HTTP
-// needs signed chunks (SHA-256). On loopback, a CRC32C after the body is enough. A service
-// that refuses CRC32C gets an MD5 instead.
+// Every read verifies a sealed object, so uploads use the cheapest checksum that is safe. This is a CRC32C if the body
+// can be read twice; a service that refuses it gets an MD5 instead. Other bodies are protected by TLS, or by signed
+// chunks (SHA-256) over plain HTTP.
 type Bucket struct {
 	core    minio.Core
 	class   string // storage class
@@ -39,42 +32,21 @@ type Bucket struct {
 	region  string
 	retry   retry.Policy
 	maxCopy int64
-	local   bool          // on loopback, where nobody can change requests
 	refused atomic.Uint32 // features; see negotiate
-	log     *zap.Logger
 }
 
 // New returns the bucket of c. It reads the access key, and sends no request.
-func New(c Config) (*Bucket, error) {
-	s, err := newBucket(c)
-	if err != nil {
-		return nil, fmt.Errorf("s3 bucket %q at %s: %w", c.Bucket, c.Endpoint, err)
-	}
-	return s, nil
-}
-
-func newBucket(c Config) (*Bucket, error) {
+func New(c Config) (_ *Bucket, err error) {
+	defer upstream.Describe(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
 	u, err := url.Parse(c.Endpoint)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || strings.Trim(u.Path, "/") != "" || u.User != nil {
-		return nil, errors.New("endpoint: want https://HOST or http://HOST, with :PORT or without")
-	}
-	if c.Bucket == "" {
-		return nil, errors.New("no bucket given")
-	}
-	if err := c.Lock.check(); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	creds, err := findCredentials(c)
 	if err != nil {
 		return nil, err
 	}
-	base := c.Transport
-	if base == nil {
-		if base, err = newTransport(c.CAFile); err != nil {
-			return nil, err
-		}
-	}
-	transport, err := limit.NewTransport(base, cmp.Or(c.Timeout, 30*time.Second), c.Limits, c.Metrics)
+	transport, err := newTransport(c)
 	if err != nil {
 		return nil, err
 	}
@@ -88,19 +60,10 @@ func newBucket(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	log := c.Log
-	if log == nil {
-		log = zap.NewNop()
-	}
 	return &Bucket{
 		core: *core, class: c.Class, lock: c.Lock, bucket: c.Bucket, prefix: c.Prefix, region: c.Region,
-		retry: retry.Policy{Retries: max(cmp.Or(c.Retries, retry.Default), 0), Log: log}, maxCopy: maxCopy, local: isLoopback(u.Hostname()), log: log,
+		retry: retry.Policy{Retries: max(cmp.Or(c.Retries, retry.Default), 0), Log: c.Log}, maxCopy: maxCopy,
 	}, nil
-}
-
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 // Open returns an error if the bucket does not exist or cannot be read.
@@ -109,14 +72,11 @@ func (s *Bucket) Open(ctx context.Context) error { return s.check(ctx, false) }
 // Create creates the bucket, unless it exists.
 func (s *Bucket) Create(ctx context.Context) error { return s.check(ctx, true) }
 
-// CreateFolders does nothing, because a bucket has no folders.
-func (s *Bucket) CreateFolders(context.Context, []string) error { return nil }
-
 // Close implements [upstream.Bucket]. Idle connections expire.
 func (s *Bucket) Close() error { return nil }
 
 func (s *Bucket) check(ctx context.Context, create bool) error {
-	err := s.do(ctx, "head", retry.Always, func(ctx context.Context) error {
+	err := s.do(ctx, func() error {
 		ok, err := s.core.BucketExists(ctx, s.bucket)
 		if err == nil && !ok {
 			return errNoBucket
@@ -124,7 +84,7 @@ func (s *Bucket) check(ctx context.Context, create bool) error {
 		return err
 	})
 	if errors.Is(err, errNoBucket) && create {
-		err = s.do(ctx, "put", retry.Always, func(ctx context.Context) error {
+		err = s.do(ctx, func() error {
 			return s.core.MakeBucket(ctx, s.bucket, minio.MakeBucketOptions{Region: s.region, ObjectLocking: s.lock.Mode != ""})
 		})
 		var answer minio.ErrorResponse
@@ -133,7 +93,7 @@ func (s *Bucket) check(ctx context.Context, create bool) error {
 		}
 	}
 	if err == nil && s.lock.Mode != "" {
-		err = s.checkLock(ctx)
+		err = s.Retains(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("s3 bucket %q at %s: %w", s.bucket, s.core.EndpointURL(), err)
@@ -175,7 +135,7 @@ func (s *Bucket) stat(ctx context.Context, name string) (upstream.Info, error) {
 	key, err := s.key(name)
 	var found minio.ObjectInfo
 	if err == nil {
-		found, err = s.core.StatObject(limit.WithKind(ctx, "head"), s.bucket, key, minio.StatObjectOptions{})
+		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
 		err = classify(ctx, err)
 	}
 	if err == nil && found.Size < 0 {
@@ -204,7 +164,7 @@ func (s *Bucket) List(ctx context.Context, prefix, after string, fn func(upstrea
 		last = ""
 	}
 	var called error // of fn
-	err := s.do(ctx, "list", retry.Always, func(ctx context.Context) error {
+	err := s.do(ctx, func() error {
 		noOwner := false
 		for o := range s.core.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{
 			Prefix: s.prefix + prefix, StartAfter: last, Recursive: true, FetchOwner: &noOwner,
@@ -232,26 +192,24 @@ func (s *Bucket) List(ctx context.Context, prefix, after string, fn func(upstrea
 	return nil
 }
 
-func (s *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s *Bucket) Delete(ctx context.Context, name string) error {
 	key, err := s.key(name)
-	if err != nil {
-		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
+	var version string
+	if err == nil && s.locks(name) {
+		version, err = s.removable(ctx, key)
 	}
-	if n == 0 {
-		info, err := s.Head(ctx, name)
-		return http.NoBody, info, err
+	remove := func() error {
+		return s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{VersionID: version})
 	}
-	b := &s3Body{s: s, ctx: ctx, key: key, tries: s.retry.Retries}
-	info, err := b.open(name, off, n)
-	if errors.Is(err, errRange) { // the range begins after the end, or the object is empty
-		info, err := s.Head(ctx, name)
-		if err == nil && off < info.Size && info.Size > 0 {
-			err = fmt.Errorf("getting %q: storage refuses the range: %w", name, upstream.ErrDamaged)
-		}
-		return http.NoBody, info, err
+	if err == nil {
+		err = s.do(ctx, remove)
 	}
-	if err != nil {
-		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
+	if version != "" && isDenied(err) { // some access keys may hide objects, but not delete versions
+		version = ""
+		err = s.do(ctx, remove)
 	}
-	return b, info, nil
+	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
+		return fmt.Errorf("deleting %q: %w", name, err)
+	}
+	return nil
 }

@@ -1,7 +1,6 @@
 package sftp_test
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
@@ -33,7 +32,7 @@ func newDrive() *drive {
 	return &drive{Handlers: pkgsftp.InMemHandler(), twins: make(map[string]bool), hidden: make(map[string]bool)}
 }
 
-func (d *drive) connect(context.Context) (io.ReadWriteCloser, error) {
+func (d *drive) connect() (io.ReadWriteCloser, error) {
 	client, server := net.Pipe()
 	go func() {
 		_ = pkgsftp.NewRequestServer(server, pkgsftp.Handlers{
@@ -92,7 +91,7 @@ func (l lister) ListAt(files []os.FileInfo, off int64) (int, error) {
 
 func TestCloudDrive(t *testing.T) {
 	d := newDrive()
-	b := sftp.New(sftp.Config{Connect: d.connect, Path: "/", Drive: true, Reserve: 1000, Folders: []string{"repo/packs/00", "repo/packs/01"}})
+	b := sftp.New(sftp.Config{Connect: d.connect, Path: "/", Drive: true, Folders: []string{"repo/packs/00", "repo/packs/01"}})
 	defer b.Close()
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
@@ -148,8 +147,8 @@ func (h hanging) Close() error { return h.close() }
 func TestHangingServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var silent atomic.Bool
-		b := sftp.New(sftp.Config{Path: "/backup", Connect: func(ctx context.Context) (io.ReadWriteCloser, error) {
-			conn, err := newDrive().connect(ctx)
+		b := sftp.New(sftp.Config{Path: "/backup", Connect: func() (io.ReadWriteCloser, error) {
+			conn, err := newDrive().connect()
 			closed := make(chan struct{})
 			return hanging{conn, &silent, closed, sync.OnceValue(func() error { close(closed); return conn.Close() })}, err
 		}})

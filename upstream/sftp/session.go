@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 // session is one connection to the server.
 type session struct {
 	*sftp.Client
-	conn  io.Closer
 	close func() error // closes Client and conn, once
 	done  chan struct{}
 	piece atomic.Int64 // bytes that a file sends at once
@@ -48,7 +48,7 @@ func (b *Bucket) connect(ctx context.Context) (*session, error) {
 			return s, nil
 		}
 	}
-	conn, err := b.c.Connect(ctx)
+	conn, err := b.c.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -69,10 +69,9 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 		err = errors.Join(ctx.Err(), err)
 	}
 	if err != nil {
-		_ = conn.Close() // an error of Close would say less than err
-		return nil, fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err)
+		return nil, cmp.Or(conn.Close(), fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err))
 	}
-	s := &session{Client: client, conn: conn, done: make(chan struct{})}
+	s := &session{Client: client, done: make(chan struct{})}
 	s.piece.Store(minPiece)
 	s.close = sync.OnceValue(func() error { return errors.Join(conn.Close(), client.Close()) })
 	go func() {
@@ -87,19 +86,19 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 func (b *Bucket) Close() error {
 	b.connecting <- struct{}{}
 	defer func() { <-b.connecting }()
-	if b.session == nil {
-		return nil
+	if s := b.session; s != nil {
+		_ = s.close() // all finished writes are durable already
+		<-s.done
 	}
-	s := b.session
-	b.session = nil
-	_ = s.close() // all finished writes are durable already
-	<-s.done
 	return nil
 }
 
 // ask calls fn, which waits for the server. If ctx is done first, ask returns, and fn continues in the background. So
 // fn must not use memory of the caller.
 func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T, err error) {
+	if err := ctx.Err(); err != nil {
+		return value, err
+	}
 	type answer struct {
 		value T
 		err   error
@@ -135,6 +134,19 @@ func isAnswer(err error) bool {
 func call(ctx context.Context, s *session, fn func() error) error {
 	_, err := ask(ctx, s, func() (struct{}, error) { return struct{}{}, fn() })
 	return err
+}
+
+func (s *session) stat(ctx context.Context, path string) error {
+	_, err := ask(ctx, s, func() (fs.FileInfo, error) { return s.Stat(path) })
+	return err
+}
+
+func (s *session) mkdir(ctx context.Context, path string) error {
+	return call(ctx, s, func() error { return s.MkdirAll(path) })
+}
+
+func (s *session) remove(ctx context.Context, path string) error {
+	return call(ctx, s, func() error { return s.Remove(path) })
 }
 
 func (s *session) readDir(ctx context.Context, path string) ([]fs.FileInfo, error) {
@@ -249,16 +261,12 @@ func (s *session) open(ctx context.Context, path string) (*reader, error) {
 	})
 }
 
-func (r *reader) read(n int, off int64) ([]byte, error) {
-	return ask(r.ctx, r.s, func() ([]byte, error) {
-		data := make([]byte, n)
+func (r *reader) ReadAt(p []byte, off int64) (int, error) {
+	data, err := ask(r.ctx, r.s, func() ([]byte, error) {
+		data := make([]byte, len(p))
 		n, err := r.f.ReadAt(data, off)
 		return data[:n], err
 	})
-}
-
-func (r *reader) ReadAt(p []byte, off int64) (int, error) {
-	data, err := r.read(len(p), off)
 	return copy(p, data), err
 }
 

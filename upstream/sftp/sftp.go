@@ -1,5 +1,5 @@
-// Package sftp stores objects on an SFTP server. It also works over a pipe to a program.
-// Package rclone uses this for cloud drives.
+// Package sftp stores objects on an SSH server or a cloud drive. It speaks SFTP over a pipe to the program ssh or
+// rclone.
 //
 // The files have the layout of a folder (package layout). A Bucket writes an object to
 // a temporary file, flushes it, compares its length, and renames it. So a broken
@@ -7,6 +7,7 @@
 package sftp
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -17,7 +18,6 @@ import (
 	"math"
 	"path"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pkg/sftp"
@@ -30,9 +30,7 @@ import (
 
 // Config describes a folder on an SFTP server.
 type Config struct {
-	// Connect opens a connection that speaks SFTP. The bucket calls it before its
-	// first request and again after a connection has failed.
-	Connect func(ctx context.Context) (io.ReadWriteCloser, error)
+	Connect Connect // called before the first request, and again after a connection has failed
 
 	Address string // for errors, such as "sftp://nas/backup"
 	Path    string // of the folder; relative paths begin at the server's start folder
@@ -42,10 +40,6 @@ type Config struct {
 	Drive bool
 
 	Retry retry.Policy
-
-	// Reserve is the number of bytes that are kept free for writes with
-	// [upstream.PutOptions.Reserve]; 0 selects 4 MiB.
-	Reserve int64
 
 	// Folders are created once, by Create. If two machines created the same folder at the same time, a cloud drive
 	// would have two folders of this name, and show the files of only one. If Folders is empty, Put creates the folders
@@ -60,14 +54,11 @@ type Bucket struct {
 
 	connecting chan struct{} // the lock of session: full while it is locked
 	session    *session      // nil before the first connection
-
-	mu    sync.Mutex
-	known map[string]bool // folders that exist
 }
 
 // New returns the bucket of c. It makes no request.
 func New(c Config) *Bucket {
-	return &Bucket{c: c, connecting: make(chan struct{}, 1), known: make(map[string]bool)}
+	return &Bucket{c: c, connecting: make(chan struct{}, 1)}
 }
 
 // Open checks that the folder exists and contains a bucket.
@@ -78,14 +69,10 @@ func (b *Bucket) Open(ctx context.Context) error {
 // Create creates the folder and the files of an empty bucket, unless they exist.
 func (b *Bucket) Create(ctx context.Context) error {
 	return b.do(ctx, "creating", "", func(s *session) error {
-		err := b.mounted(ctx, s)
-		if !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
+		if err := b.mounted(ctx, s); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
 			return err
 		}
-		if err := b.mark(ctx, s); err != nil {
-			return err
-		}
-		return b.tidy(ctx, s)
+		return b.mark(ctx, s)
 	})
 }
 
@@ -123,7 +110,7 @@ func (b *Bucket) createFolders(ctx context.Context, s *session, names []string) 
 	for _, dir := range names {
 		if parent := b.path(path.Dir(dir)); !parents[parent] { // concurrent calls would create it twice
 			parents[parent] = true
-			if err := call(ctx, s, func() error { return s.MkdirAll(parent) }); err != nil {
+			if err := s.mkdir(ctx, parent); err != nil {
 				return errors.Join(err, g.Wait())
 			}
 		}
@@ -150,15 +137,9 @@ func (b *Bucket) path(name string) string { return path.Join(cmp.Or(b.c.Path, ".
 // mounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that is not
 // mounted. If the folder is a copy without hidden files, mounted creates the marker again.
 func (b *Bucket) mounted(ctx context.Context, s *session) error {
-	exists := func(file string) error {
-		return call(ctx, s, func() error {
-			_, err := s.Stat(b.path(file))
-			return err
-		})
-	}
-	err := exists(layout.Marker)
+	err := s.stat(ctx, b.path(layout.Marker))
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = exists(layout.Profile); err == nil {
+		if err = s.stat(ctx, b.path(layout.Profile)); err == nil {
 			_ = b.mark(ctx, s) // if this fails, the copy can still be read
 		}
 	}
@@ -190,24 +171,22 @@ func (b *Bucket) describeError(verb, name string, err error) error {
 }
 
 func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if len(o.Meta) > 0 {
+		return upstream.Info{}, b.describeError("storing", name, fmt.Errorf("metadata: %w", errors.ErrUnsupported))
+	}
 	rewind := upstream.Rewinder(body)
 	info, err := b.c.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
 		s, err := b.connect(ctx)
-		if err != nil {
+		if err = cmp.Or(upstream.CheckName(name), err); err != nil {
 			return info, err
-		}
-		if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
-			return info, err
-		}
-		if len(o.Meta) > 0 {
-			return info, fmt.Errorf("metadata: %w", errors.ErrUnsupported)
 		}
 		err = o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 		if err != nil {
 			return info, err
 		}
 		info, err = b.put(ctx, s, name, body, size, !o.IfAbsent)
-		if o.Reserve && rewind != nil && errors.Is(err, upstream.ErrFull) && b.freeReserve(ctx, s) && rewind() == nil {
+		if o.Reserve && rewind != nil && errors.Is(err, upstream.ErrFull) &&
+			s.remove(ctx, b.path(layout.Reserve)) == nil && rewind() == nil {
 			info, err = b.put(ctx, s, name, body, size, !o.IfAbsent)
 		}
 		if o.Reserve && err == nil {
@@ -239,11 +218,13 @@ func (b *Bucket) put(ctx context.Context, s *session, name string, body io.Reade
 // write creates the file at dst with the content that fill writes. If a file exists
 // there, write replaces it or returns ErrExists.
 func (b *Bucket) write(ctx context.Context, s *session, dst string, fill func(*file) error, replace bool) error {
-	if err := b.makeDir(ctx, s, path.Dir(dst)); err != nil {
-		return err
-	}
 	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
 	f, err := s.create(ctx, temp)
+	if errors.Is(err, fs.ErrNotExist) && dst != layout.Marker { // the disk or the empty folder is gone
+		if err = b.makeDir(ctx, s, layout.Tmp); err == nil {
+			f, err = s.create(ctx, temp)
+		}
+	}
 	if err != nil {
 		return b.explain(ctx, s, err)
 	}
@@ -252,13 +233,11 @@ func (b *Bucket) write(ctx context.Context, s *session, dst string, fill func(*f
 	}
 	if err == nil {
 		err = b.rename(ctx, s, temp, b.path(dst), replace)
-	}
-	if errors.Is(err, fs.ErrNotExist) && len(b.c.Folders) == 0 { // someone removed the empty folder
-		b.mu.Lock()
-		delete(b.known, path.Dir(dst))
-		b.mu.Unlock()
-		if err = b.makeDir(ctx, s, path.Dir(dst)); err == nil {
-			err = b.rename(ctx, s, temp, b.path(dst), replace)
+		// The folder may be missing. Servers do not agree on the error for this.
+		if isAnswer(err) && len(b.c.Folders) == 0 && dst != layout.Marker {
+			if err = b.makeDir(ctx, s, path.Dir(dst)); err == nil {
+				err = b.rename(ctx, s, temp, b.path(dst), replace)
+			}
 		}
 	}
 	if err != nil {
@@ -281,7 +260,7 @@ func (b *Bucket) rename(ctx context.Context, s *session, temp, dst string, repla
 		return err
 	}
 	// Plain SFTP does not rename over an existing file, and has no error code for it.
-	if statErr := call(ctx, s, func() error { _, err := s.Stat(dst); return err }); statErr != nil {
+	if s.stat(ctx, dst) != nil {
 		return err
 	}
 	if !replace {
@@ -290,40 +269,28 @@ func (b *Bucket) rename(ctx context.Context, s *session, temp, dst string, repla
 	return call(ctx, s, func() error { return errors.Join(s.Remove(dst), s.Rename(temp, dst)) })
 }
 
-// makeDir creates a folder of the layout, unless Config.Folders says that it exists.
+// makeDir creates a folder of the layout, unless the disk is not mounted.
 func (b *Bucket) makeDir(ctx context.Context, s *session, dir string) error {
-	b.mu.Lock()
-	known := b.known[dir] || len(b.c.Folders) > 0
-	b.mu.Unlock()
-	if known {
-		return nil
+	if err := b.mounted(ctx, s); err != nil {
+		return err
 	}
-	if dir != layout.Own { // Create needs this folder for the marker
-		if err := b.mounted(ctx, s); err != nil {
-			return err
-		}
-	}
-	if err := call(ctx, s, func() error { return s.MkdirAll(b.path(dir)) }); err != nil {
-		return b.explain(ctx, s, err)
-	}
-	b.mu.Lock()
-	b.known[dir] = true
-	b.mu.Unlock()
-	return nil
+	return s.mkdir(ctx, b.path(dir))
 }
 
-func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
-	err = b.do(ctx, "reading", name, func(s *session) error {
-		f, i, err := b.open(ctx, s, name)
+func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	r, info, err := b.c.Retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
+		s, err := b.connect(ctx)
 		if err != nil {
-			return err
+			return nil, upstream.Info{}, err
 		}
-		body := &body{b: b, reader: f, name: name, etag: i.ETag}
-		body.off, body.left = upstream.CutRange(off, n, i.Size)
-		r, info = body, i
-		return nil
+		f, info, err := b.open(ctx, s, name)
+		off, n = upstream.CutRange(off, n, info.Size)
+		return struct {
+			io.Reader
+			io.Closer
+		}{bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece))), f}, info, err
 	})
-	return r, info, err
+	return r, info, b.describeError("reading", name, err)
 }
 
 func (b *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
@@ -344,7 +311,7 @@ func (b *Bucket) describe(ctx context.Context, s *session, name string) (upstrea
 
 // open opens an object and reads its tail.
 func (b *Bucket) open(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
-	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
+	if err := upstream.CheckName(name); err != nil {
 		return nil, upstream.Info{}, err
 	}
 	f, err := s.open(ctx, b.path(layout.Path(name)))
@@ -369,25 +336,19 @@ func (b *Bucket) Locker() upstream.Locker { return nil }
 // listers is the number of folders that List reads at once.
 const listers = 8
 
-// List implements [upstream.Bucket]. The ETag is empty, because List opens no file.
 func (b *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var called error // by fn
 	err := b.do(ctx, "listing", prefix, func(s *session) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
-		return layout.Walk(ctx, prefix, after, listers, read, func(name string, e fs.DirEntry) error {
-			file, err := e.Info()
-			if err != nil || name == after { // a cloud drive may have two files of one name
-				return err
+		return layout.List(ctx, prefix, after, listers, read, func(i upstream.Info) error {
+			after = i.Name // a retry continues here
+			if called = fn(i); called != nil {
+				return fs.SkipAll // an error of fn must not cause a retry
 			}
-			after = name // a retry continues here
-			called = fn(upstream.Info{Name: name, Size: max(file.Size()-layout.TailSize, 0), ModTime: file.ModTime()})
-			return called
+			return nil
 		})
 	})
-	if called != nil {
-		return called
-	}
-	return err
+	return cmp.Or(called, err)
 }
 
 func (b *Bucket) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
@@ -410,11 +371,11 @@ const maxCopies = 100
 
 func (b *Bucket) Delete(ctx context.Context, name string) error {
 	return b.do(ctx, "deleting", name, func(s *session) error {
-		if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
+		if err := upstream.CheckName(name); err != nil {
 			return err
 		}
 		for range maxCopies {
-			err := call(ctx, s, func() error { return s.Remove(b.path(layout.Path(name))) })
+			err := s.remove(ctx, b.path(layout.Path(name)))
 			if errors.Is(err, fs.ErrNotExist) {
 				return b.mounted(ctx, s)
 			}

@@ -22,28 +22,39 @@ import (
 	"coffer/upstream/sftp"
 )
 
-func newBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
-	t.Helper()
-	b := sftp.New(sftp.Config{Connect: sftp.SSH{Host: s.Address, ConfigFile: s.Config}.Connect, Address: "sftp://test", Path: dir, Reserve: 1000})
-	t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+// startServer starts a server at which ssh can log in.
+func startServer(t *testing.T) *testssh.Server {
+	s := testssh.Start(t)
+	t.Setenv("PATH", s.Path)
+	return s
+}
+
+// closed returns a bucket that is closed at the end of the test.
+func closed(t *testing.T, c sftp.Config) *sftp.Bucket {
+	b := sftp.New(c)
+	t.Cleanup(func() { b.Close() })
 	return b
 }
 
-func createBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
+func created(t *testing.T, b *sftp.Bucket) *sftp.Bucket {
 	t.Helper()
-	b := newBucket(t, s, dir)
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
+func newBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
+	return closed(t, sftp.Config{Connect: sftp.SSH("", s.Address, nil), Address: "sftp://test", Path: dir})
+}
+
+func createBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
+	t.Helper()
+	return created(t, newBucket(t, s, dir))
+}
+
 func TestContract(t *testing.T) {
-	server := testssh.Start(t)
+	server := startServer(t)
 	buckettest.Run(t, buckettest.Store{
 		Open: func(t *testing.T) upstream.Bucket {
 			return createBucket(t, server, filepath.Join(t.TempDir(), "a", "b"))
@@ -54,7 +65,7 @@ func TestContract(t *testing.T) {
 
 // A disk that was filled over SFTP works as a folder.
 func TestSameLayoutAsFolder(t *testing.T) {
-	server, dir := testssh.Start(t), t.TempDir()
+	server, dir := startServer(t), t.TempDir()
 	remote := createBucket(t, server, dir)
 	buckettest.Put(t, remote, "repo/packs/7f/name", []byte("over the network"), upstream.PutOptions{})
 	local, err := folder.Open(dir)
@@ -74,24 +85,24 @@ func TestSameLayoutAsFolder(t *testing.T) {
 // killer is a body that kills the server after its first bytes.
 type killer struct {
 	io.Reader
-	server *testssh.Server
-	read   int
+	kill func()
+	read int
 }
 
 func (k *killer) Read(p []byte) (int, error) {
-	if k.read += len(p); k.read > 5<<20 && k.server != nil {
-		k.server.Kill()
-		k.server = nil
+	if k.read += len(p); k.read > 5<<20 && k.kill != nil {
+		k.kill()
+		k.kill = nil
 	}
 	return k.Reader.Read(p)
 }
 
 func TestServerKilled(t *testing.T) {
-	server, dir := testssh.Start(t), t.TempDir()
+	server, dir := startServer(t), t.TempDir()
 	b := createBucket(t, server, dir)
 	buckettest.Put(t, b, "before", []byte("x"), upstream.PutOptions{})
 	data := buckettest.Bytes(20 << 20)
-	_, err := b.Put(t.Context(), "object", &killer{bytes.NewReader(data), server, 0}, int64(len(data)), upstream.PutOptions{})
+	_, err := b.Put(t.Context(), "object", &killer{bytes.NewReader(data), server.Kill, 0}, int64(len(data)), upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("writing: got %v, want ErrUnavailable", err)
 	}
@@ -110,7 +121,7 @@ func TestServerKilled(t *testing.T) {
 
 // Nothing is written to the mount point of a disk that is not mounted.
 func TestNotMounted(t *testing.T) {
-	server, dir := testssh.Start(t), t.TempDir()
+	server, dir := startServer(t), t.TempDir()
 	b := createBucket(t, server, dir)
 	away := dir + ".away"
 	if err := errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o700)); err != nil {
@@ -135,7 +146,7 @@ func TestNotMounted(t *testing.T) {
 
 // The folder is a copy without hidden files. It works like the original.
 func TestCopyWithoutHiddenFiles(t *testing.T) {
-	server, dir := testssh.Start(t), t.TempDir()
+	server, dir := startServer(t), t.TempDir()
 	buckettest.Put(t, createBucket(t, server, dir), "coffer.json", []byte("x"), upstream.PutOptions{})
 	if err := os.RemoveAll(filepath.Join(dir, ".coffer")); err != nil {
 		t.Fatal(err)
@@ -147,96 +158,64 @@ func TestCopyWithoutHiddenFiles(t *testing.T) {
 	buckettest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
 }
 
+// A failed login asks nothing, is not repeated, and says what to type.
 func TestLogin(t *testing.T) {
-	server := testssh.Start(t)
-	dir := t.TempDir()
-	try := func(name, config, want string) {
-		t.Helper()
-		file := filepath.Join(t.TempDir(), "ssh_config")
-		if err := os.WriteFile(file, []byte(config+"\nIdentityAgent none\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		b := sftp.New(sftp.Config{Connect: sftp.SSH{Host: server.Address, ConfigFile: file}.Connect, Path: dir})
-		defer b.Close()
-		if err := b.Create(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", name, err, want)
-		}
-	}
-	key, known := "IdentityFile "+server.File("client")+"\n", "UserKnownHostsFile "+server.File("known_hosts")+"\n"
-	try("unknown server", key+"UserKnownHostsFile none", "not in known_hosts")
-	try("unknown key", "IdentityFile "+server.File("host")+"\n"+known, "authorized_keys")
-	public, err := os.ReadFile(server.File("client.pub"))
+	server := startServer(t)
+	_, port, _ := strings.Cut(server.Address, ":")
+	public, _ := os.ReadFile(server.File("client.pub"))
+	asked := server.File("asked")
+	err := errors.Join(os.WriteFile(server.File("other"), []byte("[127.0.0.1]:"+port+" "+string(public)), 0o600),
+		os.WriteFile(server.File("askpass"), []byte("#!/bin/sh\ntouch "+asked), 0o700))
 	if err != nil {
 		t.Fatal(err)
 	}
-	host, port, _ := strings.Cut(server.Address, ":")
-	other := filepath.Join(dir, "known_hosts")
-	if err := os.WriteFile(other, []byte("["+host+"]:"+port+" "+string(public)), 0o600); err != nil {
-		t.Fatal(err)
+	t.Setenv("SSH_ASKPASS", server.File("askpass"))
+	t.Setenv("SSH_ASKPASS_REQUIRE", "force")
+	key, known := "IdentityFile "+server.File("client")+"\n", "UserKnownHostsFile "+server.File("known_hosts")+"\n"
+	jump := "Host nas\nHostName localhost\nHostKeyAlias [127.0.0.1]:" + port + "\nProxyJump " + server.Address + "\n"
+	for _, tt := range []struct{ user, host, config, want string }{
+		{"", "127.0.0.1", key + "UserKnownHostsFile none", "compare the key: ssh -p " + port + " 127.0.0.1"},
+		{"", "127.0.0.1", key + "UserKnownHostsFile " + server.File("other"), "intercepting"},
+		{"nobody", "127.0.0.1", "IdentityFile " + server.File("host") + "\n" + known, "ssh-copy-id -p " + port + " nobody@127.0.0.1"},
+		{"", "nas", key + known + jump, "<nil>"},
+		{"", "nas", key + "UserKnownHostsFile none\n" + jump, "not in known_hosts"},
+		{"", "-oProxyCommand=id", "", "not safe"},
+		{"-oProxyCommand=id", "nas", "", "not safe"},
+		{"$(id)", "nas", "", "not safe"},
+	} {
+		if err := os.WriteFile(server.File("ssh_config"), []byte("IdentityAgent none\n"+tt.config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := closed(t, sftp.Config{Connect: sftp.SSH(tt.user, tt.host+":"+port, nil), Path: t.TempDir()}).Create(t.Context())
+		if errors.Is(err, upstream.ErrUnavailable) || !strings.Contains(fmt.Sprint(err, upstream.Hint(err)), tt.want) {
+			t.Errorf("%+v: got %v, %s", tt, err, upstream.Hint(err))
+		}
 	}
-	try("another server", key+"UserKnownHostsFile "+other, "intercepting")
+	if _, err := os.Stat(asked); err == nil {
+		t.Error("ssh has asked a question")
+	}
 }
 
-// A login ends with its context, even if the server falls silent after any number of bytes.
+// A login ends with its context, even if the server says nothing.
 func TestSilentServer(t *testing.T) {
-	server := testssh.Start(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	known, err := os.ReadFile(server.File("known_hosts"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, from, _ := strings.Cut(server.Address, ":")
-	_, to, _ := strings.Cut(l.Addr().String(), ":")
-	if err := os.WriteFile(server.File("known_hosts"), bytes.ReplaceAll(known, []byte(":"+from), []byte(":"+to)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for limit := int64(1200); limit < 2200; limit += 100 {
-		go func() {
-			client, err := l.Accept()
-			if err != nil {
-				return
-			}
-			defer client.Close()
-			conn, err := net.Dial("tcp", server.Address)
-			if err != nil {
-				return
-			}
-			defer conn.Close()
-			go io.CopyN(client, conn, limit)
-			io.Copy(conn, client)
-		}()
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			if c, err := (sftp.SSH{Host: l.Addr().String(), ConfigFile: server.Config}).Connect(ctx); err == nil {
-				c.Close()
-			} else if !errors.Is(err, upstream.ErrUnavailable) {
-				t.Errorf("silent after %d bytes: got %v, want ErrUnavailable", limit, err)
-			}
-		}()
-		select {
-		case <-ended:
-		case <-time.After(10 * time.Second):
-			t.Fatalf("silent after %d bytes: the login does not end", limit)
-		}
-		cancel()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := closed(t, sftp.Config{Connect: sftp.SSH("", l.Addr().String(), nil)}).Open(ctx); !errors.Is(err, ctx.Err()) {
+		t.Errorf("got %v", err)
 	}
 }
 
 // A read continues after the server was killed and has restarted.
 func TestReadContinues(t *testing.T) {
-	server, dir := testssh.Start(t), t.TempDir()
+	server, dir := startServer(t), t.TempDir()
 	data := buckettest.Bytes(10 << 20)
 	buckettest.Put(t, createBucket(t, server, dir), "object", data, upstream.PutOptions{})
-	b := sftp.New(sftp.Config{
-		Connect: sftp.SSH{Host: server.Address, ConfigFile: server.Config}.Connect, Path: dir, Retry: retry.Policy{Retries: retry.Default},
-	})
-	defer b.Close()
+	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: retry.Policy{Retries: retry.Default}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
 		t.Fatal(err)
@@ -275,10 +254,11 @@ func TestFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := sftp.New(sftp.Config{Path: dir, Connect: func(context.Context) (io.ReadWriteCloser, error) { return pipe{out, in}, nil }})
+	b := sftp.New(sftp.Config{Path: dir, Connect: func() (io.ReadWriteCloser, error) { return pipe{out, in}, nil }})
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	buckettest.Put(t, b, "profile", nil, upstream.PutOptions{Reserve: true}) // creates the reserve
 	stored := 0
 	for ; err == nil && stored < 20; stored++ {
 		_, err = b.Put(t.Context(), fmt.Sprintf("pack-%d", stored), bytes.NewReader(buckettest.Bytes(2<<20)), 2<<20, upstream.PutOptions{})

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testssh"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
 	"coffer/upstream/limit"
@@ -28,11 +27,10 @@ func (l slowLine) Write(p []byte) (int, error) {
 func (l slowLine) send(ctx context.Context) {
 	limits := limit.NewLimits()
 	limits.Set([]limit.Window{{To: 24 * time.Hour, Upload: 125_000}})
-	out := limits.Conn(l.ReadWriteCloser)
 	for {
 		select {
 		case p := <-l.queue:
-			_, _ = out.Write(p) // the test sees a missing answer
+			_, _ = io.Copy(l.ReadWriteCloser, limits.Upload(ctx, bytes.NewReader(p))) // the test sees a missing answer
 		case <-ctx.Done():
 			return
 		}
@@ -42,11 +40,11 @@ func (l slowLine) send(ctx context.Context) {
 // TestSlowLine: on a slow line, a small object is stored soon although large packs are being sent. So a new letter is
 // safe soon, even during a first backup that takes weeks.
 func TestSlowLine(t *testing.T) {
-	server := testssh.Start(t)
-	login := sftp.SSH{Host: server.Address, ConfigFile: server.Config}
+	server, dir := startServer(t), t.TempDir()
+	createBucket(t, server, dir)
 	ctx, stop := context.WithCancel(t.Context())
-	b := sftp.New(sftp.Config{Address: "sftp://test", Path: t.TempDir(), Reserve: 1000, Connect: func(ctx context.Context) (io.ReadWriteCloser, error) {
-		conn, err := login.Connect(ctx)
+	b := sftp.New(sftp.Config{Address: "sftp://test", Path: dir, Connect: func() (io.ReadWriteCloser, error) {
+		conn, err := sftp.SSH("", server.Address, nil)()
 		if err != nil {
 			return nil, err
 		}
@@ -54,9 +52,6 @@ func TestSlowLine(t *testing.T) {
 		go line.send(t.Context())
 		return line, nil
 	}})
-	if err := b.Create(ctx); err != nil {
-		t.Fatal(err)
-	}
 	pack := buckettest.Bytes(4 << 20)
 	for _, name := range []string{"a", "b", "c"} {
 		go b.Put(ctx, name, bytes.NewReader(pack), -1, upstream.PutOptions{})

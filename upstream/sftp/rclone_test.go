@@ -1,9 +1,8 @@
-package rclone_test
+package sftp_test
 
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -16,7 +15,6 @@ import (
 	"coffer/internal/testssh"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
-	"coffer/upstream/rclone"
 	"coffer/upstream/sftp"
 )
 
@@ -32,40 +30,24 @@ func TestMain(m *testing.M) {
 
 func open(t *testing.T, remote string, folders ...string) *sftp.Bucket {
 	t.Helper()
-	b := rclone.New(remote, sftp.Config{Folders: folders, Reserve: 1000})
-	t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return b
+	return closed(t, sftp.Config{Connect: sftp.Rclone(remote, nil), Path: "/", Drive: true, Folders: folders})
 }
 
 func create(t *testing.T, remote string, folders ...string) *sftp.Bucket {
 	t.Helper()
-	b := open(t, remote, folders...)
-	if err := b.Create(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	return b
+	return created(t, open(t, remote, folders...))
 }
 
 var names = []string{"a", "b/c", "A", "..", "a b"}
 
-func TestLocal(t *testing.T) {
-	buckettest.Run(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket { return create(t, "disk:"+t.TempDir()) }, Names: names,
-	})
-}
-
-func TestMemory(t *testing.T) {
+func TestRcloneMemory(t *testing.T) {
 	var n atomic.Int32
 	buckettest.Run(t, buckettest.Store{
 		Open: func(t *testing.T) upstream.Bucket { return create(t, fmt.Sprintf("mem:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
 
-func TestWebDAV(t *testing.T) {
+func TestRcloneWebDAV(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("RCLONE_CONFIG_DAV_URL", serveWebDAV(t, dir))
 	var n atomic.Int32
@@ -131,27 +113,10 @@ func TestFoldersCreatedOnce(t *testing.T) {
 	}
 }
 
-// killer is a body that kills rclone after its first bytes.
-type killer struct {
-	io.Reader
-	read int
-}
-
-func (k *killer) Read(p []byte) (int, error) {
-	if k.read >= 0 {
-		k.read += len(p)
-	}
-	if k.read > 5<<20 {
-		k.read = -1
-		testssh.KillChildren(os.Getpid()) // kills only rclone, because this process has no other children
-	}
-	return k.Reader.Read(p)
-}
-
-func TestKilled(t *testing.T) {
+func TestRcloneKilled(t *testing.T) {
 	b := create(t, "disk:"+t.TempDir())
 	const size = 20 << 20
-	body := &killer{Reader: strings.NewReader(strings.Repeat("x", size))}
+	body := &killer{Reader: strings.NewReader(strings.Repeat("x", size)), kill: func() { testssh.KillChildren(os.Getpid()) }}
 	if _, err := b.Put(t.Context(), "object", body, size, upstream.PutOptions{}); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
@@ -161,8 +126,8 @@ func TestKilled(t *testing.T) {
 	buckettest.Put(t, b, "object", []byte("x"), upstream.PutOptions{})
 }
 
-func TestErrors(t *testing.T) {
-	if err := open(t, "nosuch:dir").Open(t.Context()); err == nil || !strings.Contains(err.Error(), "nosuch") {
+func TestRcloneErrors(t *testing.T) {
+	if err := open(t, "nosuch:dir").Open(t.Context()); err == nil || !strings.Contains(err.Error(), "config file") {
 		t.Errorf("unknown remote: %v", err)
 	}
 	t.Setenv("PATH", "/nowhere")

@@ -4,61 +4,31 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"net/http"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
-// echo is a server that returns as many bytes as it receives.
-type echo struct{}
-
-func (echo) RoundTrip(r *http.Request) (*http.Response, error) {
-	n, err := io.Copy(io.Discard, r.Body)
-	return &http.Response{StatusCode: 200, Body: io.NopCloser(bytes.NewReader(make([]byte, n)))}, err
-}
-
-// move sends and receives size bytes with several concurrent requests.
+// move sends and then receives size bytes in each of several goroutines.
 func move(t *testing.T, l *Limits, requests, size int) (up, down time.Duration) {
-	t.Helper()
-	meter, err := newMetrics(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tr := &transport{base: echo{}, timeout: 5 * time.Second, metrics: meter, limits: l}
-	var group sync.WaitGroup
-	var mu sync.Mutex
 	began := time.Now()
-	for range requests {
-		group.Go(func() {
-			r, err := http.NewRequestWithContext(t.Context(), "PUT", "http://store/", io.NopCloser(bytes.NewReader(make([]byte, size))))
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			resp, err := tr.RoundTrip(r)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			mu.Lock()
-			up = max(up, time.Since(began))
-			mu.Unlock()
-			if n, err := io.Copy(io.Discard, resp.Body); err != nil || n != int64(size) {
-				t.Errorf("%d bytes, %v", n, err)
-			}
-			if err := resp.Body.Close(); err != nil {
-				t.Error(err)
-			}
-		})
+	all := func(limited func(context.Context, io.Reader) io.Reader) time.Duration {
+		var group sync.WaitGroup
+		for range requests {
+			group.Go(func() {
+				if n, err := io.Copy(io.Discard, limited(t.Context(), bytes.NewReader(make([]byte, size)))); n != int64(size) {
+					t.Errorf("%d bytes, %v", n, err)
+				}
+			})
+		}
+		group.Wait()
+		return time.Since(began)
 	}
-	group.Wait()
-	return up, time.Since(began)
+	return all(l.Upload), all(l.Download)
 }
 
-// TestLimits checks that all requests share one rate in each direction, that waiting for it causes no
-// timeout, and that a new rate applies at once.
+// TestLimits checks that all requests share one rate in each direction, and that a new rate applies at once.
 func TestLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimits()
@@ -93,8 +63,8 @@ func TestLimits(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := l.Wait(ctx, 1<<20, true); err == nil {
-			t.Error("Wait succeeded after its context had ended")
+		if _, err := io.ReadAll(l.Upload(ctx, bytes.NewReader(make([]byte, 1<<20)))); err == nil {
+			t.Error("a read succeeded after its context had ended")
 		}
 	})
 }

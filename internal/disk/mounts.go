@@ -1,0 +1,82 @@
+package disk
+
+import (
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// mountTable exists only on Linux.
+const mountTable = "/proc/self/mountinfo"
+
+// mount is a line of the mount table.
+type mount struct {
+	number   string // major:minor
+	root     string // the folder of the file system that is mounted
+	path     string
+	kind     string // such as ext4
+	source   string // such as /dev/sda1
+	readOnly bool
+}
+
+// mounts returns the mount table, in the order of mounting.
+func mounts() (all []mount, err error) {
+	table, err := os.ReadFile(mountTable)
+	for line := range strings.Lines(string(table)) {
+		own, fs, _ := strings.Cut(line, " - ")
+		if a, b := strings.Fields(own), strings.Fields(fs); len(a) > 5 && len(b) > 1 {
+			options := strings.Split(a[5]+","+b[len(b)-1], ",")
+			all = append(all, mount{a[2], a[3], unescape(a[4]), b[0], unescape(b[1]), slices.Contains(options, "ro")})
+		}
+	}
+	return all, err
+}
+
+// remote matches the file systems of other machines and of programs.
+var remote = regexp.MustCompile(`^(fuse|fuse\..*|nfs4?|cifs|smb3|9p|ceph|afs|autofs)$`)
+
+// Shares returns the mount points of network disks, and of file systems that a program provides. Access to them may
+// take for ever, so Shares only reads the mount table. It knows them only on Linux.
+func Shares() (all []string) {
+	table, _ := mounts()
+	for _, m := range table {
+		if remote.MatchString(m.kind) {
+			all = append(all, m.path)
+		}
+	}
+	return all
+}
+
+// MissingMount returns a mount point at or above dir that the file fstab lists, and at which nothing is mounted. It
+// returns "" if there is none, or if this is unknown.
+func MissingMount(dir, fstab string) string {
+	table, _ := mounts()
+	wanted, _ := os.ReadFile(fstab)
+	for line := range strings.Lines(string(wanted)) {
+		fields := strings.Fields(line)
+		if len(table) == 0 || len(fields) < 2 || strings.HasPrefix(fields[0], "#") {
+			continue
+		}
+		point := path.Clean(unescape(fields[1]))
+		if point != "/" && below(dir, point) && !slices.ContainsFunc(table, func(m mount) bool { return m.path == point }) {
+			return point
+		}
+	}
+	return ""
+}
+
+// below reports whether file is dir, or is in dir.
+func below(file, dir string) bool {
+	return strings.HasPrefix(file+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+// unescape replaces escapes such as \040 in the mount table and \x20 in udev's files. Go has the same escapes.
+func unescape(s string) string {
+	if plain, err := strconv.Unquote(`"` + strings.ReplaceAll(s, `"`, `\"`) + `"`); err == nil {
+		return plain
+	}
+	return s
+}

@@ -1,0 +1,149 @@
+package sftp
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"coffer/upstream"
+	"coffer/upstream/limit"
+)
+
+// Connect opens a connection that speaks SFTP. If the connection has failed, its Close may return the reason.
+type Connect func() (io.ReadWriteCloser, error)
+
+// plainWord matches the users and hosts that neither ssh nor the shell of a ProxyCommand can take for anything else.
+var plainWord = regexp.MustCompile(`^[\w:][\w:.@+-]*$`)
+
+// sshOptions take precedence over ~/.ssh/config.
+var sshOptions = []string{
+	"-oBatchMode=yes", "-oConnectTimeout=30", "-oServerAliveInterval=15", // never wait for a person or a dead server
+	"-oForwardAgent=no", "-oForwardX11=no", "-oClearAllForwardings=yes", // the server is not trusted
+	"-oRequestTTY=no", "-oRemoteCommand=none", "-oPermitLocalCommand=no", "-oControlMaster=no", "-oLogLevel=ERROR",
+}
+
+// SSH connects with the ssh program, so ~/.ssh/config, the agent and known_hosts apply. address is HOST or HOST:PORT.
+// user may be empty.
+func SSH(user, address string, limits *limit.Limits) Connect {
+	return func() (io.ReadWriteCloser, error) {
+		u := url.URL{Host: address}
+		to, port := u.Hostname(), []string{}
+		if !plainWord.MatchString(to) || user != "" && !plainWord.MatchString(user) {
+			return nil, errors.New("the user or the host contains a character that is not safe for ssh")
+		}
+		if user != "" {
+			to = user + "@" + to
+		}
+		if u.Port() != "" {
+			port = []string{"-p", u.Port()}
+		}
+		cmd := exec.Command("ssh", slices.Concat(sshOptions, port, []string{"-s", "--", to, "sftp"})...)
+		// BatchMode does not reach the second ssh that ProxyJump starts. Its questions go to a program that fails.
+		cmd.Env = append(os.Environ(), "SSH_ASKPASS_REQUIRE=force", "SSH_ASKPASS=false")
+		return start(cmd, limits, "Install the OpenSSH client, such as the package openssh-client.", func(said string) error {
+			return refusedLogin(said, strings.Join(append(port, to), " "))
+		})
+	}
+}
+
+// refusedLogin returns an error if ssh said that a login failed for a reason that only the user can remove. login are
+// the arguments that the user would give to ssh.
+func refusedLogin(said, login string) error {
+	switch {
+	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
+		return upstream.WithHint(errors.New("the server's key has changed: somebody may be intercepting the connection"),
+			"Ask the owner of the server. For details, type: ssh "+login)
+	case strings.Contains(said, "Host key verification failed"):
+		return upstream.WithHint(errors.New("the server's key is not in known_hosts"),
+			"Log in once and compare the key: ssh "+login)
+	case strings.Contains(said, "Permission denied ("), strings.Contains(said, "Too many authentication failures"):
+		return upstream.WithHint(errors.New("the server accepts none of your SSH keys"),
+			"If your key has a passphrase, type ssh-add. To give the key to the server: ssh-copy-id "+login)
+	}
+	return nil
+}
+
+// Rclone connects to a cloud drive with "rclone serve sftp". remote is REMOTE:PATH.
+func Rclone(remote string, limits *limit.Limits) Connect {
+	return func() (io.ReadWriteCloser, error) {
+		// Other cache modes confirm a file before it has been uploaded, and a cached list hides the objects of other
+		// machines.
+		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off", "--dir-cache-time=0s", "--", remote)
+		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, func(string) error { return nil })
+	}
+}
+
+// stopTime is how long a program may take to stop after its input has ended.
+const stopTime = 2 * time.Second
+
+// program is a running program that speaks SFTP on its input and output.
+type program struct {
+	io.Reader
+	write func([]byte) (int64, error)
+	close func() error
+}
+
+func (p program) Write(b []byte) (int, error) {
+	n, err := p.write(b)
+	return int(n), err
+}
+
+func (p program) Close() error { return p.close() }
+
+// start starts cmd. install is the hint if the program is missing. refused finds a lasting failure in its messages;
+// any other failure is [upstream.ErrUnavailable].
+func start(cmd *exec.Cmd, limits *limit.Limits, install string, refused func(said string) error) (io.ReadWriteCloser, error) {
+	var said tail
+	cmd.Stderr, cmd.WaitDelay = &said, stopTime
+	in, errIn := cmd.StdinPipe()
+	out, errOut := cmd.StdoutPipe()
+	if err := errors.Join(errIn, errOut, cmd.Start()); errors.Is(err, exec.ErrNotFound) {
+		return nil, upstream.WithHint(fmt.Errorf("%s is not installed", cmd.Args[0]), install)
+	} else if err != nil {
+		return nil, fmt.Errorf("starting %s: %w", cmd.Args[0], err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	buffer := make([]byte, 64<<10) // the library writes one request at a time
+	return program{
+		Reader: limits.Download(ctx, out),
+		write: func(b []byte) (int64, error) {
+			return io.CopyBuffer(struct{ io.Writer }{in}, limits.Upload(ctx, bytes.NewReader(b)), buffer)
+		},
+		close: sync.OnceValue(func() error {
+			cancel()
+			defer time.AfterFunc(stopTime, func() { _ = cmd.Process.Kill() }).Stop()
+			_ = in.Close() // ends the program
+			if cmd.Wait() == nil || len(said) == 0 {
+				return nil
+			}
+			return cmp.Or(refused(string(said)), fmt.Errorf("%w: %s", upstream.ErrUnavailable, said.end()))
+		}),
+	}, nil
+}
+
+// tail keeps the last 4 KiB that were written to it.
+type tail []byte
+
+func (t *tail) Write(p []byte) (int, error) {
+	*t = append(*t, p...)
+	*t = (*t)[max(0, len(*t)-4<<10):]
+	return len(p), nil
+}
+
+// end returns the last words as one line. It drops control characters, because a server can choose the text.
+func (t tail) end() string {
+	words := strings.FieldsFunc(string(t[max(0, len(t)-500):]), func(r rune) bool { return !unicode.IsPrint(r) })
+	return strings.Join(words, " ")
+}
