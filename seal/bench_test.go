@@ -1,7 +1,6 @@
 package seal
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"testing"
@@ -41,28 +40,15 @@ func BenchmarkRead(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		read := map[string]func() (io.ReadCloser, error){
-			"stream": func() (io.ReadCloser, error) { return NewReader(bytes.NewReader(sealed), k, "") },
-			"object": func() (io.ReadCloser, error) { return o.NewReader(b.Context(), 0, -1) },
-		}
-		for _, how := range []string{"stream", "object"} {
-			b.Run(fmt.Sprintf("%s/%d", how, size), func(b *testing.B) {
-				b.SetBytes(int64(size))
-				b.ReportAllocs()
-				for b.Loop() {
-					r, err := read[how]()
-					if err == nil {
-						_, err = io.Copy(io.Discard, r)
-					}
-					if err == nil {
-						err = r.Close()
-					}
-					if err != nil {
-						b.Fatal(err)
-					}
-				}
-			})
-		}
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			b.SetBytes(int64(size))
+			b.ReportAllocs()
+			for b.Loop() {
+				r := must(o.NewReader(b.Context(), 0, -1))
+				must(io.Copy(io.Discard, r))
+				r.Close()
+			}
+		})
 	}
 }
 

@@ -44,44 +44,15 @@ func (c *chunker) open(dst, sealed []byte, last bool) ([]byte, error) {
 	return plain, nil
 }
 
-// bufferSize has room for a sealed chunk and one more byte, which shows that the chunk is not the last
-// one.
-const bufferSize = chunkSealed + 1
+// buffer has room for a sealed chunk.
+type buffer [chunkSealed]byte
 
-var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-func getBuffer() *[bufferSize]byte { return buffers.Get().(*[bufferSize]byte) }
+func getBuffer() *buffer { return buffers.Get().(*buffer) }
 
-// putBuffer wipes b, which may contain plaintext, and returns it to the pool.
-func putBuffer(b *[bufferSize]byte) {
+// free wipes b, which may contain plaintext, and returns it to the pool.
+func (b *buffer) free() {
 	clear(b[:])
 	buffers.Put(b)
-}
-
-// windowChunks is the number of chunks that a reader fetches at a time. More would save system calls,
-// but would not fit into the processor's cache.
-const windowChunks = 4
-
-// window has room for windowChunks sealed chunks and one more byte, and for their plaintext.
-type window struct {
-	sealed [windowChunks*chunkSealed + 1]byte
-	opened [windowChunks * ChunkSize]byte
-}
-
-var windows = sync.Pool{New: func() any { return new(window) }}
-
-// takeBuffer returns memory for one sealed chunk and one more byte. The chunk is opened in place, so
-// opened is the same memory as sealed. free wipes it.
-func takeBuffer() (sealed, opened []byte, free func()) {
-	b := getBuffer()
-	return b[:], b[:ChunkSize], func() { putBuffer(b) }
-}
-
-// takeWindow is like takeBuffer for windowChunks chunks, but opened is separate memory.
-func takeWindow() (sealed, opened []byte, free func()) {
-	w := windows.Get().(*window)
-	return w.sealed[:], w.opened[:], func() {
-		clear(w.opened[:])
-		windows.Put(w)
-	}
 }

@@ -111,22 +111,14 @@ type secrets struct {
 // Keys derives the keys of one target.
 func (k Key) Keys(store StoreID) *Keys {
 	b := k.Bytes()
-	prk, err := hkdf.Extract(sha256.New, b[:], append([]byte("coffer store v1"), store[:]...))
-	if err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
-	shared, err := hkdf.Extract(sha256.New, b[:], []byte("coffer all stores v1"))
-	if err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
+	prk := must(hkdf.Extract(sha256.New, b[:], append([]byte("coffer store v1"), store[:]...)))
+	shared := must(hkdf.Extract(sha256.New, b[:], []byte("coffer all stores v1")))
 	s := &secrets{prk: prk, shared: shared, store: store}
 	s.wrap = s.expand("coffer seal wrap v1")
 	s.env = s.expand("coffer seal envelope v1")
 	s.nameMAC = s.expand("coffer seal name mac v1")
 	enc := s.expand("coffer seal name enc v1")
-	if s.nameEnc, err = aes.NewCipher(enc[:]); err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
+	s.nameEnc = must(aes.NewCipher(enc[:]))
 	id := s.expand("coffer seal key id v1")
 	copy(s.id[:], id[:])
 	return &Keys{func() *secrets { return s }}
@@ -149,28 +141,19 @@ func (k *Keys) Target() StoreID {
 
 func (k *Keys) idCipher() cipher.Block {
 	key := k.DeriveShared("repository v1")
-	c, _ := aes.NewCipher(key[:]) // fails only for a key of another size
-	return c
+	return must(aes.NewCipher(key[:]))
 }
 
 // expand derives one key. Use each info for only one purpose.
 func (s *secrets) expand(info string) [32]byte { return expand(s.prk, info) }
 
 func expand(prk []byte, info string) [32]byte {
-	key, err := hkdf.Expand(sha256.New, prk, info, 32)
-	if err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
-	return [32]byte(key)
+	return [32]byte(must(hkdf.Expand(sha256.New, prk, info, 32)))
 }
 
 // derive is HKDF-SHA-256.
 func derive(secret, salt []byte, info string) [32]byte {
-	key, err := hkdf.Key(sha256.New, secret, salt, info, 32)
-	if err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
-	return [32]byte(key)
+	return [32]byte(must(hkdf.Key(sha256.New, secret, salt, info, 32)))
 }
 
 // fresh returns random bytes for new objects. It hashes the time with them, because random bytes may repeat: a virtual

@@ -36,15 +36,21 @@ func OpenObject(ctx context.Context, src Source, sealedSize int64, k *Keys, name
 	if err != nil {
 		return nil, err
 	}
-	h, err := parseHeader(head)
-	if err != nil {
-		return nil, err
-	}
-	key, err := openObjectKey(k, h, name)
+	key, h, err := openHeader(k, head, name)
 	if err != nil {
 		return nil, err
 	}
 	return key.open(ctx, src, sealedSize, h)
+}
+
+// openHeader verifies the header of a part, and returns the key of its object.
+func openHeader(k *Keys, raw []byte, name string) (*ObjectKey, header, error) {
+	h, err := parseHeader(raw)
+	if err != nil {
+		return nil, h, err
+	}
+	key, err := openObjectKey(k, h, name)
+	return key, h, err
 }
 
 // Object returns an object whose parts and record are known from a trusted index. It fetches nothing.
@@ -79,31 +85,20 @@ func fetchHead(ctx context.Context, src Source, size int64) (Source, []byte, err
 		return src, head, err
 	}
 	whole, err := fetch(ctx, src, 0, size)
-	return func(_ context.Context, off, n int64) (io.ReadCloser, error) { return hold(whole[off : off+n]), nil }, whole, err
+	return memorySource(whole), whole, err
 }
 
-// held is a range of a sealed object in memory.
-type held struct {
-	bytes.Reader
-	b []byte
+func memorySource(sealed []byte) Source {
+	return func(_ context.Context, off, n int64) (io.ReadCloser, error) {
+		return io.NopCloser(bytes.NewReader(sealed[off : off+n])), nil
+	}
 }
 
-func hold(b []byte) *held {
-	h := &held{b: b}
-	h.Reset(b)
-	return h
-}
-
-func (*held) Close() error { return nil }
-
-// fetch reads exactly n bytes. The caller must not change the result.
+// fetch reads exactly n bytes.
 func fetch(ctx context.Context, src Source, off, n int64) ([]byte, error) {
 	r, err := src(ctx, off, n)
 	if err != nil {
 		return nil, err
-	}
-	if h, ok := r.(*held); ok {
-		return h.b, nil
 	}
 	defer r.Close()
 	b := make([]byte, n)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
 )
@@ -142,6 +141,19 @@ func TestRanges(t *testing.T) {
 		}
 		if _, err := obj.NewReader(t.Context(), size+1, 1); err == nil {
 			t.Error("a range beyond the end was opened")
+		}
+	}
+}
+
+// ReadStart needs one request, for the chunks that contain the bytes.
+func TestReadStart(t *testing.T) {
+	k, plain := testKeys(t), noise(1, 2*ChunkSize+1)
+	for _, n := range sizes {
+		m := &memory{b: k.Seal("name", plain)}
+		r := must(ReadStart(t.Context(), m.source, int64(len(m.b)), int64(n), k, "name"))
+		got, err := io.ReadAll(r)
+		if err != nil || !bytes.Equal(got, plain[:min(n, len(plain))]) || m.fetches != 1 || m.fetched > SealedSize(int64(n+ChunkSize)) {
+			t.Errorf("%d bytes: got %d, %v, after fetching %d", n, len(got), err, m.fetched)
 		}
 	}
 }
@@ -321,8 +333,8 @@ func TestWrongKind(t *testing.T) {
 		t.Errorf("suite 9: %v", err)
 	}
 	sealed, _ := multipart(t, k, []int{10})
-	if _, err := NewReader(bytes.NewReader(sealed), k, ""); err == nil || !strings.Contains(err.Error(), "stream") {
-		t.Errorf("NewReader of a multipart object: got %v, want an error about streams", err)
+	if _, err := k.Open("", sealed); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("Open of a multipart object: got %v, want ErrCorrupt", err)
 	}
 	if _, err := one.Object(nil, nil, Record{}); err == nil {
 		t.Error("an object without parts was accepted")

@@ -67,28 +67,18 @@ var (
 		o := cbor.CoreDetEncOptions()
 		o.String = cbor.StringToByteString
 		o.NilContainers = cbor.NilContainerAsEmpty
-		m, err := o.EncMode()
-		if err != nil {
-			panic("seal: internal error: " + err.Error())
-		}
-		return m
+		return must(o.EncMode())
 	}()
-	decMode = func() cbor.DecMode {
-		m, err := cbor.DecOptions{
-			DupMapKey:          cbor.DupMapKeyEnforcedAPF,
-			IndefLength:        cbor.IndefLengthForbidden,
-			TagsMd:             cbor.TagsForbidden,
-			ExtraReturnErrors:  cbor.ExtraDecErrorUnknownField,
-			ByteStringToString: cbor.ByteStringToStringAllowed,
-			MaxNestedLevels:    4,
-			MaxArrayElements:   MaxParts,
-			MaxMapPairs:        1024,
-		}.DecMode()
-		if err != nil {
-			panic("seal: internal error: " + err.Error())
-		}
-		return m
-	}()
+	decMode = must(cbor.DecOptions{
+		DupMapKey:          cbor.DupMapKeyEnforcedAPF,
+		IndefLength:        cbor.IndefLengthForbidden,
+		TagsMd:             cbor.TagsForbidden,
+		ExtraReturnErrors:  cbor.ExtraDecErrorUnknownField,
+		ByteStringToString: cbor.ByteStringToStringAllowed,
+		MaxNestedLevels:    4,
+		MaxArrayElements:   MaxParts,
+		MaxMapPairs:        1024,
+	}.DecMode())
 )
 
 func (r Record) encode() ([]byte, error) {

@@ -28,6 +28,7 @@ package seal
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,22 +47,16 @@ var ErrVersion = errors.New("unknown format version")
 func (k *Keys) Seal(name string, plain []byte) []byte {
 	var b bytes.Buffer
 	b.Grow(int(SealedSize(int64(len(plain)))))
-	w, err := NewWriter(&b, k, Options{Name: name})
-	if err == nil {
-		_, err = w.Write(plain)
-	}
-	if err == nil {
-		err = w.Close()
-	}
-	if err != nil { // writing to a bytes.Buffer never fails
-		panic("seal: internal error: " + err.Error())
-	}
+	w := must(NewWriter(&b, k, Options{Name: name}))
+	_, err := w.Write(plain)
+	must(w, errors.Join(err, w.Close())) // writing to a bytes.Buffer never fails
 	return b.Bytes()
 }
 
 // Open opens what [Keys.Seal] returned. It returns verified bytes or an error, never both.
 func (k *Keys) Open(name string, sealed []byte) ([]byte, error) {
-	r, err := NewReader(bytes.NewReader(sealed), k, name)
+	size := int64(len(sealed))
+	r, err := ReadStart(context.Background(), memorySource(sealed), size, size, k, name)
 	if err != nil {
 		return nil, err
 	}
@@ -71,4 +66,12 @@ func (k *Keys) Open(name string, sealed []byte) ([]byte, error) {
 		return nil, fmt.Errorf("opening %q: %w", name, err)
 	}
 	return plain.Bytes(), nil
+}
+
+// must returns v. It is for calls that fail only if this package has a bug.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic("seal: internal error: " + err.Error())
+	}
+	return v
 }

@@ -69,7 +69,7 @@ func readAll(t testing.TB, k *Keys, name string, sealed []byte) ([]byte, Record,
 	t.Helper()
 	plain, rec, err := readObject(k, name, sealed)
 	streamed, errS := readStream(k, name, sealed)
-	if errS != errStream && (errS == nil) != (err == nil) {
+	if footer := err == nil && sealed[11]&flagFooter != 0; (errS == nil) != (err == nil && !footer) {
 		t.Fatalf("the readers disagree: stream %v, object %v", errS, err)
 	}
 	if errS == nil && !bytes.Equal(streamed, plain) {
@@ -79,7 +79,7 @@ func readAll(t testing.TB, k *Keys, name string, sealed []byte) ([]byte, Record,
 }
 
 func readStream(k *Keys, name string, sealed []byte) ([]byte, error) {
-	r, err := NewReader(bytes.NewReader(sealed), k, name)
+	r, err := ReadStart(context.Background(), memorySource(sealed), int64(len(sealed)), maxSize, k, name)
 	if err != nil {
 		return nil, err
 	}

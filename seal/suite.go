@@ -40,20 +40,10 @@ func (s Suite) known() bool { return s == SuiteAES || s == SuiteChaCha }
 // aead returns the cipher for key. Use each key for one message with the zero nonce, or for the chunks
 // of one part.
 func (s Suite) aead(key [32]byte) cipher.AEAD {
-	var a cipher.AEAD
-	var err error
 	if s == SuiteChaCha {
-		a, err = chacha20poly1305.NewX(key[:])
-	} else {
-		var b cipher.Block
-		if b, err = aes.NewCipher(key[:]); err == nil {
-			a, err = cipher.NewGCM(b)
-		}
+		return must(chacha20poly1305.NewX(key[:]))
 	}
-	if err != nil {
-		panic("seal: internal error: " + err.Error())
-	}
-	return a
+	return must(cipher.NewGCM(must(aes.NewCipher(key[:]))))
 }
 
 // zeroNonce is for keys that seal exactly one message.

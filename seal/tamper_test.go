@@ -2,6 +2,7 @@ package seal
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"testing"
@@ -12,30 +13,16 @@ func isSealError(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrKey) || errors.Is(err, ErrVersion)
 }
 
-// prefixOnly reads sealed as a stream. Everything that it returns before the error must be a beginning
-// of plain.
+// prefixOnly checks that each reader fails, and returns only a beginning of plain before that.
 func prefixOnly(t *testing.T, k *Keys, name string, sealed, plain []byte, what string) {
 	t.Helper()
-	r, err := NewReader(bytes.NewReader(sealed), k, name)
-	if err != nil {
-		if !isSealError(err) && err != errStream {
-			t.Errorf("%s: stream: %v", what, err)
-		}
-	} else {
-		got, err := io.ReadAll(r)
-		if !isSealError(err) {
-			t.Errorf("%s: stream: got %v", what, err)
-		}
-		if !bytes.HasPrefix(plain, got) {
-			t.Errorf("%s: the stream reader returned bytes that were not written", what)
-		}
-	}
+	streamed, errS := readStream(k, name, sealed)
 	got, _, err := readObject(k, name, sealed)
-	if !isSealError(err) {
-		t.Errorf("%s: object: got %v", what, err)
+	if !isSealError(errS) || !isSealError(err) {
+		t.Errorf("%s: got %v and %v", what, errS, err)
 	}
-	if !bytes.HasPrefix(plain, got) {
-		t.Errorf("%s: the object reader returned bytes that were not written", what)
+	if !bytes.HasPrefix(plain, streamed) || !bytes.HasPrefix(plain, got) {
+		t.Errorf("%s: a reader returned bytes that were not written", what)
 	}
 }
 
@@ -169,9 +156,11 @@ func TestReaderFails(t *testing.T) {
 	k := testKeys(t)
 	sealed := write(t, k, Options{}, noise(6, 3*ChunkSize), 1<<20, Record{})
 	broken := errors.New("broken line")
-	for _, n := range []int{0, 10, headerSize, headerSize + chunkSealed, len(sealed)} {
-		src := io.MultiReader(bytes.NewReader(sealed[:n]), failing{broken})
-		r, err := NewReader(src, k, "")
+	for _, n := range []int{0, 10, headerSize, headerSize + chunkSealed, len(sealed) - 1} {
+		src := func(context.Context, int64, int64) (io.ReadCloser, error) {
+			return io.NopCloser(io.MultiReader(bytes.NewReader(sealed[:n]), failing{broken})), nil
+		}
+		r, err := ReadStart(t.Context(), src, int64(len(sealed)), maxSize, k, "")
 		if err == nil {
 			_, err = io.ReadAll(r)
 		}

@@ -73,7 +73,7 @@ type PartWriter struct {
 	salt   [32]byte
 	number uint16
 	chunk  *chunker
-	buf    *[bufferSize]byte
+	buf    *buffer
 	n      int   // number of bytes of plaintext in buf, at most ChunkSize
 	size   int64 // number of bytes of plaintext so far
 	headed bool  // the header is written
@@ -154,7 +154,7 @@ func (p *PartWriter) flush(plain []byte, last bool) error {
 func (p *PartWriter) fail(err error) error {
 	p.err = err
 	if p.buf != nil {
-		putBuffer(p.buf)
+		p.buf.free()
 		p.buf = nil
 	}
 	return err

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"io"
 	"slices"
 
@@ -18,21 +17,11 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 	if off > max(end/4, aheadBytes/4) || off > 0 && s.opened(n) {
 		return s.openAlone(ctx, n, size, off, end)
 	}
-	name := PackName(n)
-	sealed, length := seal.SealedSize(int64(size)), int64(-1)
-	if n := seal.SealedSize((end + seal.ChunkSize - 1) / seal.ChunkSize * seal.ChunkSize); n < sealed {
-		length = n + 1 // all sealed chunks up to end, and one byte more, which shows that another chunk follows
-	}
-	raw, err := s.source(name, sealed)(ctx, 0, length)
+	name, sealed := PackName(n), seal.SealedSize(int64(size))
+	body, err := seal.ReadStart(ctx, s.source(name, sealed), sealed, end, s.keys, name)
 	if err != nil {
 		return nil, err
 	}
-	opened, err := seal.NewReader(raw, s.keys, name)
-	if err != nil {
-		raw.Close()
-		return nil, err
-	}
-	body := &bothClosers{opened, raw}
 	if _, err := io.CopyN(io.Discard, body, off); err != nil {
 		body.Close()
 		return s.openAlone(ctx, n, size, off, end)
@@ -51,14 +40,6 @@ func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, en
 	}
 	return body, nil
 }
-
-// bothClosers closes a reader and the reader below it.
-type bothClosers struct {
-	io.ReadCloser
-	under io.Closer
-}
-
-func (b *bothClosers) Close() error { return errors.Join(b.ReadCloser.Close(), b.under.Close()) }
 
 // SegmentReader reads segments of packs, and uses the same memory for each. It is not safe for concurrent use.
 type SegmentReader struct{ stored, plain []byte }
