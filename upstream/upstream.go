@@ -103,20 +103,6 @@ type Locker interface {
 	Extend(ctx context.Context, name string, written time.Time) (bool, error)
 }
 
-// Retainer is a Bucket that can protect single objects. Until the protection ends, no access key can delete their
-// content.
-type Retainer interface {
-	// Retains returns nil if the store accepts a Retention.
-	Retains(ctx context.Context) error
-}
-
-// Retention protects an object from deletion.
-type Retention struct {
-	Mode  string    // GOVERNANCE or COMPLIANCE; "" for a legal hold alone
-	Until time.Time // in the future
-	Hold  bool      // legal hold: protects the object until the hold is removed
-}
-
 // Limits of every Bucket.
 const (
 	MaxName  = 1024    // bytes in a name, including the prefix of an S3 bucket
@@ -156,9 +142,6 @@ type PutOptions struct {
 	// Source is the metadata that the source of a copy must have. Nil accepts any.
 	// It identifies a sealed object, because no two of them have the same metadata.
 	Source map[string]string
-
-	// Retention protects the object. Only a [Retainer] supports it.
-	Retention *Retention
 
 	// Reserve lets a write to a full disk use the space that a folder has reserved. Set it only for small objects that
 	// must be written before others can be deleted.

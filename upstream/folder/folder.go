@@ -176,7 +176,7 @@ func (f *Bucket) putPlain(ctx context.Context, name string, body io.Reader, size
 
 // put stores an object. fill writes its content.
 func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fill func(io.Writer) (int64, error)) (upstream.Info, error) {
-	if err := checkWrite(ctx, name, o); err != nil {
+	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
 	}
 	if time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second) {
@@ -394,12 +394,3 @@ func (b *fileBody) Read(p []byte) (int, error) {
 }
 
 func (b *fileBody) Close() error { return b.file.Close() }
-
-// checkWrite refuses invalid arguments. It also refuses to protect an object, because everybody who can write to the
-// folder can delete it.
-func checkWrite(ctx context.Context, name string, o upstream.PutOptions) error {
-	if o.Retention != nil {
-		return fmt.Errorf("object lock: %w", errors.ErrUnsupported)
-	}
-	return errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err())
-}

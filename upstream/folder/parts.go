@@ -24,7 +24,7 @@ const partsFolder = layout.Own + "/parts"
 
 func (f *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
 	defer explain(&err, "starting upload of %q", name)
-	if err := checkWrite(ctx, name, o); err != nil {
+	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
 	}
 	temp, _, err := f.writeTemp(o.Meta, strings.NewReader(name).WriteTo)

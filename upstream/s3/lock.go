@@ -77,8 +77,8 @@ func (s *Bucket) removable(ctx context.Context, key string) (version string, err
 	return found.VersionID, nil
 }
 
-// Retains returns an error if the bucket has no object lock.
-func (s *Bucket) Retains(ctx context.Context) error {
+// checkLock returns an error if the bucket has no object lock.
+func (s *Bucket) checkLock(ctx context.Context) error {
 	err := s.do(ctx, func() error {
 		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
 		return err

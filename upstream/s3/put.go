@@ -44,7 +44,7 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 		return upstream.Info{}, err
 	}
 	var want features
-	if src.summable() || size > 0 && (s.locks(name) || o.Retention != nil) { // object lock requires a checksum
+	if src.summable() || size > 0 && s.locks(name) { // object lock requires a checksum
 		want = checksums
 	}
 	return s.retry.Put(ctx, s, name, src.r, func() (upstream.Info, error) {
@@ -92,14 +92,6 @@ func (s *Bucket) writeOptions(name string, o upstream.PutOptions) minio.PutObjec
 	opts := minio.PutObjectOptions{UserMetadata: metaHeaders(o.Meta), StorageClass: s.class}
 	if s.locks(name) {
 		opts.Mode, opts.RetainUntilDate = s.lock.mode(), s.lock.until()
-	}
-	if r := o.Retention; r != nil {
-		if r.Mode != "" {
-			opts.Mode, opts.RetainUntilDate = minio.RetentionMode(r.Mode), r.Until
-		}
-		if r.Hold {
-			opts.LegalHold = minio.LegalHoldEnabled
-		}
 	}
 	return opts
 }
@@ -248,7 +240,7 @@ func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOption
 	headers["x-amz-metadata-directive"] = "REPLACE"
 	headers["x-amz-copy-source-if-match"] = info.ETag // copy the version whose size is known
 	headers["Content-Type"] = "application/octet-stream"
-	for k, v := range s.writeOptions(dst, upstream.PutOptions{Retention: o.Retention}).Header() {
+	for k, v := range s.writeOptions(dst, upstream.PutOptions{}).Header() {
 		headers[k] = v[0]
 	}
 	var done minio.ObjectInfo

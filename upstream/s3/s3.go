@@ -93,7 +93,7 @@ func (s *Bucket) check(ctx context.Context, create bool) error {
 		}
 	}
 	if err == nil && s.lock.Mode != "" {
-		err = s.Retains(ctx)
+		err = s.checkLock(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("s3 bucket %q at %s: %w", s.bucket, s.core.EndpointURL(), err)
