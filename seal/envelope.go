@@ -19,10 +19,9 @@ type Envelope struct {
 	Object     ObjectID // the object that the envelope belongs to
 	Generation uint64   // grows with each write of this name; a lower number than before shows a rollback
 	Deleted    bool     // the object was deleted
-	Replaced   bool     // Headers, Meta and Tags replace those in the footer
+	Replaced   bool     // Headers and Meta replace those in the footer
 	Headers    map[string]string
 	Meta       map[string]string
-	Tags       map[string]string
 }
 
 type wireEnvelope struct {
@@ -32,7 +31,6 @@ type wireEnvelope struct {
 	Replaced   bool              `cbor:"4,keyasint,omitempty"`
 	Headers    map[string]string `cbor:"5,keyasint,omitempty"`
 	Meta       map[string]string `cbor:"6,keyasint,omitempty"`
-	Tags       map[string]string `cbor:"7,keyasint,omitempty"`
 	Key        string            `cbor:"8,keyasint,omitempty"` // only if the sealed name does not contain it
 }
 
@@ -52,7 +50,7 @@ func (k *Keys) SealEnvelope(bucket, key string, e Envelope) (string, error) {
 }
 
 func (k *Keys) sealEnvelope(bucket, key string, e Envelope, suite Suite, rnd io.Reader) (string, error) {
-	w := wireEnvelope{e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta, e.Tags, ""}
+	w := wireEnvelope{e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta, ""}
 	name, err := k.SealName(bucket, key)
 	if err != nil {
 		return "", err
@@ -169,5 +167,5 @@ func decodeEnvelope(plain []byte) (wireEnvelope, error) {
 }
 
 func (w wireEnvelope) envelope() Envelope {
-	return Envelope{w.Object, w.Generation, w.Deleted, w.Replaced, w.Headers, w.Meta, w.Tags}
+	return Envelope{w.Object, w.Generation, w.Deleted, w.Replaced, w.Headers, w.Meta}
 }

@@ -195,7 +195,7 @@ func TestEnvelope(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := Envelope{Object: o.ID(), Generation: 1 << 60, Deleted: true, Replaced: true,
-		Headers: map[string]string{"content-type": "a/b"}, Meta: map[string]string{"x": "\x00\xff"}, Tags: map[string]string{"": ""}}
+		Headers: map[string]string{"content-type": "a/b"}, Meta: map[string]string{"x": "\x00\xff"}}
 	for _, key := range []string{"k", strings.Repeat("long", 256)} {
 		s, err := k.SealEnvelope("b", key, e)
 		if err != nil {

@@ -18,7 +18,6 @@ type Record struct {
 	Checksums []Checksum        // of the plaintext
 	Headers   map[string]string // such as content-type; names in lower case
 	Meta      map[string]string // user metadata, names without x-amz-meta-
-	Tags      map[string]string // tags at the time of writing
 	Created   time.Time         // stored in nanoseconds; zero is not stored
 	Writer    string            // which program or installation wrote it
 	Bucket    string            // bucket and key when the object was written,
@@ -53,7 +52,6 @@ type wireRecord struct {
 	Checksums []Checksum        `cbor:"4,keyasint,omitempty"`
 	Headers   map[string]string `cbor:"5,keyasint,omitempty"`
 	Meta      map[string]string `cbor:"6,keyasint,omitempty"`
-	Tags      map[string]string `cbor:"7,keyasint,omitempty"`
 	Created   int64             `cbor:"8,keyasint,omitempty"`
 	Writer    string            `cbor:"9,keyasint,omitempty"`
 	Bucket    string            `cbor:"10,keyasint,omitempty"`
@@ -84,7 +82,7 @@ var (
 func (r Record) encode() ([]byte, error) {
 	w := wireRecord{
 		Size: r.Size, Parts: r.Parts, ETag: r.ETag, Checksums: r.Checksums, Headers: r.Headers, Meta: r.Meta,
-		Tags: r.Tags, Writer: r.Writer, Bucket: r.Bucket, Key: r.Key,
+		Writer: r.Writer, Bucket: r.Bucket, Key: r.Key,
 	}
 	if !r.Created.IsZero() {
 		w.Created = r.Created.UnixNano()
@@ -109,7 +107,7 @@ func decodeRecord(padded []byte) (Record, int, error) {
 	}
 	r := Record{
 		Size: w.Size, Parts: w.Parts, ETag: w.ETag, Checksums: w.Checksums, Headers: w.Headers, Meta: w.Meta,
-		Tags: w.Tags, Writer: w.Writer, Bucket: w.Bucket, Key: w.Key,
+		Writer: w.Writer, Bucket: w.Bucket, Key: w.Key,
 	}
 	if w.Created != 0 {
 		r.Created = time.Unix(0, w.Created).UTC()

@@ -84,7 +84,7 @@ func (v vector) open(tb testing.TB) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return fmt.Appendf(nil, "%v %d %t %t %q %q %q", e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta, e.Tags), nil
+		return fmt.Appendf(nil, "%v %d %t %t %q %q", e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta), nil
 	case "name":
 		plain, err := k.OpenName(bucket, string(v.body))
 		return []byte(plain), err
@@ -296,7 +296,7 @@ func (m *maker) objects() {
 	full := Record{
 		ETag: "0123456789abcdef", Checksums: []Checksum{{Type: "FULL_OBJECT", Algo: "CRC32", Value: "AAAAAA=="}},
 		Headers: map[string]string{"content-type": "text/plain"}, Meta: map[string]string{"b": "2", "a": "\xff\x00"},
-		Tags: map[string]string{"t": ""}, Created: time.Unix(1764040000, 7), Writer: "test", Bucket: "bk", Key: "a//b\xfe",
+		Created: time.Unix(1764040000, 7), Writer: "test", Bucket: "bk", Key: "a//b\xfe",
 	}
 	good("object-footer-large", "a footer of 1024 bytes", Options{Suite: SuiteChaCha, Footer: true}, 3, Record{Key: strings.Repeat("k", 500)})
 	good("object-footer", "all attributes", Options{Suite: SuiteAES, Footer: true}, 50, full)
