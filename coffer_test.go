@@ -44,7 +44,12 @@ var mayImport = map[string][]string{
 	"internal/testfiles":  {"backup/osfs", "backup/tree"},
 	"internal/testvault":  {"ppss", "vault/client", "vault/node", "vault/protocol"},
 	"keyring":             {"seal", "upstream", "vault/client"},
-	"backup":              {"backup/chunk", "backup/field", "backup/ignore", "backup/local", "backup/pack", "backup/report", "backup/restic", "backup/restore", "backup/scan", "backup/store", "backup/table", "backup/tree", "seal", "upstream", "upstream/retry"},
+	"backup":              {"backup/browse", "backup/maintenance", "backup/report", "backup/restore", "backup/scan", "backup/snapshot", "backup/store", "backup/tree", "seal", "upstream", "upstream/retry"},
+	"backup/browse":       {"backup/chunk", "backup/snapshot", "backup/store", "backup/tree"},
+	"backup/maintenance":  {"backup/chunk", "backup/pack", "backup/report", "backup/scan", "backup/snapshot", "backup/store", "backup/table", "backup/tree", "seal", "upstream", "upstream/retry"},
+	"backup/snapshot":     {"backup/chunk", "backup/field", "backup/pack", "backup/report", "backup/store", "backup/tree", "seal", "upstream"},
+	"backup/transfer":     {"backup/chunk", "backup/report", "backup/restic", "backup/scan", "backup/snapshot", "backup/store", "backup/tree", "upstream", "upstream/retry"},
+	"internal/testbucket": {"upstream"},
 	"backup/chunk":        {},
 	"backup/field":        {},
 	"backup/ignore":       {},
@@ -106,7 +111,7 @@ var homes = map[string][]string{
 	"codeberg.org/go-pdf/fpdf":        {"keyring"},
 	"rsc.io/qr":                       {"keyring"},
 	"github.com/coreos/go-systemd":    {"cmd/", "internal/telemetry", "daemon"},
-	"github.com/prometheus/":          {"internal/telemetry", "machine", "upstream/s3", "backup", "proxy", "daemon", "daemon/web", "vault/node", "raftstore", "hsm", "service", "cmd/"},
+	"github.com/prometheus/":          {"internal/telemetry", "machine", "upstream/s3", "backup", "backup/maintenance", "proxy", "daemon", "daemon/web", "vault/node", "raftstore", "hsm", "service", "cmd/"},
 	"github.com/chromedp":             {"none"},
 	"github.com/rogpeppe/go-internal": {"none"},
 	"pgregory.net/rapid":              {"none"},
@@ -188,7 +193,8 @@ func checkImports(t *testing.T, pkg, path string, imports []*ast.ImportSpec) {
 		if to == "coffer" {
 			own, ours = ".", true
 		}
-		if ours && !strings.HasPrefix(own, "internal/") && !slices.Contains(allowed, own) && !driver {
+		engine := strings.HasPrefix(own, "backup/") && slices.Contains(allowed, "backup") // users of the engine see all its parts
+		if ours && !strings.HasPrefix(own, "internal/") && !slices.Contains(allowed, own) && !engine && !driver {
 			t.Errorf("%s: %s must not import %s", path, pkg, to)
 		}
 	}

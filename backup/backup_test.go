@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/store"
+	"coffer/internal/testbucket"
 	"coffer/internal/testfiles"
 	"coffer/seal"
 )
@@ -34,7 +35,7 @@ type fixture struct {
 func newFixture(tb testing.TB) *fixture {
 	tb.Helper()
 	dir := tb.TempDir()
-	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), bucket: newMemory()}
+	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), bucket: testbucket.New()}
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func (f *fixture) settle() { time.Sleep(25 * time.Millisecond) }
 
 func (f *fixture) backup(opts ...func(*BackupOptions)) (*Snapshot, Report) {
 	f.tb.Helper()
-	o := BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host"}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host"}
 	for _, fn := range opts {
 		fn(&o)
 	}
@@ -171,7 +172,7 @@ func TestFileBesideChanges(t *testing.T) {
 	f.write("home/notes", []byte("notes"))
 	f.settle()
 	notes := func(o *BackupOptions) {
-		o.Paths, o.SkipUnchanged = []string{filepath.Join(f.src, "home/notes")}, true
+		o.Path, o.SkipUnchanged = filepath.Join(f.src, "home/notes"), true
 	}
 	first, _ := f.backup(notes)
 	f.write("home/else", []byte("new"))
@@ -195,7 +196,7 @@ func TestUnchangedIsNotRead(t *testing.T) {
 	if rep.Unchanged != 63 || rep.Read != 0 || rep.Packs != 0 || rep.Added != 0 {
 		t.Errorf("second run: %+v", rep)
 	}
-	if second.root.Subtree != first.root.Subtree || second.Parent != first.ID {
+	if second.Root.Subtree != first.Root.Subtree || second.Parent != first.ID {
 		t.Errorf("an unchanged tree has another id")
 	}
 	f.loseCache()
@@ -230,7 +231,7 @@ func TestFailedRunSameProcess(t *testing.T) {
 		f.conf.Bucket, f.conf.CacheDir = d, cache
 		r := f.reopen()
 		d.left.Store(9)
-		o := BackupOptions{Source: "src" + cache, Paths: []string{f.src}, Host: "host"}
+		o := BackupOptions{Source: "src" + cache, Path: f.src, Host: "host"}
 		if _, _, err := r.Backup(t.Context(), o); err == nil {
 			t.Fatal("the run did not fail")
 		}

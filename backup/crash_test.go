@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/upstream"
@@ -78,7 +79,7 @@ func (f *fixture) sound(want string) {
 	conf.Bucket, conf.CacheDir, conf.StateDir = f.bucket, "", ""
 	fresh := &fixture{tb: f.tb, conf: conf}
 	r := fresh.reopen()
-	rep, err := r.Check(context.Background(), CheckOptions{ReadData: true})
+	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
 		f.tb.Fatalf("check: %+v, %v", rep, err)
 	}
@@ -112,7 +113,7 @@ func TestDyingAtEachCall(t *testing.T) {
 			r, err := Open(f.conf)
 			var rep Report
 			if err == nil {
-				_, rep, err = r.Backup(t.Context(), BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host"})
+				_, rep, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 			}
 			read += rep.Read
 			if err == nil {
@@ -210,10 +211,10 @@ func child(store, cache, src, key, id string) error {
 	if n, err := strconv.Atoi(os.Getenv(historyEnv)); err == nil {
 		return makeHistory(context.Background(), r, n)
 	}
-	_, rep, err := r.Backup(context.Background(), BackupOptions{Source: "src", Paths: []string{src}, Host: "host"})
+	_, rep, err := r.Backup(context.Background(), BackupOptions{Source: "src", Path: src, Host: "host"})
 	fmt.Println(rep.Read)
 	if err == nil && os.Getenv(pruneEnv) != "" {
-		_, err = r.Prune(context.Background(), PruneOptions{})
+		_, err = r.Prune(context.Background(), maintenance.PruneOptions{})
 	}
 	// Not rusage: its peak includes the memory that this process shared with its parent before exec.
 	status, _ := os.ReadFile("/proc/self/status")
@@ -303,7 +304,7 @@ func TestCheckpoints(t *testing.T) {
 	}
 	f.settle()
 	mem, read := f.bucket, int64(0)
-	o := BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host", Every: 10 * time.Millisecond}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host", Every: 10 * time.Millisecond}
 	for kill := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := &slowPacks{Bucket: mem}
@@ -325,7 +326,7 @@ func TestCheckpoints(t *testing.T) {
 			t.Fatalf("no checkpoint: %+v, %v", s, err)
 		}
 		f.prune(atOnce)
-		if c, err := r.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
+		if c, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
 			t.Errorf("a prune damaged the checkpoint: %+v, %v", c, err)
 		}
 	}

@@ -9,32 +9,61 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/flock"
 	"coffer/upstream/retry"
 )
 
+// BackupOptions say what to back up. Source and Path are required.
+type BackupOptions struct {
+	Source string // name of the source; snapshots are compared with earlier ones of the same source
+	Path   string // a directory or a file; a relative path is made absolute
+	Host   string // empty: this host's name
+	Tags   []string
+	Time   time.Time // zero: now
+
+	Settings []byte   // settings of the machine, without secrets; stored in the snapshot
+	Files    scan.Dir // read these files instead of the file system; then Path is only their name
+	Targets  []string // ids of all targets of this machine; a backup leaves out the files of a target
+
+	Exclude        []string // gitignore patterns, relative to Path
+	Private        []string // like Exclude, for coffer's own folders; Exclude cannot include these files again
+	ExcludeCaches  bool     // leave out the content of directories with a CACHEDIR.TAG, except this file
+	ExcludeLarger  int64    // leave out files with more bytes; 0: none
+	OneFileSystem  bool     // leave out other file systems
+	AllowUnmounted bool     // save a source even if it is suddenly empty or not mounted; drop the old files of disks that are not mounted
+	SkipUnchanged  bool     // if nothing changed, make no snapshot, and return the last one
+
+	// A long run regularly publishes a checkpoint, which is an incomplete snapshot. So a killed run loses little.
+	Stop    <-chan struct{} // when this is closed, Backup publishes a checkpoint and returns ErrStopped
+	Changed func() []string // returns the absolute paths that changed since the last call; the backup reads them first
+	Every   time.Duration   // time between checkpoints; 0: half an hour
+
+	Progress func(Progress) // called several times a second, but never concurrently
+}
+
 // ErrBusy means that another process backs up the same source from this machine.
 var ErrBusy = errors.New("another process backs up this folder now")
 
-// Backup saves the paths as a new snapshot. When it returns without error, everything that the
+// Backup saves a path as a new snapshot. When it returns without error, everything that the
 // snapshot needs is at the target, and stays there until the snapshot is forgotten. The Report
-// lists files that could not be read. After an ErrUnconfirmed, the snapshot is returned, too.
+// lists files that could not be read. After a [snapshot.ErrUnconfirmed], the snapshot is returned, too.
 func (r *Repo) Backup(ctx context.Context, o BackupOptions) (*Snapshot, Report, error) {
-	if err := o.fill(ctx); err != nil {
+	if err := o.fill(); err != nil {
 		return nil, Report{}, fmt.Errorf("backing up: %w", err)
 	}
 	began := time.Now()
 	snap, rep, err := r.backup(retry.Long(ctx), &o)
-	rep.Used, rep.Took = r.st.Used(), time.Since(began)
+	rep.Used, rep.Took = r.Store.Used(), time.Since(began)
 	if err != nil {
 		err = fmt.Errorf("backing up %s: %w", o.Source, err)
 	}
@@ -42,52 +71,50 @@ func (r *Repo) Backup(ctx context.Context, o BackupOptions) (*Snapshot, Report, 
 }
 
 // fill checks the options and sets the defaults.
-func (o *BackupOptions) fill(ctx context.Context) (err error) {
-	if o.Source == "" {
-		return errors.New("source has no name")
+func (o *BackupOptions) fill() (err error) {
+	if o.Source == "" || o.Path == "" {
+		return errors.New("a source needs a name and a path")
 	}
 	if o.Files == nil {
-		o.Paths, err = scan.Absolute(ctx, o.Paths)
-	} else if len(o.Paths) != 1 {
-		err = errors.New("a source that is not in the file system must have exactly one path")
-	}
-	if err != nil {
-		return err
+		if o.Path, err = filepath.Abs(o.Path); err != nil {
+			return err
+		}
+		o.Path = filepath.ToSlash(o.Path)
 	}
 	if o.Host == "" {
 		if o.Host, err = os.Hostname(); err != nil {
 			return fmt.Errorf("finding the name of this host: %w", err)
 		}
 	}
-	if o.User == "" {
-		if u, err := user.Current(); err == nil {
-			o.User = u.Username
-		}
-	}
-	o.Tags = slices.Clone(o.Tags)
-	for i := range o.Tags {
-		o.Tags[i] = utf8(o.Tags[i])
-	}
-	slices.Sort(o.Tags)
 	return nil
+}
+
+// snapshot returns a snapshot without content, which ends now.
+func (o *BackupOptions) snapshot() *Snapshot {
+	s := &Snapshot{Time: o.Time, End: time.Now().UTC(), Host: o.Host, Source: o.Source, Path: o.Path,
+		Tags: slices.Sorted(slices.Values(o.Tags)), Program: "coffer", Settings: o.Settings}
+	if u, err := user.Current(); err == nil {
+		s.User = u.Username
+	}
+	return s
 }
 
 // key returns the name of this source's files in the cache folder.
 func (o *BackupOptions) key() string {
-	h := sha256.Sum256([]byte(strings.Join(append([]string{o.Source}, o.Paths...), "\x00")))
+	h := sha256.Sum256([]byte(o.Source + "\x00" + o.Path))
 	return hex.EncodeToString(h[:16])
 }
 
 // run is a running Backup.
 type run struct {
-	*publishing
+	r      *Repo
 	o      *BackupOptions
 	trees  string      // file with the directories of the last run; empty: none
 	parent *Snapshot   // last snapshot of this source by this machine; nil: none
 	prev   *tree.Entry // tree with which the source is compared
 
-	checkpoints sync.Mutex // protects drafts
-	drafts      publishing // for checkpoints
+	mu sync.Mutex // an abandoned goroutine of the scan may still publish a checkpoint
+	p  *snapshot.Publisher
 }
 
 func (r *Repo) backup(ctx context.Context, o *BackupOptions) (*Snapshot, Report, error) {
@@ -96,47 +123,46 @@ func (r *Repo) backup(ctx context.Context, o *BackupOptions) (*Snapshot, Report,
 		return nil, Report{}, err
 	}
 	defer unlock()
-	p, err := r.begin(ctx)
+	p, err := r.Begin(ctx)
 	if err != nil {
 		return nil, Report{}, err
 	}
-	p.start(o)
-	x := &run{publishing: p, o: o, trees: trees, drafts: *p}
-	x.drafts.losses = -1 // look up every chunk, because a checkpoint may contain directories that the scan has not read
+	o.Time = p.Start(o.Time)
+	x := &run{r: r, o: o, trees: trees, p: p}
 	x.compareWith(ctx)
 	for try := 1; ; try++ {
 		s, rep, err := x.attempt(ctx)
-		if !errors.Is(err, errOvertaken) || try == publications {
+		if !errors.Is(err, snapshot.ErrOvertaken) || try == snapshot.Attempts {
 			return s, rep, err
 		}
-		r.log.Info("a prune removed data that this backup relied on; it is stored again", zap.String("source", o.Source))
+		r.Log.Info("a prune removed data that this backup relied on; it is stored again", zap.String("source", o.Source))
 	}
 }
 
 // attempt reads the source once and publishes the result.
 func (x *run) attempt(ctx context.Context) (*Snapshot, Report, error) {
-	res, err := scan.Run(ctx, x.r.st, x.scanOptions())
+	res, err := scan.Run(ctx, x.r.Store, x.scanOptions())
 	if err != nil {
 		res.Abort()
 		return nil, res.Report, err
 	}
 	x.r.metrics.count(&res.Report)
 	s, err := x.save(ctx, res)
-	if err != nil && !errors.Is(err, errOvertaken) {
+	if err != nil && !errors.Is(err, snapshot.ErrOvertaken) {
 		res.Abort()
 		return s, res.Report, err
 	}
 	x.prev = &res.Root // after a prune has removed data, the next attempt compares the source with this result
 	if cerr := res.Commit(); cerr != nil {
-		x.r.log.Warn("directories could not be cached: the next run fetches them", zap.Error(cerr))
+		x.r.Log.Warn("directories could not be cached: the next run fetches them", zap.Error(cerr))
 	}
 	return s, res.Report, err
 }
 
 func (x *run) scanOptions() scan.Options {
 	o := x.o.chooses()
-	o.ExcludeDir, o.Trees, o.Parent = x.r.st.CacheFile(), x.trees, x.prev
-	o.Log, o.Progress = x.r.log, x.o.Progress
+	o.ExcludeDir, o.Trees, o.Parent = x.r.Store.CacheFile(), x.trees, x.prev
+	o.Log, o.Progress = x.r.Log, x.o.Progress
 	o.Checkpoint, o.Every, o.Stop, o.Changed = x.checkpoint, x.o.Every, x.o.Stop, x.o.Changed
 	return o
 }
@@ -144,18 +170,18 @@ func (x *run) scanOptions() scan.Options {
 // lockSource keeps other processes from writing the same cache of directories, and returns
 // its path. If the cache folder cannot be used, the run works without it.
 func (r *Repo) lockSource(key string) (trees string, unlock func(), err error) {
-	if r.st.CacheFile() == "" {
+	if r.Store.CacheFile() == "" {
 		return "", func() {}, nil
 	}
-	unlock, err = flock.TryLock(r.st.CacheFile("lock-" + key))
+	unlock, err = flock.TryLock(r.Store.CacheFile("lock-" + key))
 	if errors.Is(err, flock.ErrLocked) {
 		return "", nil, ErrBusy
 	}
 	if err != nil {
-		r.log.Warn("the cache folder cannot be used", zap.Error(err))
+		r.Log.Warn("the cache folder cannot be used", zap.Error(err))
 		return "", func() {}, nil
 	}
-	return r.st.CacheFile("trees", key), unlock, nil
+	return r.Store.CacheFile("trees", key), unlock, nil
 }
 
 // compareWith chooses the snapshot with which the source is compared: the newest one of this machine, complete or not.
@@ -163,93 +189,59 @@ func (r *Repo) lockSource(key string) (trees string, unlock func(), err error) {
 // machine with the same name, but only to recognise unchanged files. If the path was a file and is now a folder, or the
 // reverse, the source counts as new.
 func (x *run) compareWith(ctx context.Context) {
-	same := func(s *Snapshot) bool { return s.Source == utf8(x.o.Source) && slices.Equal(s.Paths, x.o.Paths) }
-	all := slices.SortedFunc(slices.Values(x.all), OldestFirst)
+	all := slices.SortedFunc(slices.Values(x.p.All), snapshot.OldestFirst)
 	var last *Snapshot
 	for _, s := range x.r.Own(all) {
-		if same(s) {
+		if s.Of(x.o.Source, x.o.Path) {
 			last, x.parent = s, s
 		}
 	}
 	for _, s := range all {
-		if x.parent == nil && same(s) && s.Host == utf8(x.o.Host) {
+		if x.parent == nil && s.Of(x.o.Source, x.o.Path) && s.Host == x.o.Host {
 			last = s
 		}
 	}
-	file := x.o.Files == nil && len(x.o.Paths) == 1 && scan.IsFile(ctx, x.o.Paths[0])
-	if last == nil || file != (last.File() != "") {
+	file := x.o.Files == nil && scan.IsFile(ctx, x.o.Path)
+	if last == nil || file != last.Single {
 		x.parent = nil
 		return
 	}
-	x.prev = &last.root
+	x.prev = &last.Root
 }
 
 // save publishes the result of a scan. With SkipUnchanged, it returns the last snapshot instead if nothing changed.
 func (x *run) save(ctx context.Context, res *scan.Result) (*Snapshot, error) {
-	x.checkpoints.Lock() // an abandoned goroutine of the scan may still publish a checkpoint
-	defer x.checkpoints.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	o, parent := x.o, x.parent
-	x.all = x.drafts.all // also contains the checkpoints of this run
 	s := x.snapshot(res)
-	if parent != nil && !o.AllowUnmounted && s.root.Count == 0 && parent.root.Count > 0 {
-		return nil, fmt.Errorf("%s is empty and was not before: %w", o.Paths[0], ErrUnmounted)
+	if parent != nil && !o.AllowUnmounted && s.Root.Count == 0 && parent.Root.Count > 0 {
+		return nil, fmt.Errorf("%s is empty and was not before: %w", o.Path, ErrUnmounted)
 	}
-	if parent != nil && o.SkipUnchanged && !parent.Incomplete && sameTop(&parent.root, &s.root) {
-		if whole, _, err := x.look(ctx, parent); err == nil && whole {
-			return parent, nil
-		}
+	if parent != nil && o.SkipUnchanged && !parent.Incomplete && sameTop(&parent.Root, &s.Root) && x.p.Saved(ctx, parent) {
+		return parent, nil
 	}
-	if err := x.publish(ctx, s); err != nil {
-		return s, err
-	}
-	x.outdate(s)
-	return s, nil
+	return s, x.p.Save(ctx, s)
 }
 
 // checkpoint publishes the progress of a run, so that a killed run loses little. The next run compares the source with
 // the checkpoint.
 func (x *run) checkpoint(ctx context.Context, res *scan.Result) error {
-	x.checkpoints.Lock()
-	defer x.checkpoints.Unlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	s := x.snapshot(res)
-	s.Incomplete, s.beside = true, res.Beside
-	if err := x.drafts.publish(ctx, s); err != nil {
-		return err
-	}
-	x.outdate(s)
-	return nil
+	s.Incomplete, s.Beside = true, res.Beside
+	return x.p.Save(ctx, s)
 }
 
 func (x *run) snapshot(res *scan.Result) *Snapshot {
-	o := x.o
-	s := &Snapshot{Time: o.Time.Round(0), later: x.later, End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths,
-		Tags: o.Tags, Program: "coffer", Stats: res.Report.Statistics, Partial: res.Partial, Settings: o.Settings,
-		root: res.Root, itself: res.Itself, users: res.Users, groups: res.Groups, replaces: x.outdated()}
+	s := x.o.snapshot()
+	s.Stats, s.Partial = res.Report.Statistics, res.Partial
+	s.Root, s.Single, s.Users, s.Groups = res.Root, res.Single, res.Users, res.Groups
 	if x.parent != nil {
 		s.Parent = x.parent.ID
 	}
-	x.later++ // so that the next snapshot of this run is newer
 	return s
-}
-
-// outdated returns the checkpoints that later snapshots of this machine have replaced. The next snapshot lists them, so
-// that a prune removes them.
-func (x *run) outdated() (names [][16]byte) {
-	x.r.memory.view(func(m *machineState) { names = slices.Clone(m.Replaced) })
-	return names
-}
-
-// outdate remembers that s replaces the earlier checkpoints of its source. They are needed until s is confirmed, so
-// only the next snapshot can list them.
-func (x *run) outdate(s *Snapshot) {
-	_ = x.r.memory.with(func(m *machineState) {
-		for _, c := range x.drafts.all {
-			if c != s && c.Incomplete && c.Source == s.Source && slices.Equal(c.Paths, s.Paths) && slices.Contains(m.Wrote, c.version()) &&
-				!slices.Contains(m.Replaced, [16]byte(c.name)) {
-				m.Replaced = append(m.Replaced, c.name)
-			}
-		}
-	})
 }
 
 // sameTop reports whether two directories are equal, except for their times. A change to an excluded file may have
@@ -257,4 +249,21 @@ func (x *run) outdate(s *Snapshot) {
 func sameTop(a, b *tree.Entry) bool {
 	return a.Subtree == b.Subtree && a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID &&
 		slices.EqualFunc(a.Xattrs, b.Xattrs, func(x, y tree.Xattr) bool { return x.Name == y.Name && bytes.Equal(x.Value, y.Value) })
+}
+
+// chooses returns the options that decide which files are backed up.
+func (o *BackupOptions) chooses() scan.Options {
+	return scan.Options{Path: o.Path, Files: o.Files, Targets: o.Targets, Exclude: o.Exclude, Private: o.Private, ExcludeCaches: o.ExcludeCaches,
+		ExcludeLarger: o.ExcludeLarger, OneFileSystem: o.OneFileSystem, AllowUnmounted: o.AllowUnmounted}
+}
+
+// Look says what a backup would leave out. It needs no repository. If ctx ends first, the result is marked as Partial.
+func Look(ctx context.Context, o BackupOptions) (l LeftOut, err error) {
+	if err = o.fill(); err == nil {
+		l, err = scan.Look(ctx, o.chooses())
+	}
+	if err != nil {
+		return l, fmt.Errorf("finding files that are left out: %w", err)
+	}
+	return l, nil
 }

@@ -95,7 +95,7 @@ func TestExtremeDirectories(t *testing.T) {
 	for seed := range uint64(exhaustive.Rounds(6, 60)) {
 		f, top := newFixture(t), makeUp(rand.New(rand.NewPCG(seed, 1)), 3)
 		top.children["impossible"] = &madeUp{Entry: tree.Entry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}}
-		s, rep := f.backup(func(o *BackupOptions) { o.Files, o.Paths = top, []string{"/made-up"} })
+		s, rep := f.backup(func(o *BackupOptions) { o.Files, o.Path = top, "/made-up" })
 		if len(rep.Failed) != 1 || rep.Failed[0].Path != "/made-up/impossible" || !s.Partial {
 			t.Errorf("seed %d: not saved: %v", seed, rep.Failed)
 		}
@@ -126,7 +126,7 @@ func TestExtremeDirectories(t *testing.T) {
 				}
 				return
 			}
-			entries, err := f.repo.st.Dir(t.Context(), got.Subtree)
+			entries, err := f.repo.Store.Dir(t.Context(), got.Subtree)
 			if err != nil || len(entries) != len(want.children) {
 				t.Fatalf("seed %d: %q has %d of %d entries: %v", seed, path, len(entries), len(want.children), err)
 			}
@@ -134,6 +134,6 @@ func TestExtremeDirectories(t *testing.T) {
 				compare(path+"/"+e.Name, want.children[e.Name], &e)
 			}
 		}
-		compare("", top, &s.root)
+		compare("", top, &s.Root)
 	}
 }

@@ -9,14 +9,19 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/internal/exhaustive"
+	"coffer/internal/testbucket"
 	"coffer/upstream"
 )
 
@@ -28,7 +33,7 @@ var (
 // unreliable is a Bucket with random faults. Calls fail or time out, answers are lost, lists are out of date,
 // and bodies are cut, changed, or belong to another object.
 type unreliable struct {
-	*memory
+	*testbucket.Memory
 	mu    sync.Mutex
 	rng   *rand.Rand
 	rate  int // faults in 1,000 calls
@@ -62,23 +67,23 @@ func (u *unreliable) change(kind string, do func() error) error {
 }
 
 func (u *unreliable) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
-	err = u.change(u.fault("fails", "hangs", "answer lost"), func() error { i, err = u.memory.Put(ctx, name, body, size, o); return err })
+	err = u.change(u.fault("fails", "hangs", "answer lost"), func() error { i, err = u.Memory.Put(ctx, name, body, size, o); return err })
 	return i, err
 }
 
 func (u *unreliable) Delete(ctx context.Context, name string) error {
-	return u.change(u.fault("fails", "hangs", "answer lost"), func() error { return u.memory.Delete(ctx, name) })
+	return u.change(u.fault("fails", "hangs", "answer lost"), func() error { return u.Memory.Delete(ctx, name) })
 }
 
 func (u *unreliable) Head(ctx context.Context, name string) (i upstream.Info, err error) {
-	err = u.change(u.fault("fails", "hangs"), func() error { i, err = u.memory.Head(ctx, name); return err })
+	err = u.change(u.fault("fails", "hangs"), func() error { i, err = u.Memory.Head(ctx, name); return err })
 	return i, err
 }
 
 func (u *unreliable) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	kind := u.fault("fails", "list stale")
 	if kind != "list stale" {
-		return u.change(kind, func() error { return u.memory.List(ctx, prefix, after, fn) })
+		return u.change(kind, func() error { return u.Memory.List(ctx, prefix, after, fn) })
 	}
 	u.mu.Lock()
 	old := u.old
@@ -103,7 +108,7 @@ func (u *unreliable) Get(ctx context.Context, name string, off, n int64) (rc io.
 		}
 		u.mu.Unlock()
 	}
-	err = u.change(kind, func() error { rc, i, err = u.memory.Get(ctx, name, off, n); return err })
+	err = u.change(kind, func() error { rc, i, err = u.Memory.Get(ctx, name, off, n); return err })
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
@@ -136,7 +141,7 @@ func (failing) Read([]byte) (int, error) {
 // remember keeps the current objects for later faults.
 func (u *unreliable) remember() {
 	var now []upstream.Info
-	u.memory.List(context.Background(), "", "", func(i upstream.Info) error { now = append(now, i); return nil })
+	u.Memory.List(context.Background(), "", "", func(i upstream.Info) error { now = append(now, i); return nil })
 	u.mu.Lock()
 	u.old = now
 	u.mu.Unlock()
@@ -145,14 +150,14 @@ func (u *unreliable) remember() {
 // foreseen reports whether a fault of the storage may cause err.
 func foreseen(err error) bool {
 	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) ||
-		errors.Is(err, ErrVersion) || errors.Is(err, errOvertaken) || strings.Contains(err.Error(), "another backup key")
+		errors.Is(err, ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
 }
 
 // While the storage has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
 // finds no problem after the faults have ended. Lists may be as old as the waiting period.
 func TestUnreliableUpstream(t *testing.T) {
 	f := newFixture(t)
-	u := &unreliable{memory: f.bucket.(*memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
+	u := &unreliable{Memory: f.bucket.(*testbucket.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
 	f.conf.Bucket = u
 	f.fill()
 	f.settle()
@@ -176,19 +181,19 @@ func TestUnreliableUpstream(t *testing.T) {
 			switch round % 3 {
 			case 0, 1:
 				var s *Snapshot
-				s, _, err = r.Backup(t.Context(), BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host"})
+				s, _, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 				if err == nil {
 					acknowledged++
 					known[s.ID] = describe(t, f.src)
 				}
 			case 2:
-				var rep ForgetReport
+				var rep snapshot.ForgetReport
 				rep, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 4}})
 				for _, s := range rep.Removed {
 					delete(known, s.ID)
 				}
 				if err == nil {
-					_, err = r.Prune(t.Context(), PruneOptions{Now: round%2 == 0})
+					_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: round%2 == 0})
 				}
 			}
 		}
@@ -214,7 +219,7 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	conf.CacheDir = ""
 	r, err := Open(conf)
 	must(t, err)
-	rep, err := r.Check(t.Context(), CheckOptions{ReadData: true})
+	rep, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
 		t.Fatalf("%s: check: %+v %v, %v", when, rep.Problems, rep.Rollbacks, err)
 	}
@@ -242,25 +247,73 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	os.RemoveAll(to)
 }
 
-// An outdated list may contain an index object that a prune has deleted. A backup without a cache ignores this object.
-// A list that starts again from the beginning is an error.
-func TestOddLists(t *testing.T) {
-	s := newScene(t)
-	s.machine().save(1)
-	m := s.machine()
-	var all []upstream.Info
-	must(t, s.bucket.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
-	ghost := upstream.Info{Name: store.IndexDir + strings.Repeat("0", 32), Size: 1000}
-	m.port.stale = append([]upstream.Info{ghost}, all...)
-	saved := m.save(2)
-	m.port.stale = nil
-	if !s.intact(saved) {
-		t.Error("the backup is not complete")
+const day = 24 * time.Hour
+
+// A machine backs up and applies its rules while its clock jumps. A second machine with the key deletes and forges its
+// backups, and a program saves files during restores. Nothing is lost without a report.
+func TestHostileMachine(t *testing.T) {
+	f, rnd, ctx := newFixture(t), rand.New(rand.NewPCG(*roundsSeed, 2)), t.Context()
+	other := f.conf
+	other.CacheDir, other.StateDir = "", ""
+	thief, err := Open(other)
+	must(t, err)
+	clock, did := time.Now().Add(-400*day), make(map[string]int)
+	var mine []*Snapshot // in the order of writing
+	for round := range *rounds * 2 {
+		jump := []time.Duration{time.Minute, time.Hour, day}[rnd.IntN(3)] * time.Duration(rnd.IntN(9)-3)
+		clock = clock.Add(jump).In(time.FixedZone("", (rnd.IntN(25)-12)*3600))
+		for i := range 4 {
+			f.write(fmt.Sprint("file", i), fmt.Append(nil, round, i))
+		}
+		last, _ := f.backup(func(o *BackupOptions) { o.Time = clock })
+		mine = append(mine, last)
+		all, err := f.reopen().Snapshots(ctx)
+		if own := f.repo.Own(all); err != nil || own[len(own)-1].ID != last.ID {
+			t.Fatalf("round %d: the last backup is not the newest: %v", round, err)
+		}
+		victim := mine[rnd.IntN(len(mine))]
+		action := []string{"keep", "keep", "forge", "delete", "restore"}[rnd.IntN(5)]
+		switch did[action]++; action {
+		case "keep":
+			keep := Keep{Daily: 1 + rnd.IntN(4)}
+			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *Snapshot) bool { return s.History != last.History }))
+			rep, err := f.repo.Forget(ctx, ForgetOptions{Keep: keep})
+			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *Snapshot) bool { return a.ID == b.ID }) {
+				t.Fatalf("round %d: the rules removed %d backups, and %d without the thief: %v", round, len(rep.Removed), len(expired), err)
+			}
+			mine = slices.DeleteFunc(mine, func(s *Snapshot) bool { return slices.Contains(expired, s) })
+			f.prune(atOnce)
+		case "forge":
+			forged := *victim
+			forged.Time, forged.Unrecorded = clock.Add(time.Duration(rnd.IntN(200)-100)*day+1), rnd.IntN(4) > 0 // or the owner begins a new history
+			p, err := thief.Begin(ctx)
+			must(t, err)
+			must(t, p.Rewrite(ctx, &forged))
+		case "delete":
+			_, err := thief.Forget(ctx, ForgetOptions{IDs: []string{victim.ID}})
+			must(t, err)
+			back, err := f.repo.Unforget(ctx, nil) // only what it would report
+			if len(back) != 1 || err != nil {
+				t.Fatalf("round %d: %d backups came back: %v", round, len(back), err)
+			}
+			mine = slices.Replace(mine, slices.Index(mine, victim), slices.Index(mine, victim)+1, back...)
+		case "restore":
+			edit, saved := fmt.Sprint("edit ", round), make(chan error)
+			file, pause := filepath.Join(f.src, fmt.Sprint("file", rnd.IntN(4))), time.Duration(rnd.IntN(20000))*time.Microsecond
+			go func() { time.Sleep(pause); saved <- os.WriteFile(file, []byte(edit), 0o600) }()
+			_, err := f.repo.Restore(ctx, victim, RestoreOptions{To: f.src})
+			must(t, errors.Join(err, <-saved))
+			if exec.Command("grep", "-rqx", edit, f.src).Run() != nil {
+				t.Fatalf("round %d: the restore lost an edit", round)
+			}
+			must(t, os.RemoveAll(filepath.Join(f.src, "Replaced")))
+		}
+		if ids, _ := f.repo.Deleted(); len(ids) > 0 {
+			t.Fatalf("round %d: false report of %d deleted backups", round, len(ids))
+		}
 	}
-	all = nil
-	must(t, s.bucket.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
-	m.port.stale = slices.Concat(all, all)
-	if _, err := m.begin(t.Context()); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a list that repeats its names: got %v, want ErrCorrupt", err)
+	for _, s := range mine {
+		readAll(t, f.repo, s, "file0", 0, -1)
 	}
+	t.Logf("%d rounds: %v", *rounds*2, did)
 }

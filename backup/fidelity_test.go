@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coffer/backup/store"
+	"coffer/internal/testbucket"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -65,45 +66,10 @@ func TestPrivate(t *testing.T) {
 	if got, want := f.list(), []string{"/docs", "/docs/a.txt"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	o := BackupOptions{Source: "src", Paths: []string{f.src}}
+	o := BackupOptions{Source: "src", Path: f.src}
 	private(&o)
 	if l, err := Look(t.Context(), o); err != nil || l.Saved != 1 {
 		t.Errorf("%+v, %v", l, err)
-	}
-}
-
-// For several paths, or for a single file, the snapshot also has the directories above them. These contain nothing
-// else.
-func TestSeveralPaths(t *testing.T) {
-	f := newFixture(t)
-	f.write("a/one", []byte("1"))
-	f.write("a/two", []byte("2"))
-	f.write("b/c/three", []byte("3"))
-	f.write("other", nil)
-	must(t, os.Symlink("b", filepath.Join(f.src, "link")))
-	p := func(name string) string { return filepath.Join(f.src, name) }
-	_, rep := f.backup(func(o *BackupOptions) {
-		o.Paths = []string{p("a/two"), p("link/c"), p("b"), p("b/c/three"), p("missing")}
-		o.Exclude = []string{"/two"}
-	})
-	var got []string
-	for _, name := range f.list() {
-		if rest, ok := strings.CutPrefix(name, f.src+"/"); ok {
-			got = append(got, rest)
-		}
-	}
-	if want := []string{"a", "a/two", "b", "b/c", "b/c/three"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	if len(rep.Failed) != 1 || rep.Failed[0].Path != p("missing") {
-		t.Errorf("failed: %v", rep.Failed)
-	}
-	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "x", Paths: []string{p("missing")}}); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a missing source: got %v, want ErrNotExist", err)
-	}
-	out, _ := f.restore()
-	if b, err := os.ReadFile(filepath.Join(out, f.src, "b/c/three")); err != nil || string(b) != "3" {
-		t.Errorf("restored %q, %v", b, err)
 	}
 }
 
@@ -117,13 +83,13 @@ func TestFileBehindLink(t *testing.T) {
 	for _, name := range []string{"home/notes", "link/notes", "list"} {
 		path := filepath.Join(f.src, name)
 		name = filepath.Base(name)
-		s, rep := f.backup(func(o *BackupOptions) { o.Paths = []string{path} })
+		s, rep := f.backup(func(o *BackupOptions) { o.Path = path })
 		if e, err := f.repo.Stat(t.Context(), s, name); err != nil || e.Type != "file" || rep.Files != 1 {
 			t.Errorf("%s: %+v, %v; %d files", path, e, err, rep.Files)
 			continue
 		}
-		if got := string(readAll(t, f.repo, s, name, 0, -1)); got != "milk" || !slices.Equal(s.Paths, []string{path}) {
-			t.Errorf("%s: %q as %q", path, got, s.Paths)
+		if got := string(readAll(t, f.repo, s, name, 0, -1)); got != "milk" || s.Path != path {
+			t.Errorf("%s: %q as %q", path, got, s.Path)
 		}
 	}
 }
@@ -269,7 +235,7 @@ func TestNoSource(t *testing.T) {
 	f.write("a", nil)
 	f.backup()
 	must(t, os.RemoveAll(f.src))
-	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Paths: []string{f.src}}); !errors.Is(err, os.ErrNotExist) {
+	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src}); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a deleted source: got %v, want ErrNotExist", err)
 	}
 	if all, _ := f.repo.Snapshots(t.Context()); len(all) != 1 {
@@ -367,7 +333,7 @@ func copyFile(dst, src string) error {
 // The default parameters work too, with large chunks and several packs.
 func TestDefaultFormat(t *testing.T) {
 	f := newFixture(t)
-	f.bucket = newMemory()
+	f.bucket = testbucket.New()
 	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
 	f.reopen()
 	for i := range 5 {

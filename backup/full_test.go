@@ -50,7 +50,7 @@ func TestFullDiskIsFreed(t *testing.T) {
 		_, err = junk.Write(make([]byte, 4<<10))
 	}
 	must(t, junk.Close())
-	o := BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host"}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host"}
 	if _, _, err := f.repo.Backup(t.Context(), o); !errors.Is(err, upstream.ErrFull) {
 		t.Fatalf("a backup on a full disk: %v", err)
 	}

@@ -14,7 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/chunk"
+	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
+	"coffer/backup/transfer"
+	"coffer/internal/testbucket"
 	"coffer/internal/testuser"
 	"coffer/seal"
 	"coffer/upstream"
@@ -23,7 +27,7 @@ import (
 // second returns a second target of the same backup key, with a machine that saves the same source.
 func (f *fixture) second(key seal.Key) *fixture {
 	dir := f.tb.TempDir()
-	g := &fixture{tb: f.tb, src: f.src, bucket: newMemory(), conf: f.conf}
+	g := &fixture{tb: f.tb, src: f.src, bucket: testbucket.New(), conf: f.conf}
 	g.conf.Bucket, g.conf.Keys = g.bucket, key.Keys(seal.NewStoreID())
 	g.conf.CacheDir, g.conf.StateDir = filepath.Join(dir, "cache"), filepath.Join(dir, "state")
 	g.reopen()
@@ -50,19 +54,19 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{Others: []*Repo{other.reopen()}})
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{Others: []*snapshot.Catalog{other.reopen().Catalog}})
 	if err != nil || rep.Healed == 0 || rep.Chunks == 0 || len(rep.GivenUp) > 0 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{Now: true}); err == nil {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err == nil {
 		t.Error("a prune succeeded although a directory is lost")
 	}
-	rep, err = f.repo.Repair(t.Context(), RepairOptions{GiveUp: true})
-	if err != nil || len(rep.GivenUp) != 1 || rep.GivenUp[0].first != s.first {
+	rep, err = f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+	if err != nil || len(rep.GivenUp) != 1 || rep.GivenUp[0].First != s.First {
 		t.Fatalf("%+v, %v", rep, err)
 	}
 	f.prune(atOnce)
-	if c, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 || c.Snapshots != 2 {
+	if c, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 || c.Snapshots != 2 {
 		t.Errorf("after a repair: %+v, %v", c, err)
 	}
 	must(t, os.Remove(filepath.Join(f.src, "only")))
@@ -107,12 +111,12 @@ func TestGiveUpNothingWhileOffline(t *testing.T) {
 	}
 	f.reopen()
 	other.conf.Bucket = noPacks{other.bucket}
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{GiveUp: true, Others: []*Repo{other.reopen()}})
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true, Others: []*snapshot.Catalog{other.reopen().Catalog}})
 	if !errors.Is(err, upstream.ErrUnavailable) || len(rep.GivenUp) > 0 {
 		t.Errorf("%d snapshots were given up, %v", len(rep.GivenUp), err)
 	}
 	other.conf.Bucket = other.bucket
-	rep, err = f.repo.Repair(t.Context(), RepairOptions{GiveUp: true, Others: []*Repo{other.reopen()}})
+	rep, err = f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true, Others: []*snapshot.Catalog{other.reopen().Catalog}})
 	if err != nil || len(rep.GivenUp) > 0 || rep.Chunks > 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
@@ -131,11 +135,11 @@ func TestRepairLostDirectories(t *testing.T) {
 		}
 	}
 	f.reopen()
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{GiveUp: true})
-	if err != nil || rep.Healed == 0 || len(rep.GivenUp) != 1 || rep.GivenUp[0].first != s.first {
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+	if err != nil || rep.Healed == 0 || len(rep.GivenUp) != 1 || rep.GivenUp[0].First != s.First {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	if c, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
+	if c, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
 		t.Errorf("after a repair: %+v, %v", c, err)
 	}
 	list, err := f.repo.Snapshots(t.Context())
@@ -163,7 +167,7 @@ func TestRepairLostList(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{GiveUp: true})
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
 	if err != nil || len(rep.GivenUp) != 2 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
@@ -220,14 +224,14 @@ func TestCopyIntoAfterTheft(t *testing.T) {
 	to := f.second(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
 	to.reopen()
-	if rep, err := f.repo.CopyInto(t.Context(), to.repo, CopyOptions{}); err != nil || len(rep.Snapshots) != 0 {
+	if rep, err := transfer.Coffer(t.Context(), f.repo.Catalog, to.repo.Catalog, false, nil); err != nil || len(rep.Snapshots) != 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	rep, err := f.repo.CopyInto(t.Context(), to.repo, CopyOptions{Forgotten: true})
+	rep, err := transfer.Coffer(t.Context(), f.repo.Catalog, to.repo.Catalog, true, nil)
 	if err != nil || len(rep.Snapshots) != 1 || rep.Files != 63 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	if again, err := f.repo.CopyInto(t.Context(), to.repo, CopyOptions{Forgotten: true}); err != nil || again.Present != 1 || again.Uploaded != 0 {
+	if again, err := transfer.Coffer(t.Context(), f.repo.Catalog, to.repo.Catalog, true, nil); err != nil || again.Present != 1 || again.Uploaded != 0 {
 		t.Errorf("a second copy did not find everything present: %+v, %v", again, err)
 	}
 	to.sound(f.src)
@@ -266,7 +270,7 @@ func TestHistories(t *testing.T) {
 	second, _ := f.backup()
 	r, err := Open(clone)
 	must(t, err)
-	o := BackupOptions{Source: "src", Paths: []string{f.src}, Host: "host"}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host"}
 	third, _, err := r.Backup(t.Context(), o)
 	must(t, err)
 	if first.History != second.History || third.History == second.History {
@@ -293,7 +297,7 @@ func TestHistories(t *testing.T) {
 	heir.CacheDir, heir.StateDir = t.TempDir(), t.TempDir()
 	r, err = Open(heir)
 	must(t, err)
-	must(t, Continue(heir.StateDir, third, time.Time{}))
+	must(t, snapshot.Continue(heir.StateDir, third, time.Time{}))
 	if own := r.Own(all); len(own) != 1 || own[0].ID != third.ID {
 		t.Errorf("the new machine has %d snapshots", len(own))
 	}
@@ -356,10 +360,10 @@ func TestRepairFromCache(t *testing.T) {
 	strange.CacheDir, strange.StateDir = "", ""
 	r, err := Open(strange)
 	must(t, err)
-	if _, _, err := r.Backup(t.Context(), BackupOptions{Source: "other", Paths: []string{f.src}, Host: "x"}); !errors.Is(err, ErrUnconfirmed) {
-		t.Errorf("a backup despite a damaged removal: got %v, want ErrUnconfirmed", err)
+	if _, _, err := r.Backup(t.Context(), BackupOptions{Source: "other", Path: f.src, Host: "x"}); !errors.Is(err, snapshot.ErrUnconfirmed) {
+		t.Errorf("a backup despite a damaged removal: got %v, want snapshot.ErrUnconfirmed", err)
 	}
-	rep, err := f.reopen().Repair(t.Context(), RepairOptions{})
+	rep, err := f.reopen().Repair(t.Context(), maintenance.RepairOptions{})
 	if err != nil || len(rep.Cached) != damaged || len(rep.Lost) > 0 {
 		t.Errorf("%+v, %v; %d were damaged", rep, err, damaged)
 	}
@@ -378,15 +382,15 @@ func TestGiveUpForeignSnapshot(t *testing.T) {
 	s, _ := other.backup()
 	name := store.SnapshotDir + s.ID
 	f.put(name, other.all()[name])
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); !errors.Is(err, ErrBadSnapshot) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, ErrBadSnapshot) {
 		t.Errorf("prune: %v", err)
 	}
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{})
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{})
 	if err != nil || len(rep.Lost) != 1 || rep.Lost[0].Object != name {
 		t.Errorf("%+v, %v", rep, err)
 	}
 	for range 2 {
-		if rep, err = f.repo.Repair(t.Context(), RepairOptions{GiveUp: true}); err != nil || len(rep.Lost)+len(rep.GivenUp) > 0 {
+		if rep, err = f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true}); err != nil || len(rep.Lost)+len(rep.GivenUp) > 0 {
 			t.Errorf("%+v, %v", rep, err)
 		}
 	}

@@ -17,20 +17,20 @@ func makeHistory(ctx context.Context, r *Repo, n int) error {
 	if err != nil {
 		return err
 	}
-	p, err := r.begin(ctx)
+	p, err := r.Begin(ctx)
 	if err != nil {
 		return err
 	}
-	root := last.root
+	root := last.Root
 	for i := range n {
-		in := scan.NewIntake(ctx, r.st)
+		in := scan.NewIntake(ctx, r.Store)
 		in.Fail(changeOne(ctx, r, in, &root, i, i))
 		if err := in.Finish(); err != nil {
 			return err
 		}
 		s := *last
-		s.name, s.Time, s.root = [16]byte{}, last.Time.Add(time.Duration(i-n)*time.Hour), root
-		if err := p.publish(ctx, &s); err != nil {
+		s.Name, s.Time, s.Root = [16]byte{}, last.Time.Add(time.Duration(i-n)*time.Hour), root
+		if err := p.Publish(ctx, &s); err != nil {
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func makeHistory(ctx context.Context, r *Repo, n int) error {
 
 // changeOne changes a file below dir, and adds file number i next to it. place selects the directory.
 func changeOne(ctx context.Context, r *Repo, in *scan.Intake, dir *tree.Entry, i, place int) error {
-	entries, err := r.st.Dir(ctx, dir.Subtree)
+	entries, err := r.Store.Dir(ctx, dir.Subtree)
 	if err != nil {
 		return err
 	}

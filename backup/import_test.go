@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"coffer/backup/restic"
+	"coffer/backup/transfer"
 	"coffer/internal/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -22,6 +25,14 @@ func runRestic(t *testing.T, env []string, args ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("restic %s: %v: %s", args, err, out)
 	}
+}
+
+func (f *fixture) importRestic(files restic.Files, password string) (transfer.Report, error) {
+	from, err := restic.Open(f.tb.Context(), files, password)
+	if err != nil {
+		return transfer.Report{}, err
+	}
+	return transfer.Restic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
 }
 
 // A repository that restic has written to S3 can be imported. If the import fails at any request, the
@@ -43,7 +54,7 @@ func TestImportResticS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := ImportOptions{Files: ResticBucket(bucket), Password: "secret"}
+	files := transfer.ResticBucket(bucket)
 	mem, most := f.bucket, 0
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
 		d := &dying{Bucket: mem}
@@ -51,7 +62,7 @@ func TestImportResticS3(t *testing.T) {
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
-		rep, err := f.repo.ImportRestic(t.Context(), o)
+		rep, err := f.importRestic(files, "secret")
 		most = max(most, rep.Present)
 		if err == nil {
 			break
@@ -73,37 +84,39 @@ func TestImportResticS3(t *testing.T) {
 	}
 	out, _ := f.restore()
 	same(t, out, f.src)
-	if rep, err := f.repo.ImportRestic(t.Context(), o); err != nil || rep.Present != 3 || rep.Read != 0 {
+	if rep, err := f.importRestic(files, "secret"); err != nil || rep.Present != 3 || rep.Read != 0 {
 		t.Errorf("once more: %+v, %v", rep, err)
 	}
-	o.Password = "other"
-	if _, err := f.repo.ImportRestic(t.Context(), o); !errors.Is(err, ErrResticPassword) {
+	if _, err := f.importRestic(files, "other"); !errors.Is(err, restic.ErrPassword) {
 		t.Errorf("wrong password: %v", err)
 	}
 }
 
-// The backup of a relative path is found under its absolute path.
-func TestImportResticRelative(t *testing.T) {
+// Each path of a snapshot becomes a snapshot with its absolute path: a relative one, and a single file.
+func TestImportResticPaths(t *testing.T) {
 	f := newFixture(t)
 	f.write("dir/file", []byte("text"))
+	f.write("single", []byte("one"))
+	f.write("other", nil)
 	repo := filepath.Join(t.TempDir(), "restic")
 	here, err := os.Getwd()
 	must(t, err)
-	path, err := filepath.Rel(here, f.src)
+	dir, err := filepath.Rel(here, f.src+"/dir")
 	must(t, err)
 	runRestic(t, nil, "-r", repo, "init")
-	runRestic(t, nil, "-r", repo, "backup", path)
-	files, err := ResticFolder(repo)
+	runRestic(t, nil, "-r", repo, "backup", dir, f.src+"/single")
+	files, err := restic.Folder(repo)
 	must(t, err)
-	_, err = f.repo.ImportRestic(t.Context(), ImportOptions{Files: files, Password: "secret"})
-	must(t, err)
-	s, err := f.repo.Find(t.Context(), "latest", "")
-	must(t, err)
-	if s.Place() != f.src {
-		t.Errorf("the files are in %q, not in %q", s.Place(), f.src)
+	rep, err := f.importRestic(files, "secret")
+	if err != nil || len(rep.Snapshots) != 2 {
+		t.Fatalf("%+v, %v", rep, err)
 	}
-	out, _ := f.restore()
-	same(t, out, f.src)
+	for i, want := range []string{f.src + "/dir/file", f.src + "/single"} {
+		s := rep.Snapshots[i]
+		if all, err := f.repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.Place()+"/"+all[0].Name != want {
+			t.Errorf("%s contains %v, want only %s; %v", s.Place(), all, want, err)
+		}
+	}
 }
 
 // Each changed or cut file of a restic repository is named. It never leads to a snapshot with wrong
@@ -139,11 +152,11 @@ func TestImportResticDamaged(t *testing.T) {
 				return err
 			}
 			g := newFixture(t)
-			files, err := ResticFolder(repo)
+			files, err := restic.Folder(repo)
 			if err != nil {
 				return err
 			}
-			rep, err := g.repo.ImportRestic(t.Context(), ImportOptions{Files: files, Password: "secret"})
+			rep, err := g.importRestic(files, "secret")
 			packHeader := kind == "cut" && strings.Contains(path, "/data/") // the lost byte belongs to no blob
 			if err == nil && len(rep.Failed) == 0 && !packHeader {
 				t.Errorf("%s %s: not noticed", kind, path)

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
+	"coffer/backup/maintenance"
 	"coffer/internal/testuser"
 
 	"golang.org/x/sys/unix"
@@ -83,11 +83,11 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 			t.Errorf("%+v, %v", e, err)
 		}
 	}
-	itself := func(o *BackupOptions) { o.Source, o.Paths = "disk", []string{disk} }
+	itself := func(o *BackupOptions) { o.Source, o.Path = "disk", disk }
 	f.backup(itself)
 	must(t, unix.Unmount(disk, 0))
 	f.write("disk/under", nil)
-	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Paths: []string{disk}, Host: "host"}); !errors.Is(err, ErrUnmounted) {
+	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, ErrUnmounted) {
 		t.Errorf("an unmounted source: got %v, want ErrUnmounted", err)
 	}
 	f.backup(itself, func(o *BackupOptions) { o.AllowUnmounted = true })
@@ -96,7 +96,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 	if _, err := f.repo.Stat(t.Context(), s, "disk/linked"); err == nil || len(rep.Failed) != 0 {
 		t.Errorf("with AllowUnmounted, the snapshot keeps the unmounted folder: %v", rep.Failed)
 	}
-	if c, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
+	if c, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
 		t.Errorf("%+v, %v", c, err)
 	}
 }
@@ -111,7 +111,7 @@ func TestFolderReplacesFile(t *testing.T) {
 	must(t, os.Mkdir(disk, 0o755))
 	must(t, unix.Mount("tmpfs", disk, "tmpfs", 0, ""))
 	t.Cleanup(func() { _ = unix.Unmount(disk, 0) })
-	one := func(o *BackupOptions) { o.Paths = []string{path} }
+	one := func(o *BackupOptions) { o.Path = path }
 	f.write("disk/one", []byte("1"))
 	f.backup(one)
 	must(t, os.Remove(path))
@@ -120,33 +120,5 @@ func TestFolderReplacesFile(t *testing.T) {
 	f.write("disk/one/two", []byte("2"))
 	if s, _ := f.backup(one); string(readAll(t, f.repo, s, "two", 0, -1)) != "2" {
 		t.Error("the new folder was not saved")
-	}
-}
-
-// If one of several paths does not exist, it stays as in the last snapshot, because a disk may not be mounted.
-func TestKeepsMissingPath(t *testing.T) {
-	f := newFixture(t)
-	f.write("a/disk/one", []byte("1"))
-	f.write("b", []byte("2"))
-	f.write("c/three", []byte("3"))
-	paths := func(o *BackupOptions) {
-		o.Paths = []string{filepath.Join(f.src, "a/disk"), filepath.Join(f.src, "b"), filepath.Join(f.src, "c")}
-	}
-	f.settle()
-	f.backup(paths)
-	want := f.list()
-	must(t, os.RemoveAll(filepath.Join(f.src, "a")))
-	must(t, os.Remove(filepath.Join(f.src, "b")))
-	for range 2 {
-		if _, rep := f.backup(paths); len(rep.Failed) != 2 {
-			t.Errorf("failed: %v", rep.Failed)
-		}
-		if got := f.list(); !slices.Equal(got, want) {
-			t.Errorf("got  %q\nwant %q", got, want)
-		}
-	}
-	out, _ := f.restore()
-	if got, err := os.ReadFile(filepath.Join(out, f.src, "a/disk/one")); err != nil || string(got) != "1" {
-		t.Errorf("restored %q, %v", got, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/internal/config"
 	"coffer/upstream"
@@ -29,7 +30,7 @@ func TestCloudDriveWaits(t *testing.T) {
 	f := newFixture(t)
 	for _, b := range []upstream.Bucket{now, later, upstream.Sub(now, "folder/")} {
 		f.conf.Bucket = b
-		if _, err := f.reopen().Prune(t.Context(), PruneOptions{Now: true}); !errors.Is(err, ErrListsLate) {
+		if _, err := f.reopen().Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, maintenance.ErrListsLate) {
 			t.Errorf("%T: %v", b, err)
 		}
 	}

@@ -29,7 +29,7 @@ func TestLook(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	o := BackupOptions{Source: "s", Paths: []string{src}, Exclude: []string{"*.tmp", "!/keep/c.tmp", "node_modules/", "*.log"}, ExcludeCaches: true, ExcludeLarger: 4000}
+	o := BackupOptions{Source: "s", Path: src, Exclude: []string{"*.tmp", "!/keep/c.tmp", "node_modules/", "*.log"}, ExcludeCaches: true, ExcludeLarger: 4000}
 	got, err := Look(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -54,10 +54,10 @@ func TestLook(t *testing.T) {
 	if got, err := Look(ended, o); err != nil || !got.Partial {
 		t.Errorf("after the context ended: %+v, %v; want a partial result", got, err)
 	}
-	if _, err := Look(t.Context(), BackupOptions{Source: "s", Paths: []string{src + "/none"}}); err == nil {
+	if _, err := Look(t.Context(), BackupOptions{Source: "s", Path: src + "/none"}); err == nil {
 		t.Error("Look accepts a missing path")
 	}
-	if got, err := Look(t.Context(), BackupOptions{Source: "s", Paths: []string{src + "/a.txt"}}); err != nil || got.Saved != 1 || got.Size != 10 {
+	if got, err := Look(t.Context(), BackupOptions{Source: "s", Path: src + "/a.txt"}); err != nil || got.Saved != 1 || got.Size != 10 {
 		t.Errorf("a file: %+v, %v", got, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -120,10 +121,10 @@ func testRepair(t *testing.T, lose func(*fixture)) {
 		}
 	}
 	lose(f)
-	if rep, err := f.repo.Check(t.Context(), CheckOptions{}); err != nil || len(rep.Problems) == 0 {
+	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{}); err != nil || len(rep.Problems) == 0 {
 		t.Errorf("check found no problem after objects were deleted: %+v, %v", rep, err)
 	}
-	rep, err := f.repo.Repair(t.Context(), RepairOptions{})
+	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{})
 	if err != nil || rep.Packs != f.count(store.PackDir) || len(rep.Lost) > 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
@@ -148,7 +149,7 @@ func TestRepairHeals(t *testing.T) {
 	}
 	slices.Sort(packs)
 	f.loseCache()
-	clean, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true})
+	clean, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(clean.Problems) > 0 {
 		t.Fatalf("%+v, %v", clean, err)
 	}
@@ -162,7 +163,7 @@ func TestRepairHeals(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	rep, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true})
+	rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	must(t, err)
 	touched := make(map[string]bool)
 	for _, p := range rep.Problems {
@@ -185,7 +186,7 @@ func TestRepairHeals(t *testing.T) {
 	if len(rep.Problems) < len(packs)/2 || len(touched) == 0 || len(got.Failed) == 0 {
 		t.Errorf("%d of %d packs were damaged: %d problems, %d files affected, %d not restored", len(packs)*2/3, len(packs), len(rep.Problems), len(touched), len(got.Failed))
 	}
-	fixed, err := f.repo.Repair(t.Context(), RepairOptions{ReadData: true})
+	fixed, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true})
 	if err != nil || len(fixed.Again) != len(rep.Problems) {
 		t.Errorf("check found %d problems, repair %+v, %v", len(rep.Problems), fixed, err)
 	}
@@ -197,10 +198,10 @@ func TestRepairHeals(t *testing.T) {
 		t.Errorf("files that a repair and a backup did not heal: %+v, %v", got.Failed, err)
 	}
 	same(t, healed, f.src)
-	if rep, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
+	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("everything can be restored, but check still reports %+v, %v", rep.Problems, err)
 	}
-	if again, err := f.repo.Repair(t.Context(), RepairOptions{ReadData: true}); err != nil || len(again.Again) > 0 {
+	if again, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true}); err != nil || len(again.Again) > 0 {
 		t.Errorf("a second repair: %+v, %v", again, err)
 	}
 }
@@ -217,9 +218,9 @@ func TestCheckAfterRepair(t *testing.T) {
 			f.put(name, b)
 		}
 	}
-	_, err := f.repo.Repair(t.Context(), RepairOptions{ReadData: true})
+	_, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true})
 	must(t, err)
-	if rep, err := f.repo.Check(t.Context(), CheckOptions{}); err != nil || len(rep.Problems) == 0 {
+	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{}); err != nil || len(rep.Problems) == 0 {
 		t.Errorf("a file is lost, but check reports no problem: %v", err)
 	}
 	f.backup()

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 )
 
@@ -125,7 +126,7 @@ func TestRandomTrees(t *testing.T) {
 				rt.Fatalf("restored\n%s\nwant\n%s", lines(got), lines(want[s.ID]))
 			}
 		}
-		if rep, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
+		if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
 			rt.Fatal(rep.Problems, rep.Rollbacks, err)
 		}
 	})

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,15 +14,16 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
+	"coffer/internal/testbucket"
 	"coffer/upstream"
 )
 
-func (f *fixture) prune(opts ...func(*PruneOptions)) PruneReport {
+func (f *fixture) prune(opts ...func(*maintenance.PruneOptions)) maintenance.PruneReport {
 	f.tb.Helper()
-	var o PruneOptions
+	var o maintenance.PruneOptions
 	for _, fn := range opts {
 		fn(&o)
 	}
@@ -32,15 +32,15 @@ func (f *fixture) prune(opts ...func(*PruneOptions)) PruneReport {
 	return rep
 }
 
-func atOnce(o *PruneOptions) { o.Now = true }
+func atOnce(o *maintenance.PruneOptions) { o.Now = true }
 
 // age makes all objects older.
 func (f *fixture) age(by time.Duration) {
-	m := f.bucket.(*memory)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for name, t := range m.times {
-		m.times[name] = t.Add(-by)
+	m := f.bucket.(*testbucket.Memory)
+	m.Lock()
+	defer m.Unlock()
+	for name, t := range m.Times {
+		m.Times[name] = t.Add(-by)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestForgetRules(t *testing.T) {
 		{Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
 		{Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
 	} {
-		expired := tt.keep.expired(group)
+		expired := tt.keep.Expired(group)
 		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
 			t.Errorf("%+v keeps %d snapshots, want %d including %v", tt.keep, kept, tt.count, group[tt.has].Time)
 		}
@@ -125,7 +125,7 @@ func TestForget(t *testing.T) {
 		t.Errorf("kept %v: %v", rep.Kept, err)
 	}
 	for _, repo := range []*Repo{f.repo, r} {
-		if c, err := repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(c.Problems)+len(c.Rollbacks) > 0 || c.Snapshots != 2 {
+		if c, err := repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems)+len(c.Rollbacks) > 0 || c.Snapshots != 2 {
 			t.Errorf("%+v, %v", c, err)
 		}
 	}
@@ -133,7 +133,7 @@ func TestForget(t *testing.T) {
 	if err != nil || len(back) != 1 {
 		t.Fatalf("%v, %v", back, err)
 	}
-	if all, err := f.repo.Snapshots(t.Context()); err != nil || len(all) != 3 || all[0].ID != back[0].ID || all[0].root.Subtree != back[0].root.Subtree {
+	if all, err := f.repo.Snapshots(t.Context()); err != nil || len(all) != 3 || all[0].ID != back[0].ID || all[0].Root.Subtree != back[0].Root.Subtree {
 		t.Errorf("after the snapshot was brought back: %v, %v", all, err)
 	}
 	f.sound(f.src)
@@ -161,7 +161,7 @@ func TestPruneClockAhead(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 60<<10 {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 60<<10 {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }
@@ -194,7 +194,7 @@ func TestPruneFull(t *testing.T) {
 	f.write("drop", random(2, 200<<10))
 	old, _ := f.backup()
 	f.write("drop", nil)
-	for i := range smallMany { // so many small index objects are merged
+	for i := range 10 { // so many small index objects are merged
 		f.write("new", []byte{byte(i)})
 		f.backup()
 	}
@@ -203,7 +203,7 @@ func TestPruneFull(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 100<<10 || rep.Rewritten == 0 {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 100<<10 || rep.Rewritten == 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
 	f.sound(f.src)
@@ -271,7 +271,7 @@ func TestPruneFullOfNeeded(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: ids[:runs-1]})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), PruneOptions{Now: true}); err != nil || f.stored() > runs*3*size {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || f.stored() > runs*3*size {
 		t.Errorf("%d bytes are left: %+v, %v", f.stored(), rep, err)
 	}
 	f.sound(f.src)
@@ -343,30 +343,6 @@ func TestPruneMerges(t *testing.T) {
 	f.sound(f.src)
 }
 
-// Packs that are full of tiny chunks are not merged again in every prune.
-func TestPruneKeepsTinyChunks(t *testing.T) {
-	f := newFixture(t)
-	f.conf.format = store.DefaultFormat
-	f.conf.format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
-	f.reopen()
-	f.write("file", random(1, 6<<20))
-	f.settle()
-	if _, rep := f.backup(); rep.Packs < 3 {
-		t.Fatalf("the chunks fill only %d packs", rep.Packs)
-	}
-	var rep PruneReport
-	for range 2 {
-		f.age(25 * time.Hour)
-		rep = PruneReport{}
-		p := f.repo.newPass(24*time.Hour, &rep)
-		p.many = 2
-		must(t, p.run(t.Context()))
-	}
-	if rep.Marked > 0 || rep.Kept < 2 {
-		t.Errorf("the second prune removes %d packs and keeps %d", rep.Marked, rep.Kept)
-	}
-}
-
 // If all index objects are lost, prune reads the footers of the packs and deletes nothing that is needed.
 func TestPruneWithoutIndex(t *testing.T) {
 	f := newFixture(t)
@@ -399,20 +375,20 @@ func TestPruneRefuses(t *testing.T) {
 	s, _ = f.backup()
 	whole := f.all()
 	for name, b := range whole {
-		harmed := map[string]error{"snapshots": ErrBadSnapshot, "removals": errBadRemoval}[folderOf(name)]
+		harmed := map[string]error{"snapshots": ErrBadSnapshot, "removals": snapshot.ErrBadRemoval}[folderOf(name)]
 		if harmed == nil || folderOf(name) == "snapshots" && name != store.SnapshotDir+s.ID {
 			continue // forgotten
 		}
 		f.loseCache()
 		f.put(name, b[:len(b)-1])
-		_, err := f.repo.Prune(t.Context(), PruneOptions{Now: true})
+		_, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true})
 		if !errors.Is(err, harmed) {
 			t.Errorf("%s is damaged: %v", name, err)
 		}
 		f.put(name, b)
 	}
 	must(t, f.bucket.Delete(t.Context(), store.SnapshotDir+s.ID))
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{Now: true}); !errors.Is(err, ErrRollback) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, ErrRollback) {
 		t.Errorf("a snapshot is missing: %v", err)
 	}
 	f.repo.Accept()
@@ -449,7 +425,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		f.conf.Bucket = &onPut{Bucket: f.bucket, prefix: store.SnapshotDir, do: func() {
 			_, err := pruner.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
 			must(t, err)
-			rep, err := pruner.Prune(t.Context(), PruneOptions{Now: deleted})
+			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Now: deleted})
 			must(t, err)
 			if rep.Marked == 0 || deleted != (rep.Removed > 0) {
 				t.Errorf("%+v", rep)
@@ -459,7 +435,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		f.backup()
 		for range 2 {
 			f.age(25 * time.Hour)
-			_, err := pruner.Prune(t.Context(), PruneOptions{})
+			_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{})
 			must(t, err)
 		}
 		f.sound(f.src)
@@ -475,7 +451,7 @@ func TestBackupsBesideEachOther(t *testing.T) {
 	saved := make(chan error)
 	f.conf.Bucket = &onPut{Bucket: f.bucket, prefix: store.PackDir, do: func() {
 		go func() {
-			_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "other", Paths: []string{filepath.Join(f.src, "other")}})
+			_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "other", Path: filepath.Join(f.src, "other")})
 			saved <- err
 		}()
 		select {
@@ -496,8 +472,8 @@ func TestConnectionLostBeforeConfirming(t *testing.T) {
 	f.write("letter", []byte("dear"))
 	away := &outOfReach{Bucket: f.bucket}
 	f.conf.Bucket = &onPut{Bucket: away, prefix: store.SnapshotDir, do: func() { away.now.Store(true) }}
-	o := BackupOptions{Source: "src", Paths: []string{f.src}, SkipUnchanged: true}
-	if _, _, err := f.reopen().Backup(t.Context(), o); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrUnconfirmed) {
+	o := BackupOptions{Source: "src", Path: f.src, SkipUnchanged: true}
+	if _, _, err := f.reopen().Backup(t.Context(), o); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, snapshot.ErrUnconfirmed) {
 		t.Errorf("got %v", err)
 	}
 	away.now.Store(false)
@@ -520,7 +496,6 @@ func (b *outOfReach) List(ctx context.Context, prefix, after string, fn func(ups
 }
 
 // TestOneDelete: the safety of all data depends on when objects are deleted. So this happens in one file.
-// folder.go only erases whole repositories.
 func TestOneDelete(t *testing.T) {
 	found := 0
 	must(t, filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
@@ -530,7 +505,7 @@ func TestOneDelete(t *testing.T) {
 		src, err := os.ReadFile(path)
 		for i, line := range strings.Split(string(src), "\n") {
 			if strings.Contains(line, "ucket.Delete(") || strings.Contains(line, "Bucket().Delete(") || strings.Contains(line, "DeleteAll(") {
-				if found++; path != "prune.go" && path != "folder.go" {
+				if found++; path != "maintenance/prune.go" {
 					t.Errorf("%s:%d deletes objects", path, i+1)
 				}
 			}
@@ -597,69 +572,6 @@ func TestReadAfterPrunes(t *testing.T) {
 			if string(readAll(t, reader, last, name(i), 0, -1)) != string(content(i)) {
 				t.Errorf("file %d is wrong after %d prunes", i, prunes+1)
 			}
-		}
-	}
-}
-
-// A restore finds all files, although prunes have deleted a pack that it needs, and every description of this pack. It
-// does not request the new pack again for each file.
-func TestRestoreDuringPrunes(t *testing.T) {
-	s := newScene(t)
-	const files = 10
-	var seeds []int
-	for i := range files {
-		seeds = append(seeds, i)
-	}
-	saved := s.machine().save(seeds...)
-	m := s.machine()
-	must(t, m.st.Refresh(t.Context()))
-	_, err := m.st.Dir(t.Context(), saved.root.Subtree) // so that the restore only requests files
-	must(t, err)
-	m.before("get packs/", func() {
-		for i := range 3 * smallMany { // so that prunes merge packs and index objects
-			s.machine().save(100 + i)
-			if (i+1)%smallMany == 0 {
-				s.machine().prunes()
-			}
-		}
-	})
-	rep, err := m.Restore(t.Context(), saved, RestoreOptions{To: t.TempDir()})
-	if err != nil || len(rep.Failed) > 0 || rep.Files != files || m.port.do != nil || m.port.reads.Load() > files {
-		t.Errorf("%d files with %d requests, %v, %v", rep.Files, m.port.reads.Load(), rep.Failed, err)
-	}
-}
-
-// Of two packs with the same chunks, a prune removes one only if readers can use the other.
-func TestPruneKeepsReadableCopy(t *testing.T) {
-	for _, fault := range []string{"damaged", "damaged and not preferred", "in no index"} {
-		s := newScene(t)
-		m, twin := s.machine(), s.machine()
-		first, second := m.orphan(1), twin.orphan(1)
-		saved, preferred := m.save(1), slices.MinFunc([]pack.Name{first, second}, pack.Name.Compare)
-		switch fault {
-		case "damaged":
-			s.bucket.objects[store.PackName(preferred)][100] ^= 1
-		case "damaged and not preferred":
-			s.bucket.objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
-			x := s.machine()
-			p := x.pass()
-			x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
-			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
-			must(t, x.remove(t.Context(), []pack.Name{preferred}, nil))
-		default: // as after a killed backup
-			for name := range s.bucket.state() {
-				if index, _, _ := m.st.GetDoc(t.Context(), name); folderOf(name) == "index" && bytes.Contains(index, preferred[:]) {
-					delete(s.bucket.objects, name)
-				}
-			}
-			lost := m.orphan(2) // so that each pass is stuck
-			m.save(2, 3)
-			delete(s.bucket.objects, store.PackName(lost))
-		}
-		s.machine().prunes()
-		s.machine().prunes()
-		if !s.intact(saved) {
-			t.Errorf("one copy is %s, and the prune deleted the other", fault)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -67,13 +68,13 @@ func TestRelock(t *testing.T) {
 		t.Errorf("%d removals", removals)
 	}
 	b.err = errors.New("hidden by a thief")
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); !errors.Is(err, b.err) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, b.err) {
 		t.Errorf("the prune does not report a failed lock: %v", err)
 	}
 	b.err = nil
 	clear(b.extended)
 	f.put(store.RemovalDir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); err == nil || len(b.extended) == 0 {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); err == nil || len(b.extended) == 0 {
 		t.Errorf("a prune that must fail extends %d locks: %v", len(b.extended), err)
 	}
 }

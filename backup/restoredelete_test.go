@@ -57,29 +57,15 @@ func TestRestoreDeleteSpares(t *testing.T) {
 	}
 }
 
-// If a source is a file, or has several paths, the snapshot lacks the other files in the directories above. A restore
-// must not delete these. At the original place, that could be the whole machine.
-func TestRestoreDeleteLeads(t *testing.T) {
+// If a source is a file, the snapshot lacks the other files of its directory. A restore must not delete them.
+func TestRestoreDeleteBesideFile(t *testing.T) {
 	f := newFixture(t)
 	f.write("file", nil)
-	f.write("dir/kept", nil)
-	one, dir := filepath.Join(f.src, "file"), filepath.Join(f.src, "dir")
-	for _, tt := range []struct {
-		paths   []string
-		part    string // path in the snapshot
-		deleted string
-	}{{[]string{one}, "/file", ""}, {[]string{one, dir}, filepath.Dir(f.src), dir + "/other"}} {
-		s, _ := f.backup(func(o *BackupOptions) { o.Paths = tt.paths })
-		for _, paths := range [][]string{{tt.part}, nil} {
-			out := t.TempDir()
-			for _, name := range []string{"/etc", one + "s", dir + "/other"} {
-				must(t, os.MkdirAll(filepath.Join(out, name), 0o755))
-			}
-			rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Paths: paths, Exact: true})
-			must(t, err)
-			if got := strings.TrimPrefix(strings.Join(moved(rep), " "), out); got != tt.deleted {
-				t.Errorf("%q, restoring %q: deleted %q, want %q", tt.paths, paths, moved(rep), tt.deleted)
-			}
+	f.write("other", nil)
+	s, _ := f.backup(func(o *BackupOptions) { o.Path += "/file" })
+	for _, paths := range [][]string{{"/file"}, nil} {
+		if rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Paths: paths, Exact: true}); err != nil || len(moved(rep)) > 0 {
+			t.Errorf("restoring %q: deleted %q, %v", paths, moved(rep), err)
 		}
 	}
 }

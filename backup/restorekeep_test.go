@@ -15,6 +15,7 @@ import (
 
 	"coffer/backup/restore"
 	"coffer/backup/store"
+	"coffer/internal/testbucket"
 	"coffer/upstream"
 )
 
@@ -56,7 +57,7 @@ func TestRestoreVerifiesKept(t *testing.T) {
 
 // outage is storage that serves a few ranges of packs. Then broken decides what happens.
 type outage struct {
-	*memory
+	*testbucket.Memory
 	left   atomic.Int64
 	broken func() error
 }
@@ -65,7 +66,7 @@ func (o *outage) Get(ctx context.Context, name string, off, n int64) (io.ReadClo
 	if strings.HasPrefix(name, store.PackDir) && o.left.Add(-1) < 0 {
 		return nil, upstream.Info{}, o.broken()
 	}
-	return o.memory.Get(ctx, name, off, n)
+	return o.Memory.Get(ctx, name, off, n)
 }
 
 // openBelow returns the open files of this process in a directory.
@@ -83,7 +84,7 @@ func openBelow(tb testing.TB, dir string) (names []string) {
 // interruptible makes the storage of the repository fail on request. It returns the last snapshot.
 func (f *fixture) interruptible() (*outage, *Snapshot) {
 	f.tb.Helper()
-	o := &outage{memory: f.bucket.(*memory)}
+	o := &outage{Memory: f.bucket.(*testbucket.Memory)}
 	f.conf.Bucket = o
 	f.reopen()
 	s, err := f.repo.Find(f.tb.Context(), "latest", "")
@@ -215,7 +216,7 @@ func TestRestoreTargetItself(t *testing.T) {
 	hourAgo := time.Now().Add(-time.Hour)
 	must(t, os.Chtimes(f.src, hourAgo, hourAgo))
 	s, _ := f.backup()
-	o := &outage{memory: f.bucket.(*memory)}
+	o := &outage{Memory: f.bucket.(*testbucket.Memory)}
 	f.conf.Bucket = o
 	f.reopen()
 	o.left.Store(1 << 30)

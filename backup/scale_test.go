@@ -81,7 +81,7 @@ func TestManyChunks(t *testing.T) {
 	conf := Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir()}
 	r, err := Open(conf)
 	must(t, err)
-	describeMany(t, r.st, *manyChunks)
+	describeMany(t, r.Store, *manyChunks)
 	f.fill()
 	cache, program := t.TempDir(), unraced(t)
 	for _, prune := range []string{"", "1"} {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/human"
 )
@@ -27,18 +28,18 @@ func (e *ShrunkError) Error() string {
 }
 
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
-// part of o.Source. It only uses Source, Host, User, Tags, Time, Settings and AllowUnmounted of o. If body
+// part of o.Source. It only uses Source, Host, Tags, Time, Settings and AllowUnmounted of o. If body
 // returns an error, there is no snapshot, because the content may be incomplete.
 func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*Snapshot, Report, error) {
 	name := path.Base(o.Source)
 	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") || len(name) > 255 {
 		return nil, Report{}, fmt.Errorf("backing up a stream: %q cannot be the name of a file", name)
 	}
-	o.Paths = []string{"/"}
-	if err := o.fill(ctx); err != nil {
+	o.Path = name
+	if err := o.fill(); err != nil {
 		return nil, Report{}, fmt.Errorf("backing up a stream: %w", err)
 	}
-	o.Paths = []string{"/" + name} // after fill, which would follow a link of this name
+	o.Path = "/" + name // on Windows, fill would add a drive
 	began := time.Now()
 	s, rep, err := r.stream(ctx, &o, body)
 	if rep.Took = time.Since(began); err != nil {
@@ -48,16 +49,16 @@ func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader
 }
 
 func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*Snapshot, Report, error) {
-	run, err := r.begin(ctx)
+	run, err := r.Begin(ctx)
 	if err != nil {
 		return nil, Report{}, err
 	}
-	run.start(o)
+	o.Time = run.Start(o.Time)
 	owner := tree.Entry{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Mtime: tree.Time{Sec: o.Time.Unix(), Nsec: uint32(o.Time.Nanosecond())}}
 	file, top := owner, owner
 	file.Name, file.Type, file.Mode, file.Size = path.Base(o.Source), tree.File, 0o600, -1
 	top.Name, top.Type, top.Mode = "root", tree.Dir, 0o755
-	in := scan.NewIntake(ctx, r.st)
+	in := scan.NewIntake(ctx, r.Store)
 	if err = in.File(&file, body); err == nil {
 		err = in.Dir(&top, []tree.Entry{file})
 	}
@@ -66,10 +67,10 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 		return nil, Report{}, err
 	}
 	rep := Report{Statistics: Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
-	s := &Snapshot{Time: o.Time.Round(0), later: run.later, End: time.Now().UTC(), Host: o.Host, User: o.User, Source: o.Source, Paths: o.Paths, Tags: o.Tags,
-		Program: "coffer", Stats: rep.Statistics, Settings: o.Settings, root: top}
+	s := o.snapshot()
+	s.Stats, s.Root, s.Single = rep.Statistics, top, true
 	var last *Snapshot
-	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.all), OldestFirst)) {
+	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.All), snapshot.OldestFirst)) {
 		if old.Source == s.Source {
 			s.Parent, last = old.ID, old
 		}
@@ -78,5 +79,5 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 		return nil, rep, &ShrunkError{last, file.Size}
 	}
 	r.metrics.count(&rep)
-	return s, rep, run.publish(ctx, s)
+	return s, rep, run.Save(ctx, s)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -45,7 +46,7 @@ func TestBackupStream(t *testing.T) {
 			t.Errorf("%q is the name of a file", name)
 		}
 	}
-	if rep, err := f.repo.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
+	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("check: %+v, %v", rep.Problems, err)
 	}
 }

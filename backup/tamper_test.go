@@ -9,10 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
-	"coffer/backup/pack"
+	"coffer/backup/maintenance"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -111,8 +110,8 @@ func (f *fixture) harmed(name, what string) {
 		}
 		return
 	}
-	rep, err := r.Check(context.Background(), CheckOptions{ReadData: true})
-	named := slices.ContainsFunc(rep.Problems, func(p Problem) bool { return p.Object == name })
+	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
+	named := slices.ContainsFunc(rep.Problems, func(p maintenance.Problem) bool { return p.Object == name })
 	taken := slices.ContainsFunc(rep.Rollbacks, func(s string) bool { return what == "gone" })
 	// If an index object is deleted, its chunks are unknown. If a removal is deleted, nobody notices.
 	unknown := what == "gone" && (folderOf(name) == "index" && len(rep.Problems) > 0 || folderOf(name) == "removals")
@@ -173,7 +172,7 @@ func TestRollback(t *testing.T) {
 			must(t, f.bucket.Delete(t.Context(), name))
 		}
 	}
-	rep, err := f.reopen().Check(t.Context(), CheckOptions{})
+	rep, err := f.reopen().Check(t.Context(), maintenance.CheckOptions{})
 	if err != nil || len(rep.Rollbacks) != 1 || len(rep.Problems) != 0 {
 		t.Errorf("check missed that all objects of the last run are gone: %+v, %v", rep, err)
 	}
@@ -183,7 +182,7 @@ func TestRollback(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	rep, err = f.repo.Check(t.Context(), CheckOptions{})
+	rep, err = f.repo.Check(t.Context(), maintenance.CheckOptions{})
 	if err != nil || len(rep.Rollbacks) != 1 || !strings.Contains(rep.Rollbacks[0], s.ID) {
 		t.Errorf("check missed that a snapshot is gone: %+v, %v", rep, err)
 	}
@@ -222,7 +221,7 @@ func TestForgetDamaged(t *testing.T) {
 	name := store.SnapshotDir + bad.ID
 	f.put(name, f.all()[name][1:])
 	f.loseCache()
-	if _, err := f.repo.Prune(t.Context(), PruneOptions{}); !errors.Is(err, ErrCorrupt) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a prune despite an unreadable snapshot: got %v, want ErrCorrupt", err)
 	}
 	if rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}}); err != nil || len(rep.Removed) > 0 {
@@ -234,57 +233,4 @@ func TestForgetDamaged(t *testing.T) {
 	}
 	f.prune()
 	f.sound(f.src)
-}
-
-// If a prune moves data during a check, the check reports no damage.
-func TestCheckDuringPrune(t *testing.T) {
-	for _, request := range []string{"list index/", "get packs/"} {
-		s := newScene(t)
-		old := s.machine().save(1, 2, 3, 4, 5)
-		s.machine().save(1)
-		m := s.machine()
-		m.before(request, func() {
-			other := s.machine()
-			must(t, other.remove(t.Context(), []pack.Name{old.name}, nil))
-			other.prunes()
-			other.prunes()
-		})
-		rep, err := m.Check(t.Context(), CheckOptions{ReadData: true})
-		if err != nil || len(rep.Problems) > 0 || rep.Snapshots != 1 || m.port.do != nil {
-			t.Errorf("a prune before %q: %+v, %v", request, rep, err)
-		}
-	}
-}
-
-// hookBucket calls do just before the request number at for an index object.
-type hookBucket struct {
-	Bucket
-	gets atomic.Int32
-	at   int32
-	do   func()
-}
-
-func (b *hookBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	if strings.HasPrefix(name, store.IndexDir) && b.gets.Add(1) == b.at {
-		b.do()
-	}
-	return b.Bucket.Get(ctx, name, off, n)
-}
-
-// A check continues if a prune deletes index objects after the check has read them once.
-func TestCheckDuringMerge(t *testing.T) {
-	s := newScene(t)
-	for i := range smallMany {
-		s.machine().save(i)
-	}
-	other := s.machine()
-	other.prunes()
-	names, err := other.st.ListNames(t.Context(), store.IndexDir)
-	must(t, err)
-	b := &hookBucket{Bucket: s.bucket, at: int32(len(names)) + 1, do: func() { other.prunes() }}
-	r, err := Open(Config{Bucket: b, Keys: s.keys, format: small})
-	must(t, err)
-	if rep, err := r.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
-		t.Errorf("%+v, %v", rep, err)
-	}
 }

@@ -1,6 +1,12 @@
 package backup
 
-import "testing"
+import (
+	"cmp"
+	"slices"
+	"testing"
+
+	"coffer/backup/maintenance"
+)
 
 // If the storage fails at any request while a snapshot is replaced by another version, it is still listed exactly once.
 func TestReplaceSnapshot(t *testing.T) {
@@ -15,17 +21,17 @@ func TestReplaceSnapshot(t *testing.T) {
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
-		p, err := f.repo.begin(t.Context())
+		p, err := f.repo.Begin(t.Context())
 		if err == nil {
-			old := shown(p.all)[0]
+			old := slices.MaxFunc(p.All, func(a, b *Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 			next := *old
 			next.Partial = true
-			err = p.replace(t.Context(), old, &next)
+			err = p.Replace(t.Context(), old, &next)
 		}
 		f.conf.Bucket = mem
 		f.reopen()
 		all, lerr := f.repo.Snapshots(t.Context())
-		if lerr != nil || len(all) != 1 || all[0].root.Subtree != first.root.Subtree || !all[0].Time.Equal(first.Time) {
+		if lerr != nil || len(all) != 1 || all[0].Root.Subtree != first.Root.Subtree || !all[0].Time.Equal(first.Time) {
 			t.Fatalf("after %d calls: %d snapshots, %v", n, len(all), lerr)
 		}
 		if err == nil && all[0].Partial && all[0].ID != first.ID {
@@ -35,7 +41,7 @@ func TestReplaceSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if rep, err := f.repo.Check(t.Context(), CheckOptions{}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
+	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
 		t.Errorf("check: %+v, %v", rep, err)
 	}
 }

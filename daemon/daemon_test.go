@@ -88,7 +88,7 @@ func (r *fakeRepo) runs() []time.Time {
 type realRepo struct{ *backup.Repo }
 
 func (r realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
-	o.Source, o.Paths = f.Name, []string{f.Path}
+	o.Source, o.Path = f.Name, f.Path
 	return r.Repo.Backup(ctx, o)
 }
 

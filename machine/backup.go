@@ -24,7 +24,7 @@ import (
 // backup.
 func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
 	return backup.BackupOptions{
-		Source: f.Name, Paths: []string{f.Path}, Host: m.Settings.Host, Exclude: f.Exclude,
+		Source: f.Name, Path: f.Path, Host: m.Settings.Host, Exclude: f.Exclude,
 		Private:       append(m.Settings.Private(f.Path), apps.WithoutDumped(m.Settings, f.Path)...),
 		ExcludeLarger: int64(f.ExcludeLarger), ExcludeCaches: f.ExcludeCaches, OneFileSystem: f.OneFileSystem,
 		AllowUnmounted: f.AllowUnmounted, SkipUnchanged: true,

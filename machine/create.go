@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/keyring"
@@ -108,7 +108,7 @@ func (m *Machine) Off() (settings string, err error) {
 	if err := m.Ring.Forget(); err != nil {
 		return "", err
 	}
-	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, backup.HistoryFile))); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
 		return "", err
 	}
 	for _, k := range m.Settings.Gateway.Keys {

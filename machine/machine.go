@@ -19,6 +19,8 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
+	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/keyring"
@@ -115,28 +117,28 @@ func (m *Machine) Target(name string) (*Target, error) {
 func (m *Machine) Gateway() (*Target, error) { return m.Target(m.Settings.Gateway.Target) }
 
 // Others opens the repositories of all targets that answer, except t. Their backups can repair t.
-func (m *Machine) Others(ctx context.Context, t *Target) (all []*backup.Repo) {
+func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalog) {
 	for _, other := range m.targets {
 		if other == t {
 			continue
 		}
 		repos, _ := other.Repositories(ctx)
 		for _, r := range repos {
-			all = append(all, r.Repo)
+			all = append(all, r.Catalog)
 		}
 	}
 	return all
 }
 
 // CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(backup.Progress)) (all backup.BringReport, err error) {
+func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(backup.Progress)) (all transfer.Report, err error) {
 	to, err := t.Open(ctx)
 	if err != nil {
 		return all, err
 	}
 	for _, other := range m.targets {
 		if repos, away := other.Writable(ctx); other != t && away == nil {
-			return Copy(ctx, repos, to, backup.CopyOptions{Progress: progress})
+			return Copy(ctx, repos, to, false, progress)
 		}
 	}
 	return all, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"coffer/backup"
+	"coffer/backup/transfer"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -117,9 +118,9 @@ func (r *Repository) Delete(ctx context.Context, all []*backup.Snapshot, chosen 
 }
 
 // Copy copies the backups in several repositories to another one, those with the oldest key first.
-func Copy(ctx context.Context, from []*Repository, to *backup.Repo, o backup.CopyOptions) (all backup.BringReport, err error) {
+func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(backup.Progress)) (all transfer.Report, err error) {
 	for _, repo := range slices.Backward(from) {
-		r, e := repo.CopyInto(ctx, to, o)
+		r, e := transfer.Coffer(ctx, repo.Catalog, to.Catalog, forgotten, progress)
 		r.Snapshots, r.Failed, r.Partial = append(all.Snapshots, r.Snapshots...), append(all.Failed, r.Failed...), append(all.Partial, r.Partial...)
 		r.Present, r.Uploaded = r.Present+all.Present, r.Uploaded+all.Uploaded
 		all, err = r, errors.Join(err, e)

@@ -25,6 +25,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
+	"coffer/backup/maintenance"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/keyring"
@@ -427,7 +428,7 @@ func TestKill(t *testing.T) {
 		p.saved(start)
 	}
 	m.restored("docs")
-	report, err := m.repo().Check(t.Context(), backup.CheckOptions{ReadData: true})
+	report, err := m.repo().Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(report.Problems) != 0 {
 		t.Errorf("check: %+v, %v", report.Problems, err)
 	}

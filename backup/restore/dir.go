@@ -28,7 +28,6 @@ type outDir struct {
 	was      uint32       // original mode, while the owner temporarily has more rights; otherwise 0
 	ours     bool         // new files get the owner and group of this process
 	mounted  bool         // something is mounted here
-	leads    bool         // see restorer.leads
 	replaced *replacedDir // receives the files that are replaced in this directory
 }
 
@@ -52,7 +51,6 @@ func (d *outDir) itself() string {
 func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *outDir {
 	only := *e // do not keep the whole list of entries in memory
 	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, e: &only}
-	d.leads = x.leads(d.rel)
 	x.nDirs.Add(1)
 	err := x.openDir(up, d)
 	if errors.Is(err, errOwn) {
@@ -62,10 +60,10 @@ func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *
 		x.log.Failed(d.path, fmt.Errorf("creating the directory: %w", err))
 		return nil
 	}
-	if d.replaced = up.replaced; up.leads || d.mounted {
+	if d.replaced = up.replaced; d.mounted {
 		d.replaced = &replacedDir{top: d}
 	}
-	if passed || d.leads {
+	if passed {
 		x.passed(d)
 	}
 	x.all = append(x.all, d)

@@ -2,20 +2,14 @@ package restore
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"sync"
 	"sync/atomic"
 
-	"coffer/backup/chunk"
 	"coffer/backup/osfs"
-	"coffer/backup/pack"
-	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/backup/tree"
-	"coffer/upstream"
 )
 
 // outFile is a file that is being written. Its chunks arrive in any order, and concurrently.
@@ -219,98 +213,4 @@ func (f *outFile) giveUp(err error) {
 		err = errors.Join(err, f.dir.Remove(tempName(f.e.Name)))
 	}
 	f.x.log.Failed(tree.Join(f.dir.path, f.e.Name), err)
-}
-
-// fetcher reads packs and writes their chunks to files. It is not safe for concurrent use.
-type fetcher struct {
-	x        *restorer
-	hash     *chunk.Hasher
-	segments store.SegmentReader
-}
-
-// packAttempts is the number of attempts to read a pack if the connection breaks.
-const packAttempts = 3
-
-// pack writes all chunks that are wanted from a pack. wants are sorted by segment. If the pack is damaged, it reports
-// the affected files and returns nil.
-func (f *fetcher) pack(ctx context.Context, n pack.Name, wants []want) error {
-	info, err := f.x.st.Pack(n)
-	if err != nil {
-		return err
-	}
-	for attempt := 1; len(wants) > 0; attempt++ {
-		rest, err := f.stream(ctx, info, wants)
-		if err == nil {
-			return nil
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if len(rest) < len(wants) {
-			attempt = 1
-		}
-		wants = rest
-		if errors.Is(err, upstream.ErrUnavailable) && attempt < packAttempts {
-			continue
-		}
-		if errors.Is(err, upstream.ErrUnavailable) {
-			return store.Damaged(store.PackName(info.Name), err)
-		}
-		if wants, err = f.elsewhere(ctx, info, wants, err); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// elsewhere reads the chunks of an unreadable segment from other packs. If no other pack has a chunk, it reports the
-// file with err. It returns the wants of later segments.
-func (f *fetcher) elsewhere(ctx context.Context, info table.Info, wants []want, err error) ([]want, error) {
-	err = store.Damaged(store.PackName(info.Name), err)
-	bad := wants[0].seg
-	for len(wants) > 0 && (wants[0].seg == bad || errors.Is(err, store.ErrNotExist)) {
-		w := wants[0]
-		data, cerr := f.x.st.Elsewhere(ctx, w.id, info.Name, err)
-		switch {
-		case cerr == nil:
-			w.f.write(w.off, data)
-		case ctx.Err() != nil:
-			return nil, context.Cause(ctx)
-		default:
-			w.f.giveUp(err)
-		}
-		wants = wants[1:]
-	}
-	return wants, nil
-}
-
-// stream reads the wanted segments of a pack with one request. It returns the wants that it has not written.
-func (f *fetcher) stream(ctx context.Context, info table.Info, wants []want) ([]want, error) {
-	first, last := info.Segments[wants[0].seg], info.Segments[wants[len(wants)-1].seg]
-	at := int64(first.Off)
-	body, err := f.x.st.OpenRange(ctx, info.Name, info.Size, at, int64(last.Off)+int64(last.Stored))
-	if err != nil {
-		return wants, err
-	}
-	defer body.Close()
-	for len(wants) > 0 {
-		seg := wants[0].seg
-		place := info.Segments[seg]
-		data, err := f.segments.Read(body, int64(place.Off)-at, place)
-		if err != nil {
-			return wants, err
-		}
-		at = int64(place.Off) + int64(place.Stored)
-		f.x.received.Add(int64(place.Stored))
-		for len(wants) > 0 && wants[0].seg == seg {
-			w := wants[0]
-			part := data[w.at : w.at+w.len]
-			if f.hash.Sum(part) != w.id {
-				return wants, fmt.Errorf("chunk %s: %w", w.id, store.ErrCorrupt)
-			}
-			w.f.write(w.off, part)
-			wants = wants[1:]
-		}
-	}
-	return nil, nil
 }

@@ -15,14 +15,12 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/chunk"
 	"coffer/backup/ignore"
 	"coffer/backup/osfs"
 	"coffer/backup/pack"
@@ -36,9 +34,8 @@ type Snapshot struct {
 	Root   *tree.Entry       // the top directory
 	Users  map[uint32]string // names of the owners
 	Groups map[uint32]string
-	Place  string   // path of Root on the machine that was backed up
-	Itself bool     // Root was backed up, so a restore to Place, or to a new directory, sets the owner, mode and times of Root
-	Lead   []string // paths below Root that were backed up; the directories above them are incomplete
+	Place  string // path of Root on the machine that was backed up
+	Single bool   // only one file of Root was backed up, so a restore leaves Root and its other files alone
 }
 
 // Options say what to restore and where. Only To is required.
@@ -78,7 +75,6 @@ type restorer struct {
 	links  []hardLink
 	naming func() osfs.Naming // of the target's file system
 	ctx    context.Context
-	hash   *chunk.Hasher
 	buf    []byte
 
 	wants   map[pack.Name]*packWants // chunks that the batch needs
@@ -97,12 +93,11 @@ type restorer struct {
 	log report.Log
 }
 
-// want is a chunk that a file needs.
+// want is a chunk that a file needs at an offset.
 type want struct {
-	f            *outFile
-	off          int64
-	id           chunk.ID
-	seg, at, len uint32 // segment; offset and length in it
+	store.Want
+	f   *outFile
+	off int64
 }
 
 // packWants are the chunks that are wanted from a pack.
@@ -114,7 +109,7 @@ type packWants struct {
 // Run restores files. It reports files that are damaged in the repository, and continues. It returns
 // an error only if the whole restore fails.
 func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Report, error) {
-	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups), hash: st.Hasher(),
+	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups),
 		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
 	x.findOwn()
@@ -193,7 +188,7 @@ func (x *restorer) finishBatch(ctx context.Context) error {
 
 // open creates or opens the target. The path to it may contain symlinks.
 func (x *restorer) open() (err error) {
-	x.top = &outDir{path: x.o.To, leads: x.leads("")}
+	x.top = &outDir{path: x.o.To}
 	x.top.replaced = &replacedDir{top: x.top}
 	x.record = newRecord(x.o)
 	missing := osfs.Missing(x.o.To)
@@ -226,7 +221,7 @@ func (x *restorer) plan(ctx context.Context) error {
 	}
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
-		if x.saved.Itself && (x.made || x.o.To == x.saved.Place) {
+		if !x.saved.Single && (x.made || x.o.To == x.saved.Place) {
 			x.top.e = x.saved.Root
 		}
 		return x.children(ctx, x.top, x.saved.Root, "")
@@ -293,7 +288,7 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		x.log.Failed(d.path, err)
 		return nil
 	}
-	if x.o.Exact && !x.leads(rel) {
+	if x.o.Exact && !x.saved.Single {
 		x.clearOthers(d, entries)
 	}
 	names, l := x.fit(entries), make(logs)
@@ -340,15 +335,6 @@ func (x *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) s
 		}
 	}
 	return name
-}
-
-// leads reports whether a directory is above a saved path. The snapshot does not contain all entries of such a
-// directory, only those that lead to saved paths.
-func (x *restorer) leads(rel string) bool {
-	return slices.ContainsFunc(x.saved.Lead, func(p string) bool {
-		p = strings.Trim(p, "/")
-		return p != "" && (rel == "" || strings.HasPrefix(p, rel+"/"))
-	})
 }
 
 // ErrNeverSaved means that a snapshot contains only the name of a file or directory.
@@ -442,7 +428,7 @@ func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) err
 			p = &packWants{number: loc.Pack}
 			x.wants[loc.Name] = p
 		}
-		p.list = append(p.list, want{f: f, off: s.Off, id: s.ID, seg: uint32(loc.Segment), at: loc.Off, len: loc.Len})
+		p.list = append(p.list, want{store.Want{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}, f, s.Off})
 		if x.waiting++; x.waiting >= x.st.Batch() {
 			if err := x.finishBatch(ctx); err != nil {
 				return err
@@ -455,10 +441,10 @@ func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) err
 // split sorts the chunks that are wanted from a pack, and splits them into at most n parts. No two parts have
 // chunks of the same segment.
 func (p *packWants) split(n int) (parts [][]want) {
-	slices.SortStableFunc(p.list, func(a, b want) int { return cmp.Compare(a.seg, b.seg) })
+	slices.SortStableFunc(p.list, func(a, b want) int { return cmp.Compare(a.Segment, b.Segment) })
 	for rest := p.list; len(rest) > 0; {
 		end := max(1, min(len(rest), (len(p.list)+n-1)/n))
-		for end < len(rest) && rest[end].seg == rest[end-1].seg {
+		for end < len(rest) && rest[end].Segment == rest[end-1].Segment {
 			end++
 		}
 		parts = append(parts, rest[:end])
@@ -472,24 +458,44 @@ func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
 	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
 	workers := max(3, store.Workers())
-	fetchers := make(chan *fetcher, workers) // each has a large buffer
+	readers := make(chan *store.SegmentReader, workers) // each has a large buffer
 	for range workers {
-		fetchers <- &fetcher{x: x, hash: x.st.Hasher()}
+		readers <- new(store.SegmentReader)
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	for _, n := range packs {
 		for _, part := range x.wants[n].split((workers + len(packs) - 1) / len(packs)) {
-			f := <-fetchers
+			r := <-readers
 			if gctx.Err() != nil {
 				return cmp.Or(g.Wait(), context.Cause(ctx))
 			}
 			g.Go(func() error {
-				defer func() { fetchers <- f }()
-				return f.pack(gctx, n, part)
+				defer func() { readers <- r }()
+				return x.fetchPack(gctx, r, n, part)
 			})
 		}
 	}
 	return g.Wait()
+}
+
+// fetchPack writes the chunks that are wanted from a pack. If a chunk is lost, it reports the file and continues.
+func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, n pack.Name, part []want) error {
+	info, err := x.st.Pack(n)
+	if err != nil {
+		return err
+	}
+	wants := make([]store.Want, len(part))
+	for i := range part {
+		wants[i] = part[i].Want
+	}
+	return r.ReadPack(ctx, x.st, info, wants, func(i int, data []byte, err error) error {
+		if x.received.Add(int64(len(data))); err == nil {
+			part[i].f.write(part[i].off, data)
+		} else if ctx.Err() == nil {
+			part[i].f.giveUp(err)
+		}
+		return nil
+	})
 }
 
 // finishDirs sets the attributes of directories, the deepest first.

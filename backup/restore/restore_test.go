@@ -73,14 +73,14 @@ func (f *fixture) write(files map[string]string) {
 
 func (f *fixture) backup() {
 	f.Helper()
-	r, err := scan.Run(f.Context(), f.st, scan.Options{Paths: []string{f.dir}, Log: zap.NewNop()})
+	r, err := scan.Run(f.Context(), f.st, scan.Options{Path: f.dir, Log: zap.NewNop()})
 	must(f.T, err)
 	f.saved = r
 }
 
 func (f *fixture) restore(with ...func(*Options)) report.Report {
 	f.Helper()
-	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, Groups: f.saved.Groups, Place: f.dir, Itself: true}
+	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, Groups: f.saved.Groups, Place: f.dir}
 	o := Options{To: f.dir, Record: f.record}
 	for _, fn := range with {
 		fn(&o)
@@ -222,7 +222,7 @@ func TestLinkedFileChangedBetweenNames(t *testing.T) {
 	must(t, os.Link(filepath.Join(f.dir, "a"), filepath.Join(f.dir, "b")))
 	f.backup()
 	f.write(map[string]string{"b": "second"})
-	o := scan.Options{Paths: []string{f.dir}, Log: zap.NewNop(), Parent: &f.saved.Root, Touched: []string{filepath.Join(f.dir, "b")}}
+	o := scan.Options{Path: f.dir, Log: zap.NewNop(), Parent: &f.saved.Root, Touched: []string{filepath.Join(f.dir, "b")}}
 	r, err := scan.Run(f.Context(), f.st, o)
 	must(t, err)
 	f.saved = r
@@ -248,7 +248,7 @@ func TestMountedDiskLosesData(t *testing.T) {
 	testuser.Shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
 		mkfs.ext4 -q -O ^has_journal thin/image; mount -o loop thin/image disk`)
 	defer testuser.Shell(t, f.dir, "umount disk thin")
-	s := Snapshot{Root: &f.saved.Root, Place: f.dir, Itself: true}
+	s := Snapshot{Root: &f.saved.Root, Place: f.dir}
 	if rep, err := Run(t.Context(), f.st, s, Options{To: f.dir}); err == nil {
 		t.Errorf("the restore reported success: %+v", rep)
 	}
@@ -435,16 +435,16 @@ func TestSplitPack(t *testing.T) {
 	for n := 1; n < 9; n++ {
 		p := &packWants{}
 		for i := range 20 {
-			p.list = append(p.list, want{seg: uint32(i * 7 % 20 / 3), off: int64(i)})
+			p.list = append(p.list, want{Want: store.Want{Segment: uint32(i * 7 % 20 / 3)}, off: int64(i)})
 		}
 		seen, segments := make(map[int64]bool), make(map[uint32]int)
 		parts := p.split(n)
 		for i, part := range parts {
 			for _, w := range part {
-				if at, ok := segments[w.seg]; ok && at != i {
-					t.Errorf("%d parts: segment %d is in parts %d and %d", n, w.seg, at, i)
+				if at, ok := segments[w.Segment]; ok && at != i {
+					t.Errorf("%d parts: segment %d is in parts %d and %d", n, w.Segment, at, i)
 				}
-				seen[w.off], segments[w.seg] = true, i
+				seen[w.off], segments[w.Segment] = true, i
 			}
 		}
 		if len(seen) != 20 || len(parts) > n || n > 1 && len(parts) < 2 {

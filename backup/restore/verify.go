@@ -34,7 +34,7 @@ func (x *restorer) verify(d *outDir, e *tree.Entry) error {
 			if err != nil && !errors.Is(err, io.EOF) {
 				return err
 			}
-			if n < len(b) || s.Hole && !isZero(b) || !s.Hole && x.hash.Sum(b) != s.ID {
+			if n < len(b) || s.Hole && !isZero(b) || !s.Hole && x.st.Sum(b) != s.ID {
 				return fmt.Errorf("bytes %d to %d are not what was backed up", s.Off, end)
 			}
 			at += int64(n)

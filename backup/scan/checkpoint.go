@@ -210,7 +210,7 @@ func (n *run) refresh(ctx context.Context, r *Result, paths []string) error {
 	users, groups := maps.Clone(now.Users), maps.Clone(now.Groups)
 	maps.Copy(users, r.Users)
 	maps.Copy(groups, r.Groups)
-	r.Root, r.Itself, r.Users, r.Groups = now.Root, now.Itself, users, groups
+	r.Root, r.Single, r.Users, r.Groups = now.Root, now.Single, users, groups
 	r.Partial = r.Partial || now.Partial
 	r.Report.AddErrors(&now.Report)
 	return nil
@@ -261,7 +261,7 @@ func (n *run) draft() (*Result, error) {
 	if err := n.w.Flush(); err != nil {
 		return nil, err
 	}
-	r.Root, r.Itself = root, n.top.only == nil
+	r.Root, r.Single = root, n.top.only != ""
 	r.Users, r.Groups = n.ownerNames()
 	r.Report = n.log.Report(n.statistics())
 	return r, nil

@@ -31,7 +31,7 @@ func (s *scanner) unmounted(e, old *tree.Entry) bool {
 	return old != nil && old.Flags&tree.Mounted != 0 && e.Flags&tree.Mounted == 0 && !s.o.AllowUnmounted && !s.o.OneFileSystem
 }
 
-// ErrUnmounted means that the only path is suddenly empty, or is not a mount point any more.
+// ErrUnmounted means that the path is suddenly empty, or is not a mount point any more.
 var ErrUnmounted = errors.New("its disk may not be mounted")
 
 // mounted returns an error for a path that was a mount point and is not one any more.
@@ -106,7 +106,7 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 	if !n.lost {
 		s.log.Failed(child.path, err)
 	}
-	if old == nil || n.only == nil && n.rules.Match(child.rel, old.Type == tree.Dir) {
+	if old == nil || n.rules.Match(child.rel, old.Type == tree.Dir) {
 		return nil
 	}
 	e := &n.entries[slot]

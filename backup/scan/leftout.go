@@ -39,7 +39,7 @@ type looker struct {
 	all LeftOut
 }
 
-// Look returns what a scan of one path would leave out. If ctx ends early, the result is Partial.
+// Look returns what a scan would leave out. If ctx ends early, the result is Partial.
 // Entries that cannot be read do not count.
 func Look(ctx context.Context, o Options) (LeftOut, error) {
 	l := &looker{scanner: &scanner{run: newRun(&o)}}
@@ -59,10 +59,7 @@ func Look(ctx context.Context, o Options) (LeftOut, error) {
 	if err := top.dir.Stat("", &e); err != nil {
 		return l.all, fmt.Errorf("reading %s: %w", top.path, err)
 	}
-	if top.only == nil {
-		top.rules = l.rules(top.path)
-	}
-	l.rootFS, top.dev = e.Device, e.Device
+	top.dev = e.Device
 	l.look(top)
 	l.all.Partial = ctx.Err() != nil
 	slices.SortStableFunc(l.all.Biggest, bigger)
@@ -96,12 +93,11 @@ func (l *looker) look(n *dirNode) {
 		child := n.child(0, name)
 		_, isKept := slices.BinarySearch(kept, name)
 		switch {
-		case n.only != nil && !isKept: // not in Options.Paths
 		case !isKept || l.excluded(n, &e):
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device):
 			l.all.Snapshots = append(l.all.Snapshots, child.path)
-		case e.Type == tree.Dir && l.o.OneFileSystem && e.Device != l.rootFS:
+		case e.Type == tree.Dir && l.o.OneFileSystem && e.Device != n.dev:
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir:
 			if child.dir, err = n.dir.Dir(name); err == nil {

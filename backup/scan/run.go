@@ -26,9 +26,9 @@ import (
 
 // Options describe a scan.
 type Options struct {
-	Paths          []string // absolute, at least one
-	Files          Dir      // read this source instead of the file system; the caller closes it. Paths contains its name
-	Exclude        []string // gitignore patterns, relative to each path
+	Path           string   // absolute, with slashes
+	Files          Dir      // read this source instead of the file system; the caller closes it. Path is its name
+	Exclude        []string // gitignore patterns, relative to Path
 	Private        []string // more patterns, which Exclude cannot overrule
 	ExcludeCaches  bool     // leave out directories with a valid CACHEDIR.TAG, except the tag
 	ExcludeLarger  int64    // bytes; 0: none
@@ -57,7 +57,7 @@ type Result struct {
 	Users      map[uint32]string // names of the owners of files
 	Groups     map[uint32]string
 	Partial    bool       // some files are missing, or changed while they were read
-	Itself     bool       // Root is the only path in Options, not the directory that contains it
+	Single     bool       // the path in Options is a file, and Root is its directory, without the other files
 	Incomplete bool       // a checkpoint: entries that the scan has not reached are as in Parent
 	Beside     []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.Lists]
 	Report     report.Report
@@ -108,7 +108,7 @@ type run struct {
 	changes changes
 }
 
-// Run scans the paths and stores new data. Commit or abort the Result, also after an error. Run leaves out a mounted
+// Run scans the path and stores new data. Commit or abort the Result, also after an error. Run leaves out a mounted
 // folder that does not answer, and reports it.
 func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	for try := 1; ; try++ {
@@ -153,7 +153,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	if err != nil {
 		return res, err
 	}
-	res.Root, res.Itself = top.top, top.only == nil
+	res.Root, res.Single = top.top, top.only != ""
 	res.Users, res.Groups = n.ownerNames()
 	res.Partial = n.log.Failures() > 0 || n.unstable.Load()
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.

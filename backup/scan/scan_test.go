@@ -62,7 +62,7 @@ func (f *fixture) scan(with ...func(*Options)) *Result {
 }
 
 func (f *fixture) try(with ...func(*Options)) (*Result, error) {
-	o := Options{Paths: []string{f.src}, Log: zap.NewNop()}
+	o := Options{Path: f.src, Log: zap.NewNop()}
 	if f.last != nil {
 		o.Parent = &f.last.Root
 	}
@@ -574,7 +574,7 @@ func TestOverlayIsNotReadAgain(t *testing.T) {
 	testuser.Shell(t, f.src, `mkdir up both; mount -t tmpfs none up; mkdir up/u up/w; mount -t overlay none -o xino=off,lowerdir=low,upperdir=up/u,workdir=up/w both`)
 	defer testuser.Shell(t, f.src, "umount --lazy both up")
 	time.Sleep(2 * racy)
-	o := func(o *Options) { o.Paths, o.Trees = []string{f.src + "/both"}, f.src+"/cache" }
+	o := func(o *Options) { o.Path, o.Trees = f.src+"/both", f.src+"/cache" }
 	must(t, f.scan(o).Commit())
 	if r := f.scan(o); r.Report.Unchanged != 1 || r.Report.Read != 0 {
 		t.Errorf("%+v", r.Report)

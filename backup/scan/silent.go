@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coffer/backup/osfs"
+
 	"go.uber.org/zap"
 )
 
@@ -150,7 +152,7 @@ func (n *run) mountOf(p string) string {
 		if d.path != path.Dir(p) {
 			continue
 		}
-		for ; d.parent != nil && d.parent.only == nil; d = d.parent {
+		for ; d.parent != nil; d = d.parent {
 			if d.dev != d.parent.dev {
 				return d.path
 			}
@@ -158,4 +160,10 @@ func (n *run) mountOf(p string) string {
 		break
 	}
 	return p
+}
+
+// IsFile reports whether a path is a file, or a symlink to one.
+func IsFile(ctx context.Context, path string) bool {
+	dir, err := answer(ctx, path, func() (bool, error) { return osfs.IsDir(path) })
+	return err == nil && !dir
 }

@@ -160,7 +160,7 @@ func TestStopSilentSource(t *testing.T) {
 	defer close(d.awake)
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(100*time.Millisecond, cancel)
-	if _, err := Run(ctx, f.st, Options{Paths: []string{filepath.Join(f.src, "nas")}, Log: zap.NewNop()}); !errors.Is(err, context.Canceled) {
+	if _, err := Run(ctx, f.st, Options{Path: filepath.Join(f.src, "nas"), Log: zap.NewNop()}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -93,7 +93,7 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 	for _, name := range names {
 		if db, ok := osfs.DatabaseOf(name); ok {
 			lostLog[db] = false
-		} else if n.only != nil { // names does not contain the logs
+		} else if n.only != "" { // names does not contain the logs
 			lostLog[name] = false
 		}
 	}

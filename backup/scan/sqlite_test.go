@@ -125,7 +125,7 @@ func TestSingleDatabase(t *testing.T) {
 	must(t, os.Symlink(filepath.Join(f.src, "real"), link))
 	for _, want := range []string{"ok 3000|0", "ok 3000|1"} {
 		time.Sleep(2 * racy)
-		f.wantRows(f.scan(func(o *Options) { o.Paths = []string{link} }), want, 0)
+		f.wantRows(f.scan(func(o *Options) { o.Path = link }), want, 0)
 		app.Do(testsqlite.Update)
 	}
 }

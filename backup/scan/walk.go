@@ -1,12 +1,10 @@
 package scan
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -23,9 +21,8 @@ import (
 // and gives changed ones to the readers.
 type scanner struct {
 	*run
-	tasks  chan<- task
-	rootFS uint64 // device of the current path
-	ids    map[uint64]uint64
+	tasks chan<- task
+	ids   map[uint64]uint64
 }
 
 // task is a file to be read, or a directory whose entries the scanner has all seen.
@@ -57,7 +54,7 @@ type dirNode struct {
 	previous []tree.Entry
 	logs     sync.Map // by the name of each SQLite database: the entries of its logs, a []tree.Entry
 	rules    ignore.Rules
-	only     *branch // if not nil, this directory is above the paths in Options
+	only     string  // if not empty, the source is only this file of the directory
 	touched  *branch // if not nil, scan only these entries and keep the others
 	lost     bool    // the directory cannot be read or is not mounted; missing entries stay as they were
 }
@@ -104,64 +101,45 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	}
 	top.dir = gatedDir{top.dir, s.run, top.path}
 	err := top.dir.Stat("", &top.top)
-	if err == nil && top.only == nil {
-		top.rules = s.rules(top.path)
+	if err == nil && top.only == "" {
 		err = s.mounted(top, prev)
 	}
 	if err != nil {
 		return top, fmt.Errorf("reading %s: %w", top.path, err)
 	}
 	top.dev, top.top.Name, top.top.Device = top.top.Device, "root", 0
-	s.rootFS, s.ids[top.dev] = top.dev, 0
+	s.ids[top.dev] = 0
 	if s.o.Touched != nil {
 		top.touched = touched(top.path, s.o.Touched)
 	}
 	return top, s.dir(top, prev)
 }
 
-// open opens the top directory. For several paths, this is "/". For a single path, it is the path itself if it is a
-// directory, and otherwise the directory that contains the file.
+// open opens the top directory: the path itself, or the directory of a single file.
 func (n *run) open(top *dirNode) error {
-	paths := n.o.Paths
-	if n.o.Files != nil {
-		top.dir, top.path = n.o.Files, paths[0]
+	p := n.o.Path
+	top.dir, top.path = n.o.Files, p
+	top.rules = append(ignore.Folder(p, n.o.Exclude), ignore.New(n.o.Private)...)
+	if top.dir != nil {
 		return nil
 	}
-	var first error
-	found, dir := false, false
-	for _, p := range paths {
-		isDir, err := answer(n.ctx, p, func() (bool, error) { return osfs.IsDir(p) })
-		found, dir = found || err == nil, isDir
-		first = cmp.Or(first, err)
-	}
-	if !found {
-		return fmt.Errorf("reading %s: %w", paths[0], first)
-	}
-	switch {
-	case len(paths) > 1:
-		top.path, top.only = "/", branches(paths)
-	case dir:
-		top.path = paths[0]
-	default:
-		top.path, top.only = path.Dir(paths[0]), branches([]string{path.Base(paths[0])})
-	}
-	var err error
-	top.dir, err = answer(n.ctx, top.path, func() (Dir, error) {
-		if len(paths) == 1 && !dir {
-			return openFileDir(paths[0])
+	dir, err := answer(n.ctx, p, func() (bool, error) { return osfs.IsDir(p) })
+	if err == nil {
+		if !dir {
+			top.path, top.only, top.rules = path.Dir(p), path.Base(p), nil
 		}
-		d, err := osfs.Open(top.path)
-		return osDir{d}, err
-	})
+		top.dir, err = answer(n.ctx, top.path, func() (Dir, error) {
+			if !dir {
+				return openFileDir(p)
+			}
+			d, err := osfs.Open(p)
+			return osDir{d}, err
+		})
+	}
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", paths[0], err)
+		return fmt.Errorf("reading %s: %w", p, err)
 	}
 	return nil
-}
-
-// rules returns the patterns for one of the paths in Options.
-func (n *run) rules(path string) ignore.Rules {
-	return append(ignore.Folder(path, n.o.Exclude), ignore.New(n.o.Private)...)
 }
 
 // touched returns a branch with those paths that are below top, or nil if top is one of the paths.
@@ -225,7 +203,7 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	} else if err := n.dir.Details("", self); err != nil {
 		s.log.Warn(n.path, err)
 	}
-	if n.only != nil && prev != nil { // its times also change with files that are not backed up
+	if n.only != "" && prev != nil { // its times also change with files that are not backed up
 		self.Mtime, self.Ctime = prev.Mtime, prev.Ctime
 	}
 	if prev != nil {
@@ -272,11 +250,8 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 // names returns the names to visit.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
-	if err != nil {
-		return nil, err
-	}
-	if n.only != nil { // if such a path is missing, entry keeps it as in the last backup
-		return slices.Sorted(maps.Keys(n.only.children)), nil
+	if err != nil || n.only != "" {
+		return names, err
 	}
 	for _, name := range names {
 		switch {
@@ -380,7 +355,7 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 	}
 	if err != nil {
 		*e = tree.Entry{}
-		if errors.Is(err, fs.ErrNotExist) && !n.lost && n.only == nil { // it has vanished, which is not an error
+		if errors.Is(err, fs.ErrNotExist) && !n.lost && n.only == "" { // it has vanished, which is not an error
 			return nil
 		}
 		return s.keep(n, slot, name, old, err)
@@ -419,12 +394,6 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 // child returns a node for a name, which need not be a directory.
 func (n *dirNode) child(slot int, name string) *dirNode {
 	c := &dirNode{run: n.run, parent: n, slot: slot, path: tree.Join(n.path, name), rules: n.rules, rel: tree.Join(n.rel, name), lost: n.lost}
-	if n.only != nil {
-		c.rel = ""
-		if c.only = n.only.children[name]; c.only == nil {
-			c.rules = n.run.rules(c.path)
-		}
-	}
 	if n.touched != nil {
 		c.touched = n.touched.children[name]
 	}
@@ -432,7 +401,7 @@ func (n *dirNode) child(slot int, name string) *dirNode {
 }
 
 func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
-	if n.only != nil {
+	if n.only != "" {
 		return false
 	}
 	dir := e.Type == tree.Dir
@@ -446,11 +415,7 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 }
 
 func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
-	if n.only != nil && child.only == nil {
-		s.rootFS = dev
-	}
-	other := child.only == nil && s.o.OneFileSystem && dev != s.rootFS
-	if other || dev != n.dev && n.only == nil && osfs.Snapshots(child.path, dev) { // otherwise, each backup would contain all older snapshots
+	if dev != n.dev && (s.o.OneFileSystem || osfs.Snapshots(child.path, dev)) { // otherwise, each backup would contain all older snapshots
 		if old != nil && old.Count > 0 {
 			s.log.LeftOut(child.path)
 		}

@@ -63,7 +63,7 @@ func TestStatAhead(t *testing.T) {
 	must(t, err)
 	defer d.Close()
 	r := f.scan(func(o *Options) {
-		o.Paths, o.Files = []string{"disk"}, &farDir{osDir: osDir{d}, four: make(chan struct{})}
+		o.Path, o.Files = "disk", &farDir{osDir: osDir{d}, four: make(chan struct{})}
 	})
 	if len(r.Report.Failed) > 0 || r.Report.Files != 1000 {
 		t.Errorf("%+v", r.Report)

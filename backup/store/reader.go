@@ -266,14 +266,14 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 		data, err = s.chunkAt(ctx, at, id, false)
 	}
 	if IsLost(err) {
-		return s.Elsewhere(ctx, id, at.Name, err)
+		return s.elsewhere(ctx, id, at.Name, err)
 	}
 	return data, err
 }
 
-// Elsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
+// elsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
 // the chunk. If the chunk is lost there, too, it returns err.
-func (s *Store) Elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
+func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
 	for tried := []pack.Name{damaged}; ; {
 		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
 			return nil, rerr

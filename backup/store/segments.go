@@ -1,13 +1,18 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 
+	"coffer/backup/chunk"
 	"coffer/backup/pack"
 	"coffer/backup/table"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 // OpenRange reads the content of a pack from off up to end. To read only this range takes two requests, one of them
@@ -61,45 +66,72 @@ func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.Place) (data 
 	return r.plain, err
 }
 
-// PackReader reads chunks of one pack in ascending order, with one request. It is not safe for concurrent use.
-type PackReader struct {
-	s      *Store
-	ctx    context.Context
-	rec    *pack.Record
-	places []table.Place
-	body   io.ReadCloser
-	at     int64 // position of body in the pack
-	reader SegmentReader
-	data   []byte // of the segment that ends at the position at
-	err    error  // of body
+// Want is a chunk that [SegmentReader.ReadPack] reads.
+type Want struct {
+	ID                chunk.ID
+	Segment, Off, Len uint32 // see [table.Loc]
 }
 
-// NewPackReader makes no request yet. The caller closes the result.
-func (s *Store) NewPackReader(ctx context.Context, rec *pack.Record) *PackReader {
-	return &PackReader{s: s, ctx: ctx, rec: rec, places: table.Places(rec)}
+// packAttempts is the number of attempts to read a pack if the connection breaks.
+const packAttempts = 3
+
+// ReadPack reads chunks of a pack, usually with one request. wants are sorted by segment. It calls fn with the number
+// of each want, and with its verified data or the reason why no pack has it. The data is valid until fn returns. An
+// error of fn stops ReadPack.
+func (r *SegmentReader) ReadPack(ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error) error {
+	var stop error
+	done := 0
+	give := func(data []byte, err error) bool {
+		stop = cmp.Or(fn(done, data, err), context.Cause(ctx))
+		done++
+		return stop == nil
+	}
+	for attempt := 1; done < len(wants) && stop == nil; attempt++ {
+		before := done
+		err := r.stream(ctx, s, p, wants[done:], give)
+		if err == nil || ctx.Err() != nil {
+			return cmp.Or(stop, context.Cause(ctx))
+		}
+		if err = Damaged(PackName(p.Name), err); done > before {
+			attempt = 1
+		}
+		if errors.Is(err, upstream.ErrUnavailable) {
+			if attempt == packAttempts {
+				return err
+			}
+			continue
+		}
+		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, ErrNotExist)); {
+			give(s.elsewhere(ctx, wants[done].ID, p.Name, err))
+		}
+		attempt = 0
+	}
+	return stop
 }
 
-// Chunk returns the chunk c, which begins at off in a segment. The data is valid until the next call. If the request
-// fails, Chunk continues with [Store.Chunk].
-func (r *PackReader) Chunk(segment int, off uint32, c pack.Chunk) ([]byte, error) {
-	seg := r.places[segment]
-	if r.body == nil && r.err == nil {
-		r.at = int64(seg.Off)
-		r.body, r.err = r.s.OpenRange(r.ctx, r.rec.Name, r.rec.Size, r.at, int64(r.rec.Size))
+// stream reads wants with one request, until give returns false.
+func (r *SegmentReader) stream(ctx context.Context, s *Store, p table.Info, wants []Want, give func([]byte, error) bool) error {
+	at, last := int64(p.Segments[wants[0].Segment].Off), p.Segments[wants[len(wants)-1].Segment]
+	body, err := s.OpenRange(ctx, p.Name, p.Size, at, int64(last.Off)+int64(last.Stored))
+	if err != nil {
+		return err
 	}
-	if r.err == nil && r.at <= int64(seg.Off) {
-		r.data, r.err = r.reader.Read(r.body, int64(seg.Off)-r.at, seg)
-		r.at = int64(seg.Off) + int64(seg.Stored)
+	defer body.Close()
+	var data []byte
+	for i, w := range wants {
+		if seg := p.Segments[w.Segment]; i == 0 || w.Segment != wants[i-1].Segment {
+			if data, err = r.Read(body, int64(seg.Off)-at, seg); err != nil {
+				return err
+			}
+			at = int64(seg.Off) + int64(seg.Stored)
+		}
+		part := data[w.Off : w.Off+w.Len]
+		if s.Sum(part) != w.ID {
+			return fmt.Errorf("chunk %s: %w", w.ID, ErrCorrupt)
+		}
+		if !give(part, nil) {
+			break
+		}
 	}
-	if r.err == nil && r.s.Sum(r.data[off:off+c.Len]) == c.ID {
-		return r.data[off : off+c.Len], nil
-	}
-	return r.s.Chunk(r.ctx, c.ID, true)
-}
-
-// Close ends the request.
-func (r *PackReader) Close() {
-	if r.body != nil {
-		r.body.Close()
-	}
+	return nil
 }

@@ -265,3 +265,14 @@ func (s *Store) KeepOnly(kind string, names []pack.Name) {
 // Target returns the id of the target. coffer.json contains it, so that coffer recognises a target wherever it is
 // mounted.
 func (s *Store) Target() string { return s.keys.Target().String() }
+
+// NotExist is an ErrNotExist with a text that says what does not exist.
+type NotExist string
+
+func (e NotExist) Error() string { return string(e) }
+
+// Is makes [errors.Is] report ErrNotExist.
+func (NotExist) Is(target error) bool { return target == ErrNotExist }
+
+// Bucket returns the storage.
+func (s *Store) Bucket() upstream.Bucket { return s.bucket }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/seal"
@@ -87,7 +88,7 @@ func TestNamesakes(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(files, "letter"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "files", Paths: []string{files}, Host: "vm"})
+		s, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: files, Host: "vm"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +96,7 @@ func TestNamesakes(t *testing.T) {
 	}
 	state := t.TempDir()
 	old, heir := machine(t.TempDir()), machine(state)
-	if err := backup.Continue(state, save(old, "dear"), time.Time{}); err != nil {
+	if err := snapshot.Continue(state, save(old, "dear"), time.Time{}); err != nil {
 		t.Fatal(err)
 	}
 	save(heir, "dear Anna")
@@ -165,7 +166,7 @@ func TestOlderKeys(t *testing.T) {
 	}
 	defer b.Close()
 	newer, err := backup.Open(backup.Config{Bucket: b, Keys: seal.NewKey().Keys(seal.NewStoreID()), StateDir: t.TempDir()})
-	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Paths: []string{t.TempDir()}, Host: "vm"})
+	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: t.TempDir(), Host: "vm"})
 	if err != nil || e != nil {
 		t.Fatal(err, e)
 	}
@@ -192,7 +193,7 @@ func TestOlderKeys(t *testing.T) {
 func TestSeparate(t *testing.T) {
 	newer, older := new(backup.Repo), new(backup.Repo)
 	of := func(repo *backup.Repo, source, path string) saved {
-		return saved{&backup.Snapshot{Host: "pc", Source: source, Paths: []string{path + "/file"}}, repo, "pc"}
+		return saved{&backup.Snapshot{Host: "pc", Source: source, Path: path}, repo, "pc"}
 	}
 	list := []saved{of(newer, "home", "/home"), of(newer, "dump", "/home/app"), of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
 	separate(list)

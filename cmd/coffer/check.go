@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/backup/maintenance"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/upstream"
@@ -48,11 +49,11 @@ The service checks backups by itself, a part at a time. Exit status 16 means dam
 
 // checked is the result of checking one target.
 type checked struct {
-	Target      string               `json:"target"`
-	Report      *backup.CheckReport  `json:"report,omitempty"`
-	Repaired    *backup.RepairReport `json:"repaired,omitempty"`     // with --repair
-	LostObjects []string             `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
-	Error       string               `json:"error,omitempty"`
+	Target      string                    `json:"target"`
+	Report      *maintenance.CheckReport  `json:"report,omitempty"`
+	Repaired    *maintenance.RepairReport `json:"repaired,omitempty"`     // with --repair
+	LostObjects []string                  `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
+	Error       string                    `json:"error,omitempty"`
 }
 
 func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) error {
@@ -105,13 +106,13 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 	}
 	meter := a.meter(repo.Name)
 	if f.repair {
-		var repaired backup.RepairReport
-		repaired, err = repo.Repair(ctx, backup.RepairOptions{ReadData: !f.quick, GiveUp: f.giveUp, Others: m.Others(ctx, t), Progress: meter.update})
+		var repaired maintenance.RepairReport
+		repaired, err = repo.Repair(ctx, maintenance.RepairOptions{ReadData: !f.quick, GiveUp: f.giveUp, Others: m.Others(ctx, t), Progress: meter.update})
 		c.Repaired = &repaired
 	}
-	var report backup.CheckReport
+	var report maintenance.CheckReport
 	if err == nil {
-		report, err = repo.Check(ctx, backup.CheckOptions{ReadData: !f.quick, Progress: meter.update})
+		report, err = repo.Check(ctx, maintenance.CheckOptions{ReadData: !f.quick, Progress: meter.update})
 	}
 	meter.stop() // first, because the bar would overwrite the result
 	if err != nil {
@@ -142,8 +143,8 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 }
 
 // printDamage lists the damaged objects, and then every path that cannot be restored.
-func (a *app) printDamage(problems []backup.Problem) {
-	list(a, problems, func(p backup.Problem) { a.note("! %s: %s", p.Object, p.Err) })
+func (a *app) printDamage(problems []maintenance.Problem) {
+	list(a, problems, func(p maintenance.Problem) { a.note("! %s: %s", p.Object, p.Err) })
 	backups := make(map[string]string) // by path
 	for _, p := range problems {
 		for _, touch := range p.Touches {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 
 	"coffer/backup"
+	"coffer/backup/restic"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -104,9 +105,9 @@ var statuses = []struct {
 	{client.ErrWrongPassword, exitWrongKey, "No try was counted."},
 	{keyring.ErrWeak, exitFailed, "Use four or more random words."},
 	{keyring.ErrPaper, exitWrongKey, "Compare the file with the paper."},
-	{backup.ErrResticPassword, exitWrongKey, "Give restic's password: --password-file FILE"},
-	{backup.ErrResticNotExist, exitNoBackups, `Give the folder that contains "config".`},
-	{backup.ErrResticCorrupt, exitDamaged, "restic check"},
+	{restic.ErrPassword, exitWrongKey, "Give restic's password: --password-file FILE"},
+	{restic.ErrNotExist, exitNoBackups, `Give the folder that contains "config".`},
+	{restic.ErrCorrupt, exitDamaged, "restic check"},
 	{machine.ErrNoTarget, exitUsage, "coffer target"},
 	{history.ErrSeveral, exitUsage, ""},
 	{history.ErrNoMachine, exitNoBackups, ""},

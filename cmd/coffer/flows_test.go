@@ -398,7 +398,7 @@ func TestRecoverWithWrongClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: "~", Paths: []string{old.home}, Host: m.Settings.Host, Time: time.Now().AddDate(1, 0, 0)})
+	_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: "~", Path: old.home, Host: m.Settings.Host, Time: time.Now().AddDate(1, 0, 0)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/backup/maintenance"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -138,9 +139,9 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 	}
 	for i := 0; f.free && !f.dryRun && i < len(repos); i++ {
 		meter := a.meter(repos[i].Name)
-		report, err := repos[i].Prune(ctx, backup.PruneOptions{Now: true, Progress: meter.update})
+		report, err := repos[i].Prune(ctx, maintenance.PruneOptions{Now: true, Progress: meter.update})
 		meter.stop()
-		if errors.Is(err, backup.ErrListsLate) {
+		if errors.Is(err, maintenance.ErrListsLate) {
 			a.printText("%s: %v.", t.Name, err)
 			break
 		} else if err != nil {

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/backup/restic"
+	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -59,19 +61,19 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (backup.BringReport, error) {
-		return machine.Copy(ctx, repos, to, backup.CopyOptions{Forgotten: forgotten, Progress: progress})
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (transfer.Report, error) {
+		return machine.Copy(ctx, repos, to, forgotten, progress)
 	})
 }
 
 // imported is the result of an import to one target.
 type imported struct {
-	Target string             `json:"target"`
-	Report backup.BringReport `json:"report"`
+	Target string          `json:"target"`
+	Report transfer.Report `json:"report"`
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
-func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(backup.Progress)) (backup.BringReport, error)) error {
+func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(backup.Progress)) (transfer.Report, error)) error {
 	all := []imported{}
 	var failed error
 	for _, t := range m.Targets() {
@@ -122,23 +124,25 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (backup.BringReport, error) {
-		return to.ImportRestic(ctx, backup.ImportOptions{Files: files, Password: password, Progress: progress, Source: func(paths []string) string {
-			return cmp.Or(config.FolderName(firstArg(paths)), "restic")
-		}})
+	from, err := restic.Open(ctx, files, password)
+	if err != nil {
+		return err
+	}
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (transfer.Report, error) {
+		return transfer.Restic(ctx, from, to.Catalog, config.FolderName, progress)
 	})
 }
 
-func resticFiles(ctx context.Context, place string) (backup.ResticFiles, error) {
+func resticFiles(ctx context.Context, place string) (restic.Files, error) {
 	if strings.HasPrefix(place, "sftp:") || strings.HasPrefix(place, "rclone:") {
 		return nil, hint(usagef("a restic repository must be in a folder or a bucket"), `Mount it as a folder first, with "sshfs" or "rclone mount".`)
 	}
 	if !strings.Contains(place, "://") {
-		return backup.ResticFolder(absolute(place))
+		return restic.Folder(absolute(place))
 	}
 	b, err := machine.OpenStorage(ctx, config.Target{URL: place})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", place, err)
 	}
-	return backup.ResticBucket(b), nil
+	return transfer.ResticBucket(b), nil
 }

@@ -55,7 +55,7 @@ func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string
 	files, bad, dumps := 0, 0, ""
 	for _, folder := range c.Folders {
 		s := newest[folder]
-		if s == nil || len(s.Paths) != 1 {
+		if s == nil {
 			continue
 		}
 		n, wrong, err := c.rehearseFolder(ctx, repo, s)

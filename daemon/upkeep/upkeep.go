@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/maintenance"
 	"coffer/daemon"
 	"coffer/internal/human"
 	"coffer/upstream"
@@ -82,7 +83,7 @@ func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, e
 			return "no space was freed, because another machine has deleted backups", repo.Relock(ctx)
 		}
 	}
-	r, err := repo.Prune(ctx, backup.PruneOptions{})
+	r, err := repo.Prune(ctx, maintenance.PruneOptions{})
 	if errors.Is(err, backup.ErrRollback) || errors.Is(err, backup.ErrBadSnapshot) {
 		err = damage(err, "See what is missing: coffer check")
 	}
@@ -94,7 +95,7 @@ func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, e
 
 // check verifies that everything is there, and reads a part of the data.
 func (c *Config) check(ctx context.Context, repo *backup.Repo, round int) (string, error) {
-	r, err := repo.Check(ctx, backup.CheckOptions{ReadData: true, Part: round%readParts + 1, Of: readParts})
+	r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: round%readParts + 1, Of: readParts})
 	if err != nil {
 		return "", err
 	}
@@ -102,7 +103,7 @@ func (c *Config) check(ctx context.Context, repo *backup.Repo, round int) (strin
 }
 
 // sound returns an error if a check found damage.
-func (c *Config) sound(r backup.CheckReport) error {
+func (c *Config) sound(r maintenance.CheckReport) error {
 	for i, p := range r.Problems {
 		if i == 100 {
 			break // "coffer check" lists all

@@ -69,7 +69,7 @@ func (h *home) write(name, text string) {
 
 func (h *home) backup(host string, at time.Time) {
 	h.t.Helper()
-	if _, r, err := h.repo.Backup(h.t.Context(), backup.BackupOptions{Source: "docs", Host: host, Paths: []string{h.source}, Time: at}); err != nil || len(r.Failed) > 0 {
+	if _, r, err := h.repo.Backup(h.t.Context(), backup.BackupOptions{Source: "docs", Host: host, Path: h.source, Time: at}); err != nil || len(r.Failed) > 0 {
 		h.t.Fatal(r.Failed, err)
 	}
 }

@@ -141,7 +141,7 @@ func (w *Web) chooseFolders(rw http.ResponseWriter, r *http.Request) error {
 		f.Saved = slices.ContainsFunc(saved, func(s config.Folder) bool { _, in := config.Within(s.Path, path); return in })
 		all = append(all, f)
 		sizes.Go(func() {
-			left, err := backup.Look(ctx, backup.BackupOptions{Source: "size", Paths: []string{path}})
+			left, err := backup.Look(ctx, backup.BackupOptions{Source: "size", Path: path})
 			if f.Size = human.Size(left.Size); err != nil || left.Partial {
 				f.Size = "more than " + f.Size
 			}

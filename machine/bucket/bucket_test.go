@@ -71,7 +71,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	save := func(read int) *backup.Snapshot {
 		t.Helper()
-		s, r, err := repo.Backup(ctx, backup.BackupOptions{Source: "photos", Paths: []string{"/photos"}, Files: must(Open(ctx, g, "photos"))})
+		s, r, err := repo.Backup(ctx, backup.BackupOptions{Source: "photos", Path: "/photos", Files: must(Open(ctx, g, "photos"))})
 		if err != nil || len(r.Failed) > 0 || r.New != int64(read) {
 			t.Fatalf("%v, %+v; want %d new files", err, r, read)
 		}

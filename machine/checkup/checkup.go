@@ -11,7 +11,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"coffer/backup"
+	"go.uber.org/zap"
+
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -62,7 +64,8 @@ func Deleted(t *machine.Target) []machine.Finding {
 	var ids []string
 	var noticed time.Time
 	for _, key := range t.Machine.Ring.State().Own {
-		if more, at := backup.Deleted(t.Machine.Settings.StateDir, key.Repository(t.State().ID).Store()); len(more) > 0 {
+		memory := snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(t.State().ID).Store(), Log: zap.NewNop()}
+		if more, at := memory.Deleted(); len(more) > 0 {
 			ids, noticed = append(ids, more...), at
 		}
 	}

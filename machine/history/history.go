@@ -248,7 +248,7 @@ func (h *History) Top(s *backup.Snapshot) string {
 	top := s.Place()
 	here, err := config.Expand("/", s.Source)
 	switch {
-	case err != nil || len(s.Paths) != 1 || !filepath.IsAbs(s.Source) && !strings.HasPrefix(s.Source, "~"):
+	case err != nil || !filepath.IsAbs(s.Source) && !strings.HasPrefix(s.Source, "~"):
 		return top
 	case s.File() != "": // also for the output of a command
 		return filepath.Dir(here)

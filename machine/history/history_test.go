@@ -29,7 +29,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 	must(err)
 	for _, name := range []string{"a", "b"} {
 		must(os.WriteFile(filepath.Join(source, name), nil, 0o600))
-		_, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "s", Paths: []string{source}})
+		_, _, err := r.Backup(t.Context(), backup.BackupOptions{Source: "s", Path: source})
 		must(err)
 	}
 	must(os.RemoveAll(filepath.Join(target, "packs")))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -164,7 +165,7 @@ func (r *Recovery) Replace(ctx context.Context, h *history.History) (m *machine.
 // takeOver makes m continue the history of last. After a theft, it brings back those of the found backups that were
 // deleted, and begins a new key.
 func (r *Recovery) takeOver(ctx context.Context, m *machine.Machine, last *backup.Snapshot, found []*history.History) error {
-	if err := backup.Continue(m.Settings.StateDir, last, r.stolen); err != nil || r.stolen.IsZero() {
+	if err := snapshot.Continue(m.Settings.StateDir, last, r.stolen); err != nil || r.stolen.IsZero() {
 		return err
 	}
 	for _, h := range found {

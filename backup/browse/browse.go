@@ -1,0 +1,152 @@
+// Package browse reads the files of snapshots without restoring them. It lists, opens, compares and searches them. All
+// data that it returns is verified.
+package browse
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// ErrNoPath is a [store.ErrNotExist]: the snapshot does not contain the path.
+var ErrNoPath error = store.NotExist("there is no such file or folder")
+
+// Browser reads the snapshots of one repository. It is safe for concurrent use.
+type Browser struct{ st *store.Store }
+
+// New returns a Browser for the chunks in st.
+func New(st *store.Store) *Browser { return &Browser{st} }
+
+// Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.
+type Entry struct {
+	Name    string            `json:"name"`
+	Type    string            `json:"type"` // "file", "dir", "symlink", "fifo", "chardev", "blockdev"
+	Mode    uint32            `json:"mode"` // permission bits with setuid, setgid and sticky: 0 to 07777
+	UID     uint32            `json:"uid"`
+	GID     uint32            `json:"gid"`
+	Size    int64             `json:"size"`
+	ModTime time.Time         `json:"mtime"`
+	Target  string            `json:"target,omitempty"` // of a symlink
+	Inode   uint64            `json:"inode"`
+	Links   bool              `json:"links,omitempty"`  // has other hard links
+	Device  uint64            `json:"device,omitempty"` // with Links: entries with the same Device, Inode and content are one file
+	Major   uint32            `json:"major,omitempty"`  // of a device
+	Minor   uint32            `json:"minor,omitempty"`  // of a device
+	Xattrs  map[string][]byte `json:"xattrs,omitempty"`
+	Changed bool              `json:"changed,omitempty"` // the file changed while it was read; or it could not be read, and this is its old content
+	Missing bool              `json:"missing,omitempty"` // the file could not be read, and no earlier snapshot contains it; only the metadata is stored
+}
+
+// Dir reports whether e is a directory.
+func (e Entry) Dir() bool { return e.Type == "dir" }
+
+var typeNames = map[tree.Type]string{tree.File: "file", tree.Dir: "dir", tree.Symlink: "symlink",
+	tree.FIFO: "fifo", tree.CharDevice: "chardev", tree.BlockDevice: "blockdev"}
+
+// entryOf converts an entry to its public form.
+func entryOf(e *tree.Entry) Entry {
+	out := Entry{Name: e.Name, Type: typeNames[e.Type], Mode: e.Mode, UID: e.UID, GID: e.GID, Size: e.Size,
+		ModTime: time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)), Target: e.Target, Inode: e.Inode,
+		Links: e.Type != tree.Dir && e.Flags&tree.Linked != 0, Device: e.Device, Major: e.Major, Minor: e.Minor,
+		Changed: e.Flags&tree.Changed != 0, Missing: e.Flags&tree.Missing != 0}
+	if len(e.Xattrs) > 0 {
+		out.Xattrs = make(map[string][]byte, len(e.Xattrs))
+		for _, x := range e.Xattrs {
+			out.Xattrs[x.Name] = x.Value
+		}
+	}
+	return out
+}
+
+// find returns the entry at a path; "" and "/" are the root.
+func (r *Browser) find(ctx context.Context, s *snapshot.Snapshot, name string) (tree.Entry, error) {
+	e := s.Root
+	for _, part := range tree.Split(name) {
+		if e.Type != tree.Dir {
+			return e, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, ErrNoPath)
+		}
+		child, err := r.st.Child(ctx, e.Subtree, part)
+		if err == store.ErrNotExist {
+			err = ErrNoPath
+		}
+		if err != nil {
+			return e, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, err)
+		}
+		e = child
+	}
+	return e, nil
+}
+
+// Stat describes the entry at a path of the snapshot. Paths are relative to its root, with or without a leading "/".
+func (r *Browser) Stat(ctx context.Context, s *snapshot.Snapshot, name string) (Entry, error) {
+	e, err := r.find(ctx, s, name)
+	if err != nil {
+		return Entry{}, err
+	}
+	return entryOf(&e), nil
+}
+
+// List returns the entries of a directory, in the byte order of the names.
+func (r *Browser) List(ctx context.Context, s *snapshot.Snapshot, name string) ([]*Child, error) {
+	e, err := r.find(ctx, s, name)
+	if err != nil {
+		return nil, err
+	}
+	return r.child(s, &e).Children(ctx)
+}
+
+// Walk calls fn for the entry at name and for everything below it: parents first, and each directory
+// in the byte order of its names. Paths begin with "/".
+func (r *Browser) Walk(ctx context.Context, s *snapshot.Snapshot, name string, fn func(path string, e Entry) error) error {
+	e, err := r.find(ctx, s, name)
+	if err != nil {
+		return err
+	}
+	return r.walk(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, fn)
+}
+
+func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(string, Entry) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := fn(name, entryOf(e)); err != nil || e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
+		return err
+	}
+	entries, err := r.st.Dir(ctx, e.Subtree)
+	if err != nil {
+		return fmt.Errorf("directory %q: %w", name, err)
+	}
+	for i := range entries {
+		if err := r.walk(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReadFile returns the content of a file. The data is verified, so the bytes before an error are correct.
+func (r *Browser) ReadFile(ctx context.Context, s *snapshot.Snapshot, name string) (*io.SectionReader, error) {
+	e, err := r.find(ctx, s, name)
+	if err != nil {
+		return nil, err
+	}
+	f, err := r.open(ctx, s, name, &e)
+	if err != nil {
+		return nil, err
+	}
+	return io.NewSectionReader(fileReader{ctx, f}, 0, f.size), nil
+}
+
+// fileReader reads a file until ctx is done.
+type fileReader struct {
+	ctx context.Context
+	f   *File
+}
+
+func (r fileReader) ReadAt(p []byte, off int64) (int, error) { return r.f.ReadAt(r.ctx, p, off) }

@@ -1,0 +1,166 @@
+package browse
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sort"
+	"sync"
+
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// File is an open file of a snapshot. The data that it returns is verified. It is safe for concurrent
+// use.
+type File struct {
+	r     *Browser
+	name  string
+	size  int64
+	spans []store.Span
+
+	mu   sync.Mutex
+	at   int    // number of the span to which data belongs
+	data []byte // the last chunk that was read, because the next read often needs it again
+}
+
+func (r *Browser) open(ctx context.Context, s *snapshot.Snapshot, name string, e *tree.Entry) (*File, error) {
+	if e.Type != tree.File {
+		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
+	}
+	if e.Flags&tree.Missing != 0 {
+		return nil, fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", name, s.ID, store.ErrNotExist)
+	}
+	spans, err := r.st.Spans(ctx, e)
+	if err != nil {
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, err)
+	}
+	return &File{r: r, name: name, size: e.Size, spans: spans, at: -1}, nil
+}
+
+// Size is the length of the file.
+func (f *File) Size() int64 { return f.size }
+
+// Extent looks at offset off of the file. It reports whether this is a hole, and where the hole or the
+// data ends.
+func (f *File) Extent(off int64) (end int64, hole bool) {
+	i := f.span(off)
+	hole = f.spans[i].Hole
+	for ; i < len(f.spans) && f.spans[i].Hole == hole; i++ {
+		end = f.spans[i].Off + f.spans[i].Len
+	}
+	return end, hole
+}
+
+// span returns the number of the span that contains off, or the number of spans.
+func (f *File) span(off int64) int {
+	return sort.Search(len(f.spans), func(i int) bool { return f.spans[i].Off+f.spans[i].Len > off })
+}
+
+// ReadAt reads up to len(p) bytes from off on. At the end of the file, it reads fewer and returns
+// io.EOF.
+func (f *File) ReadAt(ctx context.Context, p []byte, off int64) (n int, err error) {
+	for n < len(p) {
+		i := f.span(off)
+		if i == len(f.spans) || off < 0 {
+			return n, io.EOF
+		}
+		s := f.spans[i]
+		part := p[n:min(int64(len(p)), int64(n)+s.Off+s.Len-off)]
+		if s.Hole {
+			clear(part)
+		} else {
+			data, err := f.chunk(ctx, i)
+			if err != nil {
+				return n, fmt.Errorf("%q: %w", f.name, err)
+			}
+			copy(part, data[off-s.Off:])
+		}
+		n += len(part)
+		off += int64(len(part))
+	}
+	return n, nil
+}
+
+// chunk returns the data of a span. If the file is read in order, it also fetches the next chunks.
+func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.at == i {
+		return f.data, nil
+	}
+	data, err := f.r.st.Chunk(ctx, f.spans[i].ID, i > 0 && f.at == i-1)
+	if err == nil {
+		f.at, f.data = i, data
+	}
+	return data, err
+}
+
+// Child is an entry with its snapshot. "coffer mount" uses it because looking up a path for each request would be slow.
+type Child struct {
+	Entry
+	r *Browser
+	s *snapshot.Snapshot
+	e tree.Entry
+}
+
+// Top returns the root directory of a snapshot.
+func (r *Browser) Top(s *snapshot.Snapshot) *Child { return r.child(s, &s.Root) }
+
+func (r *Browser) child(s *snapshot.Snapshot, e *tree.Entry) *Child {
+	return &Child{entryOf(e), r, s, *e}
+}
+
+// Children lists a directory in the byte order of the names. If the backup could not read the
+// directory, the error is ErrNotExist.
+func (c *Child) Children(ctx context.Context) ([]*Child, error) {
+	if err := c.directory(); err != nil {
+		return nil, err
+	}
+	entries, err := c.r.st.Dir(ctx, c.e.Subtree)
+	if err != nil {
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.s.ID, err)
+	}
+	all := make([]*Child, len(entries))
+	for i := range entries {
+		all[i] = c.r.child(c.s, &entries[i])
+	}
+	return all, nil
+}
+
+// Child returns the entry with this name.
+func (c *Child) Child(ctx context.Context, name string) (*Child, error) {
+	if err := c.directory(); err != nil {
+		return nil, err
+	}
+	e, err := c.r.st.Child(ctx, c.e.Subtree, name)
+	if err != nil {
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.s.ID, err)
+	}
+	return c.r.child(c.s, &e), nil
+}
+
+func (c *Child) directory() error {
+	switch {
+	case c.e.Type != tree.Dir:
+		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.s.ID, c.Type, ErrNoPath)
+	case c.e.Flags&tree.Missing != 0:
+		return fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", c.Name, c.s.ID, store.ErrNotExist)
+	}
+	return nil
+}
+
+// Stored returns the size of a file without its holes.
+func (c *Child) Stored() int64 {
+	n := c.e.Size
+	for _, h := range c.e.Holes {
+		n -= h.Len
+	}
+	return n
+}
+
+// Open opens a file for reading.
+func (c *Child) Open(ctx context.Context) (*File, error) {
+	return c.r.open(ctx, c.s, c.Name, &c.e)
+}

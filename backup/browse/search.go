@@ -1,0 +1,147 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/chunk"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// Search compares each snapshot with the previous one. It calls fn for each file or directory that was added, removed
+// or changed, if match accepts the name. The snapshots must be of one source, oldest first. Each directory is read
+// once, however many snapshots contain it.
+func (r *Browser) Search(ctx context.Context, snapshots []*snapshot.Snapshot, match func(name string) bool, fn func(*snapshot.Snapshot, Change)) error {
+	if len(snapshots) == 0 {
+		return nil
+	}
+	x := searcher{r: r, match: match, spare: make(chan struct{}, store.Workers()), dirs: make(map[chunk.ID]*foundDir)}
+	newest := snapshots[len(snapshots)-1] // first, because the others share most directories with it
+	if _, err := x.dir(ctx, newest.Root.Subtree); err != nil {
+		return fmt.Errorf("searching snapshot %.8s: %w", newest.ID, err)
+	}
+	roots := make([]tree.Entry, len(snapshots))
+	for i, s := range snapshots {
+		roots[i] = s.Root
+		roots[i].Name = "snapshot " + s.ID // for errors
+	}
+	found, err := x.subdirs(ctx, roots)
+	if err != nil {
+		return fmt.Errorf("searching %w", err)
+	}
+	var before *foundDir
+	for i, s := range snapshots {
+		x.compare(before, found[i], "/", func(c Change) { fn(s, c) })
+		before = found[i]
+	}
+	return nil
+}
+
+type searcher struct {
+	r     *Browser
+	match func(string) bool
+	spare chan struct{} // contains a value for each additional goroutine
+
+	mu   sync.Mutex
+	dirs map[chunk.ID]*foundDir
+}
+
+// foundDir contains the matching entries of a directory, and the subdirectories with such entries. It
+// is nil if there are none.
+type foundDir struct {
+	entries []tree.Entry
+	below   map[string]*foundDir
+}
+
+func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
+	x.mu.Lock()
+	d, known := x.dirs[id]
+	x.mu.Unlock()
+	if known {
+		return d, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	entries, err := x.r.st.Select(ctx, id, func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) })
+	if err != nil {
+		return nil, err
+	}
+	below, err := x.subdirs(ctx, entries)
+	if err != nil {
+		return nil, err
+	}
+	var found foundDir
+	for i, e := range entries {
+		if below[i] != nil {
+			if found.below == nil {
+				found.below = make(map[string]*foundDir)
+			}
+			found.below[e.Name] = below[i]
+		}
+		if below[i] != nil || x.match(e.Name) {
+			found.entries = append(found.entries, e)
+		}
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if d, known := x.dirs[id]; known { // equal directories are stored once, so that compare can skip them
+		return d, nil
+	}
+	if found.entries != nil {
+		d = &found
+	}
+	x.dirs[id] = d
+	return d, nil
+}
+
+// subdirs searches the directories among entries, several at a time.
+func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
+	found := make([]*foundDir, len(entries))
+	g, ctx := errgroup.WithContext(ctx)
+	for i := range entries {
+		if entries[i].Type != tree.Dir || entries[i].Flags&tree.Missing != 0 {
+			continue
+		}
+		search := func() (err error) {
+			if found[i], err = x.dir(ctx, entries[i].Subtree); err != nil {
+				err = fmt.Errorf("%q: %w", entries[i].Name, err)
+			}
+			return err
+		}
+		select {
+		case x.spare <- struct{}{}:
+			g.Go(func() error {
+				defer func() { <-x.spare }()
+				return search()
+			})
+		default:
+			if err := search(); err != nil {
+				return nil, errors.Join(err, g.Wait())
+			}
+		}
+	}
+	return found, g.Wait()
+}
+
+// compare calls fn for each matching entry that differs between two states of a directory.
+func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)) {
+	if before == after {
+		return
+	}
+	before, after = cmp.Or(before, new(foundDir)), cmp.Or(after, new(foundDir))
+	for a, b := range pairs(before.entries, after.entries) {
+		name := cmp.Or(a, b).Name
+		if kind := changed(a, b); kind != "" && kind != "metadata" && x.match(name) {
+			fn(changeOf(tree.Join(path, name), kind, a, b))
+		}
+		x.compare(before.below[name], after.below[name], tree.Join(path, name), fn)
+	}
+}

@@ -1,0 +1,146 @@
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"coffer/backup/chunk"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// healer finds chunks that are missing at this target.
+type healer struct {
+	m      *Maintainer
+	others []*snapshot.Catalog
+}
+
+// chunk returns a chunk from this target, from another one, or from the cache of directories. A chunk has the same id
+// at every target of a backup key.
+func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
+	data, err := h.m.st.Chunk(ctx, id, ahead)
+	if !store.IsLost(err) {
+		return data, err
+	}
+	for _, o := range h.others {
+		if _, known := o.Store.Lookup(id); known {
+			if data, oerr := o.Store.Chunk(ctx, id, ahead); !store.IsLost(oerr) {
+				return data, oerr // if the target does not answer, the chunk may still be there
+			}
+		}
+	}
+	if node := h.m.st.CachedNode(id); node != nil {
+		return node, nil
+	}
+	return nil, err
+}
+
+// heal finds chunks that snapshots need and that no valid pack contains, and stores them again.
+// lost are the chunks that no target has.
+func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
+	for _, o := range h.others {
+		if err := o.Store.Refresh(ctx); err != nil {
+			return 0, nil, fmt.Errorf("looking for data at another target: %w", err)
+		}
+	}
+	lost = make(map[chunk.ID]bool)
+	missing, undecodable, err := h.m.cat.Lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
+		data, err := h.chunk(ctx, id, true)
+		if store.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
+			lost[id] = true
+			return nil, snapshot.ErrSkip
+		}
+		return data, err
+	}, all...)
+	if err != nil {
+		return 0, nil, err
+	}
+	nowhere, err := h.m.cat.Recover(ctx, missing, h.chunk)
+	for _, id := range slices.Concat(nowhere, undecodable) {
+		lost[id] = true
+	}
+	return len(missing) - len(nowhere), lost, err
+}
+
+// giveUp replaces snapshots that need lost chunks by copies in which the lost files and directories are
+// marked as missing.
+func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost map[chunk.ID]bool) (done []*snapshot.Snapshot, err error) {
+	p, err := m.cat.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range all {
+		g := &giver{m: m, in: scan.NewIntake(ctx, m.st), lost: lost}
+		next := *s
+		changed, err := g.dir(ctx, &next.Root)
+		g.in.Fail(err)
+		if err := g.in.Finish(); err != nil {
+			return done, err
+		}
+		if ids, err := m.st.FileIDs(ctx, s.HalfRead()); err != nil || g.anyLost(ids) {
+			next.Beside = nil
+		}
+		if !changed && len(next.Beside) == len(s.Beside) {
+			continue
+		}
+		next.Partial = true
+		if err := p.Replace(ctx, s, &next); err != nil {
+			return done, err
+		}
+		done = append(done, &next)
+	}
+	return done, nil
+}
+
+// giver writes directories again, without the lost files.
+type giver struct {
+	m    *Maintainer
+	in   *scan.Intake
+	lost map[chunk.ID]bool
+}
+
+func (g *giver) anyLost(ids []chunk.ID) bool {
+	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] })
+}
+
+func (g *giver) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
+	if e.Flags&tree.Missing != 0 {
+		return false, ctx.Err()
+	}
+	entries, err := g.m.st.Dir(ctx, e.Subtree)
+	if store.IsLost(err) {
+		e.Flags |= tree.Missing
+		return true, g.in.Dir(e, nil)
+	}
+	if err != nil {
+		return false, err
+	}
+	for i := range entries {
+		c := &entries[i]
+		switch c.Type {
+		case tree.Dir:
+			below, err := g.dir(ctx, c)
+			if err != nil {
+				return false, err
+			}
+			changed = changed || below
+		case tree.File:
+			ids, err := g.m.st.FileIDs(ctx, c)
+			if err != nil && !store.IsLost(err) {
+				return false, err
+			}
+			if err != nil || g.anyLost(ids) {
+				c.Flags = c.Flags&^(tree.Indirect|tree.Changed) | tree.Missing
+				c.Content, c.Holes, c.Size = nil, nil, 0
+				changed = true
+			}
+		}
+	}
+	if !changed {
+		return false, nil
+	}
+	return true, g.in.Dir(e, entries)
+}

@@ -1,0 +1,31 @@
+// Package maintenance prunes, checks and repairs a repository. Each of them begins with a survey, which compares the
+// index with the packs that exist.
+//
+// Only prune.go deletes objects. ../FORMAT.md lists its steps, and proves that no saved data is lost.
+package maintenance
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+)
+
+// Maintainer looks after one repository. It is safe for concurrent use, also while backups run.
+type Maintainer struct {
+	cat      *snapshot.Catalog
+	st       *store.Store
+	problems prometheus.Counter
+}
+
+// New returns the Maintainer of a repository. It adds the number of problems that checks find to problems.
+func New(c *snapshot.Catalog, problems prometheus.Counter) *Maintainer {
+	return &Maintainer{c, c.Store, problems}
+}
+
+// Problem is a damaged or missing object.
+type Problem struct {
+	Object  string   `json:"object"`  // name at the target
+	Err     string   `json:"error"`   //
+	Touches []string `json:"touches"` // "SNAPSHOT:/path" of each path that cannot be restored without the object, with its newest such snapshot
+}

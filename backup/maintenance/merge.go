@@ -1,0 +1,103 @@
+package maintenance
+
+import (
+	"context"
+	"slices"
+
+	"coffer/backup/pack"
+	"coffer/backup/store"
+)
+
+// merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
+// is stuck, it then merges small removals and small index objects. A later pass deletes the originals.
+func (p *pruner) merge(ctx context.Context) error {
+	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
+		n, _ := p.table.Number(rec.Name)
+		return p.needed[n].chunks == 0
+	})
+	if _, err := p.describe(ctx, needed); err != nil || p.stuck {
+		return err
+	}
+	if err := p.mergeRemovals(ctx); err != nil {
+		return err
+	}
+	return p.mergeIndexes(ctx)
+}
+
+// Removals with fewer names than smallRemoval are merged. Larger ones stay, because each merge would write the names of
+// many years again.
+const smallRemoval = 1 << 16
+
+func (p *pruner) mergeRemovals(ctx context.Context) error {
+	replaced := make(map[pack.Name]bool)
+	for _, x := range p.removals {
+		for _, n := range x.Replaces {
+			replaced[n] = true
+		}
+	}
+	var names, merged []pack.Name
+	for _, x := range p.removals {
+		if !replaced[x.Name] && len(x.Names) < smallRemoval {
+			names, merged = append(names, x.Names...), append(merged, x.Name)
+		}
+	}
+	if len(merged) < p.many {
+		return nil
+	}
+	return p.m.cat.Remove(ctx, names, merged)
+}
+
+// mergeIndexes replaces small index objects by larger ones, without the deleted packs.
+func (p *pruner) mergeIndexes(ctx context.Context) error {
+	var small []pack.Name
+	for n, x := range p.indexes {
+		if !x.replaced && x.err == nil && x.Size < store.IndexSize/2 {
+			small = append(small, n)
+		}
+	}
+	if len(small) < p.many {
+		return nil
+	}
+	seen := make(map[pack.Name]bool)
+	for len(small) > 0 { // a part at a time, to limit the memory
+		var next pack.Index
+		for size := int64(0); len(small) > 0 && size < store.IndexSize*3/4; small = small[1:] {
+			next.Replaces = append(next.Replaces, small[0])
+			size += p.indexes[small[0]].Size
+		}
+		err := p.m.st.EachIndex(ctx, next.Replaces, p.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+			if err != nil {
+				return err
+			}
+			for _, rec := range x.Records {
+				if _, exists := p.packs[rec.Name]; !seen[rec.Name] && (exists || !p.m.st.Removed(rec.Name)) {
+					seen[rec.Name] = true
+					next.Records = append(next.Records, rec)
+				}
+			}
+			return nil
+		})
+		if err == nil {
+			_, _, err = p.m.st.PutIndex(ctx, &next)
+		}
+		if err != nil {
+			return err
+		}
+		p.rep.Indexes += len(next.Replaces)
+	}
+	return nil
+}
+
+// describe writes index objects with these records, which replace all damaged index objects. It returns their names.
+func (v *survey) describe(ctx context.Context, records []*pack.Record) (replaced []string, err error) {
+	x := pack.Index{Records: records}
+	for n, i := range v.indexes {
+		if i.err != nil && !i.replaced {
+			x.Replaces, replaced = append(x.Replaces, n), append(replaced, i.Name)
+		}
+	}
+	if len(x.Records)+len(x.Replaces) > 0 {
+		_, _, err = v.m.st.PutIndex(ctx, &x)
+	}
+	return replaced, err
+}

@@ -1,0 +1,47 @@
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"path"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/pack"
+	"coffer/upstream"
+)
+
+// relockers is how many objects are locked at the same time.
+const relockers = 8
+
+// Relock extends the locks of all objects except removed packs and snapshots, if the storage locks objects (see
+// [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Removals are locked as well:
+// without them, the packs that they name would count again.
+func (m *Maintainer) Relock(ctx context.Context) error {
+	l := m.st.Bucket().Locker()
+	if l == nil {
+		return nil
+	}
+	if err := m.cat.NoteRemovals(ctx); err != nil {
+		return err
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(relockers)
+	err := m.st.Bucket().List(ctx, "", "", func(i upstream.Info) error {
+		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && m.st.Removed(n) {
+			return nil
+		}
+		g.Go(func() error {
+			_, err := l.Extend(gctx, i.Name, i.ModTime)
+			return err
+		})
+		return gctx.Err()
+	})
+	if own := g.Wait(); own != nil {
+		err = own // this error stopped the list
+	}
+	if err != nil {
+		return fmt.Errorf("extending locks: %w", err)
+	}
+	return nil
+}

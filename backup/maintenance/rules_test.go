@@ -1,0 +1,468 @@
+package maintenance
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"coffer/backup/pack"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/internal/testbucket"
+)
+
+// Each rule of FORMAT.md has a schedule that loses saved data without the rule, and loses nothing with it.
+// A schedule returns whether the data is still there.
+func TestRules(t *testing.T) {
+	for name, schedule := range map[string]func(s *scene, rule bool) bool{
+		"a writer looks after it has written the snapshot":             lookAfterwards,
+		"a writer looks whether its own snapshot was removed":          lookForOwnRemoval,
+		"a writer requests its snapshot by name":                       readBack,
+		"a writer lists the index again":                               listIndexAgain,
+		"a prune reads removals before snapshots":                      removalsFirst,
+		"a prune does not delete what it names":                        twoPasses,
+		"a prune copies what removed packs have":                       copyBeforeDelete,
+		"a prune keeps packs that it could not copy":                   keepStuck,
+		"a prune keeps removals while a chunk is lost":                 keepRemovals,
+		"a prune reads removals again after those that it carries out": readTwice,
+		"a prune ends if a snapshot is damaged":                        damagedSnapshot,
+		"a prune ends if a snapshot is missing":                        missingSnapshot,
+		"a prune counts only packs of this target":                     otherTarget,
+		"a removal is never revoked":                                   neverRevoked,
+		"a removal outlives its packs":                                 outlives,
+		"a removal that does not open is not dropped":                  dropped,
+		"a removal waits a day where lists are late":                   lateLists,
+		"a new version is confirmed before the old one goes":           versions,
+		"retention keeps what this machine did not write":              strangers,
+	} {
+		t.Run(name, func(t *testing.T) {
+			if !schedule(newScene(t), true) {
+				t.Error("data was lost")
+			}
+			if schedule(newScene(t), false) {
+				t.Error("nothing was lost without the rule: the schedule does not show why it is needed")
+			}
+		})
+	}
+}
+
+// The writer finds its data in a pack that no snapshot needs. A prune deletes this pack before the writer stores its
+// snapshot.
+func lookAfterwards(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	w.orphan(1)
+	prune := func() { x.prunes(); x.prunes() }
+	if rule {
+		w.before("put snapshots/", prune)
+		return s.intact(w.save(1))
+	}
+	p := w.begin()
+	snap := w.store(1)
+	if w.lacks(snap) {
+		s.t.Fatal("a chunk is missing before the prune")
+	}
+	prune()
+	must(s.t, p.Write(s.t.Context(), snap))
+	return s.intact(snap)
+}
+
+// Another machine forgets the snapshot before its writer reports it as saved.
+func lookForOwnRemoval(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	remove := func() {
+		all, err := x.Snapshots(s.t.Context())
+		must(s.t, err)
+		_, err = x.Forget(s.t.Context(), snapshot.ForgetOptions{IDs: []string{all[0].ID}})
+		must(s.t, err)
+	}
+	if rule {
+		w.before("list removals/", func() { w.before("list removals/", remove) }) // the second is from look
+		return s.intact(w.save(1))
+	}
+	p := w.begin()
+	snap := w.store(1)
+	must(s.t, p.Write(s.t.Context(), snap))
+	remove()
+	return !w.lacks(snap) && s.intact(snap)
+}
+
+// The storage is rolled back after the snapshot was written.
+func readBack(s *scene, rule bool) bool {
+	w := s.machine()
+	w.save(1)
+	old := s.bucket.State()
+	if rule {
+		w.before("list index/", func() {
+			w.before("list index/", func() { s.bucket.Restore(old) }) // the second is from look
+		})
+		return s.intact(w.save(1))
+	}
+	p := w.begin()
+	snap := w.store(1)
+	must(s.t, p.Write(s.t.Context(), snap))
+	s.bucket.Restore(old)
+	must(s.t, w.Store.Refresh(s.t.Context()))
+	return !w.lacks(snap) && s.intact(snap)
+}
+
+// The storage is rolled back to a state without a pack that the writer relies on.
+func listIndexAgain(s *scene, rule bool) bool {
+	w := s.machine()
+	old := s.bucket.State()
+	w.save(1)
+	p := w.begin() // the last time that it lists the index, without the rule
+	s.bucket.Restore(old)
+	w.Accept()
+	if rule {
+		return s.intact(w.save(1))
+	}
+	snap := w.store(1)
+	must(s.t, p.Write(s.t.Context(), snap))
+	return s.intact(snap)
+}
+
+// overtaken returns a saved snapshot whose data is only in a removed pack. The prune that removed the pack had read the
+// list of snapshots before this one was written.
+func overtaken(s *scene) *snapshot.Snapshot {
+	w, x := s.machine(), s.machine()
+	w.orphan(1)
+	var saved *snapshot.Snapshot
+	x.before("put removals/", func() { saved = w.save(1) })
+	x.prunes()
+	return saved
+}
+
+func copyBeforeDelete(s *scene, rule bool) bool {
+	saved, y := overtaken(s), s.machine()
+	if rule {
+		y.prunes()
+		return s.intact(saved)
+	}
+	y.steps(y.pass(), (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).delete)
+	return s.intact(saved)
+}
+
+func keepStuck(s *scene, rule bool) bool {
+	saved, y := overtaken(s), s.machine()
+	p := y.pass()
+	y.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+	y.port.broken = make(map[string]bool) // for a while, packs cannot be read
+	for n := range s.packs() {
+		y.port.broken[store.PackName(n)] = true
+	}
+	y.steps(p, (*pruner).rescue)
+	if !p.stuck {
+		s.t.Fatal("unreadable packs were copied")
+	}
+	if !rule {
+		clear(p.held)
+	}
+	y.steps(p, (*pruner).delete)
+	return s.intact(saved)
+}
+
+// A prune deletes a pack just before a backup reads the removal that names it. Another prune finds the chunk nowhere.
+// If it deleted the removal, the backup would never learn of the loss.
+func keepRemovals(s *scene, rule bool) bool {
+	w, x, y, z := s.machine(), s.machine(), s.machine(), s.machine()
+	s.machine().orphan(1)
+	b := w.begin()
+	x.prunes() // names the pack
+	snap := w.store(1, 2)
+	early, late := y.pass(), z.pass()
+	y.steps(early, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	w.before("get "+store.RemovalDir, func() {
+		early.many = 1
+		y.steps(early, (*pruner).delete, (*pruner).mergeRemovals)
+		z.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		late.stuck = late.stuck && rule
+		z.steps(late, (*pruner).delete)
+	})
+	return errors.Is(b.Publish(s.t.Context(), snap), snapshot.ErrOvertaken) || s.intact(snap)
+}
+
+// A backup relies on an old pack. Two prunes have listed the snapshots before the backup writes its own snapshot. One
+// prune names the pack in a removal, and the other prune reads this removal.
+func removalsFirst(s *scene, rule bool) bool {
+	w, x, y := s.machine(), s.machine(), s.machine()
+	w.orphan(1)
+	var saved *snapshot.Snapshot
+	others := func() {
+		x.before("put removals/", func() { saved = w.save(1) })
+		x.prunes()
+	}
+	if rule {
+		y.before("list index/", others)
+		y.prunes()
+		return s.intact(saved)
+	}
+	p := y.pass()
+	y.steps(p, (*pruner).readSnapshots)
+	others()
+	y.steps(p, (*pruner).readRemovals, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	return s.intact(saved)
+}
+
+func twoPasses(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	w.orphan(1)
+	var saved *snapshot.Snapshot
+	x.before("put removals/", func() { saved = w.save(1) })
+	p := x.pass()
+	x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).replace)
+	if !rule {
+		for n := range p.packs {
+			if x.Store.Removed(n) {
+				p.due = append(p.due, n)
+			}
+		}
+		slices.SortFunc(p.due, pack.Name.Compare)
+	}
+	x.steps(p, (*pruner).delete)
+	return s.intact(saved)
+}
+
+// Two packs contain the same chunk. While a prune lists the removals, an old removal names the first pack, and a new
+// removal names the second. The list contains only the new removal. A concurrent prune sees only the old removal.
+func readTwice(s *scene, rule bool) bool {
+	w, x, y := s.machine(), s.machine(), s.machine()
+	a := w.orphan(1)
+	b := s.machine().copyOf(1, a)
+	saved := w.save(1)
+	s.named(0x80, pack.Name{1}) // in the middle of the list
+	var early *pruner
+	interrupt := func() {
+		s.named(0x00, a)
+		early = x.pass()
+		x.steps(early, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		s.named(0xff, b)
+	}
+	late := y.pass()
+	y.before("listed removals/", interrupt)
+	if rule {
+		y.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots)
+	} else {
+		y.port.do = nil
+		y.steps(late, (*pruner).readSnapshots)
+		y.before("listed removals/", interrupt)
+		y.steps(late, (*pruner).readRemovals)
+	}
+	y.steps(late, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	x.steps(early, (*pruner).delete)
+	return s.intact(saved)
+}
+
+// copyOf stores the chunk of a seed in a second pack, like a machine that does not know the first pack. It returns the
+// second pack.
+func (m *machine) copyOf(seed int, first pack.Name) pack.Name {
+	m.s.t.Helper()
+	for n := range m.s.packs() {
+		if n != first {
+			m.s.t.Fatal("another pack")
+		}
+	}
+	return m.orphan(seed)
+}
+
+// named writes a removal of the given packs. The own name of the removal begins with a byte close to near. So a test
+// can choose its place in a list, which is ordered by name.
+func (s *scene) named(near byte, names ...pack.Name) {
+	s.t.Helper()
+	r := s.machine()
+	x := snapshot.Removal{Names: names}
+	for {
+		n, sealed := r.Store.SealDoc(store.RemovalDir, x.Encode())
+		if d := int(n[0]) - int(near); d < 40 && d > -40 {
+			must(s.t, r.Store.PutSealed(s.t.Context(), store.RemovalDir+n.String(), sealed))
+			return
+		}
+	}
+}
+
+func damagedSnapshot(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	saved := w.save(1)
+	x.port.broken = map[string]bool{store.SnapshotDir + saved.ID: true}
+	for range 2 {
+		p := x.pass()
+		x.steps(p, (*pruner).readRemovals)
+		err := p.readSnapshots(s.t.Context())
+		if !errors.Is(err, snapshot.ErrBadSnapshot) {
+			s.t.Fatal(err)
+		}
+		if !rule {
+			x.steps(p, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete, (*pruner).replace)
+		}
+	}
+	return s.intact(saved)
+}
+
+func missingSnapshot(s *scene, rule bool) bool {
+	x := s.machine()
+	saved := x.save(1)
+	name := store.SnapshotDir + saved.ID
+	object := s.bucket.Objects[name]
+	delete(s.bucket.Objects, name) // hidden
+	if !rule {
+		x.Accept()
+	}
+	for range 2 {
+		err := x.newPass(0, &PruneReport{}).run(s.t.Context())
+		if rule != errors.Is(err, snapshot.ErrRollback) {
+			s.t.Fatal(err)
+		}
+	}
+	s.bucket.Objects[name] = object
+	return s.intact(saved)
+}
+
+// Another target has a pack with the same chunk. A prune must not count this pack as a copy.
+func otherTarget(s *scene, rule bool) bool {
+	saved, y := overtaken(s), s.machine()
+	p := y.pass()
+	y.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex)
+	if !rule {
+		other := &scene{t: s.t, bucket: testbucket.New(), keys: s.keys}
+		m := other.machine()
+		n := m.orphan(1)
+		i, err := other.bucket.Head(s.t.Context(), store.PackName(n))
+		must(s.t, err)
+		rec, err := m.Store.Footer(s.t.Context(), n, i)
+		must(s.t, err)
+		p.add(rec)
+	}
+	y.steps(p, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	return s.intact(saved)
+}
+
+// A prune reads a removal and pauses. Then the removal is deleted, and a backup relies on the pack that it named.
+func neverRevoked(s *scene, rule bool) bool {
+	w, x, z := s.machine(), s.machine(), s.machine()
+	w.orphan(1)
+	x.prunes() // names the pack
+	p := z.pass()
+	z.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	if !rule {
+		s.deleteRemovals()
+	}
+	saved := s.machine().save(1)
+	z.steps(p, (*pruner).delete)
+	return s.intact(saved)
+}
+
+func (s *scene) deleteRemovals() {
+	m := s.machine()
+	found, err := m.Store.ListNames(s.t.Context(), store.RemovalDir)
+	must(s.t, err)
+	for _, n := range found {
+		must(s.t, s.bucket.Delete(s.t.Context(), store.RemovalDir+n.String()))
+	}
+}
+
+// The index still describes a pack that was deleted.
+func outlives(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	w.orphan(1)
+	x.prunes()
+	x.prunes()
+	if len(s.packs()) > 0 {
+		s.t.Fatal("the pack was not deleted")
+	}
+	if !rule {
+		s.deleteRemovals()
+	}
+	return s.intact(s.machine().save(1))
+}
+
+func dropped(s *scene, rule bool) bool {
+	w, x, z := s.machine(), s.machine(), s.machine()
+	w.orphan(1)
+	x.prunes()
+	p := z.pass()
+	z.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	found, err := x.Store.ListNames(s.t.Context(), store.RemovalDir)
+	must(s.t, err)
+	for _, n := range found { // damage each removal; no machine has it in its cache
+		s.bucket.Objects[store.RemovalDir+n.String()][100] ^= 1
+	}
+	rep, err := s.machine().Repair(s.t.Context(), RepairOptions{GiveUp: !rule})
+	if err != nil || rule != (len(rep.Lost) > 0) {
+		s.t.Fatalf("%+v, %v", rep, err)
+	}
+	y := s.machine()
+	b := y.begin()
+	snap := y.store(1)
+	err = b.Publish(s.t.Context(), snap)
+	z.steps(p, (*pruner).delete)
+	if rule {
+		return errors.Is(err, snapshot.ErrUnconfirmed) // the backup was not reported as saved
+	}
+	must(s.t, err)
+	return s.intact(snap)
+}
+
+func lateLists(s *scene, rule bool) bool {
+	w, x, y := s.machine(), s.machine(), s.machine()
+	w.orphan(1)
+	old := s.bucket.Infos()
+	saved := overtakenBy(s, w, x)
+	wait := time.Duration(0)
+	if rule {
+		wait = snapshot.Waiting
+	}
+	p := y.newPass(wait, &PruneReport{})
+	y.steps(p, (*pruner).readRemovals)
+	y.port.stale = old // a late list, which does not contain the snapshot yet
+	y.steps(p, (*pruner).readSnapshots)
+	y.port.stale = nil
+	y.steps(p, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	return s.intact(saved)
+}
+
+func overtakenBy(s *scene, w, x *machine) (saved *snapshot.Snapshot) {
+	x.before("put removals/", func() { saved = w.save(1) })
+	x.prunes()
+	return saved
+}
+
+// The data of a forgotten snapshot is deleted while another version of the snapshot is written.
+func versions(s *scene, rule bool) bool {
+	w, x := s.machine(), s.machine()
+	saved := w.save(1)
+	prune := func() { x.prunes(); x.prunes() }
+	if rule {
+		w.before("put snapshots/", prune)
+		p := w.begin()
+		next := *saved
+		must(s.t, p.Replace(s.t.Context(), saved, &next))
+		return s.intact(saved)
+	}
+	p := w.begin()
+	must(s.t, w.Remove(s.t.Context(), []pack.Name{saved.Name}, nil))
+	prune()
+	next := *saved
+	if err := p.Rewrite(s.t.Context(), &next); !errors.Is(err, snapshot.ErrOvertaken) {
+		s.t.Fatal(err)
+	}
+	return s.intact(saved)
+}
+
+// A machine and its clone back up to one target. The machine then keeps only its last snapshot. Without the rule,
+// it also deletes the snapshot of the clone.
+func strangers(s *scene, rule bool) bool {
+	w, clone := s.machine(), s.machine()
+	first, p := w.save(1), w.begin() // w looks for clones before the clone has saved a snapshot
+	saved := *first
+	saved.Name, saved.Root = pack.Name{}, clone.store(2).Root
+	if !rule { // w believes that it wrote the snapshot
+		clone = w
+	}
+	must(s.t, clone.begin().Publish(s.t.Context(), &saved))
+	mine := w.store(3)
+	mine.Time = time.Now().Add(time.Second)
+	must(s.t, p.Publish(s.t.Context(), mine))
+	_, err := w.Forget(s.t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	must(s.t, err)
+	return s.intact(&saved)
+}

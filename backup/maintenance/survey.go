@@ -1,0 +1,208 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"coffer/backup/pack"
+	"coffer/backup/store"
+	"coffer/backup/table"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// survey compares the index objects of a target with the packs that exist. Prune, check and repair begin with a survey.
+// Its table does not change afterwards, whatever other runs do.
+type survey struct {
+	m    *Maintainer
+	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the storage
+
+	indexes   map[pack.Name]*indexObject
+	packs     map[pack.Name]upstream.Info // packs that exist
+	table     *table.Table                // also contains packs that do not exist, with the state Lost
+	unindexed []*pack.Record              // see readFooters
+
+	mu       sync.Mutex
+	problems map[string]*Problem // by object
+	damaged  map[pack.Name]bool  // packs that are certainly missing or damaged
+}
+
+// indexObject is an index object that the storage lists.
+type indexObject struct {
+	upstream.Info
+	err      error // why it does not open
+	replaces []pack.Name
+	replaced bool // a readable index object replaces it
+}
+
+func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) *survey {
+	return &survey{m: m, read: read, table: m.st.NewTable(), problems: make(map[string]*Problem), damaged: make(map[pack.Name]bool)}
+}
+
+// take builds the table. The caller has read the removals. take lists index objects before packs, because a backup
+// writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
+// deleted.
+func (v *survey) take(ctx context.Context) error {
+	if err := v.m.st.Refresh(ctx); err != nil { // the Store needs its own table to read chunks
+		return err
+	}
+	err := v.m.st.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
+		v.table.Close()
+		v.table, v.indexes, v.packs = v.m.st.NewTable(), make(map[pack.Name]*indexObject), make(map[pack.Name]upstream.Info)
+		if err := v.m.st.List(ctx, store.PackDir, func(n pack.Name, i upstream.Info) { v.packs[n] = i }); err != nil {
+			return err
+		}
+		return v.m.st.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
+			if v.indexes[n] = (&indexObject{Info: listed[n], err: err}); err == nil {
+				v.indexes[n].replaces = x.Replaces
+				for _, rec := range x.Records {
+					v.add(rec)
+				}
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	for _, x := range v.indexes {
+		for _, n := range x.replaces {
+			if old := v.indexes[n]; old != nil {
+				old.replaced = true
+			}
+		}
+	}
+	for _, x := range v.indexes {
+		if x.err != nil && !x.replaced {
+			v.problem(x.Name, x.err)
+		}
+	}
+	for n := range v.table.Packs() {
+		if err := v.examine(ctx, n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *survey) add(rec *pack.Record) {
+	state := table.Valid
+	if v.m.st.Removed(rec.Name) {
+		state = table.Removed
+	}
+	v.table.Add(rec, state)
+}
+
+// examine marks pack n of the table as lost if it is missing or has a wrong length. It first requests a valid pack by
+// name, because the list may be late.
+func (v *survey) examine(ctx context.Context, n int) error {
+	name, size := v.table.Name(n), seal.SealedSize(int64(v.table.Size(n)))
+	if v.packs[name].Size == size {
+		return nil
+	}
+	if v.table.State(n) == table.Valid {
+		i, err := v.m.st.Bucket().Head(ctx, store.PackName(name))
+		switch {
+		case errors.Is(err, upstream.ErrNotExist):
+			err = store.ErrNotExist
+		case errors.Is(err, upstream.ErrDamaged):
+			err = fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+		case err != nil:
+			return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
+		default:
+			if v.packs[name] = i; i.Size == size {
+				return nil
+			}
+			err = fmt.Errorf("%d bytes, want %d: %w", i.Size, size, store.ErrCorrupt)
+		}
+		v.packProblem(name, err)
+	}
+	v.table.SetState(n, table.Lost)
+	return nil
+}
+
+// readFooters adds the packs that no index object describes. A running or killed backup wrote them, or
+// an index object was lost.
+func (v *survey) readFooters(ctx context.Context) error {
+	for n, i := range v.packs {
+		if _, known := v.table.Number(n); known {
+			continue
+		}
+		rec, err := v.m.st.Footer(ctx, n, i)
+		switch {
+		case err == nil:
+			v.unindexed = append(v.unindexed, rec)
+			v.add(rec)
+			v.m.st.Find(rec)
+		case errors.Is(err, store.ErrNotExist):
+			delete(v.packs, n)
+		case !errors.Is(err, store.ErrCorrupt):
+			return err
+		case !v.m.st.Removed(n):
+			v.packProblem(n, err)
+		}
+	}
+	return nil
+}
+
+// eachRecord calls fn once with the number and the record of each pack in the table.
+func (v *survey) eachRecord(ctx context.Context, fn func(int, *pack.Record) error) error {
+	seen := make([]bool, v.table.Packs())
+	each := func(records []*pack.Record) error {
+		for _, rec := range records {
+			if n, ok := v.table.Number(rec.Name); ok && !seen[n] {
+				seen[n] = true
+				if err := fn(n, rec); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	if err := each(v.unindexed); err != nil {
+		return err
+	}
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(v.indexes)), func(n pack.Name) bool { return v.indexes[n].err != nil })
+	return v.m.st.EachIndex(ctx, names, v.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+		if err != nil {
+			return err
+		}
+		return each(x.Records)
+	})
+}
+
+// problem records the first error of an object.
+func (v *survey) problem(object string, err error) *Problem {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.problems[object] == nil {
+		v.problems[object] = &Problem{Object: object, Err: err.Error()}
+	}
+	return v.problems[object]
+}
+
+// packProblem records that a pack cannot be read.
+func (v *survey) packProblem(n pack.Name, err error) {
+	v.problem(store.PackName(n), err)
+	if store.IsLost(err) {
+		v.m.st.Lose(n)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.damaged[n] = true
+	}
+}
+
+// report adds the problems to a list that does not have them yet, sorted by object.
+func (v *survey) report(list []Problem) []Problem {
+	for _, p := range list {
+		delete(v.problems, p.Object)
+	}
+	for _, object := range slices.Sorted(maps.Keys(v.problems)) {
+		list = append(list, *v.problems[object])
+	}
+	return list
+}

@@ -1,0 +1,282 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/pack"
+	"coffer/backup/store"
+	"coffer/internal/human"
+	"coffer/upstream"
+)
+
+var (
+	// ErrNoSnapshot is a [store.ErrNotExist]: there is no such snapshot.
+	ErrNoSnapshot error = store.NotExist("there is no such backup")
+	// ErrBadSnapshot means that a snapshot is damaged. To remove it, pass its ID to [Catalog.Forget].
+	ErrBadSnapshot = errors.New("a snapshot cannot be opened")
+	// ErrRollback means that the storage lacks snapshots that this machine has seen. [Memory.Accept] accepts the loss.
+	ErrRollback = errors.New("the storage shows an older state than it had")
+	// ErrAmbiguous means that the IDs of several snapshots begin with the given digits.
+	ErrAmbiguous = errors.New("the ID matches several backups")
+)
+
+// Catalog is the set of snapshots in a repository. It is safe for concurrent use, also by other processes and machines.
+// Both fields are required.
+type Catalog struct {
+	Store *store.Store
+	*Memory
+
+	removals struct {
+		sync.Mutex
+		read map[pack.Name]*Removal
+	}
+}
+
+// Snapshots returns all snapshots, oldest first.
+//
+// If a snapshot cannot be read, the error is ErrBadSnapshot. If one is missing that this machine has seen, the error is
+// ErrRollback. In both cases, the other snapshots are returned, too.
+func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
+	l, err := c.Listing(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return shown(l.Counted), l.Problem()
+}
+
+// Rewind is like [Catalog.Snapshots], but ignores the snapshots that the storage received after t. It includes forgotten
+// backups that still exist, because a thief may have forgotten them. A zero t changes nothing.
+func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) {
+	if t.IsZero() {
+		return c.Snapshots(ctx)
+	}
+	l, forgotten, err := c.listAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	forgotten = slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return s.Incomplete })
+	return shown(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Problem()
+}
+
+// Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
+// request.
+func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel() // so that a snapshot outside the cache is not fetched
+	for _, n := range c.Store.KeptNames("removals") {
+		if b, err := c.Store.CachedDoc(ctx, store.RemovalDir, n); err == nil {
+			if x, err := DecodeRemoval(n, b); err == nil {
+				c.Store.Remove(x.Names)
+			}
+		}
+	}
+	for _, n := range c.Store.KeptNames("snapshots") {
+		if s, err := c.snapshot(ctx, n); err == nil && !c.Store.Removed(n) {
+			all = append(all, s)
+		}
+	}
+	return shown(all)
+}
+
+// Listing contains the snapshots of a target, by their state.
+type Listing struct {
+	Counted   []*Snapshot             // no removal names them
+	Removed   []pack.Name             // still there, but a removal names them
+	Damaged   []BadObject             // snapshots that cannot be decrypted or parsed
+	Missing   []SeenObject            // snapshots that this machine has seen, and that are gone
+	stored    map[pack.Name]time.Time // when the storage received each listed snapshot
+	unchecked error                   // not nil: a removal cannot be read, so it is unknown which snapshots count
+}
+
+// BadObject is an object that does not open, and why.
+type BadObject struct {
+	Name pack.Name
+	Err  error
+}
+
+// Problem returns an error if the listing is not complete.
+func (l *Listing) Problem() error {
+	err := l.unchecked
+	if len(l.Missing) > 0 {
+		oldest := slices.MinFunc(l.Missing, func(a, b SeenObject) int { return cmp.Compare(a.Time, b.Time) })
+		err = also(fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, human.Count(len(l.Missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
+	}
+	if len(l.Damaged) > 0 {
+		err = also(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
+	}
+	return err
+}
+
+// also joins two errors. The second may be nil.
+func also(err, second error) error {
+	if second == nil {
+		return err
+	}
+	return fmt.Errorf("%w; %w", err, second)
+}
+
+// Listing reads all snapshots, and finds those that this machine has seen and that are missing now.
+func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
+	l := &Listing{stored: make(map[pack.Name]time.Time)}
+	if _, l.unchecked = c.ReadRemovals(ctx); l.unchecked != nil && !errors.Is(l.unchecked, ErrBadRemoval) {
+		return nil, l.unchecked
+	}
+	var counting []pack.Name
+	if err := c.Store.List(ctx, store.SnapshotDir, func(n pack.Name, i upstream.Info) {
+		if l.stored[n] = i.ModTime; c.Store.Removed(n) {
+			l.Removed = append(l.Removed, n)
+		} else {
+			counting = append(counting, n)
+		}
+	}); err != nil {
+		return nil, err
+	}
+	c.Store.KeepOnly("snapshots", slices.Concat(counting, l.Removed))
+	if err := c.readSnapshots(ctx, l, counting); err != nil {
+		return nil, err
+	}
+	if err := c.findMissing(ctx, l); err != nil {
+		return nil, err
+	}
+	c.saw(l.Counted, l.Missing, c.Store.Removed)
+	return l, nil
+}
+
+// listAll is like Listing, and also reads the forgotten snapshots that still exist.
+func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapshot, err error) {
+	if l, err = c.Listing(ctx); err != nil {
+		return nil, nil, err
+	}
+	gone := &Listing{stored: l.stored}
+	err = c.readSnapshots(ctx, gone, l.Removed)
+	return l, gone.Counted, err
+}
+
+// readSnapshots reads snapshots and adds them to l.Counted, or to l.Damaged if they do not open.
+func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Name) error {
+	found, errs := make([]*Snapshot, len(names)), make([]error, len(names))
+	var g errgroup.Group
+	g.SetLimit(store.Fetchers)
+	for i, n := range names {
+		g.Go(func() error {
+			found[i], errs[i] = c.snapshot(ctx, n)
+			return ctx.Err()
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			found[i].stored = l.stored[names[i]]
+			l.Counted = append(l.Counted, found[i])
+		case errors.Is(err, store.ErrNotExist): // deleted since it was listed
+		case errors.Is(err, store.ErrCorrupt), errors.Is(err, store.ErrVersion):
+			l.Damaged = append(l.Damaged, BadObject{names[i], err})
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// findMissing looks for snapshots that this machine has seen, but that the storage did not list. Another machine may
+// have removed them just now. If not, findMissing requests each by its name, because the list may be late.
+func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
+	c.view(func(m *machineState) {
+		for _, o := range m.Seen {
+			if _, listed := l.stored[o.Name]; !listed && !c.Store.Removed(o.Name) {
+				l.Missing = append(l.Missing, o)
+			}
+		}
+	})
+	if len(l.Missing) == 0 {
+		return nil
+	}
+	if err := c.NoteRemovals(ctx); err != nil {
+		return err
+	}
+	var names []pack.Name
+	for _, o := range l.Missing {
+		if !c.Store.Removed(o.Name) {
+			names = append(names, o.Name)
+		}
+	}
+	listed := len(l.Counted)
+	err := c.readSnapshots(ctx, l, names)
+	l.Missing = slices.DeleteFunc(l.Missing, func(o SeenObject) bool {
+		return c.Store.Removed(o.Name) || slices.ContainsFunc(l.Counted[listed:], func(s *Snapshot) bool { return s.Name == o.Name })
+	})
+	return err
+}
+
+// snapshot reads one snapshot, from the cache if possible.
+func (c *Catalog) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) {
+	plain, err := c.Store.CachedDoc(ctx, store.SnapshotDir, n)
+	if err != nil {
+		return nil, err
+	}
+	s, err := decodeSnapshot(n, plain)
+	if err != nil {
+		return nil, store.Damaged(store.SnapshotDir+n.String(), err)
+	}
+	return s, nil
+}
+
+// Find returns the snapshot whose ID begins with id. If id is "latest" or empty, it returns the newest complete
+// snapshot of a source, or of any source if source is empty. If snapshots are missing, a newer one may have existed.
+// Then Find also returns an ErrRollback.
+func (c *Catalog) Find(ctx context.Context, id, source string) (*Snapshot, error) {
+	all, err := c.Snapshots(ctx)
+	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return source != "" && s.Source != source })
+	if (id == "latest" || id == "") && len(all) > 0 {
+		if !errors.Is(err, ErrRollback) {
+			err = nil
+		}
+		for _, s := range slices.Backward(all) {
+			if !s.Incomplete {
+				return s, err
+			}
+		}
+		return all[len(all)-1], err
+	}
+	found, none := byID(all, id)
+	if none != nil {
+		return nil, cmp.Or(err, none)
+	}
+	return found[0], nil
+}
+
+// Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones that
+// still exist. If some snapshots are missing or damaged, it returns the others and an error.
+func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {
+	l, gone, err := c.listAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if forgotten {
+		l.Counted = append(l.Counted, gone...)
+	}
+	c.view(func(m *machineState) {
+		for _, s := range shown(l.Counted) {
+			if s.Incomplete || !m.owns(s) && s.in(m.History, m.Earlier, true) { // the copy of a thief's snapshot would count as this machine's
+				continue
+			}
+			x := *s
+			x.ID, x.Parent, x.Generation, x.replaced = "", "", 0, nil
+			x.Name, x.First, x.Replaces, x.Beside = pack.Name{}, pack.Name{}, nil, nil
+			x.Origin = cmp.Or(s.Origin, "coffer:"+s.First.String())
+			copies = append(copies, x)
+		}
+	})
+	return copies, l.Problem()
+}

@@ -1,0 +1,134 @@
+package snapshot
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/pack"
+	"coffer/internal/calendar"
+)
+
+// A history is the sequence of snapshots of one machine, at all its targets. It has a random id, because a host name
+// can change, and two machines may have the same one.
+
+// pastline is an earlier history, which a machine continues.
+type pastline struct {
+	ID     pack.Name `cbor:"1,keyasint"`
+	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.order] do not belong to the machine
+	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the storage received later
+}
+
+// join chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
+// a clone or a thief, or this machine was restored from an old image. Then join begins a new history that continues the
+// old one.
+func (p *Publisher) join(ctx context.Context) error {
+	var strangers []*Snapshot
+	p.c.view(func(m *machineState) {
+		strangers = slices.DeleteFunc(slices.Clone(p.All), func(s *Snapshot) bool {
+			return s.history != m.History || s.Unrecorded || s.Origin != "" || m.wrote(s)
+		})
+	})
+	if len(strangers) > 0 { // another process of this machine may have forgotten them just now
+		if err := p.c.NoteRemovals(ctx); err != nil {
+			return err
+		}
+	}
+	_ = p.c.with(func(m *machineState) {
+		m.Replaced = slices.DeleteFunc(m.Replaced, func(n pack.Name) bool { return p.c.Store.Removed(n) })
+		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.c.Store.Removed(s.Name) }) {
+			p.c.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
+			m.tick(calendar.Now())
+			m.Earlier, m.History = append(m.Earlier, pastline{ID: m.History, Until: m.Last}), pack.Name{}
+		}
+		p.history, p.earlier = m.id(), m.Earlier
+	})
+	return nil
+}
+
+func (m *machineState) id() pack.Name {
+	if m.History == (pack.Name{}) {
+		m.History = pack.NewName(nil)
+	}
+	return m.History
+}
+
+// Start returns the time of a backup: t, or now if t is zero. It sorts the backup after all others of this machine, whatever the
+// clock says.
+func (p *Publisher) Start(t time.Time) time.Time {
+	err := p.c.with(func(m *machineState) {
+		for _, s := range p.All {
+			if s.order().After(m.Last) && m.owns(s) {
+				m.Last = s.order()
+			}
+		}
+		if t.IsZero() {
+			t = calendar.Now() // under the lock, so that runs at the same time do not look like a wrong clock
+		}
+		m.tick(t)
+		p.later = m.Ahead
+	})
+	p.unrecorded = err != nil
+	return t.Round(0)
+}
+
+// tick advances Last to now + Ahead. If the clock was set back, it increases Ahead first.
+func (m *machineState) tick(now time.Time) {
+	const most = 200 * 365 * 24 * time.Hour // a Duration must not overflow
+	now = now.Round(0).UTC()
+	m.Ahead = max(m.Ahead, min(m.Last.Sub(now), most)+1)
+	m.Last = now.Add(m.Ahead)
+}
+
+// Own returns the snapshots of this machine: those in its history, and those that it has taken over.
+func (x *Memory) Own(all []*Snapshot) (own []*Snapshot) {
+	x.view(func(m *machineState) {
+		own = slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !m.owns(s) })
+	})
+	return own
+}
+
+// owns reports whether s belongs to this machine. A snapshot that it has stored again after a theft does.
+func (m *machineState) owns(s *Snapshot) bool {
+	return s.in(m.History, m.Earlier, false) || s.in(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
+}
+
+// wrote reports whether this machine wrote s into its present history.
+func (m *machineState) wrote(s *Snapshot) bool {
+	return s.history == m.History && slices.Contains(m.Wrote, s.version())
+}
+
+// guards reports whether only this machine may delete s: it wrote s, or took it over from a stolen machine.
+func (m *machineState) guards(s *Snapshot) bool {
+	return m.wrote(s) || m.owns(s) && slices.ContainsFunc(m.Earlier, func(p pastline) bool { return p.ID == s.history && !p.Stolen.IsZero() })
+}
+
+// Continues reports whether old also belongs to the machine that wrote s.
+func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier, false) }
+
+// in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
+func (s *Snapshot) in(history pack.Name, earlier []pastline, trusted bool) bool {
+	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p pastline) bool {
+		return s.history == p.ID && !s.order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
+	})
+}
+
+// storedBy reports whether the storage is known to have had s at time t. A zero t means any time.
+func (s *Snapshot) storedBy(t time.Time) bool {
+	return t.IsZero() || !s.stored.IsZero() && !s.stored.After(t)
+}
+
+// Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
+// targets. If stolen is not zero, it leaves out those that a storage received later. dir is [Memory.Dir].
+func Continue(dir string, last *Snapshot, stolen time.Time) error {
+	until := last.order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
+	earlier := append(slices.Clone(last.earlier), pastline{ID: last.history, Until: until})
+	for i := range earlier {
+		if earlier[i].Stolen.IsZero() {
+			earlier[i].Stolen = stolen.UTC()
+		}
+	}
+	return (&Memory{Dir: dir, Log: zap.NewNop()}).with(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
+}

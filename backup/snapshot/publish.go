@@ -1,0 +1,233 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/chunk"
+	"coffer/backup/pack"
+	"coffer/backup/store"
+	"coffer/upstream"
+)
+
+var (
+	// ErrUnconfirmed means that a snapshot was stored, but a removal cannot be read. That removal may name data of the
+	// snapshot, which would then be deleted. Another backup would have the same problem.
+	ErrUnconfirmed = errors.New("the backup is stored, but not confirmed")
+
+	// ErrOvertaken means that a prune deleted data of the snapshot, and that only the source may still have this data.
+	ErrOvertaken = errors.New("a prune removed data that this run relied on")
+)
+
+// Attempts is the number of times that a run tries to publish a snapshot.
+const Attempts = 10
+
+// Publisher publishes the snapshots of one run. It is not safe for concurrent use.
+type Publisher struct {
+	All []*Snapshot // snapshots that existed at the beginning, and those of this run
+
+	c *Catalog
+	// complete and drafts are [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
+	// checkpoints, were last known to be stored; -1: unknown.
+	complete, drafts int
+
+	history    pack.Name
+	earlier    []pastline
+	unrecorded bool          // see [Snapshot]
+	foreign    bool          // do not record that this machine wrote the next snapshot
+	later      time.Duration // for the next snapshot; see [Snapshot.order]
+}
+
+// Begin reads the removals, the snapshots and the index.
+func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
+	p := &Publisher{c: c, drafts: -1} // a checkpoint may contain directories that the run has not read
+	l, err := c.Listing(ctx)          // reads the removals first
+	if err != nil {
+		return nil, err
+	}
+	if err := l.Problem(); err != nil { // a damaged snapshot must not stop new backups
+		c.Log.Warn("some snapshots cannot be read", zap.Error(err))
+	}
+	if err := c.Store.Refresh(ctx); err != nil {
+		return nil, err
+	}
+	p.complete, p.All = c.Store.Losses(), l.Counted
+	return p, p.join(ctx)
+}
+
+// Save publishes a new snapshot or checkpoint of this machine, which replaces the earlier checkpoints of its source.
+// They are needed until s is confirmed, so only the next snapshot lists them for a prune.
+func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
+	s.later = p.later
+	p.later++ // so that the next snapshot of this run is newer
+	p.c.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
+	if err := p.Publish(ctx, s); err != nil {
+		return err
+	}
+	_ = p.c.with(func(m *machineState) {
+		for _, c := range p.All {
+			if c != s && c.Incomplete && c.Of(s.Source, s.Path) && slices.Contains(m.Wrote, c.version()) && !slices.Contains(m.Replaced, c.Name) {
+				m.Replaced = append(m.Replaced, c.Name)
+			}
+		}
+	})
+	return nil
+}
+
+// Saved reports whether s still exists with all its data.
+func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
+	whole, _, err := p.look(ctx, s)
+	return err == nil && whole
+}
+
+// Publish writes s, and then checks that valid packs contain all its data. Afterwards, the data is safe: a prune first
+// names packs in a removal. Only a later prune deletes these packs, and that prune sees the snapshot. FORMAT.md
+// contains the proof.
+func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
+	if s.history == (pack.Name{}) {
+		s.history, s.earlier, s.Unrecorded = p.history, p.earlier, p.unrecorded
+		s.History = s.history.String()
+	}
+	for range Attempts {
+		if err := p.Write(ctx, s); err != nil {
+			return err
+		}
+		whole, missing, err := p.look(ctx, s)
+		if errors.Is(err, ErrBadRemoval) {
+			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+		}
+		if err != nil && !errors.Is(err, ErrOvertaken) {
+			return err
+		}
+		if err == nil && whole {
+			p.c.saw([]*Snapshot{s}, nil, p.c.Store.Removed)
+			p.All = append(p.All, s)
+			return nil
+		}
+		if err == nil {
+			err = p.c.storeAgain(ctx, missing)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.New("the storage loses each snapshot that is written")
+}
+
+// Write stores s under a new name. If s already has a name, the new object is the next version of s.
+func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
+	c := p.c
+	if s.Name != (pack.Name{}) {
+		s.Generation++
+	}
+	payload, err := s.encode()
+	if err != nil {
+		return err
+	}
+	if _, err := decodeSnapshot(s.Name, payload); err != nil {
+		return fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
+	}
+	n, sealed := c.Store.SealDoc(store.SnapshotDir, payload)
+	s.Name, s.ID = n, n.String()
+	if s.Generation == 0 {
+		s.First = n
+	}
+	_ = c.with(func(m *machineState) { // first, because even a failed request may store the snapshot
+		if v := s.version(); !p.foreign && !slices.Contains(m.Wrote, v) {
+			m.Wrote = append(m.Wrote, v)
+		}
+	})
+	if err := c.Store.PutSealed(ctx, store.SnapshotDir+s.ID, sealed); err != nil {
+		return err
+	}
+	c.Store.Keep("snapshots", n, sealed)
+	return nil
+}
+
+// look reports whether the snapshot exists, no removal names it, and valid packs contain all its chunks. Otherwise, it
+// also returns the missing chunks, if there are any.
+func (p *Publisher) look(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
+	c := p.c
+	if _, err := c.ReadRemovals(ctx); err != nil {
+		return false, nil, err
+	}
+	if err := c.Store.Refresh(ctx); err != nil {
+		return false, nil, err
+	}
+	if err := c.Store.Confirm(ctx); err != nil {
+		return false, nil, err
+	}
+	_, err = c.Store.Bucket().Head(ctx, store.SnapshotDir+s.ID)
+	gone := errors.Is(err, upstream.ErrNotExist)
+	if err != nil && !gone {
+		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)
+	}
+	known := &p.complete
+	if s.Incomplete {
+		known = &p.drafts
+	}
+	if losses := c.Store.Losses(); losses != *known {
+		if missing, err = c.missing(ctx, s); err != nil {
+			return false, nil, err
+		}
+		if len(missing) == 0 {
+			*known = losses
+		}
+	}
+	return len(missing) == 0 && !gone && !c.Store.Removed(s.Name), missing, nil
+}
+
+// missing returns the chunks that s needs and that no valid pack contains.
+func (c *Catalog) missing(ctx context.Context, s *Snapshot) (ChunkSet, error) {
+	missing, _, err := c.Lacking(ctx, c.Store.NodeData, s)
+	if store.IsLost(err) {
+		return nil, fmt.Errorf("%w: %w", ErrOvertaken, err)
+	}
+	if err != nil || len(missing) == 0 {
+		return nil, err
+	}
+	return missing, nil
+}
+
+// storeAgain copies missing chunks to new packs. It finds them in removed packs that still exist. If these are deleted,
+// too, the error is ErrOvertaken.
+func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
+	lost, err := c.Recover(ctx, missing, c.Store.Chunk)
+	if err != nil {
+		return err
+	}
+	if len(lost) > 0 {
+		return fmt.Errorf("%w: %w", ErrOvertaken, c.Store.Missing(lost[0]))
+	}
+	return nil
+}
+
+// Recover gets chunks from fetch and stores them again. lost are the chunks that fetch could not find.
+func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch func(context.Context, chunk.ID, bool) ([]byte, error)) (lost []chunk.ID, err error) {
+	w := c.Store.NewWriter(ctx)
+	for id, node := range missing {
+		data, err := fetch(ctx, id, false)
+		switch {
+		case store.IsLost(err):
+			lost = append(lost, id)
+			continue
+		case err != nil:
+		case node:
+			err = w.Tree(id, data)
+		default:
+			j := store.NewJob(chunk.Flat(data))
+			j.Add(data, nil, nil)
+			err = w.Submit(j)
+		}
+		if err != nil {
+			w.Fail(err)
+			break
+		}
+	}
+	return lost, w.Finish()
+}

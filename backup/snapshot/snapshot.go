@@ -1,0 +1,191 @@
+// Package snapshot decides which backups a repository has. A [Catalog] lists and forgets snapshots, and a [Publisher]
+// adds them. A [Memory] records which of them this machine has written and seen.
+//
+// A forgotten snapshot is only named in a removal. Package maintenance deletes it later. ../FORMAT.md specifies the
+// bytes, and proves that no saved data is lost.
+package snapshot
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"coffer/backup/chunk"
+	"coffer/backup/pack"
+	"coffer/backup/report"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// Snapshot is the state of one source at one time.
+type Snapshot struct {
+	ID      string            `json:"id"`               // 32 hex digits; commands accept the first few
+	Time    time.Time         `json:"time"`             // when the run began, in the time zone that the machine had
+	End     time.Time         `json:"end"`              // when the last data was stored
+	Host    string            `json:"host"`             // name of the machine
+	User    string            `json:"user"`             // user who made the backup
+	Source  string            `json:"source"`           // name of the source
+	Path    string            `json:"path"`             // absolute path that was backed up
+	Tags    []string          `json:"tags,omitempty"`   // sorted
+	Parent  string            `json:"parent"`           // the earlier snapshot with which the files were compared, if any
+	Program string            `json:"program"`          // program that wrote the snapshot
+	Stats   report.Statistics `json:"stats"`            //
+	Partial bool              `json:"partial"`          // some files could not be read, or changed while they were read
+	Origin  string            `json:"origin,omitempty"` // identifies the original, if this is a copy from another repository
+	History string            `json:"history"`          // id of the machine, 32 hex digits; it stays the same if the name changes
+
+	Incomplete bool `json:"incomplete,omitempty"` // a checkpoint of an unfinished run
+
+	Settings []byte            `json:"-"` // settings of the machine, without secrets
+	Root     tree.Entry        `json:"-"` // the directory at the top
+	Single   bool              `json:"-"` // Path is a file, and Root is its directory, without the other files
+	Users    map[uint32]string `json:"-"` // names of the owners, by number
+	Groups   map[uint32]string `json:"-"`
+
+	Name       pack.Name   `json:"-"` // ID
+	First      pack.Name   `json:"-"` // name of the first version
+	Generation uint64      `json:"-"` // number of earlier versions
+	Beside     []chunk.ID  `json:"-"` // lists of the chunks of half-read files, which the tree does not contain
+	Replaces   []pack.Name `json:"-"` // checkpoints that are not needed any more
+	Unrecorded bool        `json:"-"` // the state folder could not record that this machine wrote the snapshot
+
+	history  pack.Name
+	earlier  []pastline    // older histories of the same machine; see history.go
+	later    time.Duration // see the method order
+	stored   time.Time     // when the storage received it, by the clock of the storage; zero: unknown
+	replaced []pack.Name   // earlier versions that still exist
+}
+
+// Of reports whether s is a snapshot of this source and path.
+func (s *Snapshot) Of(source, path string) bool {
+	return utf8(s.Source) == utf8(source) && s.Path == path
+}
+
+// Place returns the path of the top directory: Path itself, or the directory of a single file.
+func (s *Snapshot) Place() string {
+	if s.Single {
+		return path.Dir(s.Path)
+	}
+	return s.Path
+}
+
+// File returns the name of the file in the snapshot of a single file, and "" for other snapshots.
+func (s *Snapshot) File() string {
+	if s.Single {
+		return path.Base(s.Path)
+	}
+	return ""
+}
+
+// snapshotDoc is a Snapshot as it is stored. The path is a byte string, because it may not be UTF-8.
+type snapshotDoc struct {
+	Version int               `cbor:"1,keyasint"`
+	Time    time.Time         `cbor:"2,keyasint"`
+	End     time.Time         `cbor:"3,keyasint"`
+	Host    string            `cbor:"4,keyasint"`
+	User    string            `cbor:"5,keyasint"`
+	Source  string            `cbor:"6,keyasint"`
+	Path    []byte            `cbor:"7,keyasint"`
+	Tags    []string          `cbor:"8,keyasint,omitempty"`
+	Root    []byte            `cbor:"9,keyasint"` // a leaf with one entry
+	Parent  []byte            `cbor:"10,keyasint,omitempty"`
+	Program string            `cbor:"11,keyasint"`
+	Stats   []int64           `cbor:"12,keyasint"`
+	Partial bool              `cbor:"13,keyasint,omitempty"`
+	Users   map[uint32]string `cbor:"14,keyasint,omitempty"`
+	Groups  map[uint32]string `cbor:"15,keyasint,omitempty"`
+	History [16]byte          `cbor:"16,keyasint"`
+	First   []byte            `cbor:"17,keyasint,omitempty"` // name of the first version; only in later versions
+	Changes uint64            `cbor:"18,keyasint,omitempty"` // number of earlier versions
+	Origin  string            `cbor:"19,keyasint,omitempty"`
+	Single  bool              `cbor:"20,keyasint,omitempty"`
+
+	Incomplete bool        `cbor:"21,keyasint,omitempty"`
+	Beside     []chunk.ID  `cbor:"22,keyasint,omitempty"` // chunks of half-read files
+	Replaces   []pack.Name `cbor:"23,keyasint,omitempty"` // checkpoints that are not needed any more
+	Settings   []byte      `cbor:"24,keyasint,omitempty"`
+	Unrecorded bool        `cbor:"25,keyasint,omitempty"` // see Snapshot
+	Later      int64       `cbor:"26,keyasint,omitempty"` // see Snapshot.order
+	Earlier    []pastline  `cbor:"27,keyasint,omitempty"` // see Snapshot
+	Zone       int         `cbor:"28,keyasint,omitempty"` // offset of Time from UTC, in seconds
+}
+
+const snapshotVersion = 1
+
+// statFields lists the numbers in the order in which they are stored; new ones are
+// added at the end.
+func statFields(s *report.Statistics) []*int64 {
+	return []*int64{&s.Files, &s.Dirs, &s.Others, &s.Bytes, &s.New, &s.Changed, &s.Unchanged,
+		&s.Read, &s.Added, &s.Uploaded, &s.Packs}
+}
+
+func (s *Snapshot) encode() ([]byte, error) {
+	d := snapshotDoc{Version: snapshotVersion, Time: s.Time.UTC(), End: s.End.UTC(), Host: utf8(s.Host), User: utf8(s.User),
+		Source: utf8(s.Source), Path: []byte(s.Path), Root: tree.One(&s.Root), Program: s.Program, Partial: s.Partial,
+		Users: s.Users, Groups: s.Groups, History: s.history, Origin: utf8(s.Origin), Single: s.Single, Changes: s.Generation,
+		Incomplete: s.Incomplete, Beside: s.Beside, Replaces: s.Replaces, Settings: s.Settings,
+		Unrecorded: s.Unrecorded, Later: int64(s.later), Earlier: s.earlier}
+	_, d.Zone = s.Time.Zone()
+	for _, tag := range s.Tags {
+		d.Tags = append(d.Tags, utf8(tag))
+	}
+	if s.Generation > 0 {
+		d.First = s.First[:]
+	}
+	if n, err := pack.ParseName(s.Parent); err == nil {
+		d.Parent = n[:]
+	}
+	for _, f := range statFields(&s.Stats) {
+		d.Stats = append(d.Stats, *f)
+	}
+	b, err := store.Encoding.Marshal(&d)
+	if err != nil {
+		return nil, fmt.Errorf("encoding a snapshot: %w", err)
+	}
+	return b, nil
+}
+
+func decodeSnapshot(n pack.Name, b []byte) (*Snapshot, error) {
+	var d snapshotDoc
+	if err := store.Decoding.Unmarshal(b, &d); err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+	}
+	if d.Version != snapshotVersion {
+		return nil, fmt.Errorf("snapshot version %d: %w", d.Version, store.ErrVersion)
+	}
+	top, _, err := tree.Decode(d.Root)
+	if err != nil || len(top) != 1 || top[0].Type != tree.Dir {
+		return nil, fmt.Errorf("root of snapshot: %w (%v)", store.ErrCorrupt, err)
+	}
+	s := &Snapshot{ID: n.String(), Name: n, Time: d.Time.In(time.FixedZone("", d.Zone%(24*3600))), End: d.End,
+		Host: d.Host, User: d.User, Source: d.Source, Path: string(d.Path), Tags: d.Tags,
+		Program: d.Program, Partial: d.Partial, Root: top[0], Users: d.Users, Groups: d.Groups,
+		History: pack.Name(d.History).String(), history: d.History, First: n, Origin: d.Origin, Single: d.Single,
+		Incomplete: d.Incomplete, Beside: d.Beside, Replaces: d.Replaces, Settings: d.Settings,
+		Unrecorded: d.Unrecorded, later: time.Duration(d.Later), earlier: d.Earlier}
+	if len(d.First) == len(n) {
+		s.First, s.Generation = pack.Name(d.First), d.Changes
+	}
+	if len(d.Parent) == len(n) {
+		s.Parent = pack.Name(d.Parent).String()
+	}
+	for i, f := range statFields(&s.Stats) {
+		if i < len(d.Stats) {
+			*f = d.Stats[i]
+		}
+	}
+	return s, nil
+}
+
+// order returns the time by which s is sorted. It grows with each backup of a machine, whatever its clock says.
+func (s *Snapshot) order() time.Time { return s.Time.Add(s.later) }
+
+// OldestFirst compares snapshots. Those of one machine are in the order in which it began them, also across targets.
+func OldestFirst(a, b *Snapshot) int {
+	return cmp.Or(a.order().Compare(b.order()), cmp.Compare(a.ID, b.ID))
+}
+
+// utf8 replaces invalid bytes, because a CBOR text cannot contain them.
+func utf8(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

@@ -1,0 +1,62 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// version is a hash of the fields that all versions of a snapshot share. The field first alone is not enough: an
+// attacker who can add snapshots could hide an old snapshot behind a false version, or pass one off as this machine's.
+type version [16]byte
+
+func (s *Snapshot) version() version {
+	shared := *s
+	shared.Generation, shared.Tags, shared.Partial, shared.Beside = 1, nil, false, nil
+	b, _ := shared.encode() // it succeeds, because s was encoded or decoded before
+	sum := sha256.Sum256(b)
+	return version(sum[:])
+}
+
+// shown returns the newest version of each snapshot, oldest first. It adds the names of the other versions to its field
+// replaced. If two machines write a version at the same time, all machines choose the same one.
+func shown(all []*Snapshot) []*Snapshot {
+	newest := make(map[version]*Snapshot, len(all))
+	for _, s := range slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
+		return cmp.Or(cmp.Compare(b.Generation, a.Generation), b.Name.Compare(a.Name))
+	}) {
+		v := s.version()
+		if n := newest[v]; n == nil {
+			newest[v], s.replaced = s, nil
+		} else if n.replaced = append(n.replaced, s.Name); s.storedBy(n.stored) {
+			n.stored = s.stored // a version from a thief must not make a backup look newer than the theft
+		}
+	}
+	return slices.SortedFunc(maps.Values(newest), OldestFirst)
+}
+
+// Rewrite publishes another version of a snapshot. This run has not read the source, so it must check
+// that all chunks are still there.
+func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
+	p.complete, p.drafts = -1, -1
+	err := p.Publish(ctx, s)
+	if errors.Is(err, ErrOvertaken) {
+		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
+	}
+	return err
+}
+
+// Replace publishes next, another version of s, and then removes s. If s may be forged, next does not count as
+// written by this machine.
+func (p *Publisher) Replace(ctx context.Context, s, next *Snapshot) error {
+	next.replaced = nil
+	p.c.view(func(m *machineState) { p.foreign = !m.guards(s) })
+	if err := p.Rewrite(ctx, next); err != nil {
+		return err
+	}
+	return p.c.Drop(ctx, s)
+}

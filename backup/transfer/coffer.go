@@ -1,0 +1,104 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"io"
+
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// Coffer copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies forgotten
+// snapshots whose data is still there, for example after a theft. progress may be nil.
+func Coffer(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress)) (Report, error) {
+	copies, problem := from.Copies(ctx, forgotten) // after a problem, the readable snapshots are still copied
+	if err := from.Store.Refresh(ctx); err != nil {
+		return Report{}, fmt.Errorf("copying: %w", err)
+	}
+	f := fromRepo{from.Store}
+	var all []*foreignSnapshot
+	for _, s := range copies {
+		all = append(all, &foreignSnapshot{s, f.entry(&s.Root)})
+	}
+	rep, err := bring(ctx, f, all, to, progress)
+	if err = cmp.Or(err, problem); err != nil {
+		return rep, fmt.Errorf("copying: %w", err)
+	}
+	return rep, nil
+}
+
+type fromRepo struct{ st *store.Store }
+
+// entry converts an entry of the other repository.
+func (f fromRepo) entry(e *tree.Entry) foreignEntry {
+	out := foreignEntry{Entry: *e, from: e}
+	out.Content, out.Subtree = nil, [32]byte{}
+	out.Flags &^= tree.Indirect
+	switch e.Type {
+	case tree.Dir:
+		out.key = e.Subtree.String()
+	case tree.File:
+		h := sha256.New()
+		for i := range e.Content {
+			h.Write(e.Content[i][:])
+		}
+		var b []byte
+		for _, x := range e.Holes { // the chunks depend on the holes, so compare these as well
+			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Off)), uint64(x.Len))
+		}
+		h.Write(b)
+		out.key = hex.EncodeToString(h.Sum(nil))
+	}
+	return out
+}
+
+func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
+	entries, err := f.st.Dir(ctx, e.from.(*tree.Entry).Subtree)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]foreignEntry, len(entries))
+	for i := range entries {
+		out[i] = f.entry(&entries[i])
+	}
+	return out, nil
+}
+
+func (f fromRepo) open(ctx context.Context, e *foreignEntry) io.Reader {
+	spans, err := f.st.Spans(ctx, e.from.(*tree.Entry))
+	return &dataReader{ctx: ctx, st: f.st, spans: spans, err: err}
+}
+
+// dataReader reads the data of a file, without its holes.
+type dataReader struct {
+	ctx   context.Context
+	st    *store.Store
+	spans []store.Span
+	rest  []byte
+	err   error
+}
+
+func (d *dataReader) Read(p []byte) (int, error) {
+	for len(d.rest) == 0 && d.err == nil {
+		switch {
+		case len(d.spans) == 0:
+			return 0, io.EOF
+		case !d.spans[0].Hole:
+			d.rest, d.err = d.st.Chunk(d.ctx, d.spans[0].ID, true)
+		}
+		d.spans = d.spans[1:]
+	}
+	if d.err != nil {
+		return 0, d.err
+	}
+	n := copy(p, d.rest)
+	d.rest = d.rest[n:]
+	return n, nil
+}
