@@ -102,7 +102,13 @@ func (t *Target) CheckPrograms() string {
 // programsFolder contains a program for each system. restore.sh runs the one that "uname" names.
 const programsFolder = "restore"
 
-var programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|recover\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+var (
+	// programName matches the names of coffer's restore programs.
+	programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|recover\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+	// lookalike matches other programs that a person would take for one of them.
+	lookalike = regexp.MustCompile(`^(?i)(restore|recover|read ?me).*\.` +
+		`(app|bat|cmd|com|command|desktop|exe|hta|html?|jar|js|lnk|msi|ps1|py|scr|sh|url|vbs)$`)
+)
 
 // programsIn lists the files in dir that a person would run to restore, with relative paths. Other files may belong to
 // the user.
@@ -113,7 +119,7 @@ func programsIn(dir string) (found []string) {
 		}
 		entries, _ := os.ReadDir(filepath.Join(dir, folder))
 		for _, e := range entries {
-			if name := path.Join(folder, e.Name()); programName.MatchString(name) {
+			if name := path.Join(folder, e.Name()); programName.MatchString(name) || lookalike.MatchString(name) {
 				found = append(found, name)
 			}
 		}
@@ -128,12 +134,12 @@ func hasPrograms(dir string) bool {
 
 // copyPrograms makes the programs and programsNote in the folder to equal to those in from. It first removes all that
 // differ, so that none of them stays if the disk is full. If coffer has not put programs there before, a file such as
-// restore.sh may belong to the user. Then it only gets another name.
+// restore.sh may belong to the user. Then it only gets another name, as a lookalike always does.
 func copyPrograms(from, to string) (changed bool, err error) {
 	ours := hasPrograms(to)
 	remove := func(name string) {
 		file, away := filepath.Join(to, name), os.Remove
-		if !ours && !hasContent(file, []byte(folderNote)) {
+		if !ours && !hasContent(file, []byte(folderNote)) || lookalike.MatchString(name) && !programName.MatchString(name) {
 			away = func(file string) error { return os.Rename(file, file+time.Now().Format(".2006-01-02-150405.old")) }
 		}
 		if e := away(file); !errors.Is(e, fs.ErrNotExist) {

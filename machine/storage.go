@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -29,8 +30,11 @@ func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, s
 // SaveAccessKeys writes the access key of a bucket to files next to the settings in file. The service needs the files,
 // because it does not see the environment variables of a terminal.
 func SaveAccessKeys(file string, t *config.Target, access, secret string) error {
-	t.AccessKeyFile = filepath.Join(SecretsFolder, t.Name+".access-key")
-	t.SecretKeyFile = filepath.Join(SecretsFolder, t.Name+".secret-key")
+	// The name of t may still change, and another target may have it.
+	at, _ := t.Location()
+	sum := sha256.Sum256([]byte(t.URL))
+	name := filepath.Join(SecretsFolder, fmt.Sprintf("%s-%x", filepath.Base(at.Bucket), sum[:4]))
+	t.AccessKeyFile, t.SecretKeyFile = name+".access-key", name+".secret-key"
 	return errors.Join(SaveSecret(file, t.AccessKeyFile, access), SaveSecret(file, t.SecretKeyFile, secret))
 }
 

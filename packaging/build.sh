@@ -78,6 +78,7 @@ client() {
 	for f in configs/monitoring/coffer{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer/monitoring/${f##*/}"; done
 	services=coffer.service users=coffer.service
 	links="-name coffer.service"
+	next="To back up your files, type: coffer setup\\\\nTo get the files of a lost machine back, type: coffer recover"
 }
 
 vault() {
@@ -95,6 +96,7 @@ vault() {
 	for f in configs/monitoring/coffer-vault{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer-vault/monitoring/${f##*/}"; done
 	services=coffer-vault.service users=
 	links="-name coffer-vault.service"
+	next="To start this server, type: sudo coffer-vault up"
 }
 
 # papers NAME adds the licence, the changelog, the documents, and for each program a list of its Go modules
@@ -116,7 +118,7 @@ papers() {
 # package NAME FORMAT
 package() {
 	for s in postinst prerm postrm; do
-		sed -e "s/@NAME@/$1/g; s/@SERVICES@/$services/; s/@USERS@/$users/; s/@LINKS@/$links/" "packaging/$s" >"$work/$s"
+		sed -e "s/@NAME@/$1/g; s/@SERVICES@/$services/; s/@USERS@/$users/; s/@LINKS@/$links/; s/@NEXT@/$next/" "packaging/$s" >"$work/$s"
 	done
 	(cd "$work" && "$tools/nfpm" package --config "$OLDPWD/packaging/$1.yaml" --packager "$2" --target "$out/$1_$GOARCH.$2")
 }

@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/user"
 	"runtime"
 	"strings"
 	"time"
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/upstream"
 )
 
 // AtLogin reports whether this system runs the service only while the user is logged in. Other systems use systemd.
@@ -20,6 +24,9 @@ const AtLogin = runtime.GOOS == "windows" || runtime.GOOS == "darwin"
 // ErrNoSystemd means that nothing on this computer can start the service.
 var ErrNoSystemd = errors.New("systemd does not run here")
 
+// ErrOnlyAtLogin means that the service runs, but systemd stops it when the user logs out.
+var ErrOnlyAtLogin = errors.New("the service runs, but only while you are logged in")
+
 // startTimeout is how long [Start] waits for the first answer of the service.
 const startTimeout = 2 * time.Minute
 
@@ -27,11 +34,7 @@ const startTimeout = 2 * time.Minute
 // that runs, because the program, its permissions or its settings may be new.
 func Start(ctx context.Context, file string, c *config.User) error {
 	if !AtLogin {
-		var linger error
-		if hasSystemd() && os.Geteuid() != 0 { // Debian lets users turn on lingering. Without it, backups wait for a login.
-			linger = command(ctx, "loginctl", "enable-linger")
-		}
-		return errors.Join(systemctl(ctx, "enable"), linger)
+		return startUnit(ctx)
 	}
 	client := daemon.NewClient(c.Control)
 	if err := client.Stop(ctx); err != nil {
@@ -54,6 +57,31 @@ func Start(ctx context.Context, file string, c *config.User) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// startUnit enables and starts the unit of systemd. For a user, it turns lingering on, so that the unit needs no login.
+func startUnit(ctx context.Context) error {
+	me, err := user.Current()
+	if !hasSystemd() || os.Geteuid() == 0 || err != nil {
+		return systemctl(ctx, "enable")
+	}
+	lingers := disk.Exists("/var/lib/systemd/linger/"+me.Username) ||
+		command(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
+	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid) // without a login, it appears a moment later
+	for end := time.Now().Add(30 * time.Second); lingers && !disk.Exists(socket) && time.Now().Before(end) && ctx.Err() == nil; {
+		time.Sleep(100 * time.Millisecond)
+	}
+	turnOn := "Lingering is off, and polkit is missing or does not let you turn it on. Type: sudo loginctl enable-linger " +
+		human.ShellWord(me.Username)
+	switch err := systemctl(ctx, "enable"); {
+	case err != nil && !lingers:
+		return upstream.WithHint(fmt.Errorf("the service did not start: %w", err), turnOn+"\nThen: coffer service start")
+	case err != nil:
+		return fmt.Errorf("the service did not start: %w", err)
+	case !lingers:
+		return upstream.WithHint(ErrOnlyAtLogin, turnOn)
+	}
+	return nil
 }
 
 // Stop stops the service for good. Without [AtLogin], it stops only a service of systemd.
@@ -101,7 +129,10 @@ func systemctl(ctx context.Context, verb string) error {
 }
 
 func command(ctx context.Context, name string, args ...string) error {
-	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, name, args...)
+	// After su or sudo, this variable is missing, and systemctl would not find the services of the user.
+	cmd.Env = append([]string{fmt.Sprint("XDG_RUNTIME_DIR=/run/user/", os.Geteuid())}, os.Environ()...)
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(string(out)))
 	}

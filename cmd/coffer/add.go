@@ -69,7 +69,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	default:
 		known, err := setup.NewFolder(absolute(args[0]))
 		if err != nil {
-			return explainMissing(err)
+			return err
 		}
 		folder.Path, folder.Exclude, folder.ExcludeCaches = known.Path, append(known.Exclude, f.f.Exclude...), known.ExcludeCaches
 		if err := m.Settings.Apart(absolute(args[0])); err != nil {

@@ -13,6 +13,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -114,6 +115,7 @@ var statuses = []struct {
 	{history.ErrNamesake, exitNoBackups, ""},
 	{history.ErrNoBackups, exitNoBackups, "coffer backup"},
 	{backup.ErrNoSnapshot, exitUsage, "List the backups with their IDs: coffer history --json"},
+	{setup.ErrMissing, exitUsage, ""},
 	{setup.ErrSetUp, exitFailed, "coffer status"},
 	{machine.ErrOtherTarget, exitFailed, "Plug in the right disk. To use both, give each its own path: coffer target add PLACE"},
 	{machine.ErrCopy, exitFailed, "Choose an empty folder."},
@@ -199,6 +201,10 @@ func (a *app) finish(err error) int {
 func (a *app) explainSettings(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		if names := usersWithBackups(); a.configFile == config.SystemFile && len(names) > 0 {
+			err = upstream.Reword(keyring.ErrNoStore, "the backups of this machine belong to "+human.And(names)+", not to root")
+			return hint(err, "Type the command as that user, without sudo. Or: sudo -Hu "+human.ShellWord(names[0])+" coffer ...")
+		}
 		return upstream.Reword(keyring.ErrNoStore, "this machine is not set up: there is no "+config.FolderName(a.configFile))
 	case is[*config.Error](err):
 		return hint(err, "Correct it: coffer config edit\nIf the service runs, it uses the earlier settings until then.")

@@ -37,7 +37,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	s.Reads(`Your home folder will be backed up: \d+ B, without caches and trash\.`)
 	s.Reads(`Where to\?`)
 	number := s.Reads(`(\d)  Backup +disk +\d+ MB free`)[1]
-	s.Reads(`\d  a bucket \(S3\)\r\n  \d  a folder\r\n> `)
+	s.Reads(`a bucket \(S3\)\r\n  \d  an SSH server or NAS\r\n  \d  a cloud drive \(rclone\)\r\n  \d  a folder\r\n> `)
 	s.Types(number)
 	s.Reads(`Line from a friend, or from your own server \(Enter: none\): `)
 	s.Types("")
@@ -164,6 +164,25 @@ func TestSameDisk(t *testing.T) {
 		if strings.Count(string(out), "is on the same disk as ~,") != tt.warnings || err != nil && tt.args[0] != "status" { // no service runs
 			t.Errorf("coffer %v: %v, want %d warnings:\n%s", tt.args, err, tt.warnings, out)
 		}
+	}
+}
+
+// A new target that is smaller than the files gets a warning, and the list of disks marks it.
+func TestSmallTarget(t *testing.T) {
+	p, disk := newPerson(t), testuser.PlugIn(t, "Small")
+	testuser.Shell(t, p.home, "truncate -s 200000000 film; mkdir "+disk.Path+"/first")
+	const warning = ` has \d+ MB free, but your files have 200 MB, so they may not fit`
+	s := p.types("setup", "--target", disk.Path+"/first", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	s.Reads(`"Small"` + warning)
+	s.Ends(exitOK)
+	s = p.types("target", "add")
+	s.Types(s.Reads(`(\d)  Small +disk +\d+ MB free, too small`)[1])
+	s.Reads(`"Small 2"` + warning)
+	s.Ends(exitOK)
+	p.run(exitOK, "skip", "film")
+	testuser.Shell(t, disk.Path, "mkdir third")
+	if got := p.run(exitOK, "target", "add", disk.Path+"/third"); strings.Contains(got, "may not fit") {
+		t.Error(got)
 	}
 }
 
@@ -1001,18 +1020,22 @@ func TestCheckOnTerminal(t *testing.T) {
 	}
 }
 
-// Setup accepts a typed folder instead of a number. Enter chooses nothing, and leads back from the second question.
+// Setup accepts a typed folder instead of a number. Enter chooses nothing, and leads back from later questions.
 func TestChooseTarget(t *testing.T) {
 	p := newPerson(t)
 	if err := os.Mkdir(p.path("usb"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
-	number := s.Reads(`(\d)  a bucket \(S3\)\r\n  \d  a folder\r\n> `)[1]
+	number := s.Reads(`(\d)  a bucket \(S3\)\r\n[^>]+> `)[1]
 	s.Types("")
 	s.Reads(`✗ Nothing is chosen\.\r\n  Type a number from 1 to \d\.\r\n> `)
 	s.Types(number)
 	s.Reads(`Address: `)
+	s.Types("")
+	s.Reads(`a folder\r\n> `)
+	s.Types("https://s3.example.org/anna")
+	s.Reads(`Access key: `)
 	s.Types("")
 	s.Reads(`a folder\r\n> `)
 	s.Types("~/usc")

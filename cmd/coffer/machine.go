@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -38,14 +39,36 @@ func (a *app) openToWrite() (*machine.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	if uid, _ := durable.OtherOwner(m.Settings.StateDir); uid != 0 {
-		who := strconv.Itoa(uid)
-		if of, err := user.LookupId(who); err == nil {
-			who = of.Username
-		}
+	if who := otherOwner(m.Settings.StateDir); who != "" {
 		return nil, hint(fmt.Errorf("these backups belong to %s, who could not read what root writes", who), "sudo -Hu "+who+" coffer ...")
 	}
 	return m, nil
+}
+
+// otherOwner returns the name of the owner of path, if root runs coffer and the owner is another user.
+func otherOwner(path string) string {
+	uid, _ := durable.OtherOwner(path)
+	if uid == 0 {
+		return ""
+	}
+	if of, err := user.LookupId(strconv.Itoa(uid)); err == nil {
+		return of.Username
+	}
+	return strconv.Itoa(uid)
+}
+
+// usersWithBackups returns the other users who have set coffer up, if root runs it. The caller of sudo comes first.
+func usersWithBackups() (names []string) {
+	homes, _ := filepath.Glob("/home/*")
+	if caller, err := user.Lookup(os.Getenv("SUDO_USER")); err == nil {
+		homes = slices.Insert(homes, 0, caller.HomeDir)
+	}
+	for _, home := range homes {
+		if who := otherOwner(filepath.Join(home, ".config/coffer/coffer.toml")); who != "" && !slices.Contains(names, who) {
+			names = append(names, who)
+		}
+	}
+	return names
 }
 
 // command is what a command does on a machine that is set up.
@@ -117,7 +140,7 @@ func (f *fromFlags) until() (time.Time, error) {
 
 // history opens the backups that the flags select.
 func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*history.History, error) {
-	if uid, _ := durable.OtherOwner(m.Settings.StateDir); uid != 0 {
+	if otherOwner(m.Settings.StateDir) != "" {
 		m.Settings.CacheDir = "" // root's files in the cache would stop the owner's backups
 	}
 	h, err := history.Open(ctx, m, f.From)

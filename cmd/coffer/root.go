@@ -22,7 +22,7 @@ type app struct {
 
 }
 
-const rootHelp = `coffer backs up this machine, encrypted, to disks and buckets of your choice.
+const rootHelp = `coffer backs up this machine, encrypted, to disks, buckets and SSH servers.
 Only your key opens the backups.
 
 Begin with "coffer setup". On a new machine, "coffer recover" gets everything back.`

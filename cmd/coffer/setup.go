@@ -1,14 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/user"
 	"path/filepath"
 	"runtime"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +15,6 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
@@ -78,7 +76,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err != nil {
 		return err
 	}
-	t, err := a.chooseTarget(ctx, f, need)
+	t, err := a.chooseTarget(ctx, f.target, f.yes, need)
 	if err != nil {
 		return err
 	}
@@ -102,10 +100,9 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err := a.keepPassword(ctx, &f.password, m); err != nil {
 		return err
 	}
-	if err := a.offerPrograms(ctx, m.Targets()[0], f.programs || f.yes); err != nil {
+	if err := a.welcome(ctx, m.Targets()[0], need, f.programs || f.yes); err != nil {
 		return err
 	}
-	a.warn(checkup.SameDisks(m))
 	return a.begin(ctx, m, &f.password)
 }
 
@@ -121,7 +118,7 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 	for _, p := range paths {
 		folder, err := setup.NewFolder(absolute(p))
 		if err != nil {
-			return 0, explainMissing(err)
+			return 0, err
 		}
 		settings.Folders = append(settings.Folders, folder)
 		bytes, err := setup.Measure(ctx, folder)
@@ -142,68 +139,6 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 	return size, nil
 }
 
-// chooseTarget returns the target that the flags name, or asks for one. need is the size of the files to back up.
-func (a *app) chooseTarget(ctx context.Context, f *setupFlags, need int64) (config.Target, error) {
-	if f.target != "" {
-		return a.newTarget(ctx, f.target)
-	}
-	if f.yes || !a.interactive() {
-		return config.Target{}, hint(usagef("where should the backups go?"), "coffer setup --target PLACE")
-	}
-	return a.askTarget(ctx, "Where to?", need)
-}
-
-// targetAt makes the settings of a target. place is a folder or an address.
-func targetAt(place string) (config.Target, error) {
-	path := place
-	if !strings.Contains(place, ":") {
-		path = absolute(place)
-	}
-	t, err := setup.NewTarget(path)
-	var missing *setup.MissingFolder
-	if errors.As(err, &missing) && missing.Near == "" && !filepath.IsAbs(place) { // for example, HOST/BUCKET
-		return t, hint(usageError{err}, "An address begins with https:// or sftp://.")
-	}
-	return t, explainMissing(err)
-}
-
-// newTarget makes the settings of a target, and tests a bucket's access key.
-func (a *app) newTarget(ctx context.Context, place string) (config.Target, error) {
-	t, err := targetAt(place)
-	if err != nil {
-		return t, err
-	}
-	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if at, _ := t.Location(); at.Kind != config.KindS3 || access == "" || os.Getenv("AWS_SESSION_TOKEN") != "" {
-		return t, nil
-	}
-	return t, a.testKeys(ctx, &t, access, secret)
-}
-
-func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret string) error {
-	err := machine.UseAccessKeys(ctx, a.configFile, t, access, secret)
-	if errors.Is(err, upstream.ErrDenied) {
-		return hint(upstream.ErrDenied, "Check the access key and the secret key.")
-	}
-	if err != nil {
-		return hint(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), "Check the address and the access key.")
-	}
-	a.printText("✓ coffer can write, read and delete there.")
-	return nil
-}
-
-// explainMissing adds a hint to the error for a missing folder, if possible an existing folder with a similar name.
-func explainMissing(err error) error {
-	var missing *setup.MissingFolder
-	if !errors.As(err, &missing) {
-		return err
-	}
-	if missing.Near == "" {
-		return hint(usageError{err}, "Plug the disk in, or create the folder first.")
-	}
-	return hint(usageError{err}, fmt.Sprintf("Did you mean %s?", missing.Near))
-}
-
 // begin starts the service. Without a service, it tells the user how to start backups.
 func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
 	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
@@ -211,7 +146,7 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) e
 	}
 	err := a.startService(ctx, m)
 	if a.json {
-		answer := setUp{Settings: a.configFile, Service: err == nil}
+		answer := setUp{Settings: a.configFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
 		switch {
 		case f.set != nil:
 			answer.Card = f.set.Card.String()
@@ -229,8 +164,8 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) e
 	switch {
 	case errors.Is(err, service.ErrNoSystemd):
 		a.printText("✓ Ready. This machine has no systemd, so start the service yourself: %s", service.Command("start"))
-	case err != nil:
-		a.printText("! The service did not start: %v", err)
+	case err != nil: // the setup itself is complete
+		a.warn([]machine.Finding{{Text: err.Error(), Fix: cmp.Or(upstream.Hint(err), "Try again: coffer service start")}})
 	default:
 		a.printText("%s", runsByItself())
 	}

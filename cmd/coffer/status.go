@@ -167,6 +167,6 @@ func printFindings(w io.Writer, all []machine.Finding) {
 // warn shows findings that do not stop a command.
 func (a *app) warn(all []machine.Finding) {
 	for _, f := range all {
-		a.note("! %s\n  %s", human.Sentence(f.Text), f.Fix)
+		a.note("! %s\n  %s", human.Sentence(f.Text), strings.ReplaceAll(f.Fix, "\n", "\n  "))
 	}
 }

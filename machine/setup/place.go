@@ -20,14 +20,18 @@ import (
 // targetFolder is the name of the folder that coffer creates for backups on a disk, or next to other files.
 const targetFolder = "coffer"
 
-// MissingFolder is the error if the user names a folder that does not exist. coffer does not create it. Otherwise, a
-// typing mistake could put the backups on the internal disk instead of the external one.
-type MissingFolder struct {
-	Path string
-	Near string // an existing folder with a similar name; "" for none
-}
+// ErrMissing means that the user names a folder that does not exist. coffer does not create it. Otherwise, a typing
+// mistake could put the backups on the internal disk instead of the external one.
+var ErrMissing = errors.New("there is no")
 
-func (e *MissingFolder) Error() string { return "there is no " + e.Path }
+// missing returns [ErrMissing] with a hint, if possible an existing folder with a similar name.
+func missing(path string) error {
+	hint := "Plug the disk in, or create the folder first."
+	if near := similar(path); near != "" {
+		hint = "Did you mean " + near + "?"
+	}
+	return upstream.WithHint(fmt.Errorf("%w %s", ErrMissing, path), hint)
+}
 
 // NewTarget makes the settings of a target from the address that a person gives: a folder
 // or disk that exists, or a URL as [config.ParseURL] reads it.
@@ -49,7 +53,7 @@ func NewTarget(address string) (config.Target, error) {
 	path := filepath.Clean(address)
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return config.Target{}, &MissingFolder{path, similar(path)}
+		return config.Target{}, missing(path)
 	}
 	if err != nil {
 		return config.Target{}, err
@@ -145,9 +149,11 @@ func Disks(ctx context.Context) ([]disk.Disk, error) {
 func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 	d, err := disk.Find(uuid)
 	if errors.Is(err, disk.ErrAway) {
-		if err = disk.Mount(ctx, uuid); err == nil {
-			d, err = disk.Find(uuid)
+		if err := disk.Mount(ctx, uuid); err != nil {
+			const why = "coffer needs polkit to mount disks, and a login at this machine. Mount it yourself: sudo mount UUID=%s /mnt"
+			return config.Target{}, upstream.WithHint(err, fmt.Sprintf(why, human.ShellWord(uuid)))
 		}
+		d, err = disk.Find(uuid)
 	}
 	if err != nil {
 		return config.Target{}, err

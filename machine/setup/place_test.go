@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"coffer/upstream"
 )
 
 func TestNewTarget(t *testing.T) {
@@ -16,12 +18,9 @@ func TestNewTarget(t *testing.T) {
 	}
 	for typed, near := range map[string]string{"Bakcup": "Backup", "backup": "Backup", "Bakup/photos": "Backup/photos", "Documents": ""} {
 		_, err := NewTarget(filepath.Join(dir, typed))
-		var missing *MissingFolder
-		if near != "" {
-			near = filepath.Join(dir, near)
-		}
-		if !errors.As(err, &missing) || missing.Near != near {
-			t.Errorf("%s: got %+v, want %q", typed, err, near)
+		want := "Did you mean " + filepath.Join(dir, near) + "?"
+		if got := upstream.Hint(err); !errors.Is(err, ErrMissing) || (got == want) == (near == "") {
+			t.Errorf("%s: got %v, %s; want %q", typed, err, got, near)
 		}
 	}
 	for address, want := range map[string][2]string{
