@@ -107,7 +107,7 @@ var homes = map[string][]string{
 	"filippo.io/nistec":               {"ppss", "hsm"},
 	"github.com/hanwen/go-fuse":       {"cmd/coffer", "backup"},
 	"github.com/trustelem/zxcvbn":     {"internal/zxcvbn"},
-	"github.com/dustin/go-humanize":   {"internal/human"},
+	"github.com/dustin/go-humanize":   {"internal/human", "internal/config"},
 	"codeberg.org/go-pdf/fpdf":        {"keyring"},
 	"rsc.io/qr":                       {"keyring"},
 	"github.com/coreos/go-systemd":    {"cmd/", "internal/telemetry", "daemon"},

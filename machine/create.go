@@ -102,25 +102,25 @@ func (m *Machine) apart(c *config.Target) error {
 	return nil
 }
 
-// Off removes the key and the state of the targets from this machine. It renames the settings file, and returns the new
-// name. The backups stay.
-func (m *Machine) Off() (settings string, err error) {
+// Off removes the key and the state of the targets from this machine. It renames the settings file.
+// The backups stay.
+func (m *Machine) Off() error {
 	if err := m.Ring.Forget(); err != nil {
-		return "", err
+		return err
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
-		return "", err
+		return err
 	}
 	for _, k := range m.Settings.Gateway.Keys {
 		if err := os.Remove(k.SecretFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", err
+			return err
 		}
 	}
-	settings = m.File + ".off"
+	settings := m.File + ".off"
 	for n := 2; disk.Exists(settings); n++ {
 		settings = fmt.Sprintf("%s.off%d", m.File, n)
 	}
-	return settings, os.Rename(m.File, settings)
+	return os.Rename(m.File, settings)
 }
 
 // UniqueName adds a number to the name of t if another target has the same name.

@@ -42,17 +42,6 @@ func (r *Browser) open(ctx context.Context, s *snapshot.Snapshot, name string, e
 // Size is the length of the file.
 func (f *File) Size() int64 { return f.size }
 
-// Extent looks at offset off of the file. It reports whether this is a hole, and where the hole or the
-// data ends.
-func (f *File) Extent(off int64) (end int64, hole bool) {
-	i := f.span(off)
-	hole = f.spans[i].Hole
-	for ; i < len(f.spans) && f.spans[i].Hole == hole; i++ {
-		end = f.spans[i].Off + f.spans[i].Len
-	}
-	return end, hole
-}
-
 // span returns the number of the span that contains off, or the number of spans.
 func (f *File) span(off int64) int {
 	return sort.Search(len(f.spans), func(i int) bool { return f.spans[i].Off+f.spans[i].Len > off })

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -50,13 +49,6 @@ an hour.`,
 	return cmd
 }
 
-// added is the output of "add" with --json.
-type added struct {
-	Folder string    `json:"folder"`
-	Next   time.Time `json:"next,omitzero"`  // absent if backups follow changes
-	Apps   []string  `json:"apps,omitempty"` // dumps and further folders of the apps in Folder
-}
-
 func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *addFlags) error {
 	folder := f.f
 	switch {
@@ -101,23 +93,18 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
 		return err
 	}
-	answer := added{Folder: used.Name, Next: setup.NextRun(used, time.Now())}
 	if all[0].Path == folder.Path {
 		a.noteOverlap(m.Settings, used)
-		if answer.Next.IsZero() {
-			a.printText("✓ %s is backed up from now on.", answer.Folder)
+		if next := setup.NextRun(used, time.Now()); next.IsZero() {
+			a.printText("✓ %s is backed up from now on.", used.Name)
 		} else {
-			a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(answer.Next), shellPath(used.Path))
+			a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
 		}
-		all = all[1:]
-	}
-	for _, f := range all {
-		answer.Apps = append(answer.Apps, f.Path)
 	}
 	for _, text := range done {
 		a.printText("%s", text)
 	}
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(answer))
+	return a.applied(ctx, m.Settings)
 }
 
 // noteOverlap warns if a new folder contains another one, or is inside another one. Both are backed up, because their
@@ -144,12 +131,12 @@ func (a *app) removeCommand() *cobra.Command {
 		Short:   "Stop backing up a folder; its backups stay",
 		Example: "  coffer remove /srv/photos",
 		Args:    arguments(1, 1),
-		RunE:    a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.remove(ctx, m, args[0]) }),
+		RunE:    a.on(a.remove),
 	}
 }
 
-func (a *app) remove(ctx context.Context, m *machine.Machine, path string) error {
-	f, err := folderAt(m.Settings, path)
+func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) error {
+	f, err := folderAt(m.Settings, args[0])
 	if err != nil {
 		return err
 	}
@@ -157,5 +144,5 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, path string) error
 		return err
 	}
 	a.printText("✓ %s is no longer backed up. Its backups stay.", f.Name)
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(added{Folder: f.Name}))
+	return a.applied(ctx, m.Settings)
 }

@@ -3,15 +3,12 @@ package main
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 
-	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 
 	"coffer/daemon"
@@ -20,19 +17,10 @@ import (
 
 func (a *app) configCommand() *cobra.Command {
 	cmd := group("config", "Show, edit or test the settings",
-		&cobra.Command{
-			Use: "show", Short: "Print all settings, with their defaults",
-			RunE: func(*cobra.Command, []string) error { return a.configShow() },
-		},
-		&cobra.Command{
-			Use: "edit", Short: "Edit the settings file",
-			RunE: func(cmd *cobra.Command, _ []string) error { return a.configEdit(cmd.Context()) },
-		},
-		&cobra.Command{
-			Use: "test", Short: "Check the settings, and send a test notification",
-			RunE: func(cmd *cobra.Command, _ []string) error { return a.configTest(cmd.Context()) },
-		})
-	cmd.RunE = func(*cobra.Command, []string) error { return a.configShow() }
+		&cobra.Command{Use: "show", Short: "Print all settings as TOML, with their defaults", RunE: a.configShow},
+		&cobra.Command{Use: "edit", Short: "Edit the settings file", RunE: a.configEdit},
+		&cobra.Command{Use: "test", Short: "Check the settings, and send a test notification", RunE: a.configTest})
+	cmd.RunE = a.configShow
 	return cmd
 }
 
@@ -54,7 +42,7 @@ func (a *app) watchSettings() func() {
 	}
 }
 
-func (a *app) configShow() error {
+func (a *app) configShow(*cobra.Command, []string) error {
 	u, err := config.LoadUser(a.configFile)
 	if err != nil {
 		return a.explainSettings(err)
@@ -63,13 +51,13 @@ func (a *app) configShow() error {
 	if err != nil {
 		return err
 	}
-	a.printText("# %s, with defaults\n%s", a.configFile, strings.TrimSpace(text))
-	var all map[string]any
-	return errors.Join(toml.Unmarshal([]byte(text), &all), a.answer(all))
+	_, err = fmt.Fprintf(a.out, "# %s, with defaults\n%s", a.configFile, text)
+	return err
 }
 
 // configEdit opens an editor, and tells the service if the result is valid.
-func (a *app) configEdit(ctx context.Context) error {
+func (a *app) configEdit(c *cobra.Command, _ []string) error {
+	ctx := c.Context()
 	if _, err := os.Stat(a.configFile); err != nil {
 		return a.explainSettings(err)
 	}
@@ -93,13 +81,7 @@ func (a *app) configEdit(ctx context.Context) error {
 	return a.applied(ctx, u)
 }
 
-// configTested is the output of "config test" with --json.
-type configTested struct {
-	Settings string            `json:"settings"` // the file
-	Told     []daemon.Delivery `json:"told"`     // results of the test notification
-}
-
-func (a *app) configTest(ctx context.Context) error {
+func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	u, err := config.LoadUser(a.configFile)
 	if err != nil {
 		return a.explainSettings(err)
@@ -108,21 +90,17 @@ func (a *app) configTest(ctx context.Context) error {
 		return hint(err, "Backups continue, but the S3 endpoint does not run. Correct it: coffer config edit")
 	}
 	a.printText("✓ %s is valid.", config.FolderName(a.configFile))
-	told, err := daemon.NewClient(u.Control).TestNotify(ctx)
+	told, err := daemon.NewClient(u.Control).TestNotify(cmd.Context())
 	if errors.Is(err, daemon.ErrNotRunning) {
 		a.printText("  The service does not run, so nobody was notified.")
-		return a.answer(configTested{Settings: a.configFile})
+		return nil
 	}
-	if err != nil {
-		return err
-	}
-	var failed error
 	for _, d := range told {
 		if d.Error != "" {
-			failed = errors.Join(failed, fmt.Errorf("%s: %s", d.Channel, d.Error))
+			err = errors.Join(err, fmt.Errorf("%s: %s", d.Channel, d.Error))
 			continue
 		}
 		a.printText("✓ A test notification went to: %s", d.Channel)
 	}
-	return errors.Join(a.answer(configTested{a.configFile, told}), failed)
+	return err
 }

@@ -71,23 +71,15 @@ type heir struct {
 	Asked time.Time `json:"asked,omitzero"` // the last "coffer heirs try"
 }
 
-func heirsOf(m *machine.Machine) heirsShown {
-	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.Findings(m)}
-	for i, p := range m.Settings.Heirs.People {
-		s.People = append(s.People, heir{p, heirs.Asked(m)[i]})
-	}
-	return s
-}
-
 func (a *app) heirsList(m *machine.Machine) error {
-	s, t := heirsOf(m), a.table()
+	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.Findings(m)}, a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
-	for _, p := range s.People {
-		asked := "not asked yet"
-		if !p.Asked.IsZero() {
+	for i, name := range m.Settings.Heirs.People {
+		p, asked := heir{name, heirs.Asked(m)[i]}, "not asked yet"
+		if s.People = append(s.People, p); !p.Asked.IsZero() {
 			asked = "asked " + shownTime(p.Asked)
 		}
-		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(p.Name), asked)
+		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(name), asked)
 	}
 	printFindings(t, s.Findings)
 	return errors.Join(a.answer(s), t.Flush())
@@ -127,9 +119,9 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 }
 
 func (a *app) heirsChanged(ctx context.Context, m *machine.Machine) error {
-	s, t := heirsOf(m), a.table()
-	printFindings(t, s.Findings)
-	return errors.Join(t.Flush(), a.applied(ctx, m.Settings), a.answer(s))
+	t := a.table()
+	printFindings(t, heirs.Findings(m))
+	return errors.Join(t.Flush(), a.applied(ctx, m.Settings))
 }
 
 // askHeirs asks for the text on the sheets. Enter keeps an answer of h.
@@ -267,7 +259,7 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 		return err
 	}
 	a.printText("  If a stranger may have the lost sheet: coffer heirs replace")
-	return a.answer(heirsOf(m))
+	return nil
 }
 
 func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) error {
@@ -298,10 +290,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 	default:
 		err = usagef("missing NUMBER")
 	}
-	if err != nil {
-		return err
-	}
-	return a.answer(heirsOf(m))
+	return err
 }
 
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {

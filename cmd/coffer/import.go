@@ -66,15 +66,8 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	})
 }
 
-// imported is the result of an import to one target.
-type imported struct {
-	Target string          `json:"target"`
-	Report transfer.Report `json:"report"`
-}
-
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
 func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(backup.Progress)) (transfer.Report, error)) error {
-	all := []imported{}
 	var failed error
 	for _, t := range m.Targets() {
 		repo, err := t.OpenNewest(ctx)
@@ -89,7 +82,6 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 			return errors.Join(failed, err)
 		}
 		a.printText("✓ Imported %s to %q; %d were there already.", human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
-		all = append(all, imported{t.Name, r})
 		failed = errors.Join(failed, a.reportFailed(r.Failed))
 		if len(r.Partial) > 0 {
 			a.note("! Some of those lack files that could not be read. To import them again, delete them first: coffer forget %s", strings.Join(r.Partial, " "))
@@ -97,7 +89,7 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 		}
 		a.noteOthers(repo, r.Snapshots)
 	}
-	return errors.Join(a.answer(all), failed)
+	return failed
 }
 
 // noteOthers says how to see imported backups that belong to other machines.
@@ -117,9 +109,7 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
-	if passwordFile == "" {
-		passwordFile = os.Getenv("RESTIC_PASSWORD_FILE")
-	}
+	passwordFile = cmp.Or(passwordFile, os.Getenv("RESTIC_PASSWORD_FILE"))
 	password, err := a.password(ctx, passwordFile, "Password of the restic repository: ")
 	if err != nil {
 		return err

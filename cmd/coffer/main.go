@@ -2,7 +2,7 @@
 // does.
 //
 // Results go to standard output, questions and errors to standard error. With --json both
-// are JSON. exit.go lists the exit statuses.
+// are JSON, and a command that only changes something prints no result. exit.go lists the exit statuses.
 package main
 
 import (

@@ -1,11 +1,7 @@
 package main
 
 import (
-	"context"
-
 	"github.com/spf13/cobra"
-
-	"coffer/machine"
 )
 
 func (a *app) mountCommand() *cobra.Command {
@@ -18,8 +14,6 @@ newer backups, mount again. Mount needs /dev/fuse and, unless you are root, the 
 		Example:           "  coffer mount ~/backups",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.mount(ctx, m, absolute(args[0]))
-		}),
+		RunE:              a.on(a.mount),
 	}
 }

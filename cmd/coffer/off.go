@@ -25,12 +25,6 @@ password: "coffer recover" continues with them.`,
 	return cmd
 }
 
-// switchedOff is the output of "off" with --json.
-type switchedOff struct {
-	Settings string   `json:"settings"` // where the settings are now
-	Targets  []target `json:"targets"`  // which still contain the backups
-}
-
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if !a.json { // the newest paper key may not open all backups yet
 		printFindings(a.err, checkup.Keys(m))
@@ -50,15 +44,12 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if err := service.Stop(ctx, m.Settings); err != nil {
 		return err
 	}
-	settings, err := m.Off()
-	if err != nil {
+	if err := m.Off(); err != nil {
 		return err
 	}
-	answer := switchedOff{Settings: settings}
 	a.printText("✓ coffer is off. Your backups are still here:")
 	for _, t := range m.Targets() {
-		answer.Targets = append(answer.Targets, targetOf(t))
 		a.printText("  %s  %s", t.Name, t.Address())
 	}
-	return a.answer(answer)
+	return nil
 }

@@ -47,7 +47,7 @@ func (a *app) root() *cobra.Command {
 		return hint(usageError{err}, cmd.CommandPath()+" --help")
 	})
 	root.PersistentFlags().StringVar(&a.configFile, "config", config.UserFile(), "use these settings; $COFFER_CONFIG")
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
+	root.PersistentFlags().BoolVar(&a.json, "json", false, "print results and errors as JSON")
 	a.addCommands(root)
 	cobra.AddTemplateFunc("table", commandTable)
 	root.SetUsageTemplate(usageTemplate)

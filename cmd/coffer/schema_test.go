@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,23 +25,22 @@ var update = flag.Bool("update", false, "recreate docs/json")
 
 // answers are what the commands print with --json.
 var answers = map[string]any{
-	"add": added{}, "backup": []saved{}, "check": []checked{}, "config": map[string]any{}, "config test": configTested{}, "find": []history.Found{},
-	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []history.Changed{}, "import": []imported{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
+	"backup": []saved{}, "check": []checked{}, "find": []history.Found{},
+	"forget": []forgotten{}, "heirs": heirsShown{}, "history": []history.Changed{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends invite": invited{},
-	"off": switchedOff{}, "password": passwordSet{}, "pause": paused{}, "recover": setUp{}, "remove": added{}, "restore": []history.Restored{},
+	"password": passwordSet{}, "recover": setUp{}, "restore": []history.Restored{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setUp{}, "skip": []skipped{}, "status": status{},
-	"target": []target{}, "target add": target{}, "web": pageLink{}, "error": failure{},
+	"target": []target{}, "web": pageLink{}, "error": failure{},
 }
 
 // like maps a command to another one that prints the same type.
 var like = map[string]string{
-	"config show": "config", "key list": "key", "target list": "target", "target edit": "target add", "target remove": "target add", "s3 on": "s3 key add",
+	"key list": "key", "target list": "target", "s3 on": "s3 key add",
 	"friends join": "friends", "friends list": "friends", "friends remove": "friends",
-	"heirs try": "heirs", "heirs print": "heirs", "heirs replace": "heirs", "heirs remove": "heirs",
 }
 
-// silent are the commands that print no JSON.
-var silent = map[string]bool{"man": true, "mount": true, "config edit": true, "s3 off": true, "s3 key remove": true, "service start": true}
+// silent matches the commands that print no JSON. Most of them only change something, so their exit status is enough.
+var silent = regexp.MustCompile(`^(add|import|man|mount|off|pause|remove|(config|heirs|target) \w+|s3 off|s3 key remove|service start)$`)
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {
@@ -99,7 +99,7 @@ func TestSchemas(t *testing.T) {
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		name := strings.TrimPrefix(c.CommandPath(), "coffer ")
-		if !c.HasSubCommands() && c.Name() != "help" && answers[name] == nil && like[name] == "" && !silent[name] {
+		if !c.HasSubCommands() && c.Name() != "help" && answers[name] == nil && like[name] == "" && !silent.MatchString(name) {
 			t.Errorf("coffer %s has no schema of what it prints with --json", name)
 		}
 		for _, sub := range c.Commands() {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,22 +32,13 @@ A bucket's access key comes from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 	add.Flags().StringVar(&name, "name", "", "call it `NAME`")
 	add.Flags().BoolVar(&history, "history", false, "also copy the backups that you have")
 	addPrograms(add, &programs)
-	list := a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.targetList(m) })
 	cmd := group("target", "Add, list, edit or remove disks, buckets and servers", add,
-		&cobra.Command{Use: "list", Short: "List the targets", RunE: list},
-		&cobra.Command{
-			Use: "edit NAME", Short: "Enter a new access key for a bucket", Args: arguments(1, 1),
-			RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
-				return a.targetEdit(ctx, m, args[0])
-			}),
-		},
-		&cobra.Command{
-			Use: "remove NAME", Short: "Stop backing up there; the backups stay", Args: arguments(1, 1),
-			RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
-				return a.targetRemove(ctx, m, args[0])
-			}),
-		})
-	cmd.RunE = list
+		&cobra.Command{Use: "list", Short: "List the targets", RunE: a.on(a.targetList)},
+		&cobra.Command{Use: "edit NAME", Short: "Enter a new access key for a bucket", Args: arguments(1, 1),
+			RunE: a.onToWrite(a.targetEdit)},
+		&cobra.Command{Use: "remove NAME", Short: "Stop backing up there; the backups stay", Args: arguments(1, 1),
+			RunE: a.onToWrite(a.targetRemove)})
+	cmd.RunE = a.on(a.targetList)
 	return cmd
 }
 
@@ -59,7 +51,7 @@ type target struct {
 
 func targetOf(t *machine.Target) target { return target{t.Name, t.Kind(), t.Address()} }
 
-func (a *app) targetList(m *machine.Machine) error {
+func (a *app) targetList(_ context.Context, m *machine.Machine, _ []string) error {
 	list := []target{}
 	w := a.table()
 	for _, t := range m.Targets() {
@@ -75,9 +67,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
-	if name != "" {
-		t.Name = name
-	}
+	t.Name = cmp.Or(name, t.Name)
 	m.UniqueName(&t)
 	err = m.AddTarget(ctx, t)
 	if errors.Is(err, machine.ErrOthersBackups) {
@@ -102,7 +92,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 			return err
 		}
 	}
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(targetOf(added)))
+	return a.applied(ctx, m.Settings)
 }
 
 // sizeOfFolders returns the size of the files that m backs up. For very many files, it returns only a part.
@@ -133,13 +123,13 @@ func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Ta
 	return a.reportFailed(r.Failed)
 }
 
-func (a *app) targetEdit(ctx context.Context, m *machine.Machine, name string) error {
-	t, err := m.Target(name)
+func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string) error {
+	t, err := m.Target(args[0])
 	if err != nil {
 		return err
 	}
 	if t.Kind() != "bucket" {
-		return hint(usagef("%q has no access key", name), "To move it: coffer target remove, then coffer target add")
+		return hint(usagef("%q has no access key", t.Name), "To move it: coffer target remove, then coffer target add")
 	}
 	edited := t.Target
 	if access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); access != "" && secret != "" {
@@ -153,20 +143,20 @@ func (a *app) targetEdit(ctx context.Context, m *machine.Machine, name string) e
 	if err := config.SetAccessKey(a.configFile, edited); err != nil {
 		return err
 	}
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(targetOf(t)))
+	return a.applied(ctx, m.Settings)
 }
 
-func (a *app) targetRemove(ctx context.Context, m *machine.Machine, name string) error {
-	t, err := m.Target(name)
+func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []string) error {
+	t, err := m.Target(args[0])
 	if err != nil {
 		return err
 	}
 	if len(m.Targets()) == 1 {
-		return hint(usagef("%q is the only target", name), "Add another one first: coffer target add")
+		return hint(usagef("%q is the only target", t.Name), "Add another one first: coffer target add")
 	}
 	if err := config.Remove(a.configFile, "target", t.Name); err != nil {
 		return err
 	}
 	a.printText("✓ Nothing is backed up to %q any more. The backups there stay.", t.Name)
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(targetOf(t)))
+	return a.applied(ctx, m.Settings)
 }

@@ -140,6 +140,7 @@ func TestFaults(t *testing.T) {
 		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: gateway.key[0].rights: "},
 		{"page for all", minimal + "[web]\nlisten = '0.0.0.0:9921'\n", ":6:1: web.listen: \"0.0.0.0:9921\" is not a loopback address"},
 		{"page by name", minimal + "[web]\nlisten = 'localhost:9921'\n", "is not a loopback address"},
+		{"clock", minimal + "[[limit]]\nfrom = '8 pm'\n", `:6:8: limit.from: "8 pm" is not a time of day`},
 		{"bits", minimal + "[[limit]]\nupload = '8Mb/s'\n", "is not a rate"},
 		{"pattern", minimal + "[[folder]]\npath = '/a'\nexclude = ['']\n", ":7:1: folder[0].exclude: "},
 		{"level", minimal + "[log]\nlevel = 'loud'\n", ":6:1: log.level: "},

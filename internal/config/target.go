@@ -1,13 +1,11 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"coffer/internal/disk"
 )
@@ -114,10 +112,10 @@ type Lock struct {
 
 // Limit limits the speed between two times of the day.
 type Limit struct {
-	From     string `toml:"from,omitempty"`     // time of day, as "08:00"; default "00:00"
-	To       string `toml:"to,omitempty"`       // default "24:00"; if it is earlier than From, it is on the next day
-	Upload   Rate   `toml:"upload,omitempty"`   // 0: no limit
-	Download Rate   `toml:"download,omitempty"` // 0: no limit
+	From     Clock `toml:"from,omitempty"`     // default "00:00"
+	To       Clock `toml:"to,omitempty"`       // default "24:00"; if it is earlier than From, it is on the next day
+	Upload   Rate  `toml:"upload,omitempty"`   // 0: no limit
+	Download Rate  `toml:"download,omitempty"` // 0: no limit
 }
 
 func (t *Target) complete(d *document, at string, names map[string]bool) {
@@ -159,36 +157,4 @@ func (l *Lock) complete(d *document, at string) {
 	if (l.Mode == "") != (l.Days == 0) || l.Days < 0 || l.Days > 36500 {
 		d.fail(at+"days", "%d days: a lock has a mode and 1 to 36500 days", l.Days)
 	}
-}
-
-func (l *Limit) complete(d *document, at string) {
-	l.From = cmp.Or(l.From, "00:00")
-	l.To = cmp.Or(l.To, "24:00")
-	for field, v := range map[string]string{"from": l.From, "to": l.To} {
-		if _, err := parseClock(v); err != nil {
-			d.fail(at+field, "%w", err)
-		}
-	}
-	if l.From == l.To {
-		d.fail(at+"to", "%q is also the value of from", l.To)
-	}
-}
-
-// Hours returns From and To as times since midnight.
-func (l *Limit) Hours() (from, to time.Duration) {
-	from, _ = parseClock(l.From) // complete has checked both
-	to, _ = parseClock(l.To)
-	return from, to
-}
-
-// parseClock parses a time of day, and returns the time since midnight.
-func parseClock(s string) (time.Duration, error) {
-	if s == "24:00" {
-		return day, nil
-	}
-	t, err := time.Parse("15:04", s)
-	if err != nil || strings.TrimSpace(s) != s {
-		return 0, fmt.Errorf("%q is not a time of day such as 08:00", s)
-	}
-	return time.Duration(t.Hour())*time.Hour + time.Duration(t.Minute())*time.Minute, nil
 }

@@ -101,3 +101,20 @@ func (r *Rate) UnmarshalText(text []byte) error {
 	}
 	return nil
 }
+
+// Clock is a time of day from "00:00" to "24:00", as the time since midnight.
+type Clock time.Duration
+
+func (c Clock) MarshalText() ([]byte, error) {
+	return fmt.Appendf(nil, "%02d:%02d", time.Duration(c)/time.Hour, time.Duration(c)/time.Minute%60), nil
+}
+
+func (c *Clock) UnmarshalText(text []byte) error {
+	t, err := time.Parse("15:04", string(text))
+	if *c = Clock(time.Duration(t.Hour()*60+t.Minute()) * time.Minute); string(text) == "24:00" {
+		*c = Clock(day)
+	} else if err != nil {
+		return fmt.Errorf("%q is not a time of day such as 08:00", text)
+	}
+	return nil
+}

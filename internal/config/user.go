@@ -162,7 +162,10 @@ func (u *User) complete(d *document) {
 	u.Notify.complete(d)
 	u.Power.complete(d)
 	for i := range u.Limits {
-		u.Limits[i].complete(d, fmt.Sprintf("limit[%d].", i))
+		l := &u.Limits[i]
+		if l.To = cmp.Or(l.To, Clock(day)); l.From == l.To {
+			d.fail(fmt.Sprintf("limit[%d].to", i), "this is also the value of from")
+		}
 	}
 	u.completeGateway(document{file: d.file, text: d.text, dir: d.dir})
 	if n := len(u.Heirs.People); n != 0 && n != 3 {

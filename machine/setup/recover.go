@@ -259,6 +259,7 @@ func (r *Recovery) importSettings(raw []byte) (u *config.User, missing []config.
 		if u, err = config.ParseUser(saved.Settings); err != nil {
 			return nil, nil, err
 		}
+		err = config.SaveComments(file, saved.Settings)
 	}
 	for name, secret := range saved.Secrets {
 		path := filepath.Join(machine.SecretsFolder, filepath.Base(name))

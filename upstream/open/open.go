@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -118,7 +119,7 @@ func FromConfig(t config.Target, limits *limit.Limits) (Config, error) {
 func Windows(limits []config.Limit) []limit.Window {
 	var windows []limit.Window
 	for _, l := range limits {
-		from, to := l.Hours()
+		from, to := time.Duration(l.From), time.Duration(l.To)
 		windows = append(windows, limit.Window{From: from, To: to, Upload: int64(l.Upload), Download: int64(l.Download)})
 	}
 	return windows

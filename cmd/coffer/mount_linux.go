@@ -1,5 +1,3 @@
-//go:build unix
-
 package main
 
 import (
@@ -12,12 +10,14 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"coffer/machine"
 	"coffer/machine/history"
 )
 
-func (a *app) mount(ctx context.Context, m *machine.Machine, dir string) error {
+func (a *app) mount(ctx context.Context, m *machine.Machine, args []string) error {
+	dir := absolute(args[0])
 	if err := prepareMount(dir); err != nil {
 		return err
 	}
@@ -61,9 +61,7 @@ func prepareMount(dir string) error {
 	if err != nil {
 		return hint(fmt.Errorf("this system cannot mount: %w", err), `Run "sudo modprobe fuse"; a container needs the device /dev/fuse. "coffer restore" works without it`)
 	}
-	if err := f.Close(); err != nil {
-		return err
-	}
+	defer f.Close()
 	if _, err := exec.LookPath("fusermount3"); err != nil && os.Geteuid() != 0 {
 		return hint(fmt.Errorf("only root can mount without fusermount3: %w", err), "sudo apt install fuse3")
 	}
@@ -83,7 +81,8 @@ func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fu
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
 			FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,
-			DirectMountFlags: mountFlags, MaxReadAhead: 1 << 20, MaxWrite: 1 << 20, EnableSymlinkCaching: true,
+			DirectMountFlags: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_RDONLY,
+			MaxReadAhead:     1 << 20, MaxWrite: 1 << 20, EnableSymlinkCaching: true,
 		},
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
@@ -104,7 +103,7 @@ func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fu
 
 // detach unmounts dir even if programs use it.
 func detach(ctx context.Context, dir string) error {
-	if err := unmount(dir); err == nil {
+	if unix.Unmount(dir, unix.MNT_DETACH) == nil {
 		return nil
 	}
 	if out, err := exec.CommandContext(ctx, "fusermount3", "-u", "-z", "--", dir).CombinedOutput(); err != nil {

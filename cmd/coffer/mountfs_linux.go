@@ -1,5 +1,3 @@
-//go:build unix
-
 package main
 
 import (
@@ -203,22 +201,4 @@ func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.Rea
 		return nil, h.report.errno(err)
 	}
 	return fuse.ReadResultData(dest[:n]), 0
-}
-
-// Lseek finds data and holes.
-func (h *fileHandle) Lseek(_ context.Context, off uint64, whence uint32) (uint64, syscall.Errno) {
-	size := h.f.Size()
-	if off >= uint64(size) {
-		return 0, syscall.ENXIO
-	}
-	end, hole := h.f.Extent(int64(off))
-	switch {
-	case whence == unix.SEEK_DATA && !hole, whence == unix.SEEK_HOLE && hole:
-		return off, 0
-	case whence == unix.SEEK_DATA && end == size:
-		return 0, syscall.ENXIO // the rest is a hole
-	case whence == unix.SEEK_DATA, whence == unix.SEEK_HOLE:
-		return uint64(end), 0
-	}
-	return 0, syscall.EINVAL
 }
