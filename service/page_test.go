@@ -76,10 +76,10 @@ func TestPage(t *testing.T) {
 	p := m.start()
 	p.saved(time.Time{})
 	v := p.visit("Everything is backed up")
-	v.get("/", "~/docs")
-	v.get("/restore", "~/docs")
+	v.get("/", "Home/docs")
+	v.get("/restore", "Home/docs")
 	v.get("/restore?path=~/docs/Recipes", "cake.md")
-	v.get("/restore?find=CAKE", "~/docs/Recipes/cake.md")
+	v.get("/restore?find=CAKE", "Home/docs/Recipes/cake.md")
 	v.get("/restore/file?path=~/docs/Recipes/cake.md", "butter, sugar")
 	v.get("/restore/download?path=~/docs/Recipes/cake.md", "butter, sugar")
 
@@ -87,9 +87,7 @@ func TestPage(t *testing.T) {
 	m.write("docs/Recipes/cake.md", "spoiled")
 	p.saved(before)
 	text := v.get("/restore/file?path=~/docs/Recipes/cake.md", "2 versions")
-	_, old, _ := strings.Cut(text[strings.LastIndex(text, "/restore/file?"):], "at=")
-	old, _, _ = strings.Cut(old, "&")
-	v.post("/restore", "path=~/docs/Recipes/cake.md&at="+old, "cake.md is back")
+	v.post(regexp.MustCompile(`/restore\?at=[^"]*`).FindString(text), "", "cake.md is back") // the older version is chosen
 	content := func(want string) {
 		t.Helper()
 		if b, err := os.ReadFile(m.path("docs/Recipes/cake.md")); err != nil || string(b) != want {
@@ -103,7 +101,7 @@ func TestPage(t *testing.T) {
 	for _, link := range regexp.MustCompile(`/activity/changes\?[^"]*`).FindAllString(v.get("/activity", "What changed"), -1) {
 		_, changed, _ := strings.Cut(v.get(link, "What changed"), "<h2>Changed")
 		changed, _, _ = strings.Cut(changed, "</section>")
-		found = found || strings.Contains(changed, "~/docs/Recipes/cake.md")
+		found = found || strings.Contains(changed, "Home/docs/Recipes/cake.md")
 	}
 	if !found {
 		t.Error("the activity does not show the change")
@@ -112,7 +110,7 @@ func TestPage(t *testing.T) {
 	m.mkdir("Music")
 	m.write("Music/song", "la")
 	v.get("/folders/add", "Music")
-	v.post("/folders/add", "path=~/Music", "~/Music")
+	v.post("/folders/add", "path=~/Music", "Home/Music")
 	p.until("second folder", func(st daemonStatus) bool { return len(st.Folders) == 2 && !st.Folders[1].Saved.IsZero() })
 	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "*.iso")
 	v.post("/settings", "name=when&value=at&time=12:30", "12:30")
@@ -167,8 +165,8 @@ func TestUnpluggedNames(t *testing.T) {
 	p = m.start()
 	p.until("answer", func(daemonStatus) bool { return true })
 	v := p.visit("")
-	v.get("/restore", "~/docs")
-	v.get("/restore?path=~/docs/Recipes", `These files are on "disk".`)
+	v.get("/restore", "Home/docs")
+	v.get("/restore?path=~/docs/Recipes", `This version is on "disk".`)
 	v.get("/restore?find=cake", "2 versions")
 	v.get("/restore?find=bread", "deleted")
 	const cake = "/restore/file?path=~/docs/Recipes/cake.md"
@@ -201,7 +199,7 @@ func TestSilentTarget(t *testing.T) {
 	p := m.start()
 	p.until("backup", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	v := p.visit("")
-	for path, want := range map[string]string{"/": "silent", "/restore": "~/docs", "/restore?find=cake": "cake.md", "/restore/file?path=~/docs/cake.md": "butter",
+	for path, want := range map[string]string{"/": "silent", "/restore": "Home/docs", "/restore?find=cake": "cake.md", "/restore/file?path=~/docs/cake.md": "butter",
 		"/settings": "silent", "/activity": "Activity", "/targets/add": "A disk", "/folders/add": "docs"} {
 		began := time.Now()
 		v.get(path, want)

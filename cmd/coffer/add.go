@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,11 +75,17 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		return wrongArgument(err)
 	}
 	used := complete.Folders[0]
-	all, done := alone.Folders, []string(nil)
+	all, notes := alone.Folders, machine.Findings(nil)
 	if len(folder.Command) == 0 && folder.Before == "" { // otherwise, the user looks after the apps
-		all, done = a.withApps(ctx, m, folder)
+		all, notes = setup.WithApps(ctx, m.Settings, folder)
+	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
+		all = nil
 	}
-	all = slices.DeleteFunc(all, func(f config.Folder) bool { _, err := folderAt(m.Settings, f.Path); return err == nil })
+	for _, n := range notes {
+		if n.State != "ok" {
+			a.note("! %s", n.Text)
+		}
+	}
 	if len(all) == 0 {
 		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
 	}
@@ -101,8 +107,10 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 			a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
 		}
 	}
-	for _, text := range done {
-		a.printText("%s", text)
+	for _, n := range notes {
+		if n.State == "ok" {
+			a.printText("%s", strings.TrimSpace("✓ "+n.Text+".\n  "+n.Fix))
+		}
 	}
 	return a.applied(ctx, m.Settings)
 }

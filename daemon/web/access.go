@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"maps"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 )
@@ -99,4 +100,33 @@ func (a *access) set(rw http.ResponseWriter, value string) {
 		c.MaxAge = -1
 	}
 	http.SetCookie(rw, c)
+}
+
+// loginPage is shown to everybody. Its script sends the token from the link.
+var loginPage = page{Name: "login", Title: "Sign in"}
+
+// login opens a session for a token.
+func (w *Web) login(rw http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(rw, r.Body, 4<<10) // everybody can send this request
+	token := strings.TrimSpace(r.PostFormValue("token"))
+	token = token[strings.LastIndexByte(token, '#')+1:] // the user may have pasted the whole link
+	cookie := w.access.login(token, userOf(r), time.Now())
+	if cookie == "" {
+		w.log.Warn("web: login with a wrong, used or old link")
+		p := loginPage
+		p.Problem = "This link was used already, or is older than five minutes."
+		w.render(rw, r, http.StatusForbidden, p)
+		return
+	}
+	w.log.Info("web: signed in")
+	w.access.logout(r) // end the old session of this browser
+	w.access.set(rw, cookie)
+	http.Redirect(rw, r, "/", http.StatusSeeOther)
+}
+
+func (w *Web) logout(rw http.ResponseWriter, r *http.Request) error {
+	w.access.logout(r)
+	w.access.set(rw, "")
+	http.Redirect(rw, r, "/login", http.StatusSeeOther)
+	return nil
 }

@@ -9,12 +9,13 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 )
 
 // views are all views that a user can open, with a name for the picture.
 var views = map[string]string{
 	"restore": "/restore", "restore-folder": "/restore?path=~/Recipes", "restore-found": "/restore?find=cake", "restore-nothing": "/restore?find=zzz",
-	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/dot.gif", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
+	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/2.jpg", "restore-photos": "/restore?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
 	"folders": "/folders/add", "skip": "/folders/skip?folder=~", "target": "/targets/add", "target-edit": "/targets/edit?target=Backup",
 }
 
@@ -85,7 +86,7 @@ func TestBrowser(t *testing.T) {
 			b.fits(l, name)
 		}
 	}
-	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "empty", "ok"} {
+	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "empty", "ok"} {
 		s.service.set(state)
 		show("/", "overview-"+state)
 	}
@@ -114,7 +115,7 @@ func TestBrowserWork(t *testing.T) {
 	b.do(chromedp.SendKeys(chromedp.CSS("input[name=find]"), "cake\r"))
 	b.wait(`document.querySelector(".rows") && document.body.innerText.includes("deleted")`)
 	b.press(`a[href*="cake.md"]`)
-	b.press(`.versions li:nth-child(2) a`)
+	b.wait(`document.querySelector(".versions li:nth-child(2) [aria-current]")`) // the newest one is on this machine
 	b.enter("Put back")
 	b.wait(`document.querySelector("h1").innerText.startsWith("cake.md is back, as of yesterday")`)
 	b.enter("Undo")
@@ -125,5 +126,30 @@ func TestBrowserWork(t *testing.T) {
 	b.open("/restore/file?path=~/%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AEgpj.exe")
 	if got := eval[string](b, `document.querySelector("h1").innerText`); got != "script>\uFFFDgpj.exe" && !strings.Contains(got, "gpj.exe") {
 		t.Errorf("a hostile name is shown as %q", got)
+	}
+}
+
+// TestBrowserPhotos looks through photos with the keyboard, and restores a spoiled one together with a deleted one.
+func TestBrowserPhotos(t *testing.T) {
+	s := newSite(t)
+	b := newTab(t)
+	b.signIn(s)
+	s.write("Photos/2.jpg", "spoiled")
+	b.open("/restore?path=~/Photos")
+	b.wait(`document.getElementById("3.jpg").querySelector("img").naturalHeight === 480`) // sharp and upright
+	b.wait(`document.getElementById("4.jpg").querySelector("img").hidden`)
+	b.press(`[id="1.jpg"] a`)
+	b.do(chromedp.KeyEvent(kb.ArrowRight))
+	b.wait(`document.readyState === "complete" && document.body.innerText.includes("2 of 5")`)
+	b.do(chromedp.KeyEvent(kb.Escape))
+	b.wait(`document.activeElement.parentNode.id === "2.jpg"`)
+	b.do(chromedp.KeyEvent(" \t\t ")) // choose it, pass "Choose all", and choose the deleted photo
+	b.wait(`document.querySelector("output").value === "2 chosen"`)
+	b.enter("Put back")
+	b.wait(`document.querySelector("h1").innerText === "2 items are back."`)
+	b.enter("Undo")
+	b.wait(`document.querySelector("[role=status]").innerText === "The restore is undone."`)
+	if got, _ := os.ReadFile(s.home("Photos/2.jpg")); string(got) != "spoiled" {
+		t.Error("the undo has left out the first photo")
 	}
 }

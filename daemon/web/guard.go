@@ -17,8 +17,8 @@ const csp = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 's
 // run scripts or load anything.
 const sandboxCSP = "sandbox; default-src 'none'; frame-ancestors 'none'"
 
-// maxForm is the largest body of a request, in bytes.
-const maxForm = 64 << 10
+// maxForm is the largest body of a request, in bytes. A user may choose thousands of files.
+const maxForm = 4 << 20
 
 // guard refuses requests that come from other sites, and sets headers in every response.
 func (w *Web) guard(next http.Handler) http.Handler {
@@ -71,6 +71,6 @@ func (w *Web) signedIn(next http.Handler) http.Handler {
 			http.Error(rw, "not signed in", http.StatusUnauthorized)
 			return
 		}
-		w.loginPage(rw, http.StatusUnauthorized, "")
+		w.render(rw, r, http.StatusUnauthorized, loginPage)
 	})
 }

@@ -14,7 +14,7 @@ const (
 )
 
 // events tells an open page when to reload.
-func (w *Web) events(rw http.ResponseWriter, r *http.Request) {
+func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.c.Service.Subscribe(r.Context())
 	rw.Header().Set("Content-Type", "text/event-stream")
 	c := http.NewResponseController(rw)
@@ -23,7 +23,7 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) {
 		return err == nil && c.Flush() == nil
 	}
 	if !send("hello") {
-		return
+		return nil
 	}
 	tick := time.NewTicker(liveEvery)
 	defer tick.Stop()
@@ -31,9 +31,9 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) {
 	for {
 		select {
 		case <-r.Context().Done():
-			return
+			return nil
 		case <-w.c.Stop:
-			return
+			return nil
 		case e := <-events:
 			changed = changed || e.Kind != daemon.Changed
 		case <-tick.C:
@@ -41,7 +41,7 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) {
 				continue
 			}
 			if !w.access.signedIn(r) || !send("change") {
-				return
+				return nil
 			}
 			changed, sent = false, time.Now()
 		}

@@ -22,7 +22,7 @@ type overviewBody struct {
 }
 
 // overview shows the first view.
-func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
+func (w *Web) overview(*http.Request) (page, error) {
 	st := w.c.Service.Status()
 	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
 	for _, f := range checkup.SameDisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
@@ -33,8 +33,7 @@ func (w *Web) overview(rw http.ResponseWriter, r *http.Request) error {
 		h.Text, h.Detail, _ = strings.Cut(h.Text, ": ")
 		h.Detail = human.Sentence(h.Detail)
 	}
-	w.render(rw, http.StatusOK, "overview", page{Title: "Overview", View: "/", Live: true, Done: doneText(r), Body: b})
-	return nil
+	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }
 
 // untilMorning returns the time until six o'clock tomorrow.
@@ -55,52 +54,28 @@ func (o overviewBody) Scheduled(folder string) (next time.Time) {
 	return next
 }
 
-// messages are the texts above a view after a redirect. The address contains the key of the text.
-var messages = map[string]string{
-	"comments": "Your settings are saved. The version with your comments is now in a file next to them that ends with .comments.",
-	"saved":    "Your settings are saved.", "folder": "The folder is backed up from now on.", "stopped": "The folder is no longer backed up. Its backups stay.",
-	"target": "The first backup to the new target starts now.", "removed": "The target is no longer used. Its backups stay.",
-	"ejected": "You can unplug the disk.", "told": "A test message was sent.", "undone": "The restore is undone.",
-}
-
-func doneText(r *http.Request) string { return messages[r.FormValue("done")] }
-
-func (w *Web) done(rw http.ResponseWriter, r *http.Request, view, key string) error {
-	to, _ := link(view, "done", key)
-	http.Redirect(rw, r, to, http.StatusSeeOther)
+// backUp starts a backup, and waits a second for its beginning. The backup continues after the request has ended.
+func (w *Web) backUp(r *http.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+	defer cancel()
+	if _, err := w.c.Service.Backup(ctx, daemon.BackupRequest{}, func(daemon.Event) { cancel() }); ctx.Err() == nil {
+		return err
+	}
 	return nil
 }
 
-// startTime is how long the page waits for a backup to begin.
-const startTime = time.Second
-
-// backUp starts a backup. The backup continues after the request has ended.
-func (w *Web) backUp(rw http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), startTime)
-	defer cancel()
-	if _, err := w.c.Service.Backup(ctx, daemon.BackupRequest{}, func(daemon.Event) { cancel() }); err != nil && ctx.Err() == nil {
-		return err
-	}
-	return w.done(rw, r, "/", "")
-}
-
-func (w *Web) pause(rw http.ResponseWriter, r *http.Request) error {
-	length, err := time.ParseDuration(r.PostFormValue("for"))
+func (w *Web) pause(r *http.Request) error {
+	length, err := time.ParseDuration(r.FormValue("for"))
 	if err != nil || length < 0 {
 		return &problem{http.StatusBadRequest, "The page sent no time.", ""}
 	}
 	w.c.Service.Pause(length)
-	return w.done(rw, r, "/", "")
+	return nil
 }
 
-func (w *Web) resume(rw http.ResponseWriter, r *http.Request) error {
-	w.c.Service.Resume()
-	return w.done(rw, r, "/", "")
-}
-
-func (w *Web) eject(rw http.ResponseWriter, r *http.Request) error {
-	if err := w.c.Service.Eject(r.Context(), r.PostFormValue("target")); err != nil {
+func (w *Web) eject(r *http.Request) error {
+	if err := w.c.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
 		return &problem{http.StatusConflict, "The disk is still in use.", "Close the programs that use it, or eject it on your desktop."}
 	}
-	return w.done(rw, r, "/", "ejected")
+	return nil
 }

@@ -7,10 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
-	"io/fs"
 	"net/http"
 	"net/url"
-	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -28,81 +27,104 @@ import (
 //go:embed templates assets
 var files embed.FS
 
-// page is what the frame of every view shows.
+// page is a view in its frame.
 type page struct {
+	Name    string // of the template
 	Title   string
-	View    string // selected in the navigation; "": the user is not signed in
-	Problem string // message above the view: what is wrong
-	Done    string // message above the view: what was done
+	Problem string // message above the view
 	Live    bool   // the script keeps the view up to date
-	Host    string
-	Body    any
+	Body    any    // for the template
 }
 
-// view is an entry of the navigation.
-type view struct{ URL, Name, Icon string }
+// section is an entry of the navigation. It is selected for the addresses that begin with one of its paths.
+type section struct {
+	Name, Icon string
+	Paths      []string
+}
 
-var navigation = []view{{"/", "Overview", "home"}, {"/restore", "Restore", "restore"}, {"/settings", "Settings", "settings"}, {"/activity", "Activity", "activity"}}
+var sections = []section{
+	{"Overview", "home", []string{"/"}},
+	{"Restore", "restore", []string{"/restore"}},
+	{"Settings", "settings", []string{"/settings", "/folders", "/targets"}},
+	{"Activity", "activity", []string{"/activity"}},
+}
 
-var templates = loadTemplates()
+// Has reports whether a view belongs to the section.
+func (s section) Has(view *url.URL) bool {
+	first, _, _ := strings.Cut(view.Path[1:], "/")
+	return slices.Contains(s.Paths, "/"+first)
+}
 
-// loadTemplates parses each view together with the frame.
-func loadTemplates() map[string]*template.Template {
-	funcs := template.FuncMap{
-		"hint": splitHint, "icon": icon, "nav": func() []view { return navigation }, "link": link,
-		"size": human.Size, "show": human.Printable, "count": human.Count[int],
-		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
-		"when": func(t time.Time) string { return human.When(t, time.Now()) },
-		"iso":  func(t time.Time) string { return t.Format(time.RFC3339Nano) },
+// messages are the texts above a view after a redirect. The address contains the key of the text.
+var messages = map[string]string{
+	"saved":    "Your settings are saved.",
+	"comments": "Your settings are saved. The version with your comments is now in a file next to them that ends with .comments.",
+	"folder":   "The folder is backed up from now on.",
+	"stopped":  "The folder is no longer backed up. Its backups stay.",
+	"target":   "The first backup to the new target starts now.",
+	"removed":  "The target is no longer used. Its backups stay.",
+	"ejected":  "You can unplug the disk.",
+	"told":     "A test message was sent.",
+	"undone":   "The restore is undone.",
+}
+
+// frame is the template around all views.
+var frame = template.Must(template.New("frame.html").Funcs(template.FuncMap{
+	"hint": splitHint, "icon": icon, "link": link, "home": home, "join": human.And,
+	"size": human.Size, "show": human.Printable, "count": human.Count[int],
+	"say":  func(text string) string { return human.Printable(tilde.ReplaceAllString(text, "${1}Home$2")) },
+	"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
+	"when": func(t time.Time) string { return human.When(t, time.Now()) },
+}).ParseFS(files, "templates/frame.html"))
+
+// tilde matches the home folder in a sentence.
+var tilde = regexp.MustCompile(`(^| )~([/ :.,]|$)`)
+
+// home returns a path for the user, who knows "~" as "Home".
+func home(path string) string {
+	if path == "~" || strings.HasPrefix(path, "~/") {
+		path = "Home" + path[1:]
 	}
-	frame := template.Must(template.New("frame.html").Funcs(funcs).ParseFS(files, "templates/frame.html"))
-	all := make(map[string]*template.Template)
-	views, _ := fs.Glob(files, "templates/*.html") // it fails only for a wrong pattern
-	for _, file := range views {
-		all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(frame.Clone()).ParseFS(files, file))
-	}
-	return all
+	return human.Printable(path)
 }
 
 // hint says what to do. Command is what to type in a terminal.
 type hint struct{ Text, Command string }
 
-// splitHint separates the command from a hint such as "Resume: coffer pause off".
+// command matches the command at the end of a hint such as "Resume: coffer pause off".
+var command = regexp.MustCompile(`(?s)^(.*?:) ((?:coffer|sudo|udisksctl) .*)`)
+
 func splitHint(s string) hint {
-	text, command, found := strings.Cut(s, ": ")
-	program, _, _ := strings.Cut(command, " ")
-	if found && slices.Contains([]string{"coffer", "sudo", "udisksctl"}, program) {
-		return hint{text + ":", command}
+	if m := command.FindStringSubmatch(s); m != nil {
+		return hint{m[1], m[2]}
 	}
 	return hint{Text: s}
 }
 
-// link makes a URL from a path and pairs of names and values.
-func link(to string, pairs ...any) (string, error) {
+// link makes a URL from a path and pairs of names and values. It leaves out empty values.
+func link(to string, pairs ...any) string {
 	q := make(url.Values)
 	for i := 0; i+1 < len(pairs); i += 2 {
-		value := fmt.Sprint(pairs[i+1])
-		if t, ok := pairs[i+1].(time.Time); ok {
-			if value = ""; !t.IsZero() {
-				value = t.Format(time.RFC3339Nano)
-			}
-		}
-		if value != "" {
-			q.Set(fmt.Sprint(pairs[i]), value)
+		name := fmt.Sprint(pairs[i])
+		if t, ok := pairs[i+1].(time.Time); ok && !t.IsZero() {
+			q.Set(name, t.Format(time.RFC3339Nano))
+		} else if text, _ := pairs[i+1].(string); text != "" {
+			q.Set(name, text)
 		}
 	}
-	if len(q) == 0 {
-		return to, nil
-	}
-	return to + "?" + q.Encode(), nil
+	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
 }
 
 // render sends a view. It sends nothing before the view is complete, so that an error leaves no incomplete page.
-func (w *Web) render(rw http.ResponseWriter, status int, name string, p page) {
-	p.Host = w.c.Service.Status().Host
+func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page) {
 	var b bytes.Buffer
-	if err := templates[name].Execute(&b, p); err != nil {
-		w.log.Error("web: template", zap.String("view", name), zap.Error(err))
+	t, err := template.Must(frame.Clone()).ParseFS(files, "templates/"+p.Name+".html")
+	if err == nil {
+		done := messages[r.URL.Query().Get("done")]
+		err = t.Execute(&b, map[string]any{"Page": p, "Sections": sections, "URL": r.URL, "Done": done, "Host": w.c.Machine().Settings.Host})
+	}
+	if err != nil {
+		w.log.Error("web: template", zap.String("view", p.Name), zap.Error(err))
 		http.Error(rw, "this page could not be made", http.StatusInternalServerError)
 		return
 	}
@@ -113,15 +135,16 @@ func (w *Web) render(rw http.ResponseWriter, status int, name string, p page) {
 
 // problem is an error whose text the page shows unchanged.
 type problem struct {
-	status int
-	text   string
-	hint   string
+	status     int
+	Text, Hint string
 }
 
-func (p *problem) Error() string { return p.text }
+func (p *problem) Error() string { return p.Text }
+
+var errNoPage = &problem{http.StatusNotFound, "There is no such page.", ""}
 
 // explain turns an error into a text for the user.
-func (w *Web) explain(err error) *problem {
+func explain(err error) *problem {
 	var known *problem
 	switch {
 	case errors.As(err, &known):
@@ -132,7 +155,7 @@ func (w *Web) explain(err error) *problem {
 		return &problem{http.StatusBadGateway, human.Sentence(err.Error()), upstream.Hint(err)}
 	case errors.Is(err, backup.ErrNeverSaved):
 		return &problem{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
-	case errors.Is(err, backup.ErrNotExist), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+	case errors.Is(err, backup.ErrNotExist), errors.Is(err, backup.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &problem{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, backup.ErrCorrupt):
 		return &problem{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}
@@ -147,9 +170,9 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil {
 		return // the browser has closed the request
 	}
-	p := w.explain(err)
+	p := explain(err)
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
-	w.render(rw, p.status, "problem", page{Title: "Problem", View: "problem", Live: p.status == http.StatusServiceUnavailable, Body: map[string]string{"Text": p.text, "Hint": p.hint}})
+	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: p.status == http.StatusServiceUnavailable, Body: p})
 }
 
 // withoutName returns the innermost error for the log. The outer errors may contain names of the user's files.
@@ -175,8 +198,11 @@ var icons = map[string]template.HTML{
 	"empty":    `<path d="M12 5v14M5 12h14"/>`,
 	"folder":   `<path d="M3 6.500h6l2 2.500h10v10.500H3z"/>`,
 	"file":     `<path d="M6 3.500h8l4 4V20.500H6zM14 3.500v4h4"/>`,
+	"image":    `<rect x="3.500" y="4.500" width="17" height="15" rx="2"/><path d="m4 17 5-5 4 4 2.500-2.500L20 18M15.500 9v.1"/>`,
+	"film":     `<rect x="3.500" y="4.500" width="17" height="15" rx="2"/><path d="m10 9 5 3-5 3z"/>`,
 	"disk":     `<rect x="4" y="4" width="16" height="16" rx="2.500"/><path d="M4 14.500h16M16.500 17.300v.1"/>`,
 	"cloud":    `<path d="M7 18.500a4.500 4.500 0 0 1-.4-9A6 6 0 0 1 18 11a3.800 3.800 0 0 1-.5 7.500z"/>`,
+	"close":    `<path d="M6 6l12 12M18 6 6 18"/>`,
 	"search":   `<circle cx="11" cy="11" r="6.500"/><path d="m16 16 4.500 4.500"/>`,
 	"back":     `<path d="m14.500 5-7 7 7 7"/>`,
 	"forward":  `<path d="m9.500 5 7 7-7 7"/>`,
@@ -184,7 +210,7 @@ var icons = map[string]template.HTML{
 
 // icon draws an icon next to a text, so it is hidden from screen readers.
 func icon(name string) (template.HTML, error) {
-	body, ok := icons[name]
+	body, ok := icons[strings.Replace(name, "photo", "image", 1)]
 	if !ok {
 		return "", fmt.Errorf("no icon %q", name)
 	}

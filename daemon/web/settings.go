@@ -1,10 +1,12 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -22,288 +23,248 @@ import (
 )
 
 const (
-	editTimeout = time.Minute     // long enough to try a new bucket
-	sizeTime    = 2 * time.Second // how long the page waits for the sizes of folders
-	smallDisk   = int64(16 << 30) // a disk with less free space is too small for a home folder
+	sizeTime  = 2 * time.Second // how long the page waits for the sizes of folders
+	smallDisk = int64(16 << 30) // a disk with less free space is too small for a home folder
 )
 
-// edit changes the settings file with fn, and makes the service reload it. Then it shows a view with a message.
-func (w *Web) edit(rw http.ResponseWriter, r *http.Request, view, message string, fn func(context.Context, *machine.Machine) error) error {
-	ctx, cancel := context.WithTimeout(r.Context(), editTimeout)
-	defer cancel()
-	if text, _ := os.ReadFile(w.c.Machine().File); config.HasComments(string(text)) {
-		message = "comments"
+// change changes the settings file of m as a form says.
+type change func(r *http.Request, m *machine.Machine) error
+
+// edit returns a handler that makes a change, lets the service reload the settings, and redirects to next.
+func (w *Web) edit(fn change, next string) handler {
+	return func(rw http.ResponseWriter, r *http.Request) error {
+		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
+		defer cancel()
+		m, next := w.c.Machine(), next
+		if text, _ := os.ReadFile(m.File); config.HasComments(string(text)) {
+			next = "/settings?done=comments"
+		}
+		return w.do(func(r *http.Request) error { return w.reload(fn(r, m)) }, next)(rw, r.WithContext(ctx))
 	}
-	if err := fn(ctx, w.c.Machine()); err != nil {
+}
+
+// reload lets the service read the settings again, unless their change has failed with err.
+func (w *Web) reload(err error) error {
+	if err != nil {
 		return err
 	}
 	if now := w.c.Service.ReloadSettings(); now.Error != "" {
 		return errors.New(now.Error)
 	}
-	return w.done(rw, r, view, message)
+	return nil
 }
 
-func (w *Web) settings(rw http.ResponseWriter, r *http.Request) error {
+func (w *Web) settings(*http.Request) (page, error) {
 	m := w.c.Machine()
 	u, err := config.LoadUser(m.File)
 	if err != nil {
-		return err
-	}
-	when := "change"
-	if len(u.Schedule) > 0 {
-		when = u.Schedule[0]
+		return page{}, err
 	}
 	rules := config.KeepRules
 	if !slices.ContainsFunc(rules, func(k config.KeepRule) bool { return k.Keep == u.Keep }) {
 		rules = append([]config.KeepRule{{Keep: u.Keep}}, rules...) // the user wrote this rule into the file
 	}
-	w.render(rw, http.StatusOK, "settings", page{Title: "Settings", View: "/settings", Done: doneText(r), Body: map[string]any{
-		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "When": when, "Metered": !*u.Power.Metered, "Rules": rules,
-		"Methods": m.Ring.Profile().Ways(),
-	}})
-	return nil
+	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
+	return page{Name: "settings", Title: "Settings", Body: map[string]any{
+		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "Metered": !*u.Power.Metered,
+		"Rules": rules, "Longest": keep[len(keep)-1], "Methods": m.Ring.Profile().Ways(),
+	}}, nil
 }
 
-// renderForm shows a form. After a failed attempt, it also says what was wrong, and the form keeps what the user typed.
-func (w *Web) renderForm(rw http.ResponseWriter, name, title string, failed error, body any) error {
-	status, text := http.StatusOK, ""
-	if failed != nil {
-		p := w.explain(failed)
-		status, text = p.status, strings.TrimSpace(p.text+" "+p.hint)
-	}
-	w.render(rw, status, name, page{Title: title, View: "/settings", Problem: text, Body: body})
-	return nil
-}
-
-func (w *Web) changeSettings(rw http.ResponseWriter, r *http.Request) error {
-	name, value := r.PostFormValue("name"), r.PostFormValue("value")
+func changeSettings(r *http.Request, m *machine.Machine) error {
+	name, value := r.FormValue("name"), r.FormValue("value")
 	rule := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
-	return w.edit(rw, r, "/settings", "saved", func(_ context.Context, m *machine.Machine) error {
-		return config.Edit(m.File, func(u *config.User) {
-			switch {
-			case name == "when" && value == "at":
-				u.Schedule = []string{r.PostFormValue("time")}
-			case name == "when":
-				u.Schedule = nil
-			case name == "metered":
-				u.Power.Metered = new(value != "yes")
-			case name == "keep" && rule >= 0: // otherwise, the user has chosen the rule in the file
-				u.Keep = config.KeepRules[rule].Keep
-			}
-		})
+	return config.Edit(m.File, func(u *config.User) {
+		switch {
+		case name == "when" && value == "at":
+			u.Schedule = []string{r.FormValue("time")}
+		case name == "when":
+			u.Schedule = nil
+		case name == "metered":
+			u.Power.Metered = new(value != "yes")
+		case name == "keep" && rule >= 0: // otherwise, the user has chosen the rule in the file
+			u.Keep = config.KeepRules[rule].Keep
+		}
 	})
 }
 
+// remove removes the "folder" or the "target" that a form names.
+func remove(what string) change {
+	return func(r *http.Request, m *machine.Machine) error { return config.Remove(m.File, what, r.FormValue(what)) }
+}
+
 // testNotify sends a test message to everybody who is told of problems.
-func (w *Web) testNotify(rw http.ResponseWriter, r *http.Request) error {
-	var failed error
+func (w *Web) testNotify(r *http.Request) (failed error) {
 	for _, d := range w.c.Service.TestNotify(r.Context()) {
 		if d.Error != "" {
 			failed = errors.Join(failed, errors.New(d.Channel+": "+d.Error))
 		}
 	}
-	if failed != nil {
-		return failed
-	}
-	return w.done(rw, r, "/settings", "told")
+	return failed
 }
 
 // subfolder is a folder that can be backed up.
 type subfolder struct {
-	Name, Path, Size string
-	Saved            bool // it is backed up already
+	place
+	Size  string
+	Saved bool // it is backed up already
 }
 
-func (w *Web) chooseFolders(rw http.ResponseWriter, r *http.Request) error {
-	dir := r.FormValue("path")
-	if dir == "" {
-		dir = "~"
-	}
-	whole, err := config.Expand("/", dir)
+func (w *Web) chooseFolders(r *http.Request) (page, error) {
+	dir, err := parsePlace(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
 	if err != nil {
-		return err
+		return page{}, err
 	}
-	entries, err := os.ReadDir(whole)
-	if err != nil {
-		return err
-	}
+	entries, err := os.ReadDir(dir.whole())
 	ctx, cancel := context.WithTimeout(r.Context(), sizeTime)
 	defer cancel()
-	saved := w.c.Machine().Settings.Folders
 	var all []*subfolder
 	var sizes sync.WaitGroup
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
-		path := filepath.Join(whole, e.Name())
-		f := &subfolder{Name: e.Name(), Path: config.FolderName(path)}
-		f.Saved = slices.ContainsFunc(saved, func(s config.Folder) bool { _, in := config.Within(s.Path, path); return in })
+		path := filepath.Join(dir.whole(), e.Name())
+		f := &subfolder{place: dir.To(path)}
+		f.Saved = slices.ContainsFunc(w.c.Machine().Settings.Folders, func(s config.Folder) bool {
+			_, in := config.Within(s.Path, path)
+			return in
+		})
 		all = append(all, f)
 		sizes.Go(func() {
-			left, err := backup.Look(ctx, backup.BackupOptions{Source: "size", Path: path})
-			if f.Size = human.Size(left.Size); err != nil || left.Partial {
+			size, err := setup.Measure(ctx, config.Folder{Path: path})
+			if f.Size = human.Size(size); err != nil || ctx.Err() != nil {
 				f.Size = "more than " + f.Size
 			}
 		})
 	}
 	sizes.Wait()
-	w.render(rw, http.StatusOK, "folders", page{Title: "Add a folder", View: "/settings", Body: map[string]any{"Crumbs": crumbs(dir), "Folders": all}})
+	return page{Name: "folders", Title: "Add a folder", Body: map[string]any{"Crumbs": dir.Way(""), "Folders": all}}, err
+}
+
+// addFolders backs up further folders, with what their apps store. If there are apps, it says what it did for them.
+func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
+	if len(r.Form["path"]) == 0 {
+		return &problem{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}
+	}
+	var notes []machine.Finding
+	for _, path := range r.Form["path"] {
+		whole, err := config.Expand("/", path)
+		if err != nil {
+			return err
+		}
+		f, err := setup.NewFolder(whole)
+		if err != nil {
+			return err
+		}
+		m := w.c.Machine()
+		all, more := setup.WithApps(r.Context(), m.Settings, f)
+		if notes = append(notes, more...); len(all) == 0 {
+			continue // the user has clicked twice
+		}
+		if err := w.reload(config.Add(m.File, &config.User{Folders: all})); err != nil {
+			return err
+		}
+	}
+	if len(notes) > 0 {
+		w.render(rw, r, http.StatusOK, page{Name: "added", Title: "Folder added", Body: notes})
+	} else {
+		http.Redirect(rw, r, "/?done=folder", http.StatusSeeOther)
+	}
 	return nil
 }
 
-func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
-	if err := r.ParseForm(); err != nil || len(r.PostForm["path"]) == 0 {
-		return &problem{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}
+// namedFolder returns the index of the folder that a form names.
+func namedFolder(r *http.Request, u *config.User) (int, error) {
+	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
+	if i < 0 {
+		return i, &problem{http.StatusNotFound, "This folder is not backed up.", ""}
 	}
-	return w.edit(rw, r, "/", "folder", func(_ context.Context, m *machine.Machine) error {
-		var u config.User
-		for _, path := range r.PostForm["path"] {
-			whole, err := config.Expand("/", path)
-			if err != nil {
-				return err
-			}
-			if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Path == whole }) {
-				continue // the user has clicked twice
-			}
-			f, err := setup.NewFolder(whole)
-			if err != nil {
-				return err
-			}
-			u.Folders = append(u.Folders, f)
-		}
-		return config.Add(m.File, &u)
-	})
+	return i, nil
 }
 
-func (w *Web) removeFolder(rw http.ResponseWriter, r *http.Request) error {
-	return w.edit(rw, r, "/settings", "stopped", func(_ context.Context, m *machine.Machine) error {
-		return config.Remove(m.File, "folder", r.PostFormValue("folder"))
-	})
+func (w *Web) skipForm(r *http.Request) (page, error) {
+	u := w.c.Machine().Settings
+	i, err := namedFolder(r, u)
+	if err != nil {
+		return page{}, err
+	}
+	lines := cmp.Or(r.FormValue("patterns"), strings.Join(u.Folders[i].Exclude, "\n"))
+	body := map[string]any{"Folder": u.Folders[i].Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
+	return page{Name: "skip", Title: "Leave files out", Body: body}, nil
 }
 
-func (w *Web) skipForm(rw http.ResponseWriter, r *http.Request) error {
-	u, err := config.LoadUser(w.c.Machine().File)
+func skip(r *http.Request, m *machine.Machine) error {
+	i, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
 	}
-	for _, f := range u.Folders {
-		if f.Name == r.FormValue("folder") {
-			return w.showSkip(rw, f.Name, strings.Join(f.Exclude, "\n"), nil)
-		}
-	}
-	return &problem{http.StatusNotFound, "This folder is not backed up.", ""}
-}
-
-func (w *Web) showSkip(rw http.ResponseWriter, folder, lines string, failed error) error {
-	return w.renderForm(rw, "skip", "Leave files out", failed, map[string]any{"Folder": folder, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5})
-}
-
-func (w *Web) skip(rw http.ResponseWriter, r *http.Request) error {
-	folder, lines := r.PostFormValue("folder"), r.PostFormValue("patterns")
 	var patterns []string
-	for line := range strings.Lines(lines) {
+	for line := range strings.Lines(r.FormValue("patterns")) {
 		if line = strings.TrimSpace(line); line != "" {
 			patterns = append(patterns, line)
 		}
 	}
-	err := w.edit(rw, r, "/settings", "saved", func(_ context.Context, m *machine.Machine) error {
-		for _, f := range m.Settings.Folders {
-			if f.Name != folder {
-				continue
-			}
-			for _, p := range ignore.Check(f.Path, patterns) {
-				use := ""
-				if p.Instead != "" {
-					use = fmt.Sprintf("Use %q.", p.Instead)
-				}
-				return &problem{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), use}
-			}
+	for _, p := range ignore.Check(m.Settings.Folders[i].Path, patterns) {
+		why := &problem{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), ""}
+		if p.Instead != "" {
+			why.Hint = fmt.Sprintf("Use %q.", p.Instead)
 		}
-		return config.Edit(m.File, func(u *config.User) {
-			if i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == folder }); i >= 0 {
-				u.Folders[i].Exclude = patterns
-			}
-		})
-	})
-	if err != nil {
-		return w.showSkip(rw, folder, lines, err)
+		return why
 	}
-	return nil
+	return config.Edit(m.File, func(u *config.User) {
+		if i, err := namedFolder(r, u); err == nil {
+			u.Folders[i].Exclude = patterns
+		}
+	})
 }
 
-func (w *Web) showTargets(rw http.ResponseWriter, r *http.Request, failed error) error {
+func (w *Web) targetForm(r *http.Request) (page, error) {
 	disks, err := setup.Disks(r.Context())
+	disks = slices.DeleteFunc(disks, func(d disk.Disk) bool {
+		return slices.ContainsFunc(w.c.Machine().Targets(), func(t *machine.Target) bool { return strings.EqualFold(t.Disk, d.UUID) })
+	})
+	return page{Name: "target", Title: "Add a target", Body: map[string]any{"Disks": disks, "Smallest": smallDisk, "Form": r.Form}}, err
+}
+
+func addTarget(r *http.Request, m *machine.Machine) (err error) {
+	var t config.Target
+	address := typed(r, "address")
+	if uuid := typed(r, "disk"); uuid != "" {
+		t, err = setup.NewDiskTarget(r.Context(), uuid)
+	} else if where := address + typed(r, "folder"); where != "" {
+		t, err = setup.NewTarget(where)
+	} else {
+		err = &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
+	}
 	if err != nil {
 		return err
 	}
-	targets := w.c.Machine().Targets()
-	disks = slices.DeleteFunc(disks, func(d disk.Disk) bool {
-		return slices.ContainsFunc(targets, func(t *machine.Target) bool { return strings.EqualFold(t.Disk, d.UUID) })
-	})
-	return w.renderForm(rw, "target", "Add a target", failed, map[string]any{"Disks": disks, "Smallest": smallDisk,
-		"Address": r.PostFormValue("address"), "AccessKey": r.PostFormValue("access"), "Folder": r.PostFormValue("folder")})
-}
-
-func (w *Web) addTarget(rw http.ResponseWriter, r *http.Request) error {
-	err := w.edit(rw, r, "/", "target", func(ctx context.Context, m *machine.Machine) (err error) {
-		var t config.Target
-		address := typed(r, "address")
-		if uuid := typed(r, "disk"); uuid != "" {
-			t, err = setup.NewDiskTarget(ctx, uuid)
-		} else if place := address + typed(r, "folder"); place != "" {
-			t, err = setup.NewTarget(place)
-		} else {
-			err = &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
-		}
-		if err != nil {
+	m.UniqueName(&t)
+	if address != "" {
+		if err := machine.UseAccessKeys(r.Context(), m.File, &t, typed(r, "access"), typed(r, "secret")); err != nil {
 			return err
 		}
-		m.UniqueName(&t)
-		if address != "" {
-			if err := machine.UseAccessKeys(ctx, m.File, &t, typed(r, "access"), typed(r, "secret")); err != nil {
-				return err
-			}
-		}
-		return m.AddTarget(ctx, t)
-	})
-	if err != nil {
-		return w.showTargets(rw, r, err)
 	}
-	return nil
+	return m.AddTarget(r.Context(), t)
 }
 
-func typed(r *http.Request, name string) string { return strings.TrimSpace(r.PostFormValue(name)) }
+func typed(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }
 
-func (w *Web) showTarget(rw http.ResponseWriter, r *http.Request, failed error) error {
+func (w *Web) accessForm(r *http.Request) (page, error) {
 	t, err := w.c.Machine().Target(r.FormValue("target"))
-	if err != nil {
-		return &problem{http.StatusNotFound, "There is no such target.", ""}
-	}
-	return w.renderForm(rw, "edittarget", t.Name, failed, map[string]any{"Target": t, "AccessKey": r.PostFormValue("access")})
+	return page{Name: "edittarget", Title: "Access key", Body: map[string]any{"Target": t, "Form": r.Form}}, err
 }
 
-// editTarget replaces the access key of a bucket, after a test of the new key.
-func (w *Web) editTarget(rw http.ResponseWriter, r *http.Request) error {
-	err := w.edit(rw, r, "/settings", "saved", func(ctx context.Context, m *machine.Machine) error {
-		t, err := m.Target(r.PostFormValue("target"))
-		if err != nil {
-			return err
-		}
-		c := t.Target
-		if err := machine.UseAccessKeys(ctx, m.File, &c, typed(r, "access"), typed(r, "secret")); err != nil {
-			return err
-		}
-		return config.SetAccessKey(m.File, c)
-	})
+// changeAccess replaces the access key of a bucket, after a test of the new key.
+func changeAccess(r *http.Request, m *machine.Machine) error {
+	t, err := m.Target(r.FormValue("target"))
 	if err != nil {
-		return w.showTarget(rw, r, err)
+		return err
 	}
-	return nil
-}
-
-func (w *Web) removeTarget(rw http.ResponseWriter, r *http.Request) error {
-	return w.edit(rw, r, "/settings", "removed", func(_ context.Context, m *machine.Machine) error {
-		return config.Remove(m.File, "target", r.PostFormValue("target"))
-	})
+	c := t.Target
+	if err := machine.UseAccessKeys(r.Context(), m.File, &c, typed(r, "access"), typed(r, "secret")); err != nil {
+		return err
+	}
+	return config.SetAccessKey(m.File, c)
 }

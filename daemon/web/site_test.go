@@ -47,6 +47,7 @@ func newSite(t *testing.T) *site {
 	day := time.Now().Truncate(24 * time.Hour)
 	s.write("Recipes/cake.md", "Butter, sugar.\n")
 	s.write("Recipes/old/cheese cake.md", "Cheese.\n")
+	s.write("Photos/gone.jpg", string(photo(64, 48, 1, nil)))
 	s.backUp(day.AddDate(0, 0, -17))
 	s.write("Recipes/cake.md", "Butter, sugar, eggs.\n")
 	if err := os.RemoveAll(s.home("Recipes/old")); err != nil {
@@ -55,7 +56,12 @@ func newSite(t *testing.T) *site {
 	s.backUp(yesterday())
 	s.write("Recipes/cake.md", cake)
 	s.write("Recipes/bread.md", "Flour, water, salt.\n")
-	s.write("Photos/dot.gif", "GIF89a\x01\x00\x01\x00\x80\x01\x00\x0f\x76\x6e\x00\x00\x00,\x00\x00\x00\x00\x01\x00\x01\x00\x00\x02\x02D\x01\x00;")
+	for _, name := range []string{"1.jpg", "2.jpg", "3.jpg"} {
+		s.write("Photos/"+name, string(photo(640, 480, 6, photo(16, 12, 1, nil)))+strings.Repeat(" ", quickBytes))
+	}
+	s.write("Photos/4.jpg", string(claiming(0xc0, 0xff)))
+	s.write("Photos/5.heic", "\x00")
+	os.Remove(s.home("Photos/gone.jpg"))
 	s.write("<script>alert(1)</script>\u202egpj.exe", "<script>alert(1)</script>")
 	s.backUp(time.Now())
 	for _, dir := range []string{"music", "films", "second"} {
@@ -248,10 +254,12 @@ func state(name string, now time.Time) daemon.Status {
 		p := daemon.Problem{ID: "failing:anna-backups", Target: "anna-backups", Text: `Nothing has reached "anna-backups" since Thursday 18:40: the access key is refused.`, Hint: "Enter a new one: coffer target edit anna-backups", Cause: "access"}
 		st.Problems = []daemon.Problem{p, {Kind: "unreadable", Minor: true, Text: "3 files in ~ cannot be read.", Hint: "List them: coffer backup '~'"}}
 		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
-	case "full":
-		disk.Free = 2e6
-		st.Problems = []daemon.Problem{{ID: "failing:Backup", Target: "Backup", Text: `"Backup" is full.`, Cause: "full"}}
-		st.Headline = daemon.Headline{State: "problem", Text: `"Backup" is full`}
+	case "full", "missing":
+		p := daemon.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this machine.", Cause: name}
+		if st.Folders[1].Missing = name == "missing"; name == "full" {
+			disk.Free, p.Text = 2e6, `"Backup" is full.`
+		}
+		st.Problems, st.Headline = []daemon.Problem{p}, daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, ".")}
 	case "empty":
 		st.Folders, st.Targets = nil, st.Targets[:1]
 		disk.Backups, disk.Saved, disk.SafeToRemove = nil, time.Time{}, false

@@ -11,8 +11,8 @@
 //	owner of the connection  must be the user who signed in, because the browser sends the cookie to all ports
 //	Content-Security-Policy  forbids inline scripts, frames, and files from elsewhere
 //
-// Files from backups are sent as attachments, never as a page of this origin. Only the
-// login link contains a secret: a one-time token after "#", which browsers do not send in the URL.
+// Files from backups are sent as attachments, never as a page of this origin, and browsers must not cache them. Only
+// the login link contains a secret: a one-time token after "#", which browsers do not send in the URL.
 package web
 
 import (
@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
+	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/history"
 )
@@ -60,6 +61,7 @@ type Web struct {
 	port    string
 	handler http.Handler
 	access  *access
+	tiles   tiles
 }
 
 // hostNames are the host names of the page. Login links use coffer.localhost, because browsers also send the cookie to
@@ -84,48 +86,96 @@ func (w *Web) NewLoginURL() string {
 
 func (w *Web) routes() http.Handler {
 	inner := http.NewServeMux()
-	handle := func(pattern string, fn func(http.ResponseWriter, *http.Request) error) {
+	for pattern, fn := range map[string]handler{
+		"GET /{$}":              w.show(w.overview),
+		"POST /backup":          w.do(w.backUp, "/"),
+		"POST /pause":           w.do(w.pause, "/"),
+		"POST /resume":          w.do(func(*http.Request) error { w.c.Service.Resume(); return nil }, "/"),
+		"POST /eject":           w.do(w.eject, "/?done=ejected"),
+		"GET /restore":          w.show(w.restore),
+		"GET /restore/file":     w.show(w.file),
+		"GET /restore/image":    w.image,
+		"/restore/download":     w.download,
+		"POST /restore":         w.show(w.putBack),
+		"POST /restore/undo":    w.do(w.undo, "/restore?done=undone"),
+		"GET /activity":         w.show(w.activity),
+		"GET /activity/changes": w.show(w.changes),
+		"GET /settings":         w.show(w.settings),
+		"POST /settings":        w.edit(changeSettings, "/settings?done=saved"),
+		"POST /notify":          w.do(w.testNotify, "/settings?done=told"),
+		"GET /folders/add":      w.show(w.chooseFolders),
+		"POST /folders/add":     w.addFolders,
+		"GET /folders/skip":     w.show(w.skipForm),
+		"POST /folders/skip":    w.orAgain(w.edit(skip, "/settings?done=saved"), w.skipForm),
+		"POST /folders/remove":  w.edit(remove("folder"), "/settings?done=stopped"),
+		"GET /targets/add":      w.show(w.targetForm),
+		"POST /targets/add":     w.orAgain(w.edit(addTarget, "/?done=target"), w.targetForm),
+		"GET /targets/edit":     w.show(w.accessForm),
+		"POST /targets/edit":    w.orAgain(w.edit(changeAccess, "/settings?done=saved"), w.accessForm),
+		"POST /targets/remove":  w.edit(remove("target"), "/settings?done=removed"),
+		"GET /events":           w.events,
+		"POST /logout":          w.logout,
+		"/":                     func(http.ResponseWriter, *http.Request) error { return errNoPage },
+	} {
 		inner.HandleFunc(pattern, func(rw http.ResponseWriter, r *http.Request) {
-			if err := fn(rw, r); err != nil {
+			if err := r.ParseForm(); err != nil {
+				w.fail(rw, r, &problem{http.StatusBadRequest, human.Sentence(err.Error()), ""})
+			} else if err := fn(rw, r); err != nil {
 				w.fail(rw, r, err)
 			}
 		})
 	}
-	handle("GET /{$}", w.overview)
-	handle("POST /backup", w.backUp)
-	handle("POST /pause", w.pause)
-	handle("POST /resume", w.resume)
-	handle("POST /eject", w.eject)
-	handle("GET /activity", w.activity)
-	handle("GET /activity/changes", w.changes)
-	handle("GET /settings", w.settings)
-	handle("POST /settings", w.changeSettings)
-	handle("POST /notify", w.testNotify)
-	handle("GET /folders/add", w.chooseFolders)
-	handle("POST /folders/add", w.addFolders)
-	handle("GET /folders/skip", w.skipForm)
-	handle("POST /folders/skip", w.skip)
-	handle("POST /folders/remove", w.removeFolder)
-	handle("GET /targets/add", func(rw http.ResponseWriter, r *http.Request) error { return w.showTargets(rw, r, nil) })
-	handle("POST /targets/add", w.addTarget)
-	handle("GET /targets/edit", func(rw http.ResponseWriter, r *http.Request) error { return w.showTarget(rw, r, nil) })
-	handle("POST /targets/edit", w.editTarget)
-	handle("POST /targets/remove", w.removeTarget)
-	handle("GET /restore", w.restore)
-	handle("GET /restore/file", w.file)
-	handle("GET /restore/download", w.download)
-	handle("GET /restore/image", w.image)
-	handle("POST /restore", w.putBack)
-	handle("POST /restore/undo", w.undo)
-	inner.HandleFunc("GET /events", w.events)
-	inner.HandleFunc("POST /logout", w.logout)
-	inner.HandleFunc("/", func(rw http.ResponseWriter, r *http.Request) {
-		w.fail(rw, r, &problem{http.StatusNotFound, "There is no such page.", ""})
-	})
 	outer := http.NewServeMux()
-	outer.HandleFunc("GET /login", func(rw http.ResponseWriter, r *http.Request) { w.loginPage(rw, http.StatusOK, "") })
+	outer.HandleFunc("GET /login", func(rw http.ResponseWriter, r *http.Request) { w.render(rw, r, http.StatusOK, loginPage) })
 	outer.HandleFunc("POST /login", w.login)
 	outer.Handle("GET /assets/", http.FileServerFS(files))
 	outer.Handle("/", w.signedIn(inner))
 	return outer
+}
+
+// handler answers a request whose form is parsed. If it returns an error, the user sees a view that explains it.
+type handler func(http.ResponseWriter, *http.Request) error
+
+// viewTimeout limits the time for making a view, and for trying a new target.
+const viewTimeout = time.Minute
+
+// show returns a handler that shows a view.
+func (w *Web) show(view func(*http.Request) (page, error)) handler {
+	return func(rw http.ResponseWriter, r *http.Request) error {
+		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
+		defer cancel()
+		p, err := view(r.WithContext(ctx))
+		if err == nil {
+			w.render(rw, r, http.StatusOK, p)
+		}
+		return err
+	}
+}
+
+// do returns a handler that runs an action, and then redirects to next. The field "done" there is a key of messages.
+func (w *Web) do(action func(*http.Request) error, next string) handler {
+	return func(rw http.ResponseWriter, r *http.Request) error {
+		err := action(r)
+		if err == nil {
+			http.Redirect(rw, r, next, http.StatusSeeOther)
+		}
+		return err
+	}
+}
+
+// orAgain returns a handler that shows a form again if submit fails, with the reason and with what the user typed.
+func (w *Web) orAgain(submit handler, form func(*http.Request) (page, error)) handler {
+	return func(rw http.ResponseWriter, r *http.Request) error {
+		failed := submit(rw, r)
+		if failed == nil {
+			return nil
+		}
+		p, err := form(r)
+		if err == nil {
+			why := explain(failed)
+			p.Problem = why.Text + " " + why.Hint
+			w.render(rw, r, why.status, p)
+		}
+		return err
+	}
 }

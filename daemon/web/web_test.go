@@ -3,7 +3,6 @@ package web
 import (
 	"archive/zip"
 	"bufio"
-	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ import (
 
 // readable are addresses that a signed-in user can read.
 func readable() []string {
-	all := []string{"/", "/restore/download?path=~/Recipes/cake.md", "/restore/download?path=~/Recipes&as=zip", "/restore/image?path=~/Photos/dot.gif"}
+	all := []string{"/", "/restore/download?path=~/Recipes/cake.md", "/restore/download?path=~/Recipes", "/restore/image?path=~/Photos/1.jpg"}
 	for _, path := range views {
 		all = append(all, path)
 	}
@@ -53,7 +52,7 @@ func TestHeaders(t *testing.T) {
 			t.Errorf("%s: headers %v", path, h)
 		}
 		if strings.Contains(path, "/download") || strings.Contains(path, "/image") {
-			if !strings.HasPrefix(policy, "sandbox") || !strings.HasPrefix(h.Get("Content-Disposition"), "attachment") || resp.StatusCode != http.StatusOK {
+			if !strings.HasPrefix(policy, "sandbox") || !strings.HasPrefix(h.Get("Content-Disposition"), "attachment") || h.Get("Cache-Control") != "no-store" || resp.StatusCode != http.StatusOK {
 				t.Errorf("%s: %d, %v", path, resp.StatusCode, h)
 			}
 		} else if strings.Contains(body, " style=") || strings.Contains(body, " onclick=") || strings.Contains(body, "<script>") {
@@ -214,10 +213,14 @@ func TestDownload(t *testing.T) {
 	if _, body := s.get(t, c, "/restore/download?path=~/Recipes/cake.md"); body != cake {
 		t.Errorf("got %q", body)
 	}
-	_, body := s.get(t, c, "/restore/download?path=~/Recipes&as=zip")
-	z, err := zip.NewReader(bytes.NewReader([]byte(body)), int64(len(body)))
-	if err != nil || len(z.File) != 2 {
+	_, body := s.get(t, c, "/restore/download?path=~/Recipes")
+	z, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
+	if err != nil || len(z.File) != 3 || z.File[2].Name != "Recipes/cake.md" {
 		t.Fatalf("archive: %v", err)
+	}
+	_, body = s.post(t, c, "/restore/download", url.Values{"pick": {"?path=~/Photos/1.jpg", "?path=~/Photos/gone.jpg"}})
+	if z, err := zip.NewReader(strings.NewReader(body), int64(len(body))); err != nil || len(z.File) != 2 {
+		t.Fatalf("archive of two files: %v", err)
 	}
 	long := make([]byte, 32<<20) // more than the service has sent or read ahead when the target fails
 	rand.Read(long)
@@ -303,7 +306,7 @@ func TestPlainText(t *testing.T) {
 func TestMissingFolder(t *testing.T) {
 	now := time.Now()
 	const want = `The folder of "home" is missing`
-	if l, ok := describe(daemon.Event{Kind: daemon.Unplugged, Target: "home", Result: want}, now); !ok || l.Text != want {
+	if l := describe(daemon.Event{Kind: daemon.Unplugged, Target: "home", Result: want}, now); l.Text != want {
 		t.Errorf("the activity says %q", l.Text)
 	}
 }
@@ -318,11 +321,11 @@ func TestSingleFile(t *testing.T) {
 	}
 	c := s.client(t)
 	_, page := s.get(t, c, "/restore")
-	link := regexp.MustCompile(`href="(/restore/file\?[^"]*)">~/Recipes/cake.md<`).FindStringSubmatch(page)
+	link := regexp.MustCompile(`href="(/restore/file\?[^"]*)">.*>Home/Recipes/cake.md<`).FindStringSubmatch(page)
 	if link == nil {
 		t.Fatalf("no link to the file: %s", page)
 	}
-	if resp, file := s.get(t, c, html.UnescapeString(link[1])); resp.StatusCode != http.StatusOK || !strings.Contains(file, "four eggs") {
+	if resp, file := s.get(t, c, html.UnescapeString(link[1])); resp.StatusCode != http.StatusOK || !strings.Contains(file, "Butter, sugar") {
 		t.Errorf("%s: %s", resp.Status, file)
 	}
 }

@@ -1,0 +1,305 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"coffer/backup"
+	"coffer/daemon"
+	"coffer/internal/calendar"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine/history"
+)
+
+const (
+	maxFound    = 200
+	maxPreview  = 16 << 10        // bytes of a text
+	maxDeleted  = 1000            // a folder with more deleted files does not show those of older backups
+	deletedTime = 2 * time.Second // for finding the deleted files of a folder
+)
+
+// item is an entry of a folder.
+type item struct {
+	place
+	Entry   backup.Entry
+	Saved   time.Time // of the backup that the entry is from
+	Deleted time.Time // of the first backup without it; zero: it was not deleted
+}
+
+// kinds contains the endings of the files that the grid shows. Only a "photo" has a picture there.
+var kinds = map[string]string{
+	"photo": ".jpg .jpeg .png .gif .webp .arw .cr2 .cr3 .dng .nef .orf .pef .raf .rw2",
+	"image": ".heic .heif .avif .tif .tiff",
+	"film":  ".mp4 .mov .m4v .avi .mkv .mts",
+}
+
+// Kind returns the name of the item's icon: "folder", "file" or one of kinds.
+func (i item) Kind() string {
+	if i.Entry.Dir() {
+		return "folder"
+	}
+	for kind, endings := range kinds {
+		if slices.Contains(strings.Fields(endings), strings.ToLower(path.Ext(i.Path))) && !i.Entry.Missing {
+			return kind
+		}
+	}
+	return "file"
+}
+
+// listing contains items in the order of the view: folders and documents in rows, then photos and films in a grid.
+type listing struct{ Folders, Files, Tiles []item }
+
+func (l *listing) add(i item) {
+	group := l.group(i)
+	*group = append(*group, i)
+}
+
+func (l *listing) group(i item) *[]item {
+	switch i.Kind() {
+	case "folder":
+		return &l.Folders
+	case "file":
+		return &l.Files
+	}
+	return &l.Tiles
+}
+
+// Len returns the number of items.
+func (l listing) Len() int { return len(l.Folders) + len(l.Files) + len(l.Tiles) }
+
+// restoreView is the search, and a folder to browse.
+type restoreView struct {
+	place
+	Word     string
+	Day      string   // of At, for the date field
+	Machines []string // this machine is the first; nil: there are no backups yet
+	Headline daemon.Headline
+	Found    []history.Found
+
+	Crumbs         []place
+	Time           time.Time // of the backup
+	Earlier, Later time.Time // of the previous and the next backup; zero: none
+	Away           *problem  // why the contents of the files are not available
+	Items, Deleted listing
+	MoreDeleted    bool // older backups may contain more deleted files
+}
+
+// restore shows the files that a search finds, all folders, or one folder.
+func (w *Web) restore(r *http.Request) (page, error) {
+	p, err := parsePlace(r.Form)
+	if err != nil {
+		return page{}, err
+	}
+	b := &restoreView{place: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
+	view := page{Name: "restore", Title: "Restore", Body: b}
+	if !p.At.IsZero() {
+		b.Day = p.At.In(calendar.Zone()).Format(time.DateOnly)
+	}
+	h, err := w.c.History(r.Context(), p.Machine)
+	if view.Live = errors.Is(err, history.ErrNoBackups); view.Live {
+		return view, nil
+	} else if err != nil {
+		return page{}, err
+	}
+	own := w.c.Machine().Settings.Host
+	b.Machines = append([]string{own}, slices.DeleteFunc(slices.Clone(h.Hosts), func(s string) bool { return s == own })...)
+	switch {
+	case b.Word != "":
+		b.Found, err = h.Search(r.Context(), b.Word, p.At)
+		b.Found = b.Found[:min(len(b.Found), maxFound)]
+	case p.Path == "":
+		b.listTop(h)
+	default:
+		err = b.listFolder(r.Context(), h)
+	}
+	view.Live = b.Away != nil
+	return view, err
+}
+
+// listTop lists the folders that have backups.
+func (b *restoreView) listTop(h *history.History) {
+	seen := make(map[string]bool)
+	for _, s := range slices.Backward(h.Backups) {
+		if seen[s.Source] || !b.At.IsZero() && s.Time.After(b.At) {
+			continue
+		}
+		seen[s.Source] = true
+		e := backup.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
+		if s.File() != "" {
+			e.Type = "file"
+		}
+		b.Items.add(item{place: b.To(filepath.Join(h.Top(s), s.File())), Entry: e, Saved: s.Time})
+	}
+}
+
+// listFolder lists what a folder contained, and what was deleted from it before.
+func (b *restoreView) listFolder(ctx context.Context, h *history.History) error {
+	v, err := h.At(ctx, b.whole(), b.At)
+	if err != nil {
+		return err
+	}
+	b.Crumbs, b.Time, b.Away = b.Way(config.FolderName(v.In.Top(v.Backup))), v.Time, away(v.In)
+	all, err := v.Repo().List(ctx, v.Backup, v.Inside)
+	if err != nil && b.Away != nil { // this machine has never seen the folder
+		return b.Away
+	}
+	known := make(map[string]bool)
+	for _, e := range all {
+		known[e.Name] = true
+		b.Items.add(item{place: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time})
+	}
+	var older []*backup.Snapshot
+	for _, s := range v.In.Backups {
+		switch {
+		case s.Source != v.Backup.Source:
+		case s.Time.Before(v.Time):
+			b.Earlier, older = s.Time, append(older, s)
+		case s.Time.After(v.Time) && b.Later.IsZero():
+			b.Later = s.Time
+		}
+	}
+	if !v.Backup.Incomplete { // otherwise, files that are not saved yet would look deleted
+		b.listDeleted(ctx, v, older, known)
+	}
+	return err
+}
+
+// listDeleted lists the entries of a folder in older backups whose names are not known, the last deleted first. It
+// skips backups that it cannot read.
+func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*backup.Snapshot, known map[string]bool) {
+	ctx, cancel := context.WithTimeout(ctx, deletedTime)
+	defer cancel()
+	listed, later := v.Entry, v.Time
+	for _, s := range slices.Backward(older) {
+		if b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted; b.MoreDeleted {
+			return
+		}
+		var all []*backup.Child
+		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
+		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
+			all, _ = v.In.Repo(s).List(ctx, s, v.Inside)
+			listed = dir
+		}
+		for _, e := range all {
+			if known[e.Name] || e.Missing {
+				continue
+			}
+			known[e.Name] = true
+			i := item{b.To(path.Join(b.Path, e.Name)), e.Entry, s.Time, later}
+			if !i.At.IsZero() { // without a time, a link finds the last version
+				i.At = s.Time
+			}
+			b.Deleted.add(i)
+		}
+		later = s.Time
+	}
+}
+
+// fileView is the list of the versions of a file, and a preview of one.
+type fileView struct {
+	item           // the chosen version
+	Versions       []history.Version
+	Times          []string // of Versions
+	Local          int      // index of the version that is on this machine, or -1
+	Previous, Next *item    // in the folder
+	Number, Of     int      // position in the folder
+	Away           *problem
+	Image          bool
+	Text           string
+}
+
+// file shows a file. Unless the request names a time, it chooses the newest version that differs from the file on this
+// machine, because nobody restores the version that he has.
+func (w *Web) file(r *http.Request) (page, error) {
+	p, h, err := w.history(r.Context(), r.Form)
+	if err != nil {
+		return page{}, err
+	}
+	all, err := h.Versions(r.Context(), p.whole())
+	if err != nil {
+		return page{}, err
+	}
+	b := &fileView{Versions: all, Local: local(p.whole(), all)}
+	var times []time.Time
+	for _, v := range all {
+		times = append(times, v.Time)
+	}
+	b.Times = human.Moments(times, time.Now())
+	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
+	if err != nil {
+		until = p.At
+	}
+	v := all[max(0, slices.IndexFunc(times, func(t time.Time) bool { return !t.After(until) }))]
+	if until.IsZero() && b.Local == 0 && len(all) > 1 {
+		v = all[1]
+	}
+	b.item, b.Away = item{place: p, Entry: v.Entry, Saved: v.Time}, away(v.In)
+	b.findNeighbours(r.Context(), h)
+	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
+	if b.Away != nil || v.Entry.Type != "file" {
+		return view, nil
+	}
+	f, kind, err := version{p, v}.open(r.Context())
+	if err != nil {
+		return page{}, err
+	}
+	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
+	if b.Image, b.Text = showable(kind) || b.Kind() == "photo", plainText(head); b.Text != "" && f.Size() > maxPreview {
+		b.Text += "\n…"
+	}
+	return view, err
+}
+
+// local returns the index of the version that has the size and the time of a file on this machine, or -1.
+func local(file string, all []history.Version) int {
+	if config.OnShare(file) { // it may hang
+		return -1
+	}
+	info, err := os.Lstat(file)
+	return slices.IndexFunc(all, func(v history.Version) bool {
+		return err == nil && info.Size() == v.Entry.Size && info.ModTime().Equal(v.Entry.ModTime)
+	})
+}
+
+// findNeighbours finds the files next to b in its folder. If it cannot read the folder, there are none.
+func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
+	v, err := h.At(ctx, b.whole(), b.At)
+	if err != nil {
+		return
+	}
+	entries, _ := v.Repo().List(ctx, v.Backup, path.Dir(v.Inside))
+	var folder listing
+	for _, e := range entries {
+		folder.add(item{place: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
+	}
+	all := *folder.group(b.item)
+	b.Number, b.Of = 1+slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path }), len(all)
+	if b.Number > 1 {
+		b.Previous = &all[b.Number-2]
+	}
+	if b.Number < b.Of {
+		b.Next = &all[b.Number]
+	}
+}
+
+// plainText returns the beginning of a file as text, or "" if the file contains something else.
+func plainText(b []byte) string {
+	text := string(b)
+	for n := 1; n < utf8.UTFMax && !utf8.ValidString(text); n++ { // the end may be a part of a character
+		text = text[:len(text)-1]
+	}
+	if !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+		return ""
+	}
+	return human.Printable(strings.ReplaceAll(text, "\r", ""))
+}

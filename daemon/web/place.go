@@ -1,0 +1,156 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/calendar"
+	"coffer/internal/config"
+	"coffer/machine/history"
+)
+
+// place is a file or folder in the backups. Requests name it with the fields "machine", "path" and "at".
+type place struct {
+	Machine string    // "": this machine
+	Path    string    // such as "~/Documents", with slashes on all systems; "": all folders
+	At      time.Time // zero: the newest backup that contains Path
+}
+
+// onDrive matches a path of Windows, such as D:\Photos.
+var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
+
+func parsePlace(form url.Values) (p place, err error) {
+	p.Machine, p.Path = form.Get("machine"), form.Get("path")
+	if onDrive.MatchString(p.Path) {
+		if p.Path = path.Clean(strings.ReplaceAll(p.Path, `\`, "/")); len(p.Path) == len("D:") {
+			p.Path += "/"
+		}
+	} else if p.Path != "" && p.Path[0] != '/' && p.Path[0] != '~' {
+		return p, &problem{http.StatusBadRequest, "A path begins with ~ or /.", ""}
+	}
+	at := form.Get("at")
+	if day, err := time.Parse(time.DateOnly, at); err == nil {
+		p.At = calendar.At(day, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
+	} else if p.At, err = time.Parse(time.RFC3339Nano, at); err != nil && at != "" {
+		return p, &problem{http.StatusBadRequest, "This is not a date.", ""}
+	}
+	_, err = config.Expand("/", p.Path)
+	return p, err
+}
+
+// whole returns the path on this machine.
+func (p place) whole() string {
+	whole, _ := config.Expand("/", p.Path) // parsePlace has checked it
+	return whole
+}
+
+// Link returns the address of a view of p. more contains further names and values.
+func (p place) Link(view string, more ...any) string {
+	return link(view, append([]any{"machine", p.Machine, "path", p.Path, "at", p.At}, more...)...)
+}
+
+// To returns another path at the same time.
+func (p place) To(path string) place {
+	if filepath.IsAbs(path) {
+		path = filepath.ToSlash(config.FolderName(path))
+	}
+	return place{p.Machine, path, p.At}
+}
+
+// Then returns the same path at another time.
+func (p place) Then(at time.Time) place { return place{p.Machine, p.Path, at} }
+
+// Up returns the folder that contains p.
+func (p place) Up() place {
+	if p.Path == "~" {
+		return p.To("")
+	}
+	return p.To(path.Dir(p.Path))
+}
+
+// Name returns the last part of the path, for the user.
+func (p place) Name() string { return path.Base(home(p.Path)) }
+
+// Way returns the folders from top down to p.
+func (p place) Way(top string) (all []place) {
+	for at := p.Path; len(at) >= len(top) && at != "." && at != "/"; at = path.Dir(at) {
+		all = append([]place{{p.Machine, at, p.At}}, all...)
+	}
+	return all
+}
+
+// history returns the place that a form names, and the backups of its machine.
+func (w *Web) history(ctx context.Context, form url.Values) (p place, h *history.History, err error) {
+	if p, err = parsePlace(form); err == nil {
+		h, err = w.c.History(ctx, p.Machine)
+	}
+	return p, h, err
+}
+
+// version is a place, and what the backups contain there.
+type version struct {
+	place
+	history.Version
+}
+
+// picked returns the versions that the fields "pick" name, each with a [place.Link]. Without such fields, it returns
+// the version that the request itself names. All their targets answer.
+func (w *Web) picked(r *http.Request) (all []version, err error) {
+	picks := r.Form["pick"]
+	if len(picks) == 0 && r.FormValue("path") == "" {
+		return nil, &problem{http.StatusBadRequest, "No file is chosen.", "Go back, and tick at least one."}
+	} else if len(picks) == 0 {
+		picks = []string{r.Form.Encode()}
+	}
+	for _, pick := range picks {
+		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
+		p, h, err := w.history(r.Context(), form)
+		if err != nil {
+			return nil, err
+		}
+		v, err := h.At(r.Context(), p.whole(), p.At)
+		if err != nil {
+			return nil, err
+		}
+		if why := away(v.In); why != nil {
+			return nil, why
+		}
+		all = append(all, version{p, v})
+	}
+	return all, nil
+}
+
+// open returns the content of a file, and the media type that its first bytes suggest.
+func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, err error) {
+	if v.Entry.Type != "file" {
+		return nil, "", backup.ErrNoPath
+	}
+	if f, err = v.Repo().ReadFile(ctx, v.Backup, v.Inside); err != nil {
+		return nil, "", err
+	}
+	head, err := io.ReadAll(io.NewSectionReader(f, 0, 512))
+	return f, http.DetectContentType(head), err
+}
+
+// away says what to do if the only target with the content does not answer. Otherwise, it returns nil.
+func away(h *history.History) *problem {
+	if !h.Away {
+		return nil
+	}
+	do := "It does not answer. The page continues by itself."
+	if h.Target.Disk != "" {
+		do = "Plug it in; the page continues by itself."
+	} else if h.Target.Kind() == "folder" {
+		do = "Connect the disk or share of " + h.Target.Address() + "; the page continues by itself."
+	}
+	return &problem{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name), do}
+}
