@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 // A paper key is the backup key in four lines. Each line contains 8 bytes of the key and a
@@ -26,14 +27,6 @@ var crockford = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ").WithPaddi
 
 // paperMark is the beginning of the text in a QR code.
 const paperMark = "COFFER:"
-
-// A LineError is a mistake in one line of a paper key.
-type LineError struct {
-	Line int // from 1
-	Text string
-}
-
-func (e *LineError) Error() string { return fmt.Sprintf("line %d %s", e.Line, e.Text) }
 
 // ErrPaper means that a text is not a paper key.
 var ErrPaper = errors.New("a paper key has four lines of 16 characters")
@@ -63,15 +56,15 @@ func checksum(line int, part []byte) []byte {
 }
 
 // ParsePaperLine reads line number n, from 1, as people type it: in either case, with any
-// separators, with O for 0 and I or L for 1. A mistake is a *[LineError].
+// separators, with O for 0 and I or L for 1. A mistake is an [ErrPaper] that names the line.
 func ParsePaperLine(n int, text string) ([]byte, error) {
 	clean := normalize(text)
 	if len(clean) != lineChars {
-		return nil, &LineError{n, fmt.Sprintf("needs %d characters, not %d", lineChars, len(clean))}
+		return nil, upstream.Reword(ErrPaper, fmt.Sprintf("line %d needs %d characters, not %d", n, lineChars, len(clean)))
 	}
 	raw, err := crockford.DecodeString(clean)
 	if err != nil || string(raw[lineKey:]) != string(checksum(n, raw[:lineKey])) {
-		return nil, &LineError{n, "has a typing mistake"}
+		return nil, upstream.Reword(ErrPaper, fmt.Sprintf("line %d has a typing mistake", n))
 	}
 	return raw[:lineKey], nil
 }

@@ -54,8 +54,7 @@ func TestPaperMistakes(t *testing.T) {
 	if missed > 3 { // there are 1984 mistakes, and the checksum misses one in 65536
 		t.Errorf("%d mistakes were not found", missed)
 	}
-	var at *LineError
-	if _, err := ParsePaper(lines[0] + lines[1] + lines[3] + lines[2]); !errors.As(err, &at) || at.Line != 3 {
+	if _, err := ParsePaper(lines[0] + lines[1] + lines[3] + lines[2]); !errors.Is(err, ErrPaper) || !strings.HasPrefix(err.Error(), "line 3 ") {
 		t.Errorf("swapped lines: %v", err)
 	}
 	if _, err := ParsePaper(lines[0]); !errors.Is(err, ErrPaper) {

@@ -49,9 +49,6 @@ func TestOpen(t *testing.T) {
 	must(t, put(ctx, repo, "snapshots/0", []byte("damaged"), upstream.PutOptions{}))
 	must(t, put(ctx, repo, "snapshots/1", keys.Seal("snapshots/1", nil), upstream.PutOptions{}))
 	must(t, put(ctx, b, "repo/0", nil, upstream.PutOptions{}))
-	for i := range 260 { // they come first in the list
-		must(t, put(ctx, b, Folder(seal.StoreID{14: byte(i >> 8), 15: byte(i)})+"é", nil, upstream.PutOptions{}))
-	}
 	for _, lose := range append([]string{"nothing"}, profileNames...) {
 		must(t, repo.Delete(ctx, lose))
 		if got, _, err := Open(ctx, b, seal.NewKey(), k); err != nil || got != target {
@@ -60,6 +57,12 @@ func TestOpen(t *testing.T) {
 	}
 	if _, _, err := Open(ctx, b, seal.NewKey()); !errors.Is(err, seal.ErrKey) {
 		t.Errorf("another key: got %v", err)
+	}
+	for i := range 256 { // they come first in the list
+		must(t, put(ctx, b, Folder(seal.StoreID{15: byte(i)})+"é", nil, upstream.PutOptions{}))
+	}
+	if got, _, err := Open(ctx, b, k); err != nil || got != target {
+		t.Errorf("behind junk: got %v, %v", got, err)
 	}
 	b.Add(faulty.Fault{Op: faulty.Get, Err: upstream.ErrUnavailable})
 	if _, _, err := Open(ctx, b, k); !errors.Is(err, upstream.ErrUnavailable) {

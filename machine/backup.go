@@ -82,8 +82,8 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 	if !newKey { // if the repository is unknown here, another process has just switched to an even newer key
 		i = max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == state.Using }))
 	}
-	if o.SkipUnchanged && len(repos) > i+1 { // the last backup must not have an older key, or a restore doubts it
-		o.SkipUnchanged = !overtaken(ctx, repos[i], repos[i+1:], f.Name)
+	if overtaken(ctx, repos[i], repos[i+1:], f.Name) { // the last backup must not have an older key, or a restore doubts it
+		o.SkipUnchanged = false
 	}
 	oldKey := t.Machine.Ring.State().Ending() || repos[i].ID != t.newest()
 	if oldKey { // a thief with this key must not get the new access keys
@@ -96,19 +96,22 @@ func (t *Target) backupWith(ctx context.Context, f config.Folder, o backup.Backu
 	return s, r, err
 }
 
-// overtaken reports whether one of the older repositories has a later backup of a folder than r has.
+// overtaken reports whether one of the older repositories has a later backup of a folder than r has. It lists all of
+// them, because only then does this machine notice backups that were deleted there.
 func overtaken(ctx context.Context, r *Repository, older []*Repository, folder string) bool {
 	own := func(r *Repository) []*backup.Snapshot {
 		all, _ := r.Snapshots(ctx) // the backup reports the errors that matter
 		return slices.DeleteFunc(r.Own(all), func(s *backup.Snapshot) bool { return s.Source != folder })
 	}
-	for _, last := range slices.Backward(own(r)) {
-		if !last.Incomplete {
-			later := func(s *backup.Snapshot) bool { return backup.OldestFirst(s, last) > 0 }
-			return slices.ContainsFunc(older, func(o *Repository) bool { return slices.ContainsFunc(own(o), later) })
-		}
+	var old []*backup.Snapshot
+	for _, o := range older {
+		old = append(old, own(o)...)
 	}
-	return false
+	if len(old) == 0 {
+		return false
+	}
+	last := slices.MaxFunc(old, backup.OldestFirst)
+	return !slices.ContainsFunc(own(r), func(s *backup.Snapshot) bool { return !s.Incomplete && backup.OldestFirst(s, last) > 0 })
 }
 
 // ifFull shortens the error of a backup if the target is full. It does not matter which object found no room.

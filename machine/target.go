@@ -159,8 +159,12 @@ func (t *Target) Remember(id seal.StoreID) error {
 }
 
 func (t *Target) config(keys *seal.Keys) backup.Config {
-	return backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, CacheDir: t.cacheDir(keys.Store()), StateDir: t.Machine.Settings.StateDir,
-		Log: t.Machine.Log.Named("backup")}
+	u := t.Machine.Settings
+	c := backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
+	if u.CacheDir != "" {
+		c.CacheDir = filepath.Join(u.CacheDir, keys.Store().String())
+	}
+	return c
 }
 
 // ErrOtherTarget means that a different target is now at the address of a target.
@@ -205,13 +209,6 @@ func (t *Target) explainMissing(err error) error {
 		return upstream.WithHint(upstream.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
 	}
 	return err
-}
-
-func (t *Target) cacheDir(id seal.StoreID) string {
-	if t.Machine.Settings.CacheDir == "" {
-		return ""
-	}
-	return filepath.Join(t.Machine.Settings.CacheDir, id.String())
 }
 
 // Kind returns "disk", "folder", "bucket" or "server".

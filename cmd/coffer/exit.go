@@ -105,7 +105,7 @@ var statuses = []struct {
 	{daemon.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},
 	{client.ErrWrongPassword, exitWrongKey, "No try was counted."},
 	{keyring.ErrWeak, exitFailed, "Use four or more random words."},
-	{keyring.ErrPaper, exitWrongKey, "Compare the file with the paper."},
+	{keyring.ErrPaper, exitWrongKey, "Compare it with the paper."},
 	{restic.ErrPassword, exitWrongKey, "Give restic's password: --password-file FILE"},
 	{restic.ErrNotExist, exitNoBackups, `Give the folder that contains "config".`},
 	{restic.ErrCorrupt, exitDamaged, "restic check"},
@@ -148,8 +148,6 @@ func explain(err error) (code int, do string) {
 		code = exitWrongKey
 	case is[*client.Unreachable](err):
 		code, do = exitNoVault, "Try later, or use the paper key."
-	case is[*keyring.LineError](err):
-		code, do = exitWrongKey, "Type it again."
 	case is[*config.Error](err):
 		code, do = exitConfig, "man coffer.toml"
 	default:

@@ -36,12 +36,10 @@ func (a *app) keyCommand() *cobra.Command {
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.keyTry(ctx, m, file) }),
 	}
 	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE`; - is standard input")
+	list := a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
 	cmd := group("key", "Print, try or replace the paper key; list everything that opens the backups",
-		&cobra.Command{
-			Use: "list", Short: "List everything that opens the backups",
-			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) }),
-		}, printCommand, try, a.keyReplaceCommand())
-	cmd.RunE = a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
+		&cobra.Command{Use: "list", Short: "List everything that opens the backups", RunE: list}, printCommand, try, a.keyReplaceCommand())
+	cmd.RunE = list
 	return cmd
 }
 

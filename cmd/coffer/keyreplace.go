@@ -55,17 +55,15 @@ type keyReplaced struct {
 }
 
 func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
-	key := m.Ring.Key()
 	asks := f.paperKey == "" && f.password.file == ""
 	switch {
 	case asks && !a.interactive():
 		return hint(usagef("what should open the backups if this machine is lost?"), "coffer key replace --paper-key FILE")
-	case f.paperKey != "" && a.hasPaperKey(f.paperKey, key): // an earlier run was interrupted after the switch
+	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()): // an earlier run was interrupted after the switch
 		a.printText("✓ %s contains the key that is in use. For another new key, choose a new file.", f.paperKey)
 		a.spreadKey(ctx, m)
 		return errors.Join(a.applied(ctx, m.Settings), a.answer(keyReplaced{Findings: checkup.Keys(m)}))
-	}
-	if f.paperKey != "" {
+	case f.paperKey != "":
 		if _, err := placeForKey(m.Settings, f.paperKey); err != nil {
 			return err
 		}

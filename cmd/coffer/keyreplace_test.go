@@ -3,14 +3,21 @@ package main
 import (
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/internal/config"
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
+	"coffer/keyring"
 	"coffer/machine"
 )
 
@@ -159,6 +166,24 @@ func TestTwoNewestBackups(t *testing.T) {
 	p.recovers("forged", p.path("target"), next)
 }
 
+// A thief with the old key deletes all backups with the new one. Then the recovery asks before it uses his settings.
+func TestOnlyOldKeyLeft(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	next := p.replacesKey()
+	p.saves("mine")
+	testuser.Shell(t, p.path("target"), "rm -r "+keyring.Folder(p.open().Ring.Profile().Store)+"snapshots")
+	n, args := newPerson(t), []string{"recover", "--target", p.path("target"), "--paper-key", next}
+	x := n.types(args...)
+	x.Reads("press Enter: ")
+	x.Types("")
+	x.Reads(`has an older key than yours(?s:.*)\[y/N\] `)
+	x.Types("")
+	x.Reads("--rewind")
+	x.Ends(exitFailed)
+	n.says("has an older key than yours", exitOK, append(args, "--yes")...)
+}
+
 // A disk with room for one copy keeps the old key. Backups continue, and the new key opens them.
 func TestReplaceKeyOnSmallDisk(t *testing.T) {
 	disk, p, keys := testuser.PlugIn(t, "Small").Path, newPerson(t), t.TempDir()
@@ -193,4 +218,45 @@ func TestReplaceKeyRemotely(t *testing.T) {
 		p.run(exitOK, "forget", "--old-key", "--yes", "--now")
 		p.recovers("goodbye", target, next)
 	}
+}
+
+// With object lock, a prune also extends the locks of the backups with the old key. They can still be forgotten.
+func TestOldBackupsStayLocked(t *testing.T) {
+	ctx, server, p, old := t.Context(), testminio.Start(t), newPerson(t), filepath.Join(t.TempDir(), "old")
+	must := func(err error) {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	thief, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(server.Access, server.Secret, "")})
+	must(err)
+	must(thief.MakeBucket(ctx, "locked", minio.MakeBucketOptions{ObjectLocking: true}))
+	p.env = server.Env()
+	p.run(exitOK, "setup", "--yes", "--target", server.Endpoint+"/locked", "--paper-key", old)
+	p.saves("dear")
+	versions := minio.ListObjectsOptions{Prefix: keyring.Folder(p.open().Ring.Profile().Store), Recursive: true, WithVersions: true}
+	next := p.replacesKey()
+	p.saves("hello")
+	all := slices.Collect(thief.ListObjectsIter(ctx, "locked", versions))
+	for _, o := range all { // make them three days old, and without a lock
+		body, info, _, err := minio.Core{Client: thief}.GetObject(ctx, "locked", o.Key, minio.GetObjectOptions{})
+		must(err)
+		aged := minio.PutObjectOptions{UserMetadata: info.UserMetadata, Internal: minio.AdvancedPutOptions{SourceMTime: time.Now().AddDate(0, 0, -3)}}
+		_, err = thief.PutObject(ctx, "locked", o.Key, body, info.Size, aged)
+		must(errors.Join(err, body.Close(), thief.RemoveObject(ctx, "locked", o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID})))
+	}
+	must(config.Edit(p.open().File, func(u *config.User) { u.Targets[0].Lock = config.Lock{Mode: "governance", Days: 2} }))
+	p.run(exitOK, "forget", "--now")
+	kept := 0
+	for o := range thief.ListObjectsIter(ctx, "locked", versions) {
+		if thief.RemoveObject(ctx, "locked", o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID}) != nil {
+			kept++
+		}
+	}
+	if kept < len(all) || len(all) < 5 {
+		t.Errorf("%d of %d old objects are locked", kept, len(all))
+	}
+	p.recovers("hello", server.Endpoint+"/locked", old)
+	p.says("2 backups deleted", exitOK, "forget", "--old-key", "--yes", "--now")
+	p.recovers("hello", server.Endpoint+"/locked", next)
 }

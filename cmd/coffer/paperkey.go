@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -92,27 +93,19 @@ func (a *app) givePaperKey(ctx context.Context, settings *config.User, key seal.
 		defer remove()
 	}
 	if answer != "" {
-		a.showPaperKey(key)
+		l := keyring.Paper(key)
+		a.note("\n  Line 1   %s\n  Line 2   %s\n  Line 3   %s\n  Line 4   %s\n", l[0], l[1], l[2], l[3])
 	}
 	return a.tryPaperKey(ctx, key)
-}
-
-func (a *app) showPaperKey(key seal.Key) {
-	fmt.Fprintln(a.err)
-	for i, line := range keyring.Paper(key) {
-		fmt.Fprintf(a.err, "  Line %d   %s\n", i+1, line)
-	}
-	fmt.Fprintln(a.err)
 }
 
 // tryPaperKey asks for one line from the paper, to be sure that the user has the paper key.
 func (a *app) tryPaperKey(ctx context.Context, key seal.Key) error {
 	n := 1 + rand.IntN(keyring.PaperLines)
-	raw := key.Bytes()
-	part := len(raw) / keyring.PaperLines
+	want, _ := keyring.ParsePaperLine(n, keyring.Paper(key)[n-1]) // never fails
 	err := a.askUntil(ctx, fmt.Sprintf("Type line %d from the paper: ", n), func(typed string) error {
 		got, err := keyring.ParsePaperLine(n, typed)
-		if err == nil && string(got) != string(raw[(n-1)*part:n*part]) {
+		if err == nil && !bytes.Equal(got, want) {
 			err = hint(errors.New("this line belongs to another paper key"), "Use the one that you just printed.")
 		}
 		return err

@@ -438,30 +438,25 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 		meter := a.meter(folder.Name)
 		r, err := h.Restore(ctx, history.RestoreOptions{Path: folder.Path, Command: "recover", More: true, Progress: meter.update})
 		meter.stop()
-		if errors.Is(err, history.ErrNotBackedUp) {
-			a.note("! %s is not back: no backup here contains it.", folder.Path)
-			continue
-		}
-		if errors.Is(err, history.ErrNoPlace) {
-			a.note("! %s was on another system. To get it: coffer restore %s --to DIR\n  To forget it here: coffer remove %s", folder.Path, folder.Path, folder.Path)
-			continue
-		}
-		if ctx.Err() != nil { // the user may have stopped the restore after this folder was complete
+		switch code, _ := explain(err); {
+		case ctx.Err() != nil: // the user may have stopped the restore after this folder was complete
 			return ctx.Err()
-		}
-		if code, _ := explain(err); code == exitTemporary {
+		case errors.Is(err, history.ErrNotBackedUp):
+			a.note("! %s is not back: no backup here contains it.", folder.Path)
+		case errors.Is(err, history.ErrNoPlace):
+			a.note("! %s was on another system. To get it: coffer restore %[1]s --to DIR\n  To forget it here: coffer remove %[1]s", folder.Path)
+		case code == exitTemporary:
 			return err
-		}
-		if err != nil { // for example, only root may write there
+		case err != nil: // for example, only root may write there
 			a.note("! %s is not back: %v\n  To get it: coffer restore %[1]s --to DIR", folder.Path, err)
 			failed = errIncomplete
-			continue
+		default:
+			if len(r.Replaced) > 0 {
+				replaced[filepath.Dir(r.KeptIn)] += len(r.Replaced)
+			}
+			a.printLimits(r)
+			failed = cmp.Or(failed, a.reportFailed(r.Failed))
 		}
-		if len(r.Replaced) > 0 {
-			replaced[filepath.Dir(r.KeptIn)] += len(r.Replaced)
-		}
-		a.printLimits(r)
-		failed = cmp.Or(failed, a.reportFailed(r.Failed))
 	}
 	if failed == nil {
 		a.printText("✓ Your files are back.")

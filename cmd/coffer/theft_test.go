@@ -118,3 +118,15 @@ func TestDeletedBackupsAreReported(t *testing.T) {
 		}
 	}
 }
+
+// A thief with the old key deletes the old backups. The next backup notices it, although it uses the new key.
+func TestDeletedOldBackupsAreReported(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	old, thief := p.backupIDs("target"), p.recovers("dear", p.path("target"), p.home+".key")
+	p.replacesKey()
+	p.saves("dear")
+	thief.run(exitOK, append([]string{"forget"}, old...)...)
+	p.says("Somebody has deleted 1 backup", exitOK, "backup", "--keep", "today")
+	p.says("again", exitOK, "forget", "--undo")
+}
