@@ -97,7 +97,7 @@ var homes = map[string][]string{
 	"github.com/wneessen/go-mail":     {"daemon/notify"},
 	"github.com/fsnotify":             {"daemon"},
 	"github.com/hashicorp/":           {"raftstore"},
-	"github.com/cockroachdb/pebble":   {"raftstore", "daemon", "proxy/index"},
+	"github.com/cockroachdb/pebble":   {"daemon", "proxy/index"},
 	"github.com/miekg/pkcs11":         {"hsm"},
 	"github.com/pelletier/go-toml":    {"internal/config"},
 	"github.com/spf13/cobra":          {"cmd/"},

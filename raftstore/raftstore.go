@@ -1,75 +1,63 @@
 // Package raftstore orders commands with Raft, so that all members of a group apply the same commands in the same
 // order. It does not interpret or authorise commands.
 //
-// The members of a [Log] never change. To change them, end the log, and start another one with the new members. The log
-// keeps all commands, so a member that was offline can read what it has missed. Members may be hostile: gate.go lists
-// what they cannot do.
+// A [Log] is meant for a short time: its members never change, and it keeps all commands, up to [MaxSize]. So it needs
+// no snapshots. To continue, end the log and start another one. A hostile member can block a log, but cannot harm the
+// other members: see gate.go.
 package raftstore
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 )
 
-// memberID returns raft's name for the member with this key.
-func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToString(key[:])) }
-
 // Config describes a log and this member of its group. Fields are required unless their comment gives a default.
 type Config struct {
-	Dir         string
+	Path        string     // the file of the log; its folder must exist
 	Group       [32]byte   // identifies the log; members speak only with members of the same log
-	Members     [][32]byte // SHA-256 hashes of the SubjectPublicKeyInfo of their TLS certificates; the same on all members
+	Members     [][32]byte // SHA-256 hashes of the SubjectPublicKeyInfo of their certificates; the same on all members
 	Certificate tls.Certificate
 
 	// Address returns the host:port at which a member may be now.
 	Address func(member [32]byte) string
 
-	// Apply handles committed commands. After each start, it begins with the first one again. An error stops the log.
-	Apply func([]Entry) error
+	// Apply handles committed commands. After each start, it begins with the first one again. An error ends the log.
+	Apply func(commands [][]byte) error
 
-	// Room is called with the size of the log on the disk, in bytes. If it returns an error, the log stops with this
-	// error. If Room is nil, the log may always grow.
-	Room func(size int64) error
-
-	// Share limits the commands that each other member may pass on to this leader, in bytes: this many at once,
-	// and the same again each day. 0: 8 MiB.
-	Share int
+	// Room is called before each write. If it returns an error, the log ends with this error.
+	Room func() error
 
 	Heartbeat time.Duration // how long a member waits for the leader before an election; 0: 3 s
-	Log       *zap.Logger   // nil: nothing is logged
-
-	// For tests.
-	fs       vfs.FS                      // instead of the disk
-	order    func(*Log, *peer, net.Conn) // instead of [Log.order]
-	patience time.Duration               // instead of leaderTime
-	hang     time.Duration               // instead of hangTime
+	Log       *zap.Logger
 }
 
-// stallAfter is how long a leader's disk may hang before the leader stops leading.
-func (c *Config) stallAfter() time.Duration { return c.Heartbeat * 2 / 3 }
+const (
+	// MaxCommand is the size of the longest command in bytes.
+	MaxCommand = 8 << 10
+	// MaxSize is the size of the largest log in bytes. The log is also in memory.
+	MaxSize = 128 << 20
 
-// Entry is a committed command.
-type Entry struct {
-	Index uint64
-	Data  []byte
-}
+	maxEntries = 64 // in one message
+)
 
-// MaxCommand is the size of the longest command in bytes.
-const MaxCommand = 8 << 10
+var (
+	// ErrClosed is what [Log.Err] returns after [Log.Close].
+	ErrClosed = errors.New("the log is closed")
+	// ErrFull is what [Log.Err] returns when the log has reached [MaxSize].
+	ErrFull = errors.New("the log is full")
+)
 
 // Log is a running member of a group. It is safe for concurrent use.
 type Log struct {
@@ -77,127 +65,64 @@ type Log struct {
 	store     *store
 	transport *transport
 	raft      *raft.Raft
-	waiting   waiting
-	applied   atomic.Uint64 // last entry that Config.Apply has handled
-	applying  atomic.Bool   // Config.Apply is running
+	started   chan struct{} // closed when raft is set
+
+	mu      sync.Mutex
+	waiting map[string]*proposal // by command
+	wake    chan struct{}        // tells lead that there is a new proposal
 
 	ctx    context.Context // done when the log ends; its cause says why
 	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup
 }
 
-// ErrClosed is what [Log.Err] returns after [Log.Close].
-var ErrClosed = errors.New("the log is closed")
+// memberID returns raft's name for the member with this key.
+func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToString(key[:])) }
 
-// Start opens or creates the log in c.Dir and takes part in the group. Give it the connections of other members with
-// [Log.Serve].
+// Start opens or creates the log, and takes part in the group. Give it the requests of other members with
+// [Log.ServeHTTP].
 func Start(c Config) (*Log, error) {
-	if c.Heartbeat == 0 {
-		c.Heartbeat = 3 * time.Second
-	}
-	if c.Log == nil {
-		c.Log = zap.NewNop()
-	}
-	if c.fs == nil {
-		c.fs = vfs.Default
-	}
-	if c.order == nil {
-		c.order = (*Log).order
-	}
-	if c.patience == 0 {
-		c.patience = leaderTime
-	}
-	if c.hang == 0 {
-		c.hang = hangTime
-	}
-	if c.Share == 0 {
-		c.Share = 8 << 20
-	}
-	if c.Room == nil {
-		c.Room = func(int64) error { return nil }
-	}
-	l := &Log{c: c, waiting: waiting{commands: make(map[[32]byte][]chan struct{}), begun: make(map[[32]byte]time.Time)}}
+	c.Heartbeat = cmp.Or(c.Heartbeat, 3*time.Second)
+	l := &Log{c: c, waiting: make(map[string]*proposal), wake: make(chan struct{}, 1), started: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
-	if err := l.start(); err != nil {
-		l.cancel(err)
+	var err error
+	if l.store, err = openStore(l); err != nil {
+		return nil, fmt.Errorf("opening the log: %w", err)
+	}
+	if err := l.startRaft(); err != nil {
+		l.store.file.Close()
 		return nil, fmt.Errorf("starting the log: %w", err)
 	}
-	l.wg.Go(l.watchDisk)
+	close(l.started)
+	go l.lead()
 	return l, nil
 }
 
-func (l *Log) start() (err error) {
-	if l.store, err = openStore(l.c.fs, filepath.Join(l.c.Dir, "log"), l.c.Room, l.c.Log, l.cancel); err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			l.store.Close()
-		}
-	}()
-	conf := raft.DefaultConfig()
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = l.c.Heartbeat, l.c.Heartbeat, l.c.Heartbeat
-	conf.CommitTimeout = 10 * time.Millisecond // after this time, followers learn which entries are committed
+func (l *Log) startRaft() (err error) {
+	conf, heartbeat := raft.DefaultConfig(), l.c.Heartbeat
+	conf.LocalID = memberID(sha256.Sum256(l.c.Certificate.Leaf.RawSubjectPublicKeyInfo))
+	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = heartbeat, heartbeat, heartbeat
+	conf.CommitTimeout = 10 * time.Millisecond // how often the leader asks for commands, and says what is committed
 	conf.MaxAppendEntries = maxEntries
 	conf.BatchApplyCh = true
 	conf.SnapshotThreshold = 1 << 62 // never
 	conf.NoSnapshotRestoreOnStart = true
 	conf.NoLegacyTelemetry = true
-	conf.Logger = hclog.New(&hclog.LoggerOptions{Output: zap.NewStdLog(l.c.Log.Named("raft")).Writer(), Level: hclog.Warn, DisableTime: true})
+	output := zap.NewStdLog(l.c.Log.Named("raft")).Writer()
+	conf.Logger = hclog.New(&hclog.LoggerOptions{Output: output, Level: hclog.Warn, DisableTime: true})
 
-	var group raft.Configuration
-	for _, m := range l.c.Members {
-		group.Servers = append(group.Servers, raft.Server{ID: memberID(m), Address: raft.ServerAddress(memberID(m))})
-	}
-	snapshots := raft.NewDiscardSnapshotStore() // never used, because the log keeps all entries
-	own, err := ownKey(l.c.Certificate)
-	if err != nil {
-		return err
-	}
-	conf.LocalID = memberID(own)
-	g := &gate{most: (len(l.c.Members) - 1) / 2}
-	l.store.applied = g.lastApplied
-	if l.transport, err = newTransport(l, own, g, conf.Logger); err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			l.transport.Close()
+	l.transport = newTransport(l, conf.LocalID)
+	if len(l.store.entries) == 0 { // all members begin with the same entry, which names them
+		var group raft.Configuration
+		for _, m := range l.c.Members {
+			group.Servers = append(group.Servers, raft.Server{ID: memberID(m), Address: raft.ServerAddress(memberID(m))})
 		}
-	}()
-	if last, _ := l.store.LastIndex(); last == 0 {
-		if err := raft.BootstrapCluster(conf, l.store, l.store, snapshots, l.transport, group); err != nil {
+		first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(group)}
+		if err := l.store.StoreLog(first); err != nil {
 			return err
 		}
 	}
-	cached, err := raft.NewLogCache(512, l.store)
-	if err != nil {
-		return err
-	}
-	if l.raft, err = raft.NewRaft(conf, &consumer{l: l}, cached, l.store, snapshots, l.transport); err != nil {
-		return err
-	}
-	g.raft.Store(l.raft)
-	return nil
-}
-
-// hangTime is how long a write may take before the member stops.
-const hangTime = 10 * time.Second
-
-// watchDisk stops a member whose disk hangs.
-func (l *Log) watchDisk() {
-	tick := time.NewTicker(l.c.stallAfter() / 4)
-	defer tick.Stop()
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if d := l.store.writes.longest(); d > l.c.hang {
-			l.cancel(fmt.Errorf("the disk has not finished a write for %v", d.Round(time.Second)))
-		}
-	}
+	l.raft, err = raft.NewRaft(conf, consumer{l}, l.store, l.store, raft.NewDiscardSnapshotStore(), l.transport)
+	return err
 }
 
 // Done returns a channel that is closed when the log has ended, by [Log.Close] or by an error.
@@ -206,76 +131,53 @@ func (l *Log) Done() <-chan struct{} { return l.ctx.Done() }
 // Err returns why the log has ended, or nil.
 func (l *Log) Err() error { return context.Cause(l.ctx) }
 
-// Close stops this member. The group continues without it. Close does not wait for a disk that has failed. After an
-// error, files of the log may remain open.
+// Close stops this member. The group continues without it. Close does not wait for a disk that hangs.
 func (l *Log) Close() error {
 	l.cancel(ErrClosed)
 	done := make(chan error, 1)
-	go func() {
-		err := l.raft.Shutdown().Error()
-		l.transport.Close()
-		l.wg.Wait()
-		done <- errors.Join(err, l.store.Close())
-	}()
+	go func() { done <- errors.Join(l.raft.Shutdown().Error(), l.store.file.Close()) }()
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(10 * time.Second):
-		return errors.New("closing the log: it did not end in 10 seconds")
+	case <-time.After(hangTime):
+		return fmt.Errorf("closing the log: it did not end in %v", hangTime)
 	}
 }
 
 // Status says how this member is doing.
 type Status struct {
-	Leader  [32]byte // key of the leader; zero: none is known
+	Leader  bool // it knows a leader
 	Leading bool
-	Term    uint64
-	Last    uint64 // last entry in this member's log
 	Applied uint64 // last entry that was applied here
 }
 
 // Status returns the state of this member.
 func (l *Log) Status() Status {
-	s := Status{
-		Leading: l.raft.State() == raft.Leader,
-		Term:    l.raft.CurrentTerm(),
-		Last:    l.raft.LastIndex(),
-		Applied: l.raft.AppliedIndex(),
-	}
-	_, id := l.raft.LeaderWithID()
-	hex.Decode(s.Leader[:], []byte(id))
-	return s
+	_, leader := l.raft.LeaderWithID()
+	return Status{Leader: leader != "", Leading: l.raft.State() == raft.Leader, Applied: l.raft.AppliedIndex()}
 }
-
-// errSnapshot refuses snapshots. The log keeps all entries, so raft never needs a snapshot.
-var errSnapshot = errors.New("this log has no snapshots")
 
 // consumer hands committed commands to Config.Apply.
 type consumer struct{ l *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
-func (c *consumer) ApplyBatch(logs []*raft.Log) []any {
-	var entries []Entry
-	for _, e := range logs {
+func (c consumer) ApplyBatch(entries []*raft.Log) []any {
+	var commands [][]byte
+	for _, e := range entries {
 		if e.Type == raft.LogCommand {
-			entries = append(entries, Entry{e.Index, e.Data})
+			commands = append(commands, e.Data)
 		}
 	}
-	results := make([]any, len(logs))
-	if len(entries) == 0 || c.l.ctx.Err() != nil {
-		return results
+	if len(commands) > 0 && c.l.Err() == nil {
+		if err := c.l.c.Apply(commands); err != nil {
+			c.l.cancel(fmt.Errorf("applying entry %d: %w", entries[0].Index, err))
+		} else {
+			c.l.applied(commands)
+		}
 	}
-	c.l.applying.Store(true)
-	defer c.l.applying.Store(false)
-	if err := c.l.c.Apply(entries); err != nil {
-		c.l.cancel(fmt.Errorf("applying entry %d: %w", entries[0].Index, err))
-		return results
-	}
-	c.l.applied.Store(entries[len(entries)-1].Index)
-	c.l.waiting.applied(entries)
-	return results
+	return make([]any, len(entries))
 }
 
-func (c *consumer) Apply(e *raft.Log) any             { return c.ApplyBatch([]*raft.Log{e})[0] }
-func (*consumer) Snapshot() (raft.FSMSnapshot, error) { return nil, errSnapshot }
-func (*consumer) Restore(io.ReadCloser) error         { return errSnapshot }
+func (c consumer) Apply(e *raft.Log) any             { return c.ApplyBatch([]*raft.Log{e})[0] }
+func (consumer) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
+func (consumer) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }

@@ -1,189 +1,200 @@
 package raftstore
 
 import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
+	"net/http"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
+	"github.com/fxamacker/cbor/v2"
 	"github.com/hashicorp/raft"
 )
 
-// transport is raft's network. Each member has its own [raft.NetworkTransport], so the sender of every message is
-// known, and the [gate] can check it. Raft addresses are member ids.
+// Path begins the path of each request between members. The id of the group follows it.
+const Path = "/v1/raft/"
+
+const (
+	callTime   = 5 * time.Second
+	maxMessage = maxEntries * (MaxCommand + 1024)
+)
+
+// decoder limits arrays, because many empty entries would need much memory.
+var decoder, _ = cbor.DecOptions{MaxArrayElements: maxEntries}.DecMode()
+
+// transport is raft's network: each [message] is an HTTP request in CBOR, and TLS proves the keys of both members.
+// Raft's addresses are the ids of the members.
 type transport struct {
-	self    raft.ServerID
-	gate    *gate
-	log     *Log
-	peers   map[raft.ServerID]*peer
-	raft    map[raft.ServerID]*raft.NetworkTransport
-	consume chan raft.RPC
-	done    chan struct{}
-	once    sync.Once
-	wg      sync.WaitGroup
+	l        *Log
+	self     raft.ServerID
+	path     string
+	peers    map[raft.ServerID]peer
+	requests chan raft.RPC
 }
 
-func newTransport(l *Log, own [32]byte, g *gate, log hclog.Logger) (*transport, error) {
-	t := &transport{
-		self: memberID(own), gate: g, log: l,
-		peers: make(map[raft.ServerID]*peer), raft: make(map[raft.ServerID]*raft.NetworkTransport),
-		consume: make(chan raft.RPC), done: make(chan struct{}),
-	}
-	member := false
-	for _, m := range l.c.Members {
-		id := memberID(m)
-		if id == t.self {
-			member = true
+// peer is another member.
+type peer struct {
+	key [32]byte
+	*http.Transport
+}
+
+func newTransport(l *Log, self raft.ServerID) *transport {
+	t := &transport{l, self, fmt.Sprintf("%s%x", Path, l.c.Group), make(map[raft.ServerID]peer), make(chan raft.RPC)}
+	for _, key := range l.c.Members {
+		if memberID(key) == self {
 			continue
 		}
-		t.peers[id] = newPeer(l, m)
-	}
-	if !member {
-		return nil, errors.New("this server's key is not in the list of members")
-	}
-	for id, p := range t.peers {
-		t.raft[id] = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: p, Logger: log, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 3*l.c.Heartbeat + time.Second, MsgpackUseNewTimeFormat: true,
-		})
-	}
-	for id := range t.raft { // not in the loop above, because receive reads the map
-		t.wg.Go(func() { t.receive(id) })
-	}
-	return t, nil
-}
-
-// receive gives raft the messages that the gate accepts.
-func (t *transport) receive(id raft.ServerID) {
-	for {
-		select {
-		case rpc := <-t.raft[id].Consumer():
-			if err := t.gate.check(string(id), rpc.Command); err != nil {
-				if rpc.Reader != nil {
-					io.Copy(io.Discard, rpc.Reader) // skip the snapshot, because the next message follows it
+		config := &tls.Config{
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{l.c.Certificate},
+			InsecureSkipVerify: true, // VerifyConnection compares the key instead
+			VerifyConnection: func(s tls.ConnectionState) error {
+				if shown(&s) != memberID(key) {
+					return errors.New("another server has the address of this member")
 				}
-				rpc.Respond(refusal(rpc.Command), err)
-				continue
-			}
-			switch q := rpc.Command.(type) {
-			case *raft.AppendEntriesRequest:
-				t.peers[id].heard(q, 2*t.log.c.Heartbeat)
-			case *raft.RequestPreVoteRequest:
-				t.lacksLeader(t.peers[id])
-			}
-			select {
-			case t.consume <- rpc:
-			case <-t.done:
-				return
-			}
-		case <-t.done:
-			return
+				return nil
+			},
 		}
+		t.peers[memberID(key)] = peer{key, &http.Transport{
+			TLSClientConfig: config, TLSHandshakeTimeout: callTime, DisableCompression: true,
+			MaxIdleConnsPerHost: 4, MaxConnsPerHost: 8, IdleConnTimeout: time.Minute,
+		}}
 	}
+	return t
 }
 
-// lacksLeader handles a member's request to replace the leader. If this member still hears the leader, but the other
-// one asks again, the two are cut off from each other, or the leader is hostile. This member then ignores the leader
-// until it has become the leader itself. It does so once an hour, because perhaps nobody reaches the other member.
-func (t *transport) lacksLeader(p *peer) {
-	_, leader := t.gate.raft.Load().LeaderWithID()
-	now, heartbeat := time.Now(), t.log.c.Heartbeat
-	if now.Sub(t.heard(leader).last) > heartbeat || now.Before(p.helped.Add(time.Hour)) {
+// shown returns the id of the other side's key, or "".
+func shown(s *tls.ConnectionState) raft.ServerID {
+	if len(s.PeerCertificates) == 0 {
+		return ""
+	}
+	return memberID(sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo))
+}
+
+// ServeHTTP answers the other members. The TLS server must request a client certificate.
+func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	answer, err := l.transport.answer(r)
+	if err = cmp.Or(l.Err(), err); err != nil { // after a failed write, the answer may promise too much
+		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	if now.Sub(p.asked) < 4*heartbeat {
-		t.gate.ignore(string(leader), 4*heartbeat)
-		p.helped = now
+	cbor.NewEncoder(w).Encode(answer)
+}
+
+func (t *transport) answer(r *http.Request) (*reply, error) {
+	sender := shown(r.TLS)
+	if _, member := t.peers[sender]; !member || r.URL.Path != t.path {
+		return nil, errors.New("the member has another log")
 	}
-	p.asked = now
-}
-
-// heard returns the contact with a leader. It is empty if this member leads or knows no leader.
-func (t *transport) heard(leader raft.ServerID) contact {
-	if p := t.peers[leader]; p != nil {
-		if c := p.contact.Load(); c != nil {
-			return *c
-		}
+	var m message
+	if err := decoder.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&m); err != nil {
+		return nil, err
 	}
-	return contact{}
-}
-
-// refusal returns an empty answer of the type that the sender decodes.
-func refusal(message any) any {
-	switch message.(type) {
-	case *raft.AppendEntriesRequest:
-		return &raft.AppendEntriesResponse{}
-	case *raft.RequestVoteRequest:
-		return &raft.RequestVoteResponse{}
-	case *raft.RequestPreVoteRequest:
-		return &raft.RequestPreVoteResponse{}
-	case *raft.InstallSnapshotRequest:
-		return &raft.InstallSnapshotResponse{}
+	q, err := m.admit(sender)
+	if err = cmp.Or(t.l.Err(), err); err != nil {
+		return nil, err
 	}
-	return &raft.TimeoutNowResponse{}
+	answers := make(chan raft.RPCResponse, 1)
+	select {
+	case t.requests <- raft.RPC{Command: q, RespChan: answers}:
+	case <-t.l.Done():
+		return nil, t.l.Err()
+	}
+	a := <-answers
+	answer := new(reply)
+	answer.Raft, err = cbor.Marshal(a.Response)
+	if appended, ok := a.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
+		answer.Commands = t.l.due()
+	}
+	return answer, cmp.Or(a.Error, err)
 }
 
-// Close ends all connections. Raft calls it, too.
-func (t *transport) Close() error {
-	t.once.Do(func() {
-		close(t.done)
-		for _, r := range t.raft {
-			r.Close()
-			r.CloseStreams()
-		}
-	})
-	t.wg.Wait()
-	return nil
+// ask sends a message, and decodes the response of raft. term is the term in the response, which raft would adopt.
+func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64) error {
+	ctx, cancel := context.WithTimeout(t.l.ctx, callTime)
+	defer cancel()
+	body, err := cbor.Marshal(m)
+	if err = cmp.Or(t.l.Err(), err); err != nil {
+		return err
+	}
+	p := t.peers[to]
+	url := "https://" + t.l.c.Address(p.key) + t.path
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	resp, err := p.RoundTrip(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxMessage)); resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("the member refuses: %.100q", body)
+	}
+	var answer reply
+	if err = cmp.Or(err, decoder.Unmarshal(body, &answer)); err == nil {
+		err = decoder.Unmarshal(answer.Raft, response)
+	}
+	if err != nil {
+		return err
+	}
+	<-t.l.started
+	t.l.order(answer.Commands)
+	return checkTerm(*term)
 }
 
-func (t *transport) Consumer() <-chan raft.RPC                                { return t.consume }
-func (t *transport) LocalAddr() raft.ServerAddress                            { return raft.ServerAddress(t.self) }
-func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
-func (t *transport) DecodePeer(b []byte) raft.ServerAddress                   { return raft.ServerAddress(b) }
+func (t *transport) AppendEntries(
+	to raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
+) error {
+	return t.ask(to, &message{Append: q}, a, &a.Term)
+}
+
+func (t *transport) RequestVote(
+	to raft.ServerID, _ raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse,
+) error {
+	return t.ask(to, &message{Vote: q}, a, &a.Term)
+}
+
+func (t *transport) RequestPreVote(
+	to raft.ServerID, _ raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse,
+) error {
+	return t.ask(to, &message{PreVote: q}, a, &a.Term)
+}
+
+// AppendEntriesPipeline tells raft to send one append after the other. A failed append can block the library's
+// pipeline forever (hashicorp/raft issues 611 and 612).
+func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
 
 // SetHeartbeatHandler does nothing, so heartbeats pass through raft's main loop. A handler would change term and role
 // outside this loop, and a deposed leader could lose committed entries (hashicorp/raft issue 695). The main loop also
 // waits for fsync, so the heartbeat time must exceed the longest fsync.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// errStalled stops the heartbeats of a leader whose disk hangs. Then the other members elect another leader
-// (hashicorp/raft issue 503).
-var errStalled = errors.New("this leader's disk hangs")
-
-func (t *transport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if len(q.Entries) == 0 && t.log.store.writes.longest() > t.log.c.stallAfter() {
-		return errStalled
+// Close closes the connections. Raft calls it after it has stopped.
+func (t *transport) Close() error {
+	for _, p := range t.peers {
+		p.CloseIdleConnections()
 	}
-	return answered(t.raft[id].AppendEntries(id, a, q, r), &r.Term)
+	return nil
 }
 
-// answered checks the term of an answer, because raft adopts it.
-func answered(err error, term *uint64) error {
-	if err != nil {
-		return err
-	}
-	return checkTerm(*term)
+func (t *transport) Consumer() <-chan raft.RPC                                { return t.requests }
+func (t *transport) LocalAddr() raft.ServerAddress                            { return raft.ServerAddress(t.self) }
+func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { return []byte(id) }
+func (t *transport) DecodePeer(b []byte) raft.ServerAddress                   { return raft.ServerAddress(b) }
+
+func (t *transport) InstallSnapshot(
+	raft.ServerID, raft.ServerAddress, *raft.InstallSnapshotRequest, *raft.InstallSnapshotResponse, io.Reader,
+) error {
+	return errors.ErrUnsupported
 }
 
-// AppendEntriesPipeline tells raft to send one append after the other. A failed append can block the library's
-// pipeline forever (hashicorp/raft issues 611 and 612), and nearby members are as fast without it.
-func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported
-}
-
-func (t *transport) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	return answered(t.raft[id].RequestVote(id, a, q, r), &r.Term)
-}
-
-func (t *transport) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	return answered(t.raft[id].RequestPreVote(id, a, q, r), &r.Term)
-}
-
-func (t *transport) InstallSnapshot(raft.ServerID, raft.ServerAddress, *raft.InstallSnapshotRequest, *raft.InstallSnapshotResponse, io.Reader) error {
-	return errSnapshot
-}
-
-func (t *transport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, _ *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
-	return fmt.Errorf("member %s refuses leadership transfers", id)
+func (t *transport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {
+	return errors.ErrUnsupported
 }

@@ -2,6 +2,7 @@ package vault_test
 
 import (
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"coffer/internal/testvault"
+	"coffer/raftstore"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
@@ -256,4 +258,29 @@ func TestServerWithWrongClock(t *testing.T) {
 	w.anna.Now = w.Now
 	w.Replace(0)
 	w.opens(w.anna, w.check(w.anna).Password.Card, "right")
+}
+
+// Cleo blocks each log, and Anna has lost her laptop, so the friends cannot remove Cleo. Ben's word alone is enough for
+// a recovery. A thief who has Cleo's answers still gets 20 guesses at most.
+func TestBlockedLog(t *testing.T) {
+	w := newWorld(t, 3)
+	block := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+		if strings.HasPrefix(r.URL.Path, raftstore.Path) {
+			panic(http.ErrAbortHandler)
+		}
+		h.ServeHTTP(out, r)
+	}
+	for _, s := range w.Servers {
+		s.Fault.Store(&block)
+	}
+	box := w.box(w.Servers[0], w.card)
+	g := protocol.NewGuess(protocol.CardKey(w.card.Code), box.Owner.BoxID(), box.State.Numbers.At(), element())
+	if err := w.ask(w.Servers[0], protocol.PathGuess, g, new(protocol.Evaluation)); !again(err) {
+		t.Errorf("a guess without a log, while the friends agree: %v", err)
+	}
+	w.remove("Cleo", w.Laptops[1])
+	w.opens(w.anna, w.card, "right")
+	if n := w.steal(w.card, 12, 1, w.Servers[0]); n != 10 {
+		t.Errorf("one server answers %d guesses", n)
+	}
 }

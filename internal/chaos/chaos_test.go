@@ -406,7 +406,7 @@ func TestSplit(t *testing.T) {
 	})
 	took := time.Since(begin)
 	t.Logf("the server counts a new guess after %v", took)
-	if took > 15*time.Second {
+	if took > 30*time.Second { // raft waits up to ten seconds between two tries
 		t.Error("this is too long")
 	}
 }

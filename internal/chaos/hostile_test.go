@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"math"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,8 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-	"github.com/hashicorp/raft"
+	"go.uber.org/zap"
 
 	"coffer/ppss"
 	"coffer/raftstore"
@@ -29,7 +26,7 @@ import (
 )
 
 // hostileEnv makes this program a hostile server. It has the disk and the keys of a real one, and takes part in Raft.
-// It attacks the others, and adds as many guesses of a thief to the log as it can. It answers no client.
+// It adds as many guesses of a thief to the log as it can. It answers no client.
 const hostileEnv = "COFFER_CHAOS_HOSTILE"
 
 // floodEnv makes a hostile server fill the log with junk instead of guesses.
@@ -63,34 +60,26 @@ func hostileServer(ctx context.Context, dir string) error {
 		os.Exit(1)
 	}()
 	l, err := raftstore.Start(raftstore.Config{
-		Dir: filepath.Join(dir, "log", hex.EncodeToString(group[:8])), Group: group, Members: members, Certificate: certificate,
-		Address: func(id [32]byte) string { return addresses[id] },
-		Apply:   func([]raftstore.Entry) error { return nil }, Heartbeat: 500 * time.Millisecond, // shorter than that of the others, so it wins elections
+		Path: filepath.Join(dir, "log", hex.EncodeToString(group[:8])), Group: group, Members: members, Certificate: certificate,
+		Address: func(id [32]byte) string { return addresses[id] }, Log: zap.NewNop(),
+		Apply: func([][]byte) error { return nil }, Room: func() error { return nil },
+		Heartbeat: 500 * time.Millisecond, // shorter than that of the others, so it wins elections
 	})
 	if err != nil {
 		return err
 	}
 	server := &http.Server{
-		Addr: ":" + protocol.DefaultPort, ErrorLog: log.New(io.Discard, "", 0),
-		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, ClientAuth: tls.RequestClientCert, NextProtos: []string{raftstore.Protocol}},
-		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){
-			raftstore.Protocol: func(_ *http.Server, c *tls.Conn, _ http.Handler) { l.Serve(c) },
-		},
+		Addr: ":" + protocol.DefaultPort, Handler: l, ErrorLog: log.New(io.Discard, "", 0),
+		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, ClientAuth: tls.RequestClientCert},
 	}
 	go func() { log.Print(server.ListenAndServeTLS("", "")) }()
-	for id, address := range addresses {
-		if id != own {
-			attack(address, own, group, certificate)
-		}
-	}
 	if os.Getenv(floodEnv) != "" {
 		flood(ctx, l)
 	}
 	var guesses []protocol.Puts
 	for len(guesses) == 0 || !l.Status().Leading { // the test writes the guesses, and kills other leaders
 		if b, err := os.ReadFile(filepath.Join(dir, "guesses")); err == nil {
-			err = protocol.DecodeOwn(b, &guesses)
-			if err != nil {
+			if err := protocol.DecodeOwn(b, &guesses); err != nil {
 				return err
 			}
 		}
@@ -121,47 +110,6 @@ func flood(ctx context.Context, l *raftstore.Log) {
 		}()
 	}
 	select {}
-}
-
-// stream is a connection to another server, with the protocol that Raft members use.
-type stream struct {
-	address     string
-	group       [32]byte
-	certificate tls.Certificate
-}
-
-func (s *stream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
-	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", s.address, &tls.Config{
-		InsecureSkipVerify: true, Certificates: []tls.Certificate{s.certificate}, NextProtos: []string{raftstore.Protocol},
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, err = conn.Write(append(s.group[:], 1))
-	return conn, err
-}
-
-func (s *stream) Accept() (net.Conn, error) { select {} }
-func (s *stream) Close() error              { return nil }
-func (s *stream) Addr() net.Addr            { return &net.TCPAddr{} }
-
-// attack sends messages that would stop an unprotected group for good: the highest term, and a new beginning of the
-// log.
-func attack(address string, own, group [32]byte, certificate tls.Certificate) {
-	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: &stream{address, group, certificate}, MaxPool: 1, Timeout: 5 * time.Second, Logger: hclog.NewNullLogger(),
-	})
-	defer t.Close()
-	id := []byte(hex.EncodeToString(own[:]))
-	h := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
-	var vote raft.RequestVoteResponse
-	err := t.RequestVote("", "", &raft.RequestVoteRequest{RPCHeader: h, Term: math.MaxUint64}, &vote)
-	log.Printf("%s votes in the highest term: %v, %v", address, vote.Granted, err)
-	var r raft.AppendEntriesResponse
-	err = t.AppendEntries("", "", &raft.AppendEntriesRequest{
-		RPCHeader: h, Term: 1000, Entries: []*raft.Log{{Index: 1, Term: 1000, Type: raft.LogNoop}},
-	}, &r)
-	log.Printf("%s replaces its log: %v, %v", address, r.Success, err)
 }
 
 // turn kills a server, and replaces its program with a hostile one.

@@ -3,6 +3,7 @@ package friends
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/vault/protocol"
 )
@@ -69,6 +70,16 @@ func (v *Vault) Words(by protocol.PublicKey) (all []protocol.Invitation) {
 		all = append(all, *i)
 	}
 	return all
+}
+
+// Disputed reports whether a friend has asked in the last 31 days to remove a friend who is still in the list.
+func (v *Vault) Disputed(now time.Time) bool {
+	list := v.List()
+	return slices.ContainsFunc(list.Friends, func(f protocol.Friend) bool {
+		return slices.ContainsFunc(v.Words(f.Key), func(i protocol.Invitation) bool {
+			return i.Removes() && list.Has(i.List.Named(i.Name)) && now.Before(i.End())
+		})
+	})
 }
 
 // Backers returns the friends whose lines count for making this key a friend.

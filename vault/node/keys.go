@@ -30,7 +30,7 @@ type keyFiles struct {
 	dir   string
 	token Token
 	lost  error             // see [Config.ErrLost]
-	full  func() bool       // reports whether the disk is full
+	room  func() error      // fails if the disk is full
 	locks [256]sync.RWMutex // by first byte of the box id
 }
 
@@ -104,8 +104,8 @@ func (k *keyFiles) Make(ctx context.Context, box protocol.BoxID, number uint64, 
 
 // Evaluate implements [ledger.Keys].
 func (k *keyFiles) Evaluate(ctx context.Context, box protocol.BoxID, key ledger.Key, e protocol.Element) (protocol.Element, error) {
-	if k.full() { // the ledger must be able to write down its answers after the tenth guess
-		return protocol.Element{}, errDiskFull
+	if err := k.room(); err != nil { // the ledger must be able to write down its answers after the tenth guess
+		return protocol.Element{}, err
 	}
 	result, err := k.token.Evaluate(ctx, owner(box, key.Number), key.Wrapped, e)
 	if err != nil && errors.Is(err, k.lost) {

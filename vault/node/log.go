@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"coffer/internal/durable"
 	"coffer/raftstore"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"
@@ -54,59 +56,59 @@ func (n *Node) logID() (id [32]byte, members []protocol.ServerID) {
 const (
 	look       = 100 * time.Millisecond // how often the server looks whether the log has changed
 	retryAfter = 10 * time.Second
+	orderTime  = 10 * time.Second // how long a guess waits for the log; clients wait longer
 )
 
-// takePart runs the present log until there is another one, or it has no room.
-func (n *Node) takePart(ctx context.Context) (err error) {
+// takePart runs the present log until there is another one, or it has no room. It returns an error if the disk has
+// failed.
+func (n *Node) takePart(ctx context.Context) error {
 	id, members := n.logID()
-	ended := func() bool { return false }
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		for now := id; now == id && sleep(ctx, look); {
+			now, _ = n.logID()
+		}
+		cancel()
+	}()
 	n.trouble.Store(nil)
-	if members != nil {
-		log, problem := n.startLog(id, members)
-		if problem != nil {
-			n.trouble.Store(&problem)
-			n.c.Log.Error("this server orders no guesses", zap.Error(problem))
-			retry := time.Now().Add(retryAfter)
-			ended = func() bool { return time.Now().After(retry) }
-		} else {
-			l := &daily{log, make(chan struct{})}
-			n.log.Store(l)
-			var adding errgroup.Group
-			adding.Go(func() error { return n.addAgain(ctx, l) })
-			ended = func() bool { return log.Err() != nil }
-			defer func() {
-				n.log.Store(nil)
-				if err = log.Err(); errors.Is(err, errDiskFull) || errors.Is(err, errLogFull) {
-					err = nil
-				}
-				err = cmp.Or(err, log.Close()) // files that remain open take up space until the process ends
-				adding.Wait()
-			}()
-		}
+	if members == nil {
+		<-ctx.Done()
+		return nil
 	}
-	for sleep(ctx, look) && !ended() {
-		if now, _ := n.logID(); now != id {
-			break
-		}
+	log, err := n.startLog(id, members)
+	if err != nil {
+		n.trouble.Store(&err)
+		n.c.Log.Error("this server orders no guesses", zap.Error(err))
+		sleep(ctx, retryAfter)
+		return nil
 	}
-	return nil
+	l := &daily{log, make(chan struct{})}
+	n.log.Store(l)
+	n.addAgain(ctx, l)
+	select {
+	case <-ctx.Done():
+	case <-log.Done():
+	}
+	n.log.Store(nil)
+	if err = log.Err(); errors.Is(err, errDiskFull) || errors.Is(err, raftstore.ErrFull) {
+		err = nil
+	}
+	return cmp.Or(err, log.Close())
 }
 
-// startLog deletes all other logs first, because a hostile member may have filled them.
+// startLog deletes all other logs first.
 func (n *Node) startLog(id [32]byte, members []protocol.ServerID) (*raftstore.Log, error) {
-	dir, name := filepath.Join(n.c.Dir, "log"), hex.EncodeToString(id[:8])
-	old, _ := os.ReadDir(dir)
-	for _, log := range old {
-		if log.Name() == name {
-			continue
-		}
-		if err := os.RemoveAll(filepath.Join(dir, log.Name())); err != nil {
+	dir := filepath.Join(n.c.Dir, "log")
+	path := filepath.Join(dir, hex.EncodeToString(id[:8]))
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		if err := cmp.Or(os.RemoveAll(dir), durable.MkdirAll(dir, 0o700)); err != nil {
 			return nil, err
 		}
 	}
 	return raftstore.Start(raftstore.Config{
-		Dir: filepath.Join(dir, name), Group: id, Members: members, Address: n.addressOf, Certificate: n.c.Certificate,
-		Apply: n.apply, Room: n.room, Share: n.share(), Heartbeat: n.c.Heartbeat, Log: n.c.Log,
+		Path: path, Group: id, Members: members, Address: n.addressOf, Certificate: n.c.Certificate,
+		Apply: n.apply, Room: n.room, Heartbeat: n.c.Heartbeat, Log: n.c.Log,
 	})
 }
 
@@ -121,7 +123,7 @@ func (n *Node) addressOf(id protocol.ServerID) string {
 }
 
 // addAgain adds the counted guesses to a new log, so that the other servers count those that they lack.
-func (n *Node) addAgain(ctx context.Context, l *daily) error {
+func (n *Node) addAgain(ctx context.Context, l *daily) {
 	var all errgroup.Group
 	all.SetLimit(64)
 	for _, id := range n.ledger.Guessed() {
@@ -134,87 +136,73 @@ func (n *Node) addAgain(ctx context.Context, l *daily) error {
 			return l.Propose(ctx, protocol.Encode(p))
 		})
 	}
-	err := all.Wait()
-	if err == nil {
+	if all.Wait() == nil {
 		close(l.ready)
 	}
-	return err
 }
 
-// order adds an entry to the log, and returns when this server has applied it, or ctx is done.
-func (n *Node) order(ctx context.Context, entry []byte) {
+// count adds an entry with a guess to the log, and returns when this server has applied it, or after orderTime.
+//
+// A hostile friend can block each log. But the log only lowers the limit of guesses while all servers are honest. So if
+// a friend wants to remove another one, the server counts the guess without the log in the end.
+func (n *Node) count(ctx context.Context, entry []byte) error {
+	limited, cancel := context.WithTimeout(ctx, orderTime)
+	defer cancel()
 	for {
 		if l := n.log.Load(); l != nil {
 			select {
 			case <-l.ready:
-				if l.Propose(ctx, entry) == nil {
-					return
+				if l.Propose(limited, entry) == nil {
+					return nil
 				}
 			case <-l.Done():
-			case <-ctx.Done():
+			case <-limited.Done():
 			}
 		}
-		if !sleep(ctx, look) { // the next log may begin
-			return
+		if !sleep(limited, look) { // the next log may begin
+			break
 		}
 	}
+	if v := n.vault.Load(); ctx.Err() == nil && v != nil && v.Disputed(n.c.Now()) {
+		return n.apply([][]byte{entry})
+	}
+	return nil
 }
 
 // apply ignores entries that are malformed, or would begin a box that nobody has admitted. Entries are short, and the
 // ledger verifies their fields, so their encoding does not matter.
-func (n *Node) apply(entries []raftstore.Entry) error {
+func (n *Node) apply(entries [][]byte) error {
 	var all []*protocol.Puts
 	for _, e := range entries {
 		p := new(protocol.Puts)
-		if protocol.DecodeOwn(e.Data, p) == nil && (n.ledger.Knows(p.Owner.BoxID()) || n.admits(p.Owner)) {
+		if protocol.DecodeOwn(e, p) == nil && (n.ledger.Knows(p.Owner.BoxID()) || n.admits(p.Owner)) {
 			all = append(all, p)
 		}
 	}
 	return n.ledger.Apply(all)
 }
 
-// passOn adds new parts of boxes to the log, for servers that the owner does not reach. If this fails, the owner's
-// hourly check sends them.
-func (n *Node) passOn(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case entry := <-n.orders:
-			limited, cancel := context.WithTimeout(ctx, time.Minute)
-			n.order(limited, entry)
-			cancel()
-		}
+// passOn adds new parts of a box to the log, for servers that the owner does not reach. If this fails, the owner's
+// hourly check sends them. Notes are too long for the log.
+func (n *Node) passOn(p *protocol.Puts) {
+	parts := slices.DeleteFunc(p.Parts, func(p protocol.Part) bool { return p.Kind == protocol.KindNote })
+	if l := n.log.Load(); l != nil && len(parts) > 0 {
+		entry := protocol.Encode(&protocol.Puts{Owner: p.Owner, Parts: parts})
+		n.passing.TryGo(func() error { return l.Propose(context.Background(), entry) })
 	}
 }
 
-// A server whose disk is nearly full only answers reads and accepts news. So the friends can remove a hostile member
-// that fills the log. This also deletes the log.
-const (
-	reserve = 64 << 20 // free space on the disk that commands must not use
-	maxLog  = 1 << 30  // so that a hostile member cannot fill a large disk
-)
+// reserve is the free space on the disk that commands and the log must not use. With less, a server only answers reads
+// and accepts news. So the friends can remove a hostile member that fills the log. This also deletes the log.
+const reserve = 64 << 20
 
-var (
-	errDiskFull = errors.New("the disk is full")
-	errLogFull  = errors.New("another server has filled the log")
-)
+var errDiskFull = errors.New("the disk is full")
 
-// share returns how many bytes of commands the leader accepts from each member in a day. Honest members need less.
-func (n *Node) share() int { return 8<<20 + n.ledger.Boxes()*100<<10 }
-
-// room returns an error if the log must not grow.
-func (n *Node) room(log int64) error {
-	if n.diskIsFull() {
+// room returns [errDiskFull] or nil.
+func (n *Node) room() error {
+	var disk unix.Statfs_t
+	if unix.Statfs(n.c.Dir, &disk) == nil && int64(disk.Bavail)*int64(disk.Bsize) < reserve {
 		return errDiskFull
 	}
-	if log > maxLog {
-		return errLogFull
-	}
 	return nil
-}
-
-func (n *Node) diskIsFull() bool {
-	var disk unix.Statfs_t
-	return unix.Statfs(n.c.Dir, &disk) == nil && int64(disk.Bavail)*int64(disk.Bsize) < reserve
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"coffer/vault/friends"
 	"coffer/vault/ledger"
@@ -49,8 +50,8 @@ type Node struct {
 	ledger  *ledger.Ledger
 	pairing pairing
 	metrics metrics
-	busy    chan struct{} // a slot for each request
-	orders  chan []byte   // entries with new parts, which passOn adds to the log
+	busy    chan struct{}  // a slot for each request
+	passing errgroup.Group // of passOn
 	fatal   chan error
 
 	vault  atomic.Pointer[friends.Vault] // nil before the pairing
@@ -73,14 +74,15 @@ func New(c Config) (*Node, error) {
 	}
 	n := &Node{
 		c: c, id: protocol.KeyHash(c.Certificate.Leaf.RawSubjectPublicKeyInfo),
-		fatal: make(chan error, 1), orders: make(chan []byte, 1000), busy: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
+		fatal: make(chan error, 1), busy: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
 	}
+	n.passing.SetLimit(maxRequests)
 	n.called.Store(time.Now().Unix())
 	n.led.Store(time.Now().Unix())
 	if err := n.load(); err != nil {
 		return nil, err
 	}
-	keys := &keyFiles{dir: filepath.Join(c.Dir, "keys"), token: c.Token, lost: c.ErrLost, full: n.diskIsFull}
+	keys := &keyFiles{dir: filepath.Join(c.Dir, "keys"), token: c.Token, lost: c.ErrLost, room: n.room}
 	_, noKeys := os.Stat(keys.dir)
 	_, err := os.Stat(filepath.Join(c.Dir, "ledger"))
 	if noKeys == nil && errors.Is(err, fs.ErrNotExist) {
@@ -102,7 +104,6 @@ func (n *Node) Run(ctx context.Context) error {
 	all.Go(func() {
 		n.ledger.Run(ctx, func(err error) { n.c.Log.Warn("destroying keys; trying again in 10 seconds", zap.Error(err)) })
 	})
-	all.Go(func() { n.passOn(ctx) })
 	all.Go(func() { n.exchange(ctx) })
 	all.Go(func() {
 		for ctx.Err() == nil {
@@ -157,7 +158,7 @@ type Status struct {
 // Status returns the state of this server.
 func (n *Node) Status() *Status {
 	s := &Status{Boxes: n.ledger.Boxes()}
-	s.Time, s.Full = n.c.Now().Unix(), n.diskIsFull()
+	s.Time, s.Full = n.c.Now().Unix(), n.room() != nil
 	if v := n.vault.Load(); v != nil {
 		list := v.List()
 		s.List = list.Number
@@ -176,7 +177,7 @@ func (n *Node) Status() *Status {
 	}
 	if l := n.log.Load(); l != nil {
 		log := l.Status()
-		s.Leader, s.Leading, s.Applied = log.Leader != [32]byte{}, log.Leading, log.Applied
+		s.Leader, s.Leading, s.Applied = log.Leader, log.Leading, log.Applied
 	}
 	if s.Leader || s.Owner == "" { // exchange calls this every minute
 		n.led.Store(time.Now().Unix())

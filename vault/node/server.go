@@ -17,13 +17,11 @@ import (
 )
 
 const (
-	maxRequests = 512 // requests at once; the server refuses others with Busy
-	orderTime   = 10 * time.Second
+	maxRequests = 512            // requests at once; the server refuses others with Busy
 	maxAhead    = 24 * time.Hour // how far the time in a record's number may be ahead of the clock and of the last record
 )
 
-// server returns the HTTP server. Clients and other servers use the same port: Raft has its own TLS application
-// protocol.
+// server returns the HTTP server, for clients and for other servers.
 func (n *Node) server() serve.Server {
 	mux := http.NewServeMux()
 	handle(n, mux, protocol.PathRead, func(r *http.Request, q *protocol.Read) (*protocol.Contents, error) {
@@ -34,6 +32,13 @@ func (n *Node) server() serve.Server {
 	handle(n, mux, protocol.PathGuess, n.guess)
 	handle(n, mux, protocol.PathPair, n.pair)
 	handle(n, mux, protocol.PathNews, n.news)
+	mux.HandleFunc(raftstore.Path, func(w http.ResponseWriter, r *http.Request) {
+		if l := n.log.Load(); l != nil {
+			l.ServeHTTP(w, r)
+		} else {
+			http.Error(w, "the server has no log", http.StatusConflict)
+		}
+	})
 	var handler http.Handler = mux
 	if n.c.Wrap != nil {
 		handler = n.c.Wrap(mux)
@@ -42,13 +47,8 @@ func (n *Node) server() serve.Server {
 		Handler: handler, Drain: 5 * time.Second,
 		TLS: &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{n.c.Certificate},
-			ClientAuth: tls.RequestClientCert, NextProtos: []string{"http/1.1", raftstore.Protocol},
+			ClientAuth: tls.RequestClientCert,
 		},
-		Other: map[string]func(*tls.Conn){raftstore.Protocol: func(conn *tls.Conn) {
-			if l := n.log.Load(); l != nil {
-				l.Serve(conn)
-			}
-		}},
 	}
 }
 
@@ -72,7 +72,7 @@ func handle[Q, A any](n *Node, mux *http.ServeMux, path string, f func(*http.Req
 		default:
 			return nil, &protocol.Refusal{Reason: protocol.Busy, Seconds: 1}
 		}
-		if slices.Contains(commands, path) && n.diskIsFull() {
+		if slices.Contains(commands, path) && n.room() != nil {
 			return nil, &protocol.Refusal{Reason: protocol.Full}
 		}
 		a, err := f(r, q)
@@ -81,8 +81,7 @@ func handle[Q, A any](n *Node, mux *http.ServeMux, path string, f func(*http.Req
 	}, failed))
 }
 
-// put stores parts and guesses of a box in the ledger. It also adds the parts to the log, for servers that are offline
-// now. Notes are too long for the log, so clients send them to each server themselves.
+// put stores parts and guesses of a box in the ledger.
 func (n *Node) put(r *http.Request, p *protocol.Puts) (*protocol.State, error) {
 	if !n.admits(p.Owner) {
 		return nil, &protocol.Refusal{Reason: protocol.Invite}
@@ -91,12 +90,8 @@ func (n *Node) put(r *http.Request, p *protocol.Puts) (*protocol.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	parts := slices.DeleteFunc(p.Parts[:min(len(p.Parts), protocol.Kinds)], func(p protocol.Part) bool { return p.Kind == protocol.KindNote })
-	if entry := protocol.Encode(&protocol.Puts{Owner: p.Owner, Parts: parts}); changed && len(parts) > 0 && len(entry) <= raftstore.MaxCommand {
-		select {
-		case n.orders <- entry:
-		default:
-		}
+	if changed {
+		n.passOn(p)
 	}
 	return n.ledger.State(r.Context(), p.Owner.BoxID())
 }
@@ -129,9 +124,9 @@ func (n *Node) guess(r *http.Request, g *protocol.Guess) (*protocol.Evaluation, 
 			return nil, err
 		}
 		p.Guesses = []protocol.Guess{*g}
-		ctx, cancel := context.WithTimeout(r.Context(), orderTime)
-		defer cancel()
-		n.order(ctx, protocol.Encode(p))
+		if err := n.count(r.Context(), protocol.Encode(p)); err != nil {
+			return nil, err
+		}
 	}
 	return n.ledger.Answer(r.Context(), g)
 }
