@@ -42,27 +42,27 @@ func TestMain(m *testing.M) {
 // child works until it is killed. It prints what it has completed.
 func child(role string) error {
 	c := Config{
-		Module: module, TokenLabel: "node", PIN: PIN(os.Getenv("COFFER_HSM_PIN")), sessions: 2,
+		Module: module, TokenLabel: "node", PIN: PIN(os.Getenv("COFFER_HSM_PIN")),
 		Durable: os.Getenv("COFFER_HSM_DURABLE"), RunDir: os.Getenv("COFFER_HSM_RUN"),
 	}
 	ctx := context.Background()
 	if role == "provision" {
-		return Provision(ctx, c)
+		return Provision(c)
 	}
 	rec, err := hex.DecodeString(os.Getenv("COFFER_HSM_RECORD"))
 	if err != nil {
 		return err
 	}
-	c.recycle = 20 // so that kills hit logins too
-	t, err := Open(ctx, c)
+	t, err := Open(c)
 	if err != nil {
 		return err
 	}
-	for {
+	for t.worked.Store(recycleAfter - 1); ; {
 		if _, err := t.Evaluate(ctx, anna, rec, blinded); err != nil {
 			return err
 		}
 		fmt.Println("evaluated")
+		t.worked.Add(recycleAfter/20 - 1) // so that kills hit logins too
 	}
 }
 
@@ -171,7 +171,7 @@ func TestProvisionKilled(t *testing.T) {
 		killed(t, "provision", c, nil, within(whole))
 		if _, err := os.Stat(c.Durable); err == nil {
 			made++
-		} else if err := Provision(context.Background(), c); err != nil {
+		} else if err := Provision(c); err != nil {
 			t.Fatalf("kill %d: provisioning again: %v", n, err)
 		}
 		c.PIN = pin
@@ -223,12 +223,12 @@ func TestDamageRefused(t *testing.T) {
 		if err := harm(config().Durable); err != nil {
 			t.Fatal(err)
 		}
-		if tok, err := Open(context.Background(), config()); !errors.Is(err, ErrUnavailable) {
+		if tok, err := Open(config()); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("%s: %v, %v, want %v", name, tok, err, ErrUnavailable)
 		}
 	}
 	config := provisioned(t)
-	if err := Provision(context.Background(), config()); !errors.Is(err, os.ErrExist) {
+	if err := Provision(config()); !errors.Is(err, os.ErrExist) {
 		t.Errorf("provisioning twice: %v, want %v", err, os.ErrExist)
 	}
 	if err := open(t, config()).Close(); err != nil {
@@ -255,15 +255,15 @@ func partition(t *testing.T) func() Config {
 func TestHardwareWay(t *testing.T) {
 	ctx := context.Background()
 	config := partition(t)
-	if _, err := Open(ctx, config()); !errors.Is(err, ErrProbe) {
+	if _, err := Open(config()); !errors.Is(err, ErrProbe) {
 		t.Errorf("empty token: %v, want %v", err, ErrProbe)
 	}
-	if err := Provision(ctx, config()); err != nil {
+	if err := Provision(config()); err != nil {
 		t.Fatal(err)
 	}
 	other := config()
 	other.Server = [16]byte{1}
-	if err := Provision(ctx, other); err == nil || !strings.Contains(err.Error(), "another server") {
+	if err := Provision(other); err == nil || !strings.Contains(err.Error(), "another server") {
 		t.Errorf("provisioning a token of another server: %v", err)
 	}
 	tok := open(t, config())
@@ -271,7 +271,7 @@ func TestHardwareWay(t *testing.T) {
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := Provision(ctx, config()); err != nil {
+	if err := Provision(config()); err != nil {
 		t.Errorf("provisioning again after a crash: %v", err)
 	}
 	tok = open(t, config())
@@ -282,19 +282,11 @@ func TestHardwareWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := config() // a crash after the first key
-	root, err := openModule(pkcs11.New(module), c.TokenLabel, c.PIN)
-	if err != nil {
+	c.lib = pkcs11.New(module)
+	if err := c.withKeys(func(s *session, made []pkcs11.ObjectHandle) error { return s.p.DestroyObject(s.h, made[1]) }); err != nil {
 		t.Fatal(err)
 	}
-	made, err := root.keysOf(c.Server)
-	if err != nil || len(made) != 2 {
-		t.Fatalf("%d keys, %v", len(made), err)
-	}
-	root.destroy(made[1])
-	if err := (&opened{root: root}).close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := Provision(ctx, c); err != nil {
+	if err := Provision(c); err != nil {
 		t.Errorf("provisioning again after a crash between the keys: %v", err)
 	}
 	tok = open(t, config())
@@ -311,7 +303,7 @@ func TestHardwareWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong.TokenLabel = "absent"
-	if _, err := Open(ctx, wrong); !errors.Is(err, ErrUnavailable) {
+	if _, err := Open(wrong); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("no such token: %v, want %v", err, ErrUnavailable)
 	}
 }

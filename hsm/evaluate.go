@@ -8,38 +8,33 @@ import (
 	"github.com/miekg/pkcs11"
 )
 
-// NewKey makes a key for owner (any bytes, at most 1024). It returns the key's
-// record and its public key.
+// NewKey makes a key for owner, which is any bytes. It returns the key's record and its public key.
 func (t *Token) NewKey(ctx context.Context, owner []byte) (rec []byte, public [33]byte, err error) {
-	if len(owner) > maxOwner {
-		return nil, public, fmt.Errorf("hsm: owner of %d bytes, at most %d", len(owner), maxOwner)
-	}
-	r, err := do(ctx, t, "new_key", func(s *session) (*record, error) { return s.newKey(owner) })
+	var r *record
+	err = t.do(ctx, func(s *session) (err error) {
+		r, err = s.newKey(owner)
+		return err
+	})
 	if err != nil {
 		return nil, public, err
 	}
 	return r.bytes(), r.public, nil
 }
 
-// Evaluate returns k·blinded for the key k in rec. This token must have made
-// rec for owner. Errors: [ErrPoint], [ErrRecord], [ErrBusy], [ErrUnavailable].
+// Evaluate returns k·blinded for the key k in rec. This token must have made rec for owner. Errors: [ErrPoint],
+// [ErrRecord], [ErrUnavailable].
 func (t *Token) Evaluate(ctx context.Context, owner, rec []byte, blinded [33]byte) (evaluated [33]byte, err error) {
 	b, err := parsePoint(blinded)
 	if err != nil {
 		return evaluated, err
 	}
-	r, err := parseRecord(rec)
-	if err != nil {
-		return evaluated, err
-	}
-	if len(owner) > maxOwner {
-		return evaluated, fmt.Errorf("%w: owner of %d bytes", ErrRecord, len(owner))
-	}
-	p, err := do(ctx, t, "evaluate", func(s *session) (*nistec.P256Point, error) {
-		if err := s.verify(owner, r); err != nil {
-			return nil, err
+	var p *nistec.P256Point
+	err = t.do(ctx, func(s *session) error {
+		r, err := s.verify(owner, rec)
+		if err == nil {
+			p, err = s.evaluate(r, b)
 		}
-		return s.evaluate(r, b)
+		return err
 	})
 	if err != nil {
 		return evaluated, err
@@ -72,18 +67,15 @@ func (s *session) newKey(owner []byte) (*record, error) {
 }
 
 func (s *session) wrap(key pkcs11.ObjectHandle) ([]byte, error) {
-	wrapped, err := s.p.WrapKey(s.h, mechanism(s.k.kwp, nil), s.k.wrap, key)
-	if err == nil && (len(wrapped) < minWrapped || len(wrapped) > maxWrapped) {
-		err = fmt.Errorf("wrapped key of %d bytes", len(wrapped))
-	}
+	wrapped, err := s.p.WrapKey(s.h, mechanism(s.kwp, nil), s.wrapKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("hsm: wrapping a key: %w", err)
 	}
 	return wrapped, nil
 }
 
-func (s *session) unwrap(r *record) (pkcs11.ObjectHandle, error) {
-	h, err := s.p.UnwrapKey(s.h, mechanism(s.k.kwp, nil), s.k.wrap, r.wrapped, append(unwrapped(), attr(pkcs11.CKA_PRIVATE, true)))
+func (s *session) unwrap(r *record, as attributes) (pkcs11.ObjectHandle, error) {
+	h, err := s.p.UnwrapKey(s.h, mechanism(s.kwp, nil), s.wrapKey, r.wrapped, append(as, attr(pkcs11.CKA_PRIVATE, true)))
 	if err != nil {
 		return 0, fmt.Errorf("hsm: unwrapping a key: %w", err)
 	}
@@ -95,31 +87,26 @@ func (s *session) evaluate(r *record, b *nistec.P256Point) (*nistec.P256Point, e
 	if err != nil {
 		return nil, errFault
 	}
-	key, err := s.unwrap(r)
+	key, err := s.unwrap(r, unwrapped())
 	if err != nil {
 		return nil, err
 	}
 	defer s.destroy(key)
-	return multiply(s.deriver(key), public, b)
+	return multiply(func(p *nistec.P256Point) ([]byte, error) { return s.derive(key, p.Bytes()) }, public, b)
 }
 
-// deriver returns a function that multiplies points by key with CKM_ECDH1_DERIVE. Points are uncompressed and without
-// DER, because every token must accept this form.
-func (s *session) deriver(key pkcs11.ObjectHandle) multiplier {
-	return func(p *nistec.P256Point) ([]byte, error) {
-		params := pkcs11.NewECDH1DeriveParams(pkcs11.CKD_NULL, nil, p.Bytes())
-		h, err := s.p.DeriveKey(s.h, mechanism(pkcs11.CKM_ECDH1_DERIVE, params), key, derived())
-		if err != nil {
-			return nil, fmt.Errorf("hsm: deriving: %w", err)
-		}
-		defer s.destroy(h)
-		x, err := s.attribute(h, pkcs11.CKA_VALUE)
-		if err != nil {
-			return nil, fmt.Errorf("hsm: reading the derived value: %w", err)
-		}
-		if len(x) != 32 {
-			return nil, errFault
-		}
-		return x, nil
+// derive returns x(k·point) for the key k. The point is uncompressed and without DER, because every token must accept
+// this form.
+func (s *session) derive(key pkcs11.ObjectHandle, point []byte) ([]byte, error) {
+	params := pkcs11.NewECDH1DeriveParams(pkcs11.CKD_NULL, nil, point)
+	h, err := s.p.DeriveKey(s.h, mechanism(pkcs11.CKM_ECDH1_DERIVE, params), key, derived())
+	if err != nil {
+		return nil, fmt.Errorf("hsm: deriving: %w", err)
 	}
+	defer s.destroy(h)
+	x, err := s.attribute(h, pkcs11.CKA_VALUE)
+	if err != nil {
+		return nil, fmt.Errorf("hsm: reading the derived value: %w", err)
+	}
+	return x, nil
 }

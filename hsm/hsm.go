@@ -8,11 +8,16 @@
 package hsm
 
 import (
+	"bytes"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
-	"time"
+	"fmt"
+	"io"
+	"os"
+	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/zap"
+	"github.com/miekg/pkcs11"
 )
 
 // Config names a token and says how to use it.
@@ -29,14 +34,7 @@ type Config struct {
 	// RunDir is the folder for the copy of Durable, best on tmpfs. No other process may use it at the same time.
 	RunDir string
 
-	Log     *zap.Logger           // nil logs nothing
-	Metrics prometheus.Registerer // nil registers nothing
-
-	// For tests.
-	sessions int           // parallel operations; 0 is twice GOMAXPROCS
-	wait     time.Duration // longest wait for a session; 0 is 2 s
-	pause    time.Duration // between two tests of [Token.Watch]; 0 is 5 s
-	recycle  int64         // reopen the token after this many operations; 0: 200,000 for SoftHSM, never for others
+	lib *pkcs11.Ctx // set by begin
 }
 
 var (
@@ -44,15 +42,61 @@ var (
 	ErrPoint = errors.New("hsm: not a P-256 point")
 	// ErrRecord: the record was changed, or belongs to another token or owner.
 	ErrRecord = errors.New("hsm: record does not belong to this token and owner")
-	// ErrBusy: no session became free in time. Trying later may help.
-	ErrBusy = errors.New("hsm: no free session in time")
 	// ErrPIN: the token refused the PIN. This package never tries the PIN again, because real HSMs lock or erase
 	// themselves after a few wrong PINs.
 	ErrPIN = errors.New("hsm: PIN refused")
 	// ErrProbe: the token lacks an operation, or protects a key too weakly.
 	ErrProbe = errors.New("hsm: token is not fit for use")
-	// ErrUnavailable: the token does not answer, even after reopening it.
+	// ErrUnavailable: the token does not answer in time, or cannot be opened.
 	ErrUnavailable = errors.New("hsm: token not available")
 	// ErrClosed: the token was closed.
 	ErrClosed = errors.New("hsm: closed")
+
+	// errFault: the token's answers do not match the public key. The token made an error, or used another key.
+	errFault = errors.New("hsm: the token's answers do not fit the public key")
 )
+
+// PIN is the user PIN of a token. It prints as hidden.
+type PIN []byte
+
+// Format keeps the PIN out of every log.
+func (PIN) Format(f fmt.State, _ rune) { io.WriteString(f, "hsm.PIN(hidden)") }
+
+// NewPIN returns 32 random bytes in hex. SoftHSM hashes the PIN only a few thousand
+// times to protect its files, so a PIN that people can remember is too weak.
+func NewPIN() PIN {
+	var b [32]byte
+	rand.Read(b[:])
+	return hex.AppendEncode(nil, b[:])
+}
+
+// process is locked while a token is in use. A process can use only one token, because SoftHSM finds its configuration
+// through an environment variable.
+var process sync.Mutex
+
+// begin validates the configuration, and loads the library. If it returns nil, call finish afterwards.
+func (c *Config) begin() error {
+	switch {
+	case len(c.TokenLabel) < 1 || len(c.TokenLabel) > 32:
+		return fmt.Errorf("hsm: token label of %d bytes, want 1 to 32", len(c.TokenLabel))
+	case len(c.PIN) < 4 || len(c.PIN) > 255:
+		return fmt.Errorf("hsm: PIN of %d bytes, want 4 to 255", len(c.PIN))
+	case bytes.ContainsAny(c.PIN, "\x00\r\n"):
+		return errors.New("hsm: PIN contains a line end or a zero byte")
+	}
+	if c.lib = pkcs11.New(c.Module); c.lib == nil { // never unloaded, because the process may still call its handlers
+		return fmt.Errorf("%w: cannot load %q", ErrUnavailable, c.Module)
+	}
+	if !process.TryLock() {
+		return fmt.Errorf("%w: this process has a token open", ErrUnavailable)
+	}
+	return nil
+}
+
+// finish deletes the copy of the token. If this fails, the next process tries again.
+func (c *Config) finish() {
+	if c.Durable != "" {
+		_ = os.RemoveAll(c.copyDir())
+	}
+	process.Unlock()
+}

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"filippo.io/nistec"
-	"github.com/prometheus/client_golang/prometheus"
+	"github.com/miekg/pkcs11"
 )
 
 const module = "/usr/lib/softhsm/libsofthsm2.so"
@@ -58,7 +58,7 @@ func provision(tb testing.TB, dir string) func() Config {
 		c.PIN = bytes.Clone(pin)
 		return c
 	}
-	if err := Provision(context.Background(), config()); err != nil {
+	if err := Provision(config()); err != nil {
 		tb.Fatal(err)
 	}
 	return config
@@ -67,7 +67,7 @@ func provision(tb testing.TB, dir string) func() Config {
 // open opens a token until the test ends.
 func open(tb testing.TB, c Config) *Token {
 	tb.Helper()
-	t, err := Open(context.Background(), c)
+	t, err := Open(c)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -77,12 +77,6 @@ func open(tb testing.TB, c Config) *Token {
 		}
 	})
 	return t
-}
-
-// test runs fn in a session.
-func (t *Token) test(fn func(*session) error) error {
-	_, err := do(context.Background(), t, "evaluate", func(s *session) (struct{}, error) { return struct{}{}, fn(s) })
-	return err
 }
 
 func newKey(tb testing.TB, t *Token, owner []byte) (rec []byte, public [33]byte) {
@@ -119,34 +113,34 @@ var (
 	blinded = compress(nistec.NewP256Point().Double(nistec.NewP256Point().SetGenerator()))
 )
 
-// TestEvaluateEqualsSoftware compares evaluations in the token with software, for imported and for new
-// keys.
+// TestVectors replays appendix A.3.1 of RFC 9497: P256-SHA256, mode OPRF.
+func TestVectors(t *testing.T) {
+	unhex := func(s string) []byte {
+		b, _ := hex.DecodeString(s)
+		return b
+	}
+	k := unhex("159749d750713afe245d2d39ccfaae8381c53ce92d098a9375ee70739c7ac0bf")
+	tok, r := open(t, provisioned(t)()), &record{public: times(t, k, base)}
+	s := tok.s
+	h, err := s.p.CreateObject(s.h, append(boxKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.wrapped, _ = s.wrap(h)
+	r.mac, _ = s.bind(anna, r)
+	for in, want := range map[string]string{
+		"03723a1e5c09b8b9c18d1dcbca29e8007e95f14f4732d9346d490ffc195110368d": "030de02ffec47a1fd53efcdd1c6faf5bdc270912b8749e783c7ca75bb412958832",
+		"03cc1df781f1c2240a64d1c297b3f3d16262ef5d4cf102734882675c26231b0838": "03a0395fe3828f2476ffcd1f4fe540e5a8489322d398be3c4e5a869db7fcb7c52c",
+	} {
+		if got, err := tok.Evaluate(t.Context(), anna, r.bytes(), [33]byte(unhex(in))); hex.EncodeToString(got[:]) != want {
+			t.Errorf("%x, %v, want %s", got, err, want)
+		}
+	}
+}
+
+// TestEvaluateEqualsSoftware compares evaluations in the token with software.
 func TestEvaluateEqualsSoftware(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	err := tok.test(func(s *session) error {
-		for range 100 {
-			k, b := scalar(), times(t, scalar(), base)
-			r, err := s.imported(k)
-			if err != nil {
-				return err
-			}
-			point, err := parsePoint(b)
-			if err != nil {
-				return err
-			}
-			p, err := s.evaluate(r, point)
-			if err != nil {
-				return err
-			}
-			if got, want := compress(p), times(t, k, b); got != want {
-				return fmt.Errorf("%x·%x is %x, want %x", k, b, got, want)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Error(err)
-	}
 	for range 50 {
 		rec, public := newKey(t, tok, anna)
 		r := scalar()
@@ -161,42 +155,17 @@ func TestEvaluateEqualsSoftware(t *testing.T) {
 // token that drops it returns 31 bytes. This is one result in 256.
 func TestLeadingZeros(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	found := 0
-	err := tok.test(func(s *session) error {
-		r, err := s.newKey(anna)
-		if err != nil {
-			return err
+	rec, public := newKey(t, tok, anna)
+	for found := 0; found < 3; {
+		r := scalar()
+		want := times(t, r, public)
+		if want[1] != 0 {
+			continue
 		}
-		key, err := s.unwrap(r)
-		if err != nil {
-			return err
+		found++
+		if got, err := tok.Evaluate(t.Context(), anna, rec, times(t, r, base)); got != want {
+			t.Errorf("%x, %v, want %x", got, err, want)
 		}
-		defer s.destroy(key)
-		public, err := parsePoint(r.public)
-		if err != nil {
-			return err
-		}
-		b := nistec.NewP256Point().SetGenerator()
-		for n := range 2000 {
-			b.Add(b, nistec.NewP256Point().SetGenerator()) // (n+2)·G
-			p, err := multiply(s.deriver(key), public, b)
-			if err != nil {
-				return fmt.Errorf("%d·G: %w", n+2, err)
-			}
-			want, err := nistec.NewP256Point().ScalarMult(public, big.NewInt(int64(n+2)).FillBytes(make([]byte, 32)))
-			if err != nil {
-				return err
-			}
-			if got := compress(p); got != compress(want) {
-				return fmt.Errorf("%d·G: %x, want %x", n+2, got, compress(want))
-			} else if got[1] == 0 {
-				found++
-			}
-		}
-		return nil
-	})
-	if err != nil || found == 0 {
-		t.Errorf("%d leading zeros: %v", found, err)
 	}
 }
 
@@ -255,7 +224,6 @@ func TestRecordBound(t *testing.T) {
 	refused("another owner", bob, rec)
 	refused("no owner", nil, rec)
 	refused("another's record", anna, other)
-	refused("owner too long", make([]byte, maxOwner+1), rec)
 	for i := range rec {
 		changed := bytes.Clone(rec)
 		changed[i] ^= 0x80
@@ -267,9 +235,6 @@ func TestRecordBound(t *testing.T) {
 	refused("longer", anna, append(bytes.Clone(rec), 0))
 	mixed := slices.Concat(rec[:wrappedAt], other[wrappedAt:])
 	refused("two records joined", anna, mixed)
-	if _, _, err := tok.NewKey(context.Background(), make([]byte, maxOwner+1)); err == nil {
-		t.Errorf("a key for an owner of %d bytes", maxOwner+1)
-	}
 	if err := tok.Close(); err != nil {
 		t.Error(err)
 	}
@@ -341,47 +306,28 @@ func TestConfigRefused(t *testing.T) {
 		"no label":       func(c *Config) { c.TokenLabel = "" },
 		"long label":     func(c *Config) { c.TokenLabel = strings.Repeat("x", 33) },
 		"short PIN":      func(c *Config) { c.PIN = []byte("123") },
+		"long PIN":       func(c *Config) { c.PIN = bytes.Repeat([]byte("x"), 256) },
+		"line in a PIN":  func(c *Config) { c.PIN = []byte("1234\r") },
 		"no such module": func(c *Config) { c.Module = "/nonexistent.so" },
 	} {
 		c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir()}
 		change(&c)
-		if tok, err := Open(context.Background(), c); err == nil {
+		if tok, err := Open(c); err == nil {
 			t.Errorf("%s: opened %v", name, tok)
 		}
-		if err := Provision(context.Background(), c); err == nil {
+		if err := Provision(c); err == nil {
 			t.Errorf("%s: provisioned", name)
 		}
 	}
 	c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "token"), RunDir: filepath.Join(t.TempDir(), "a=b")}
-	if err := Provision(context.Background(), c); err == nil || !strings.Contains(err.Error(), "a=b") {
+	if err := Provision(c); err == nil || !strings.Contains(err.Error(), "a=b") {
 		t.Errorf("a folder name that SoftHSM cannot read: %v", err)
 	}
 	odd := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "a = b # c"), RunDir: filepath.Join(t.TempDir(), "with space")}
-	if err := Provision(context.Background(), odd); err != nil {
+	if err := Provision(odd); err != nil {
 		t.Errorf("folder names with spaces: %v", err)
 	}
 	open(t, odd)
-	done, cancel := context.WithCancel(context.Background())
-	cancel()
-	c.RunDir = t.TempDir()
-	if err := Provision(done, c); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v", err)
-	}
-}
-
-func TestCheckPIN(t *testing.T) {
-	long := strings.Repeat("x", maxPIN)
-	for pin, ok := range map[string]bool{
-		"1234": true, " 12 34 ": true, long: true, "": false, "123": false, "12\n34": false, "1234\x00": false, "1234\r": false, long + "x": false,
-	} {
-		err := checkPIN([]byte(pin))
-		if (err == nil) != ok {
-			t.Errorf("%q: %v", pin, err)
-		}
-		if err != nil && pin != "" && strings.Contains(err.Error(), pin) {
-			t.Errorf("%q: the error shows the PIN", pin)
-		}
-	}
 }
 
 // TestHidden checks that no memory contains the PIN after the token is open.
@@ -396,40 +342,5 @@ func TestHidden(t *testing.T) {
 		if got := fmt.Sprintf(verb, []any{tok, Config{PIN: PIN(pin)}}); strings.Contains(got, pin) || strings.Contains(got, fmt.Sprint([]byte(pin))) {
 			t.Errorf("%s prints the PIN", verb)
 		}
-	}
-}
-
-// counted returns counters and gauges by name and labels.
-func counted(tb testing.TB, reg *prometheus.Registry) map[string]float64 {
-	tb.Helper()
-	families, err := reg.Gather()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	got := make(map[string]float64)
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			name := f.GetName()
-			for _, l := range m.GetLabel() {
-				name += " " + l.GetValue()
-			}
-			got[name] = m.GetCounter().GetValue() + m.GetGauge().GetValue()
-		}
-	}
-	return got
-}
-
-func TestMetrics(t *testing.T) {
-	c := provisioned(t)()
-	reg := prometheus.NewRegistry()
-	c.Metrics, c.sessions = reg, 3
-	tok := open(t, c)
-	rec, _ := newKey(t, tok, anna)
-	if _, err := tok.Evaluate(context.Background(), bob, rec, blinded); err == nil {
-		t.Fatal("evaluated for another owner")
-	}
-	got := counted(t, reg)
-	if got["operations_total evaluate record"] != 1 || got["operations_total new_key ok"] != 1 || got["up"] != 1 || got["sessions"] != 3 {
-		t.Errorf("counted %v", got)
 	}
 }

@@ -1,8 +1,7 @@
 package hsm
 
 import (
-	"bytes"
-	"errors"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,13 +14,6 @@ const (
 	labelMAC  = "coffer-mac"  // HMAC: binds records to their owners
 )
 
-// keys contains the handles of the token's two keys. They are valid until the module is closed.
-type keys struct {
-	kwp  uint // the mechanism for wrapping keys
-	wrap pkcs11.ObjectHandle
-	mac  pkcs11.ObjectHandle
-}
-
 // wrapKey is the template of the wrapping key, without CKA_UNWRAP_TEMPLATE.
 func wrapKey(kwp uint) attributes {
 	return tokenKey(labelWrap, pkcs11.CKK_AES, kwp, pkcs11.CKA_WRAP, pkcs11.CKA_UNWRAP)
@@ -29,24 +21,6 @@ func wrapKey(kwp uint) attributes {
 
 func macKey() attributes {
 	return tokenKey(labelMAC, pkcs11.CKK_GENERIC_SECRET, pkcs11.CKM_SHA256_HMAC, pkcs11.CKA_SIGN)
-}
-
-// keysOf returns the keys that an earlier makeKeys has made for this server. It fails if the token holds keys of
-// another server.
-func (s *session) keysOf(server [16]byte) (made []pkcs11.ObjectHandle, err error) {
-	for _, label := range []string{labelWrap, labelMAC} {
-		found, err := s.find(label)
-		if err != nil {
-			return nil, err
-		}
-		for _, h := range found {
-			if id, err := s.attribute(h, pkcs11.CKA_ID); err != nil || !bytes.Equal(id, server[:]) {
-				return nil, errors.Join(errors.New("hsm: the token already holds keys of another server"), err)
-			}
-		}
-		made = append(made, found...)
-	}
-	return made, nil
 }
 
 // makeKeys makes the wrapping key and the MAC key in an empty token.
@@ -68,17 +42,15 @@ func (s *session) makeKeys(server [16]byte) error {
 }
 
 // loadKeys finds both keys, and compares each with its template.
-func (s *session) loadKeys() (*keys, error) {
-	kwp, err := s.wrapMechanism()
-	if err != nil {
-		return nil, err
+func (s *session) loadKeys() (err error) {
+	if s.kwp, err = s.wrapMechanism(); err != nil {
+		return err
 	}
-	k := &keys{kwp: kwp}
-	if k.wrap, err = s.loadKey(labelWrap, wrapKey(kwp)); err != nil {
-		return nil, err
+	if s.wrapKey, err = s.loadKey(labelWrap, wrapKey(s.kwp)); err != nil {
+		return err
 	}
-	k.mac, err = s.loadKey(labelMAC, macKey())
-	return k, err
+	s.macKey, err = s.loadKey(labelMAC, macKey())
+	return err
 }
 
 func (s *session) loadKey(label string, template attributes) (pkcs11.ObjectHandle, error) {
@@ -101,10 +73,7 @@ func (s *session) find(label string) ([]pkcs11.ObjectHandle, error) {
 		return nil, fmt.Errorf("hsm: searching the token: %w", err)
 	}
 	handles, _, err := s.p.FindObjects(s.h, 10)
-	if e := s.p.FindObjectsFinal(s.h); err == nil {
-		err = e
-	}
-	if err != nil {
+	if err = cmp.Or(err, s.p.FindObjectsFinal(s.h)); err != nil {
 		return nil, fmt.Errorf("hsm: searching the token: %w", err)
 	}
 	return handles, nil
@@ -122,7 +91,7 @@ func (s *session) wrapMechanism() (uint, error) {
 	switch {
 	case has(mechKWP):
 		return mechKWP, nil
-	case s.software() && has(mechSoftKWP):
+	case s.soft && has(mechSoftKWP):
 		return mechSoftKWP, nil
 	}
 	return 0, fmt.Errorf("%w: it has no AES key wrap with padding (RFC 5649)", ErrProbe)

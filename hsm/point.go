@@ -14,9 +14,6 @@ var generator = nistec.NewP256Point().SetGenerator().Bytes()
 // parsePoint decodes a compressed point, and refuses points off the curve. They must not reach the token, because
 // firmware has had errors with them, and SoftHSM writes a line to the system log for each.
 func parsePoint(b [33]byte) (*nistec.P256Point, error) {
-	if b[0] != 2 && b[0] != 3 {
-		return nil, ErrPoint
-	}
 	p, err := nistec.NewP256Point().SetBytes(b[:])
 	if err != nil {
 		return nil, ErrPoint

@@ -1,7 +1,7 @@
 package hsm
 
 import (
-	"context"
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -12,91 +12,83 @@ import (
 // Provision makes the server's keys, once. With c.Durable, it makes a SoftHSM token in this file, which exists only
 // when the token is complete. The token of a real HSM must exist already, without keys of other servers. After a crash,
 // Provision can be called again. The caller must store c.PIN.
-func Provision(ctx context.Context, c Config) error {
-	if err := c.check(); err != nil {
+func Provision(c Config) error {
+	if err := c.begin(); err != nil {
 		return err
 	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if !process.TryLock() {
-		return fmt.Errorf("%w: this process has a token open", ErrUnavailable)
-	}
-	defer process.Unlock()
-	lib, err := load(c.Module)
-	if err != nil {
-		return err
-	}
+	defer c.finish()
 	if c.Durable == "" {
-		return c.provision(lib)
+		return c.provision()
 	}
-	return c.provisionSoft(lib)
-}
-
-// provision makes the keys in the token that lib finds, and probes them.
-func (c *Config) provision(lib *pkcs11.Ctx) (err error) {
-	s, err := openModule(lib, c.TokenLabel, c.PIN)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, (&opened{root: s}).close()) }()
-	made, err := s.keysOf(c.Server)
-	if err != nil {
-		return fmt.Errorf("token %q: %w", c.TokenLabel, err)
-	}
-	if len(made) != 2 {
-		for _, h := range made { // a single key was never used, because Provision was interrupted
-			s.destroy(h)
-		}
-		if err := s.makeKeys(c.Server); err != nil {
-			return err
-		}
-	}
-	if s.k, err = s.loadKeys(); err != nil {
-		return err
-	}
-	return s.probe()
-}
-
-// provisionSoft makes a SoftHSM token.
-func (c *Config) provisionSoft(lib *pkcs11.Ctx) error {
 	if _, err := os.Lstat(c.Durable); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("hsm: provisioning %s: %w", c.Durable, errors.Join(err, os.ErrExist))
 	}
-	defer c.removeCopy()
 	if err := c.emptyCopy(); err != nil {
 		return err
 	}
 	// Nobody keeps the security officer's PIN, so nobody can reset the user PIN.
-	if err := initToken(lib, c.TokenLabel, string(NewPIN()), string(c.PIN)); err != nil {
+	if err := initToken(c.lib, c.TokenLabel, string(NewPIN()), string(c.PIN)); err != nil {
 		return fmt.Errorf("hsm: initialising a token: %w", err)
 	}
-	if err := c.provision(lib); err != nil {
+	if err := c.provision(); err != nil {
 		return err
 	}
 	return c.keepCopy()
 }
 
+// provision makes the keys in the token that the library finds, and probes them.
+func (c *Config) provision() error {
+	return c.withKeys(func(s *session, made []pkcs11.ObjectHandle) error {
+		if len(made) != 2 {
+			for _, h := range made { // a single key was never used, because Provision was interrupted
+				s.destroy(h)
+			}
+			if err := s.makeKeys(c.Server); err != nil {
+				return err
+			}
+		}
+		if err := s.loadKeys(); err != nil {
+			return err
+		}
+		return s.probe()
+	})
+}
+
 // Erase destroys the keys that [Provision] has made for this server in a real HSM. Without them, nobody can use a copy
 // of a record. c.Durable must be empty.
-func Erase(c Config) (err error) {
-	if err := c.check(); err != nil {
+func Erase(c Config) error {
+	if err := c.begin(); err != nil {
 		return err
 	}
-	lib, err := load(c.Module)
+	defer c.finish()
+	return c.withKeys(func(s *session, made []pkcs11.ObjectHandle) (err error) {
+		for _, h := range made {
+			err = errors.Join(err, s.p.DestroyObject(s.h, h))
+		}
+		return err
+	})
+}
+
+// withKeys logs in, and calls f with the keys that [Provision] has made for this server before. It fails if the token
+// holds keys of another server.
+func (c *Config) withKeys(f func(s *session, made []pkcs11.ObjectHandle) error) (err error) {
+	s, err := c.login()
 	if err != nil {
 		return err
 	}
-	s, err := openModule(lib, c.TokenLabel, c.PIN)
-	if err != nil {
+	defer func() { err = errors.Join(err, s.close()) }()
+	wrap, err1 := s.find(labelWrap)
+	mac, err2 := s.find(labelMAC)
+	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, (&opened{root: s}).close()) }()
-	made, err := s.keysOf(c.Server)
+	made := append(wrap, mac...)
 	for _, h := range made {
-		err = errors.Join(err, s.p.DestroyObject(s.h, h))
+		if id, err := s.attribute(h, pkcs11.CKA_ID); err != nil || !bytes.Equal(id, c.Server[:]) {
+			return errors.Join(fmt.Errorf("hsm: the token %q already holds keys of another server", c.TokenLabel), err)
+		}
 	}
-	return err
+	return f(s, made)
 }
 
 // initToken makes an empty token in SoftHSM's free slot and sets both PINs.

@@ -3,72 +3,54 @@ package hsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/miekg/pkcs11"
 )
 
-// session serves one goroutine at a time. Two would crash SoftHSM.
+// session is an initialised module that is logged in. It serves one goroutine at a time, because two would crash
+// SoftHSM.
 type session struct {
-	p     *pkcs11.Ctx
-	h     pkcs11.SessionHandle
-	slot  uint
-	token pkcs11.TokenInfo
-	k     *keys
+	p    *pkcs11.Ctx
+	h    pkcs11.SessionHandle
+	slot uint
+	soft bool // the token is SoftHSM
+
+	// Set by [session.loadKeys].
+	kwp             uint // the mechanism for wrapping keys
+	wrapKey, macKey pkcs11.ObjectHandle
 }
 
-// software reports whether the token is SoftHSM.
-func (s *session) software() bool { return s.token.ManufacturerID == "SoftHSM project" }
-
-func (s *session) destroy(h pkcs11.ObjectHandle) {
-	// An error means that the object, or the session with it, is gone already.
-	_ = s.p.DestroyObject(s.h, h)
+// pinRefusals are the codes after which the PIN must never be tried again.
+var pinRefusals = []pkcs11.Error{
+	pkcs11.CKR_PIN_INCORRECT, pkcs11.CKR_PIN_INVALID, pkcs11.CKR_PIN_LEN_RANGE,
+	pkcs11.CKR_PIN_EXPIRED, pkcs11.CKR_PIN_LOCKED, pkcs11.CKR_USER_PIN_NOT_INITIALIZED,
 }
 
-func (s *session) hmac(msg []byte) (mac [32]byte, err error) {
-	if err := s.p.SignInit(s.h, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.k.mac); err != nil {
-		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
-	}
-	out, err := s.p.Sign(s.h, msg)
-	if err != nil {
-		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
-	}
-	if len(out) != len(mac) {
-		return mac, fmt.Errorf("hsm: MAC of %d bytes", len(out))
-	}
-	return [32]byte(out), nil
-}
-
-// opened is an initialised and logged-in module. Its handles are not valid after the module is reopened.
-type opened struct {
-	root *session      // logs in first and closes last, because the login ends with the last session. It does no other work
-	free chan *session // idle workers; an operation owns its session from receive to send
-}
-
-// openModule initialises the library and logs in to the token. After an error, it finalises the library, also if
-// it was initialised already, because closing it may have failed. So the next attempt can succeed.
-func openModule(p *pkcs11.Ctx, label string, pin []byte) (root *session, err error) {
+// login initialises the library and logs in to the token. After an error, it finalises the library, also if it was
+// initialised already, because closing it may have failed. So the next attempt can succeed.
+func (c *Config) login() (s *session, err error) {
 	defer func() {
 		if err != nil {
-			_ = p.Finalize() // the first error says more
+			_ = c.lib.Finalize() // the first error says more
 		}
 	}()
-	if err := p.Initialize(); err != nil {
+	if err := c.lib.Initialize(); err != nil {
 		return nil, fmt.Errorf("hsm: initialising the module: %w", err)
 	}
-	root, err = findToken(p, label)
-	if err != nil {
+	if s, err = findToken(c.lib, c.TokenLabel); err != nil {
 		return nil, err
 	}
-	if err := root.open(); err != nil {
-		return nil, err
+	if s.h, err = s.p.OpenSession(s.slot, pkcs11.CKF_SERIAL_SESSION|pkcs11.CKF_RW_SESSION); err != nil {
+		return nil, fmt.Errorf("hsm: opening a session: %w", err)
 	}
-	if err := p.Login(root.h, pkcs11.CKU_USER, string(pin)); err != nil {
-		if refusedPIN(err) {
-			return nil, fmt.Errorf("%w: %w", ErrPIN, err)
-		}
+	err = s.p.Login(s.h, pkcs11.CKU_USER, string(c.PIN))
+	if code, ok := errors.AsType[pkcs11.Error](err); ok && slices.Contains(pinRefusals, code) {
+		return nil, fmt.Errorf("%w: %w", ErrPIN, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("hsm: logging in: %w", err)
 	}
-	return root, nil
+	return s, nil
 }
 
 // findToken returns a session, not yet open, of the token with that label.
@@ -77,54 +59,28 @@ func findToken(p *pkcs11.Ctx, label string) (*session, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hsm: listing slots: %w", err)
 	}
-	var found *session
+	var found []*session
 	for _, slot := range slots {
 		info, err := p.GetTokenInfo(slot)
-		if err != nil || info.Label != label || info.Flags&pkcs11.CKF_TOKEN_INITIALIZED == 0 {
-			continue
+		if err == nil && info.Label == label && info.Flags&pkcs11.CKF_TOKEN_INITIALIZED != 0 {
+			found = append(found, &session{p: p, slot: slot, soft: info.ManufacturerID == "SoftHSM project"})
 		}
-		if found != nil {
-			return nil, fmt.Errorf("hsm: two tokens are labelled %q", label)
-		}
-		found = &session{p: p, slot: slot, token: info}
 	}
-	if found == nil {
-		return nil, fmt.Errorf("hsm: no token is labelled %q", label)
+	if len(found) != 1 {
+		return nil, fmt.Errorf("hsm: %d tokens are labelled %q, want 1", len(found), label)
 	}
-	return found, nil
+	return found[0], nil
 }
 
-func (s *session) open() (err error) {
-	s.h, err = s.p.OpenSession(s.slot, pkcs11.CKF_SERIAL_SESSION|pkcs11.CKF_RW_SESSION)
-	if err != nil {
-		return fmt.Errorf("hsm: opening a session: %w", err)
-	}
-	return nil
-}
-
-// workers opens n sessions next to root.
-func (root *session) workers(n int) (*opened, error) {
-	var err error
-	if root.k, err = root.loadKeys(); err != nil {
-		return nil, err
-	}
-	o := &opened{root: root, free: make(chan *session, n)}
-	for range n {
-		s := *root
-		if err := s.open(); err != nil {
-			return nil, err
-		}
-		o.free <- &s
-	}
-	return o, nil
-}
-
-// close logs out and finalises the library. No operation may be in flight.
-func (o *opened) close() error {
-	p := o.root.p
-	err := p.CloseAllSessions(o.root.slot)
-	if err = errors.Join(err, p.Finalize()); err != nil {
+// close logs out and finalises the library.
+func (s *session) close() error {
+	if err := errors.Join(s.p.CloseAllSessions(s.slot), s.p.Finalize()); err != nil {
 		return fmt.Errorf("hsm: closing the module: %w", err)
 	}
 	return nil
+}
+
+func (s *session) destroy(h pkcs11.ObjectHandle) {
+	// An error means that the object, or the session with it, is gone already.
+	_ = s.p.DestroyObject(s.h, h)
 }

@@ -6,24 +6,23 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/miekg/pkcs11"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestConcurrentRecycle evaluates with 16 goroutines and 4 sessions while the module is reopened
-// repeatedly. There must be no wrong result and no error.
+// TestConcurrentRecycle evaluates with 16 goroutines while the module is reopened.
+// There must be no wrong result and no error.
 func TestConcurrentRecycle(t *testing.T) {
-	c := provisioned(t)()
-	c.sessions, c.recycle, c.wait = 4, 97, time.Minute
-	tok := open(t, c)
+	tok := open(t, provisioned(t)())
+	tok.worked.Store(recycleAfter - 97)
 	rec, public := newKey(t, tok, anna)
 	ctx := context.Background()
-	first := tok.now
+	first := tok.s
 	var wg sync.WaitGroup
 	for g := range 16 {
 		wg.Go(func() {
@@ -48,39 +47,8 @@ func TestConcurrentRecycle(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if tok.now == first {
+	if tok.s == first {
 		t.Error("the module was never reopened")
-	}
-	if n := len(tok.now.free); n != 4 {
-		t.Errorf("%d sessions are idle, want 4", n)
-	}
-}
-
-// TestBusy checks that waiting for a session ends in time.
-func TestBusy(t *testing.T) {
-	c := provisioned(t)()
-	c.sessions, c.wait = 1, 20*time.Millisecond
-	tok := open(t, c)
-	held, release := make(chan bool), make(chan bool)
-	done := make(chan error)
-	go func() {
-		done <- tok.test(func(*session) error { close(held); <-release; return nil })
-	}()
-	<-held
-	if _, _, err := tok.NewKey(context.Background(), anna); !errors.Is(err, ErrBusy) {
-		t.Errorf("no session: %v, want %v", err, ErrBusy)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	if _, _, err := tok.NewKey(ctx, anna); !errors.Is(err, ErrBusy) || !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v, want %v and %v", err, ErrBusy, context.Canceled)
-	}
-	close(release)
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	if _, _, err := tok.NewKey(context.Background(), anna); err != nil {
-		t.Errorf("released: %v", err)
 	}
 }
 
@@ -89,9 +57,7 @@ func TestBusy(t *testing.T) {
 func TestCloseWaits(t *testing.T) {
 	config := provisioned(t)
 	for range 5 {
-		c := config()
-		c.wait = time.Minute
-		tok := open(t, c)
+		tok := open(t, config())
 		rec, _ := newKey(t, tok, anna)
 		var did atomic.Int64
 		var wg sync.WaitGroup
@@ -128,9 +94,9 @@ func TestCloseWaits(t *testing.T) {
 func TestLost(t *testing.T) {
 	config := provisioned(t)
 	for name, harm := range map[string]func(*Token) error{
-		"sessions closed": func(t *Token) error { return t.lib.CloseAllSessions(t.now.root.slot) },
-		"logged out":      func(t *Token) error { return t.lib.Logout(t.now.root.h) },
-		"finalised":       func(t *Token) error { return t.lib.Finalize() },
+		"sessions closed": func(t *Token) error { return t.c.lib.CloseAllSessions(t.s.slot) },
+		"logged out":      func(t *Token) error { return t.c.lib.Logout(t.s.h) },
+		"finalised":       func(t *Token) error { return t.c.lib.Finalize() },
 		"files removed":   func(t *Token) error { return os.RemoveAll(t.c.tokensDir()) },
 		"files emptied": func(t *Token) error {
 			return filepath.WalkDir(t.c.tokensDir(), func(p string, d os.DirEntry, err error) error {
@@ -166,14 +132,13 @@ func TestLost(t *testing.T) {
 	}
 }
 
-// TestUnavailable removes the token for some time. Operations must fail without too many logins, and work again when
-// the token is back.
+// TestUnavailable removes the token for some time. Operations must fail, and work again when the token is back.
 func TestUnavailable(t *testing.T) {
 	c := provisioned(t)()
 	tok := open(t, c)
 	rec, _ := newKey(t, tok, anna)
 	away := c.Durable + ".away"
-	if err := errors.Join(os.Rename(c.Durable, away), tok.lib.Finalize()); err != nil {
+	if err := errors.Join(os.Rename(c.Durable, away), tok.c.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
@@ -181,114 +146,66 @@ func TestUnavailable(t *testing.T) {
 			t.Errorf("token away: %v, want %v", err, ErrUnavailable)
 		}
 	}
-	if err := errors.Join(os.Rename(away, c.Durable), tok.lib.Initialize()); err != nil { // as if closing the module had failed
+	if err := errors.Join(os.Rename(away, c.Durable), tok.c.lib.Initialize()); err != nil { // as if closing the module had failed
 		t.Fatal(err)
 	}
-	for _, want := range []error{ErrUnavailable, nil} {
-		tok.at = time.Time{} // as if the pause were over
-		if _, err := tok.Evaluate(context.Background(), anna, rec, blinded); !errors.Is(err, want) {
-			t.Errorf("token back: %v, want %v", err, want)
-		}
+	if _, err := tok.Evaluate(context.Background(), anna, rec, blinded); err != nil {
+		t.Errorf("token back: %v", err)
 	}
 }
 
-// TestWatch simulates an HSM that is unplugged, and an HSM whose calls do not return. The server must learn of both,
-// because it would count guesses without answering them.
+// TestWatch simulates an HSM that is busy, an HSM whose calls do not return, and an HSM that is unplugged. The server
+// must learn of the last two, because it would count guesses without answering them.
 func TestWatch(t *testing.T) {
+	tok := open(t, provisioned(t)())
+	call, every := longestCall, watchEvery
+	defer func() { longestCall, watchEvery = call, every }()
+	longestCall, watchEvery = 20*time.Millisecond, time.Millisecond
+
+	tok.turn <- struct{}{}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*longestCall)
+	defer cancel()
+	if err := tok.Watch(busy{ctx, tok}); err != nil {
+		t.Errorf("a token that works for others: %v", err)
+	}
+	<-tok.turn
+
 	hang := make(chan struct{})
-	for name, harm := range map[string]func(*Token) error{
-		"unplugged": func(t *Token) error { return errors.Join(os.Remove(t.c.Durable), t.lib.Finalize()) },
-		"hanging": func(t *Token) error {
-			hangs := make(chan struct{})
-			go do(context.Background(), t, "evaluate", func(*session) (int, error) { close(hangs); <-hang; return 0, nil })
-			<-hangs
-			return nil
-		},
-	} {
-		c := provisioned(t)()
-		c.sessions, c.wait, c.pause = 1, 50*time.Millisecond, time.Millisecond
-		tok := open(t, c)
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		if err := tok.Watch(ctx); err != nil {
-			t.Errorf("a token that works: %v", err)
-		}
-		if err := tok.running.Acquire(t.Context(), 1); err != nil { // the last call of Watch may still run
-			t.Fatal(err)
-		}
-		tok.running.Release(1)
-		if err := harm(tok); err != nil {
-			t.Fatal(err)
-		}
-		if err := tok.Watch(t.Context()); err == nil {
-			t.Errorf("%s: no error", name)
-		}
-		if name == "hanging" {
-			if err := tok.Close(); !errors.Is(err, ErrBusy) {
-				t.Errorf("closing: %v, want %v", err, ErrBusy)
-			}
-			close(hang)
-		}
-		if err := tok.Close(); err != nil {
-			t.Error(err)
-		}
+	if err := tok.do(t.Context(), func(*session) error { <-hang; return nil }); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("a call that hangs: %v", err)
+	}
+	if watch, closing := tok.Watch(t.Context()), tok.Close(); watch == nil || closing == nil {
+		t.Errorf("while a call hangs: %v, %v", watch, closing)
+	}
+	longestCall = call
+	close(hang)
+	newKey(t, tok, anna)
+
+	if err := errors.Join(os.Remove(tok.c.Durable), tok.c.lib.Finalize()); err != nil {
+		t.Fatal(err)
+	}
+	if err := tok.Watch(t.Context()); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("unplugged: %v", err)
 	}
 }
 
-// TestWatchBusyToken simulates a token that works, but has so much to do that no session becomes free in time.
-func TestWatchBusyToken(t *testing.T) {
-	c := provisioned(t)()
-	c.sessions, c.wait, c.pause = 1, 50*time.Millisecond, time.Millisecond
-	tok := open(t, c)
-	ctx, cancel := context.WithCancel(t.Context())
-	end := make(chan struct{})
-	done := make(chan struct{})
-	close(done)
-	next := func() { // ends an operation, and begins the next one
-		close(end)
-		<-done
-		end, done = make(chan struct{}), make(chan struct{})
-		begun := make(chan struct{})
-		go func() {
-			defer close(done)
-			if err := tok.test(func(*session) error { close(begun); <-end; return nil }); err != nil {
-				t.Error(err)
-				close(begun)
-			}
-		}()
-		<-begun
-	}
-	operations := 0
-	hooked := &hookedContext{ctx, func() {
-		next()
-		if operations++; operations == 20 {
-			cancel()
-		}
-	}}
-	if err := tok.Watch(hooked); err != nil {
-		t.Errorf("after %d operations: %v", operations, err)
-	}
-	close(end)
-	<-done
-}
-
-// hookedContext calls hook when a call begins to wait for the context.
-type hookedContext struct {
+// busy counts an operation of another caller whenever a call begins to wait for the context.
+type busy struct {
 	context.Context
-	hook func()
+	tok *Token
 }
 
-func (c *hookedContext) Done() <-chan struct{} {
-	c.hook()
-	return c.Context.Done()
+func (b busy) Done() <-chan struct{} {
+	b.tok.worked.Add(1)
+	return b.Context.Done()
 }
 
 // TestOtherCodes checks that the package reopens a token that reports its own error code.
 func TestOtherCodes(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	first := tok.now
-	err := tok.test(func(*session) error {
-		if tok.now == first {
+	first := tok.s
+	err := tok.do(t.Context(), func(*session) error {
+		if tok.s == first {
 			return fmt.Errorf("connection lost: %w", pkcs11.Error(pkcs11.CKR_VENDOR_DEFINED+1))
 		}
 		return nil
@@ -303,28 +220,19 @@ func TestPINRefused(t *testing.T) {
 	config := provisioned(t)
 	c := config()
 	c.PIN = NewPIN()
-	if _, err := Open(context.Background(), c); !errors.Is(err, ErrPIN) {
+	if _, err := Open(c); !errors.Is(err, ErrPIN) {
 		t.Errorf("wrong PIN: %v, want %v", err, ErrPIN)
 	}
-	c = config()
-	reg := prometheus.NewRegistry()
-	c.Metrics = reg
-	tok := open(t, c)
-	tok.pin = NewPIN() // as if the PIN of the token had changed
-	if err := tok.lib.Finalize(); err != nil {
+	tok := open(t, config())
+	tok.c.PIN = NewPIN() // as if the PIN of the token had changed
+	if err := tok.c.lib.Finalize(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
 		if _, _, err := tok.NewKey(context.Background(), anna); !errors.Is(err, ErrPIN) {
 			t.Errorf("PIN changed: %v, want %v", err, ErrPIN)
 		}
-		tok.at = time.Time{} // as if any pause were over
-	}
-	if n := counted(t, reg)["login_failures_total"]; n != 1 {
-		t.Errorf("%v logins were tried, want 1", n)
-	}
-	if !errors.Is(tok.failed, ErrPIN) || tok.now != nil {
-		t.Error("the token would log in again")
+		tok.c.PIN = config().PIN // a second login would succeed
 	}
 }
 
@@ -332,12 +240,12 @@ func TestPINRefused(t *testing.T) {
 func TestOnePerProcess(t *testing.T) {
 	config := provisioned(t)
 	tok := open(t, config())
-	if _, err := Open(context.Background(), config()); !errors.Is(err, ErrUnavailable) {
+	if _, err := Open(config()); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("second: %v, want %v", err, ErrUnavailable)
 	}
 	c := config()
 	c.Durable = filepath.Join(t.TempDir(), "token")
-	if err := Provision(context.Background(), c); !errors.Is(err, ErrUnavailable) {
+	if err := Provision(c); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("provisioning: %v, want %v", err, ErrUnavailable)
 	}
 	if _, _, err := tok.NewKey(context.Background(), anna); err != nil {
@@ -367,8 +275,8 @@ func TestWeakKeysRefused(t *testing.T) {
 		"no protection given": nil,
 	} {
 		tok := open(t, config())
-		err := tok.test(func(s *session) error {
-			as := wrapKey(s.k.kwp)
+		err := tok.do(t.Context(), func(s *session) error {
+			as := wrapKey(s.kwp)
 			if weak == nil {
 				only, free := nested(pkcs11.CKA_UNWRAP_TEMPLATE, unwrapped())
 				defer free()
@@ -380,17 +288,15 @@ func TestWeakKeysRefused(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			err = s.checkKey(h, wrapKey(s.k.kwp))
+			err = s.checkKey(h, wrapKey(s.kwp))
 			if name == "no unwrap template" { // the attribute cannot be read back, so the probe must find this
 				if err != nil {
 					return err
 				}
-				s.k.wrap = h
-				r, nerr := s.newKey(anna)
-				if nerr != nil {
-					return nerr
+				s.wrapKey = h
+				if err = s.probe(); !strings.Contains(fmt.Sprint(err), "unwrap a record as data") {
+					return fmt.Errorf("the probe says: %v", err)
 				}
-				err = s.tryUnwrapAsData(r)
 			}
 			if weak == nil && err != nil {
 				return fmt.Errorf("a hardened key is refused: %w", err)
@@ -406,35 +312,5 @@ func TestWeakKeysRefused(t *testing.T) {
 		if err := tok.Close(); err != nil {
 			t.Error(err)
 		}
-	}
-}
-
-// TestHang simulates a call that never returns, for example because the HSM is offline. Its caller
-// must return when its context ends, and others must not wait.
-func TestHang(t *testing.T) {
-	c := provisioned(t)()
-	c.sessions, c.wait = 2, 50*time.Millisecond
-	tok := open(t, c)
-	hang := make(chan struct{})
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
-	defer cancel()
-	_, err := do(ctx, tok, "evaluate", func(*session) (int, error) { <-hang; return 0, nil })
-	if !errors.Is(err, ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("hanging: %v, want %v", err, ErrUnavailable)
-	}
-	if _, _, err := tok.NewKey(context.Background(), anna); err != nil {
-		t.Errorf("the other session: %v", err)
-	}
-	tok.c.recycle = 1 // so that the next operation reopens the module
-	if _, _, err := tok.NewKey(context.Background(), anna); !errors.Is(err, ErrBusy) {
-		t.Errorf("reopening waits for the call: %v, want %v", err, ErrBusy)
-	}
-	close(hang)
-	tok.c.wait = time.Minute
-	if _, _, err := tok.NewKey(context.Background(), anna); err != nil {
-		t.Error(err)
-	}
-	if n := len(tok.now.free); n != 2 {
-		t.Errorf("%d sessions are idle, want 2", n)
 	}
 }

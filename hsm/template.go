@@ -122,9 +122,6 @@ func (s *session) checkKey(h pkcs11.ObjectHandle, as attributes) error {
 	want := append(slices.Clone(as), attr(pkcs11.CKA_LOCAL, true),
 		attr(pkcs11.CKA_ALWAYS_SENSITIVE, true), attr(pkcs11.CKA_NEVER_EXTRACTABLE, true))
 	for _, a := range want {
-		if a.Type == pkcs11.CKA_UNWRAP_TEMPLATE {
-			continue
-		}
 		got, err := s.attribute(h, a.Type)
 		if err != nil {
 			return fmt.Errorf("%w: reading attribute 0x%x: %w", ErrProbe, a.Type, err)

@@ -23,13 +23,6 @@ func (c *Config) copyDir() string { return filepath.Join(c.RunDir, "token.copy")
 
 func (c *Config) tokensDir() string { return filepath.Join(c.copyDir(), "tokens") }
 
-// removeCopy deletes the copy. If this fails, the next process tries again.
-func (c *Config) removeCopy() {
-	if c.Durable != "" {
-		_ = os.RemoveAll(c.copyDir())
-	}
-}
-
 // emptyCopy makes an empty copy, and points SoftHSM to it with an environment variable.
 func (c *Config) emptyCopy() error {
 	if strings.ContainsAny(c.copyDir(), "=#\r\n") {

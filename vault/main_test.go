@@ -2,7 +2,6 @@
 package vault_test
 
 import (
-	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -28,10 +27,10 @@ func TestMain(m *testing.M) {
 	pin := hsm.NewPIN()
 	c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "test", Durable: filepath.Join(dir, "token"), RunDir: dir, PIN: slices.Clone(pin)}
 	if err == nil {
-		err = hsm.Provision(context.Background(), c)
+		err = hsm.Provision(c)
 	}
 	if c.PIN = pin; err == nil {
-		testvault.Token, err = hsm.Open(context.Background(), c)
+		testvault.Token, err = hsm.Open(c)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

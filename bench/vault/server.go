@@ -23,11 +23,11 @@ func serve(dir, address, keys string) error {
 	if keys == "hsm" {
 		c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "bench", Durable: filepath.Join(dir, "token"), RunDir: dir}
 		c.PIN = hsm.PIN("a PIN for one run")
-		if err := hsm.Provision(context.Background(), c); err != nil {
+		if err := hsm.Provision(c); err != nil {
 			return err
 		}
 		c.PIN = hsm.PIN("a PIN for one run")
-		t, err := hsm.Open(context.Background(), c)
+		t, err := hsm.Open(c)
 		if err != nil {
 			return err
 		}

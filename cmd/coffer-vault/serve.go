@@ -18,7 +18,6 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"coffer"
@@ -59,7 +58,7 @@ func serve(ctx context.Context, dir string) error {
 	}
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
 	registry := telemetry.NewRegistry(coffer.Version())
-	certificate, t, err := openKeys(ctx, dir, s.HSM, log, telemetry.Prefix(registry, "hsm"))
+	certificate, t, err := openKeys(dir, s.HSM)
 	if err != nil {
 		return err
 	}
@@ -141,7 +140,7 @@ var softHSM = []string{
 
 // openKeys opens the TLS key and the token. The first time, it creates them. The TLS key gets its name last. So if it
 // exists, the server never makes a new token, whatever else is lost.
-func openKeys(ctx context.Context, dir string, t token, log *zap.Logger, metrics prometheus.Registerer) (cert *tls.Certificate, _ *hsm.Token, err error) {
+func openKeys(dir string, t token) (cert *tls.Certificate, _ *hsm.Token, err error) {
 	keyFile := filepath.Join(dir, "tls.pem")
 	_, err = os.Stat(keyFile)
 	first := errors.Is(err, fs.ErrNotExist)
@@ -188,15 +187,15 @@ func openKeys(ctx context.Context, dir string, t token, log *zap.Logger, metrics
 	}()
 	if first {
 		c.PIN = hsm.PIN(pin)
-		if err := hsm.Provision(ctx, c); err != nil {
+		if err := hsm.Provision(c); err != nil {
 			return nil, nil, fmt.Errorf("making the keys of this server: %w", err)
 		}
 		if err := cmp.Or(os.Rename(keyFile, filepath.Join(dir, "tls.pem")), durable.SyncDir(dir)); err != nil {
 			return nil, nil, err
 		}
 	}
-	c.PIN, c.Log, c.Metrics = hsm.PIN(pin), log, metrics
-	opened, err := hsm.Open(ctx, c)
+	c.PIN = hsm.PIN(pin)
+	opened, err := hsm.Open(c)
 	return cert, opened, err
 }
 

@@ -23,10 +23,3 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: "journalctl -u coffer-vault; to replace the server: coffer-vault up on a new one, then coffer friends join"
-      - alert: VaultHSMDown
-        expr: coffer_hsm_up == 0 or increase(coffer_hsm_login_failures_total[10m]) > 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "the token of {{ $labels.instance }} does not answer or refuses the PIN"
-          action: "stop the server before the token locks itself: systemctl stop coffer-vault"

@@ -11,7 +11,6 @@ tests:
       - {series: coffer_watch_limit_reached, values: '0x1200'}
       - {series: coffer_config_last_reload_success, values: '1x1200'}
       - {series: coffer_s3_corrupt_objects_total, values: '0x1200'}
-      - {series: coffer_hsm_up, values: '1x1200'}
       - {series: coffer_vault_has_leader, values: '1x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+1x1200'}
       - {series: 'up{job="coffer"}', values: '1x1200'}
@@ -27,7 +26,6 @@ tests:
       - {eval_time: 90h, alertname: VaultManyGuesses}
       - {eval_time: 90h, alertname: VaultNoLeader}
       - {eval_time: 90h, alertname: VaultServerDown}
-      - {eval_time: 90h, alertname: VaultHSMDown}
   - name: everything goes wrong
     interval: 5m
     input_series:
@@ -37,7 +35,6 @@ tests:
       - {series: coffer_watch_limit_reached, values: '1x1200'}
       - {series: coffer_config_last_reload_success, values: '0x1200'}
       - {series: coffer_s3_corrupt_objects_total, values: '0+1x1200'}
-      - {series: coffer_hsm_up, values: '0x1200'}
       - {series: coffer_vault_has_leader, values: '0x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+100x1200'}
       - {series: 'up{job="coffer"}', values: '0x1200'}
@@ -46,5 +43,5 @@ tests:
       - expr: count(ALERTS{alertstate="firing"}) by (severity)
         eval_time: 90h
         exp_samples:
-          - {labels: '{severity="critical"}', value: 5}
+          - {labels: '{severity="critical"}', value: 4}
           - {labels: '{severity="warning"}', value: 6}
