@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,11 +33,9 @@ func serveControl(ctx context.Context, dir string, n *node.Node, stop func()) er
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /code", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, n.Pair().String())
-	})
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
-	mux.HandleFunc("POST /stop", func(http.ResponseWriter, *http.Request) { stop() })
+	mux.HandleFunc("/line", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Pair().String()) })
+	mux.HandleFunc("/status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
+	mux.HandleFunc("/stop", func(http.ResponseWriter, *http.Request) { stop() })
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
 
@@ -57,62 +53,19 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-type controlClient struct{ http.Client }
-
-func control(dir string) *controlClient {
-	return &controlClient{http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
+// ask sends a command to the server in dir. "/line" returns a new line, and "/status" a [node.Status].
+func ask(dir, command string, answer any) error {
+	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket(dir))
-		},
-	}}}
-}
-
-func (c *controlClient) ask(ctx context.Context, method, path string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, method, "http://server"+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := c.Do(r)
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket(dir)) },
+	}}
+	resp, err := c.Post("http://server"+command, "", nil)
 	if errors.Is(err, os.ErrPermission) {
-		return nil, hinted(err, "run this command with sudo")
+		return hinted(err, "run this command with sudo")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotRunning, err)
+		return fmt.Errorf("%w: %w", errNotRunning, err)
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = errors.New(strings.TrimSpace(string(b)))
-	}
-	return b, err
-}
-
-// code returns a new line, which makes this server the own server of the person who types it.
-func (c *controlClient) code(ctx context.Context) (string, error) {
-	b, err := c.ask(ctx, http.MethodPost, "/code")
-	return string(b), err
-}
-
-func (c *controlClient) status(ctx context.Context) (*node.Status, error) {
-	b, err := c.ask(ctx, http.MethodGet, "/status")
-	if err != nil {
-		return nil, err
-	}
-	var s node.Status
-	return &s, json.Unmarshal(b, &s)
-}
-
-// stop stops the server, and returns when it has stopped.
-func (c *controlClient) stop(ctx context.Context) error {
-	for {
-		_, err := c.ask(ctx, http.MethodPost, "/stop")
-		if errors.Is(err, errNotRunning) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	return json.NewDecoder(resp.Body).Decode(answer)
 }

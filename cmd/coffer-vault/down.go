@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -13,22 +14,23 @@ import (
 
 	"coffer/internal/durable"
 	"coffer/internal/flock"
+	"coffer/vault/node"
 )
 
 func (a *app) down() *cobra.Command {
-	var dir string
 	var now, yes bool
 	c := &cobra.Command{
-		Use: "down", Short: "Take this machine out of its vault for good", Args: cobra.NoArgs,
+		Use: "down", Short: "Take this machine out of its vault for good",
 		Long: `Stop the server on this machine and destroy its keys. This cannot be undone.
 
 First, replace the server with "coffer friends join", or let the friends remove you.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := readSettings(dir); err != nil {
+			settings, err := readSettings(a.dir)
+			if err != nil {
 				return err
 			}
-			s, err := control(dir).status(cmd.Context())
-			switch {
+			var s node.Status
+			switch err := ask(a.dir, "/status", &s); {
 			case now:
 			case err != nil:
 				return hinted(err, "start it to see whether its vault still needs it, or use --now")
@@ -36,35 +38,34 @@ First, replace the server with "coffer friends join", or let the friends remove 
 				return hinted(errors.New("the vault still uses this server"), "first replace it, with coffer friends join on your own computer. Or use --now")
 			}
 			if !yes {
-				a.printf("Destroy all keys on this server? Type yes: ")
-				if answer, _ := a.in.ReadString('\n'); strings.TrimSpace(answer) != "yes" {
+				fmt.Printf("Destroy all keys on this server? Type yes: ")
+				if answer, _ := bufio.NewReader(os.Stdin).ReadString('\n'); strings.TrimSpace(answer) != "yes" {
 					return errors.New("nothing has changed")
 				}
 			}
-			return a.destroy(cmd.Context(), dir)
+			return destroy(cmd.Context(), a.dir, settings.HSM)
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", defaultDir, "`FOLDER` of the server's data")
 	c.Flags().BoolVar(&now, "now", false, "do this even if the vault still uses the server")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	return c
 }
 
-func (a *app) destroy(ctx context.Context, dir string) error {
+func destroy(ctx context.Context, dir string, t token) error {
 	if dir == defaultDir {
 		if out, err := exec.CommandContext(ctx, "systemctl", "disable", "--now", unit).CombinedOutput(); err != nil {
 			return fmt.Errorf("stopping %s: %s", unit, strings.TrimSpace(string(out)))
 		}
-	} else if err := control(dir).stop(ctx); err != nil {
+	} else if err := ask(dir, "/stop", nil); errors.Is(err, os.ErrPermission) {
 		return err
 	}
-	unlock, err := flock.Lock(lockFile(dir)) // the server may still be writing
+	unlock, err := flock.Lock(lockFile(dir)) // waits until the server has stopped
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if err := eraseToken(dir); err != nil { // the HSM may be broken
-		a.printf("! The HSM may still contain keys of this server: %v\n", err)
+	if err := eraseToken(dir, t); err != nil { // the HSM may be broken
+		fmt.Printf("! The HSM may still contain keys of this server: %v\n", err)
 	}
 	// Begin with the PIN and the token: nobody can decrypt the keys without them.
 	if pin, err := os.OpenFile(filepath.Join(dir, "pin"), os.O_WRONLY, 0); err == nil {
@@ -72,11 +73,11 @@ func (a *app) destroy(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	for _, name := range []string{"pin", "token", "token.copy", "keys", "log", "news", "notes", "ledger", "tls.pem", "tls.new", "control", "server.json", "lock"} {
+	for _, name := range []string{"pin", "token", "token.copy", "keys", "log", "news", "ledger", "tls.pem", "tls.new", "control", "server.json", "lock"} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
-	a.printf("✓ This machine is not a server any more. Its keys are destroyed.\n")
+	fmt.Printf("✓ This machine is not a server any more. Its keys are destroyed.\n")
 	return nil
 }

@@ -6,32 +6,27 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"coffer"
-	"coffer/hsm"
 )
 
 func main() {
 	// Prevent core dumps and debuggers, because the PIN of the HSM and the TLS key will be in memory.
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
-	a := &app{in: bufio.NewReader(os.Stdin), out: os.Stdout, err: os.Stderr}
-	if err := a.root().Execute(); err != nil {
-		os.Exit(a.explain(err))
+	if err := new(app).root().Execute(); err != nil {
+		os.Exit(explain(err))
 	}
 }
 
 // app is one run of the program.
 type app struct {
-	in       *bufio.Reader
-	out, err io.Writer
+	dir string // of the server's data
 }
 
 func (a *app) root() *cobra.Command {
@@ -41,34 +36,19 @@ func (a *app) root() *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.SetFlagErrorFunc(wrongUsage)
-	root.AddCommand(a.up(), a.status(), a.down())
-	checkArguments(root)
+	for _, c := range []*cobra.Command{a.up(), a.status(), a.down()} {
+		c.Args = func(c *cobra.Command, args []string) error { return wrongUsage(c, cobra.NoArgs(c, args)) }
+		c.Flags().StringVar(&a.dir, "dir", defaultDir, "`FOLDER` of the server's data")
+		root.AddCommand(c)
+	}
 	return root
 }
 
-func wrongUsage(c *cobra.Command, err error) error {
-	return &usageError{hinted(err, "see: "+c.CommandPath()+" --help")}
-}
-
-// checkArguments makes a wrong number of arguments a [usageError].
-func checkArguments(c *cobra.Command) {
-	if check := c.Args; check != nil {
-		c.Args = func(c *cobra.Command, args []string) error {
-			if err := check(c, args); err != nil {
-				return wrongUsage(c, err)
-			}
-			return nil
-		}
-	}
-	for _, sub := range c.Commands() {
-		checkArguments(sub)
-	}
-}
-
-// hintedError is an error with advice.
+// hintedError is an error with advice, and the exit status for it.
 type hintedError struct {
 	error
-	hint string
+	hint   string
+	status int
 }
 
 func (e *hintedError) Unwrap() error { return e.error }
@@ -77,33 +57,27 @@ func hinted(err error, hint string) error {
 	if err == nil {
 		return nil
 	}
-	return &hintedError{err, hint}
+	return &hintedError{err, hint, 1}
 }
 
-type usageError struct{ error }
-
-func (e *usageError) Unwrap() error { return e.error }
+func wrongUsage(c *cobra.Command, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &hintedError{err, "see: " + c.CommandPath() + " --help", 2}
+}
 
 // errAttention means that a server has a problem. The printed report has already explained it.
 var errAttention = errors.New("a server needs attention")
 
-func (a *app) explain(err error) int {
-	if errors.Is(err, errAttention) {
-		return 1
+// explain prints an error, and returns the exit status.
+func explain(err error) int {
+	if err != errAttention {
+		fmt.Fprintln(os.Stderr, "!", err)
 	}
-	fmt.Fprintln(a.err, "!", err)
-	var h *hintedError
-	if errors.As(err, &h) {
-		fmt.Fprintln(a.err, " ", h.hint)
-	}
-	var u *usageError
-	if errors.As(err, &u) {
-		return 2
-	}
-	if errors.Is(err, hsm.ErrPIN) {
-		return 78 // systemd must not try again, because an HSM locks itself after a few wrong PINs
+	if h, ok := errors.AsType[*hintedError](err); ok {
+		fmt.Fprintln(os.Stderr, " ", h.hint)
+		return h.status
 	}
 	return 1
 }
-
-func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.out, format, args...) }

@@ -43,7 +43,7 @@ type token struct {
 func lockFile(dir string) string { return filepath.Join(dir, "lock") }
 
 // serve runs the server until ctx is done.
-func serve(ctx context.Context, dir string) error {
+func serve(ctx context.Context, dir string) (err error) {
 	unlock, err := flock.TryLock(lockFile(dir))
 	if errors.Is(err, flock.ErrLocked) {
 		return hinted(fmt.Errorf("another server runs in %s", dir), "stop it first, or use another directory")
@@ -56,6 +56,12 @@ func serve(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if errors.Is(err, hsm.ErrPIN) { // systemd must not try again, because an HSM locks itself after a few wrong PINs
+			pinFile := cmp.Or(s.HSM.PINFile, filepath.Join(dir, "pin"))
+			err = &hintedError{err, "correct it in " + pinFile + ", and run: coffer-vault up", 78}
+		}
+	}()
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
 	registry := telemetry.NewRegistry(coffer.Version())
 	certificate, t, err := openKeys(dir, s.HSM)
@@ -91,8 +97,7 @@ func serve(ctx context.Context, dir string) error {
 	notify := telemetry.NewNotifier(log)
 	notify.Ready()
 	defer notify.Stopping()
-	err = n.Run(ctx)
-	cancel(err)
+	cancel(n.Run(ctx))
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}
@@ -138,9 +143,28 @@ var softHSM = []string{
 	"/usr/lib/softhsm/libsofthsm2.so", "/usr/lib64/softhsm/libsofthsm2.so", "/usr/lib64/pkcs11/libsofthsm2.so", "/usr/local/lib/softhsm/libsofthsm2.so",
 }
 
+// config returns how to reach the token of the server with this certificate, and the file with its PIN.
+func (t token) config(dir string, cert *tls.Certificate) (c hsm.Config, pinFile string) {
+	server := protocol.KeyHash(cert.Leaf.RawSubjectPublicKeyInfo)
+	c = hsm.Config{
+		Module: t.Module, TokenLabel: cmp.Or(t.Label, "coffer"), Server: [16]byte(server[:]),
+		RunDir: cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir),
+	}
+	if t.Module != "" {
+		return c, t.PINFile
+	}
+	for _, path := range softHSM {
+		if _, err := os.Stat(path); err == nil {
+			c.Module = cmp.Or(c.Module, path)
+		}
+	}
+	c.Durable = filepath.Join(dir, "token")
+	return c, filepath.Join(dir, "pin")
+}
+
 // openKeys opens the TLS key and the token. The first time, it creates them. The TLS key gets its name last. So if it
 // exists, the server never makes a new token, whatever else is lost.
-func openKeys(dir string, t token) (cert *tls.Certificate, _ *hsm.Token, err error) {
+func openKeys(dir string, t token) (cert *tls.Certificate, opened *hsm.Token, err error) {
 	keyFile := filepath.Join(dir, "tls.pem")
 	_, err = os.Stat(keyFile)
 	first := errors.Is(err, fs.ErrNotExist)
@@ -153,23 +177,9 @@ func openKeys(dir string, t token) (cert *tls.Certificate, _ *hsm.Token, err err
 	if cert, err = certificate(keyFile); err != nil {
 		return nil, nil, fmt.Errorf("opening the TLS key: %w", err)
 	}
-	server := protocol.KeyHash(cert.Leaf.RawSubjectPublicKeyInfo)
-	c := hsm.Config{Module: t.Module, TokenLabel: t.Label, RunDir: cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir), Server: [16]byte(server[:16])}
-	if c.TokenLabel == "" {
-		c.TokenLabel = "coffer"
-	}
-	pinFile := t.PINFile
-	if t.Module == "" {
-		c.Durable, pinFile = filepath.Join(dir, "token"), filepath.Join(dir, "pin")
-		for _, path := range softHSM {
-			if _, err := os.Stat(path); err == nil {
-				c.Module = path
-				break
-			}
-		}
-		if c.Module == "" {
-			return nil, nil, hinted(errors.New("SoftHSM is not installed"), "install it: apt install softhsm2")
-		}
+	c, pinFile := t.config(dir, cert)
+	if c.Module == "" {
+		return nil, nil, hinted(errors.New("SoftHSM is not installed"), "install it: apt install softhsm2")
 	}
 	if first && t.Module == "" {
 		if err := errors.Join(os.RemoveAll(c.Durable), durable.WriteFile(pinFile, hsm.NewPIN(), 0o600)); err != nil {
@@ -178,41 +188,35 @@ func openKeys(dir string, t token) (cert *tls.Certificate, _ *hsm.Token, err err
 	}
 	pin, err := secret.Read(pinFile)
 	if err != nil {
-		return nil, nil, hinted(fmt.Errorf("reading the PIN of the HSM: %w", err), "only the server may read it: sudo chown coffer-vault "+pinFile+" && sudo chmod 600 "+pinFile)
+		hint := "only the server may read it: sudo chown coffer-vault " + pinFile + " && sudo chmod 600 " + pinFile
+		return nil, nil, hinted(fmt.Errorf("reading the PIN of the HSM: %w", err), hint)
 	}
-	defer func() {
-		if errors.Is(err, hsm.ErrPIN) {
-			err = hinted(err, "correct it in "+pinFile+", and run: coffer-vault up")
-		}
-	}()
-	if first {
-		c.PIN = hsm.PIN(pin)
-		if err := hsm.Provision(c); err != nil {
-			return nil, nil, fmt.Errorf("making the keys of this server: %w", err)
-		}
-		if err := cmp.Or(os.Rename(keyFile, filepath.Join(dir, "tls.pem")), durable.SyncDir(dir)); err != nil {
-			return nil, nil, err
+	if c.PIN = hsm.PIN(pin); first {
+		if err = hsm.Provision(c); err != nil {
+			err = fmt.Errorf("making the keys of this server: %w", err)
+		} else {
+			err = cmp.Or(os.Rename(keyFile, filepath.Join(dir, "tls.pem")), durable.SyncDir(dir))
 		}
 	}
-	c.PIN = hsm.PIN(pin)
-	opened, err := hsm.Open(c)
+	if err == nil {
+		opened, err = hsm.Open(c)
+	}
 	return cert, opened, err
 }
 
 // eraseToken destroys the keys of the server in a real HSM. The keys in a SoftHSM token are files in dir.
-func eraseToken(dir string) error {
-	s, err := readSettings(dir)
-	if err != nil || s.HSM.Module == "" {
-		return err
+func eraseToken(dir string, t token) error {
+	if t.Module == "" {
+		return nil
 	}
-	c, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.pem"), filepath.Join(dir, "tls.pem"))
+	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "tls.pem"), filepath.Join(dir, "tls.pem"))
 	if err != nil {
 		return err
 	}
-	pin, err := secret.Read(s.HSM.PINFile)
-	if err != nil {
-		return err
+	c, pinFile := t.config(dir, &cert)
+	pin, err := secret.Read(pinFile)
+	if c.PIN = hsm.PIN(pin); err == nil {
+		err = hsm.Erase(c)
 	}
-	key := protocol.KeyHash(c.Leaf.RawSubjectPublicKeyInfo)
-	return hsm.Erase(hsm.Config{Module: s.HSM.Module, TokenLabel: s.HSM.Label, PIN: hsm.PIN(pin), Server: [16]byte(key[:16])})
+	return err
 }

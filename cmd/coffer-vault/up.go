@@ -52,25 +52,24 @@ func readSettings(dir string) (*settings, error) {
 
 func (a *app) up() *cobra.Command {
 	var s settings
-	var dir string
 	var foreground bool
 	c := &cobra.Command{
-		Use: "up", Short: "Make this machine a server, and print its line", Args: cobra.NoArgs,
+		Use: "up", Short: "Make this machine a server, and print its line",
 		Long: `Make this machine a server of a vault. This creates its keys, opens its port and starts its service.
 
 Then type the printed line on your own computer, into "coffer friends join". It works for a day. Run "up" again for a new one.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if foreground || dir == defaultDir {
-				if err := s.prepare(dir); err != nil {
+			if foreground || a.dir == defaultDir {
+				if err := s.prepare(a.dir); err != nil {
 					return err
 				}
 			}
 			if foreground {
 				ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 				defer stop()
-				return serve(ctx, dir)
+				return serve(ctx, a.dir)
 			}
-			return a.startServer(cmd.Context(), dir)
+			return startServer(cmd.Context(), a.dir)
 		},
 	}
 	f := c.Flags()
@@ -81,7 +80,6 @@ Then type the printed line on your own computer, into "coffer friends join". It 
 	f.StringVar(&s.HSM.Label, "hsm-token", "coffer", "`LABEL` of the module's token")
 	f.StringVar(&s.HSM.PINFile, "hsm-pin", "", "`FILE` with the PIN of the module's token")
 	f.StringVar(&s.Metrics, "metrics", "", "serve metrics for Prometheus at `HOST:PORT`, without encryption")
-	f.StringVar(&dir, "dir", defaultDir, "`FOLDER` for the server's data")
 	f.BoolVar(&foreground, "foreground", false, "run the server itself, for systemd and containers")
 	return c
 }
@@ -105,7 +103,7 @@ func (s *settings) prepare(dir string) (err error) {
 		err = protocol.CheckName(s.Name)
 	}
 	if err != nil {
-		return &usageError{err}
+		return &hintedError{err, "see: coffer-vault up --help", 2}
 	}
 	_, port, _ := net.SplitHostPort(address)
 	s.Listen = cmp.Or(s.Listen, ":"+port)
@@ -129,9 +127,9 @@ func (s *settings) fit(old *settings, dir string) error {
 }
 
 // startServer starts the server if it does not run, and prints a new line.
-func (a *app) startServer(ctx context.Context, dir string) error {
-	c := control(dir)
-	line, err := c.code(ctx)
+func startServer(ctx context.Context, dir string) error {
+	var line string
+	err := ask(dir, "/line", &line)
 	if errors.Is(err, errNotRunning) {
 		if dir != defaultDir {
 			return hinted(fmt.Errorf("no server runs in %s", dir), "start it: coffer-vault up --foreground --dir "+dir)
@@ -140,12 +138,12 @@ func (a *app) startServer(ctx context.Context, dir string) error {
 			return hinted(fmt.Errorf("starting %s: %s", unit, strings.TrimSpace(string(out))), "run this command with sudo")
 		}
 		for end := time.Now().Add(time.Minute); errors.Is(err, errNotRunning) && time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			line, err = c.code(ctx)
+			err = ask(dir, "/line", &line)
 		}
 		err = hinted(err, "see: journalctl -u "+unit)
 	}
 	if err == nil {
-		a.printf("✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n    %s\n", line)
+		fmt.Printf("✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n    %s\n", line)
 	}
 	return err
 }

@@ -123,15 +123,8 @@ func (b *box) note(key [32]byte) ([]byte, error) {
 
 // newCipher returns AES-256-GCM, with a key derived from the backup key.
 func newCipher(key [32]byte, label string) cipher.AEAD {
-	k, err := hkdf.Key(sha256.New, key[:], nil, label, 32)
-	if err == nil {
-		var block cipher.Block
-		if block, err = aes.NewCipher(k); err == nil {
-			var aead cipher.AEAD
-			if aead, err = cipher.NewGCMWithRandomNonce(block); err == nil {
-				return aead
-			}
-		}
-	}
-	panic("vault/client: " + err.Error())
+	k, _ := hkdf.Key(sha256.New, key[:], nil, label, 32) // these three fail only for other sizes
+	block, _ := aes.NewCipher(k)
+	aead, _ := cipher.NewGCMWithRandomNonce(block)
+	return aead
 }

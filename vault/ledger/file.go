@@ -61,27 +61,36 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 
 func (l *file) load(replay func(at int64, h header, payload []byte) error) error {
 	r := bufio.NewReaderSize(l.f, 1<<20)
-	line := make([]byte, headerSize, 4096)
-	for {
-		_, err := io.ReadFull(r, line[:headerSize])
-		h := parseHeader(line[:headerSize])
-		if err == nil && h.size <= maxPayload {
-			line = append(line[:headerSize], make([]byte, h.size)...)
-			_, err = io.ReadFull(r, line[headerSize:])
+	for buffer := make([]byte, 4096); ; {
+		h, payload, err := readLine(r, buffer)
+		if err == errDamaged {
+			return l.cut()
 		}
-		if err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
-			return err
+		if err == nil {
+			err = replay(l.size, h, payload)
 		}
-		if err != nil || !h.fits(line) {
-			break
-		}
-		if err := replay(l.size, h, line[headerSize:]); err != nil {
-			return fmt.Errorf("%s at %d: %w", l.f.Name(), l.size, err)
+		if err != nil {
+			return fmt.Errorf("%s at byte %d: %w", l.f.Name(), l.size, err)
 		}
 		l.settled = h.settled
-		l.size += int64(len(line))
+		l.size += headerSize + int64(h.size)
 	}
-	return l.cut()
+}
+
+var errDamaged = errors.New("the line is damaged")
+
+// readLine reads the next line, into buffer if it fits. If the line is incomplete, the error is errDamaged.
+func readLine(r io.Reader, buffer []byte) (h header, payload []byte, err error) {
+	line := buffer[:headerSize]
+	if _, err = io.ReadFull(r, line); err == nil {
+		h = parseHeader(line)
+		line = append(line, make([]byte, min(h.size, maxPayload))...)
+		_, err = io.ReadFull(r, line[headerSize:])
+	}
+	if err == io.EOF || err == io.ErrUnexpectedEOF || err == nil && !h.fits(line) {
+		err = errDamaged
+	}
+	return h, line[headerSize:], err
 }
 
 // cut removes an incomplete write at the end. If a later line shows that the damaged bytes were synced, cut returns an
@@ -157,22 +166,11 @@ func (l *file) read(at int64) ([]byte, error) {
 	if l.err != nil {
 		return nil, l.err
 	}
-	line := make([]byte, headerSize, 2048)
-	if _, err := l.f.ReadAt(line, at); err != nil {
-		return nil, err
+	_, payload, err := readLine(io.NewSectionReader(l.f, at, l.size-at), make([]byte, 1024))
+	if err != nil {
+		return nil, fmt.Errorf("%s at byte %d: %w", l.f.Name(), at, err)
 	}
-	h := parseHeader(line)
-	if h.size > maxPayload {
-		return nil, fmt.Errorf("%s is damaged at byte %d", l.f.Name(), at)
-	}
-	line = append(line, make([]byte, h.size)...)
-	if _, err := l.f.ReadAt(line[headerSize:], at+headerSize); err != nil {
-		return nil, err
-	}
-	if !h.fits(line) {
-		return nil, fmt.Errorf("%s is damaged at byte %d", l.f.Name(), at)
-	}
-	return line[headerSize:], nil
+	return payload, nil
 }
 
 func (l *file) close() error { return l.f.Close() }

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"coffer/internal/durable"
 	"coffer/vault/protocol"
 )
 
@@ -48,7 +47,6 @@ type Key struct {
 type Ledger struct {
 	rules  Rules
 	keys   Keys
-	notes  string
 	turns  turns            // to use the keys of a box
 	wake   chan struct{}    // tells Run that keys may have to be destroyed
 	now    func() time.Time // only for the limit of changes
@@ -66,7 +64,7 @@ type Ledger struct {
 type account struct {
 	Box
 	pace
-	parts   [protocol.KindNote]int64
+	parts   [protocol.Kinds]int64
 	answers int64 // offset of the answers to ten guesses, written before the key is destroyed; 0: none
 }
 
@@ -76,18 +74,15 @@ type change struct {
 	box protocol.BoxID
 }
 
-// Open reads the ledger in dir, or begins one there. It fails if the file is damaged, other than by an interrupted
+// Open reads the ledger in the folder dir, or begins one there. It fails if the file is damaged, other than by an interrupted
 // write.
 func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l := &Ledger{
-		rules: Standard, keys: keys, notes: filepath.Join(dir, "notes"), wake: make(chan struct{}, 1), now: now,
+		rules: Standard, keys: keys, wake: make(chan struct{}, 1), now: now,
 		turns:    turns{boxes: make(map[protocol.BoxID]*turn)},
 		accounts: make(map[protocol.BoxID]*account), cards: make(map[uint64]int64), seed: maphash.MakeSeed(),
 	}
 	l.rules.Verify = new(verified).verify
-	if err := durable.MkdirAll(l.notes, 0o700); err != nil {
-		return nil, fmt.Errorf("opening the ledger: %w", err)
-	}
 	before := debug.SetGCPercent(25) // replaying the file makes a lot of garbage
 	defer func() {
 		if len(l.accounts) < 100_000 { // with more boxes, the usual setting needs too much memory
@@ -111,8 +106,8 @@ func (l *Ledger) Close() error {
 
 // entry is the content of a line: exactly one field is set.
 type entry struct {
-	_       struct{}      `cbor:",toarray"`
-	Put     *protocol.Put // a note has no body here, because it has its own file
+	_       struct{} `cbor:",toarray"`
+	Put     *protocol.Put
 	Guess   *protocol.Guess
 	Answers *answers
 }
@@ -165,7 +160,7 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 	if !accepted {
 		return false
 	}
-	if e.Put != nil && e.Put.Part.Kind < protocol.KindNote {
+	if e.Put != nil {
 		if e.Put.Part.Kind == protocol.KindCard {
 			l.replaceCard(a.Card, a.parts[protocol.KindCard], next.Card, at)
 		}
@@ -243,16 +238,7 @@ func (l *Ledger) judge(e *entry) error {
 	if e.Put != nil {
 		l.accounts[e.Put.Owner.BoxID()].take(l.now())
 	}
-	line := *e
-	if e.Put != nil && e.Put.Part.Kind == protocol.KindNote {
-		if err := l.writeNote(e.Put); err != nil {
-			return l.log.fail(err)
-		}
-		short := *e.Put
-		short.Part.Body = nil
-		line.Put = &short
-	}
-	l.log.append(protocol.Encode(&line))
+	l.log.append(protocol.Encode(e))
 	return nil
 }
 

@@ -2,14 +2,8 @@ package ledger
 
 import (
 	"context"
-	"encoding/hex"
-	"errors"
 	"hash/maphash"
-	"io/fs"
-	"os"
-	"path/filepath"
 
-	"coffer/internal/durable"
 	"coffer/vault/protocol"
 )
 
@@ -22,16 +16,9 @@ func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents
 			return nil, err
 		}
 	}
-	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindRound)
+	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindRound, protocol.KindNote)
 	if err != nil {
 		return nil, err
-	}
-	note, err := l.readNote(id)
-	if err != nil {
-		return nil, err
-	}
-	if note != nil {
-		p.Parts = append(p.Parts, note.Part)
 	}
 	s, err := l.State(ctx, id)
 	if err != nil {
@@ -76,7 +63,7 @@ func (l *Ledger) State(ctx context.Context, id protocol.BoxID) (*protocol.State,
 	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, Key: l.hasKey(ctx, id, v)}, nil
 }
 
-// Parts returns some parts of a box, and its counted guesses. It cannot return the note.
+// Parts returns some parts of a box, and its counted guesses.
 func (l *Ledger) Parts(id protocol.BoxID, kinds ...protocol.Kind) (*protocol.Puts, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -122,31 +109,4 @@ func (l *Ledger) Guessed() (all []protocol.BoxID) {
 		}
 	}
 	return all
-}
-
-// notePath returns the file of a box's note. Notes are not in the ledger's file, because they are long and do not
-// affect guesses.
-func (l *Ledger) notePath(id protocol.BoxID) string {
-	name := hex.EncodeToString(id[:])
-	return filepath.Join(l.notes, name[:2], name)
-}
-
-func (l *Ledger) writeNote(p *protocol.Put) error {
-	path := l.notePath(p.Owner.BoxID())
-	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	return durable.WriteFile(path, protocol.Encode(p), 0o600)
-}
-
-func (l *Ledger) readNote(id protocol.BoxID) (*protocol.Put, error) {
-	b, err := os.ReadFile(l.notePath(id))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var p protocol.Put
-	return &p, protocol.DecodeOwn(b, &p)
 }

@@ -130,7 +130,7 @@ func (n *Node) addAgain(ctx context.Context, l *daily) {
 		all.Go(func() error {
 			p, err := n.ledger.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindRound)
 			if err != nil {
-				n.fail(err)
+				n.stop(err)
 				return err
 			}
 			return l.Propose(ctx, protocol.Encode(p))
@@ -183,11 +183,10 @@ func (n *Node) apply(entries [][]byte) error {
 }
 
 // passOn adds new parts of a box to the log, for servers that the owner does not reach. If this fails, the owner's
-// hourly check sends them. Notes are too long for the log.
+// hourly check sends them.
 func (n *Node) passOn(p *protocol.Puts) {
-	parts := slices.DeleteFunc(p.Parts, func(p protocol.Part) bool { return p.Kind == protocol.KindNote })
-	if l := n.log.Load(); l != nil && len(parts) > 0 {
-		entry := protocol.Encode(&protocol.Puts{Owner: p.Owner, Parts: parts})
+	if l := n.log.Load(); l != nil && len(p.Parts) > 0 {
+		entry := protocol.Encode(&protocol.Puts{Owner: p.Owner, Parts: p.Parts})
 		n.passing.TryGo(func() error { return l.Propose(context.Background(), entry) })
 	}
 }

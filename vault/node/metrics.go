@@ -1,18 +1,12 @@
 package node
 
 import (
-	"errors"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-
-	"coffer/vault/protocol"
 )
 
-type metrics struct{ requests *prometheus.CounterVec }
-
-func newMetrics(r prometheus.Registerer, n *Node) metrics {
-	f := promauto.With(r)
+func (n *Node) registerMetrics() {
+	f := promauto.With(n.c.Metrics)
 	gauge := func(name, help string, value func(*Status) float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(n.Status()) })
 	}
@@ -25,15 +19,6 @@ func newMetrics(r prometheus.Registerer, n *Node) metrics {
 		}
 		return 1
 	})
-	return metrics{f.NewCounterVec(prometheus.CounterOpts{Name: "requests_total", Help: "Requests by path and result."}, []string{"path", "result"})}
-}
-
-func (m metrics) answered(path string, err error) {
-	result := "ok"
-	if refusal := new(protocol.Refusal); errors.As(err, &refusal) {
-		result = "refused"
-	} else if err != nil {
-		result = "failed"
-	}
-	m.requests.WithLabelValues(path, result).Inc()
+	requests := prometheus.CounterOpts{Name: "requests_total", Help: "Requests by path and result."}
+	n.requests = f.NewCounterVec(requests, []string{"path", "result"})
 }

@@ -100,12 +100,8 @@ func (n *Node) news(r *http.Request, t *protocol.Tell) (*protocol.News, error) {
 	if v == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	var caller protocol.ServerID
-	if certs := r.TLS.PeerCertificates; len(certs) > 0 {
-		caller = protocol.KeyHash(certs[0].RawSubjectPublicKeyInfo)
-	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	changed, member := v.Hear(n.c.Now(), t, n.id, caller, from.Addr())
+	changed, member := v.Hear(n.c.Now(), t, n.id, protocol.Shown(r.TLS), from.Addr())
 	if member {
 		n.called.Store(time.Now().Unix())
 	}

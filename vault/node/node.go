@@ -45,14 +45,14 @@ type Config struct {
 
 // Node is a server of a vault.
 type Node struct {
-	c       Config
-	id      protocol.ServerID
-	ledger  *ledger.Ledger
-	pairing pairing
-	metrics metrics
-	busy    chan struct{}  // a slot for each request
-	passing errgroup.Group // of passOn
-	fatal   chan error
+	c        Config
+	id       protocol.ServerID
+	ledger   *ledger.Ledger
+	pairing  pairing
+	requests *prometheus.CounterVec
+	busy     chan struct{}           // a slot for each request
+	passing  errgroup.Group          // of passOn
+	stop     context.CancelCauseFunc // ends Run
 
 	vault  atomic.Pointer[friends.Vault] // nil before the pairing
 	saving sync.Mutex
@@ -74,7 +74,7 @@ func New(c Config) (*Node, error) {
 	}
 	n := &Node{
 		c: c, id: protocol.KeyHash(c.Certificate.Leaf.RawSubjectPublicKeyInfo),
-		fatal: make(chan error, 1), busy: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
+		busy: make(chan struct{}, maxRequests), wake: make(chan struct{}, 1),
 	}
 	n.passing.SetLimit(maxRequests)
 	n.called.Store(time.Now().Unix())
@@ -91,32 +91,24 @@ func New(c Config) (*Node, error) {
 	if n.ledger, err = ledger.Open(c.Dir, keys, c.Now); err != nil {
 		return nil, err
 	}
-	n.metrics = newMetrics(c.Metrics, n)
+	n.registerMetrics()
 	return n, nil
 }
 
 // Run serves until ctx is done, and closes the ledger. It returns an error if the server cannot continue, for example
 // because its disk has failed. Then end the process and start it again.
 func (n *Node) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, n.stop = context.WithCancelCause(ctx)
 	var all sync.WaitGroup
-	all.Go(func() { cancel(n.server().Run(ctx, n.c.Listener)) })
+	all.Go(func() { n.stop(n.server().Run(ctx, n.c.Listener)) })
 	all.Go(func() {
 		n.ledger.Run(ctx, func(err error) { n.c.Log.Warn("destroying keys; trying again in 10 seconds", zap.Error(err)) })
 	})
 	all.Go(func() { n.exchange(ctx) })
-	all.Go(func() {
-		for ctx.Err() == nil {
-			if err := n.takePart(ctx); err != nil {
-				cancel(err)
-			}
+	for ctx.Err() == nil {
+		if err := n.takePart(ctx); err != nil {
+			n.stop(err)
 		}
-	})
-	select {
-	case err := <-n.fatal:
-		cancel(err)
-	case <-ctx.Done():
-		cancel(nil)
 	}
 	all.Wait()
 	err := n.ledger.Close()
@@ -124,14 +116,6 @@ func (n *Node) Run(ctx context.Context) error {
 		return cause
 	}
 	return err
-}
-
-// fail ends Run.
-func (n *Node) fail(err error) {
-	select {
-	case n.fatal <- err:
-	default:
-	}
 }
 
 // sleep reports whether ctx is still alive afterwards.

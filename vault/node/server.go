@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -52,33 +52,48 @@ func (n *Node) server() serve.Server {
 	}
 }
 
-// commands are the paths of requests that need space on the disk.
-var commands = []string{protocol.PathKey, protocol.PathPut, protocol.PathGuess}
-
-// handle registers the handler of a path. It limits the number of requests at once.
+// handle registers f for a path. If f returns an error that is no [protocol.Refusal], the client sees only the status
+// 500.
 func handle[Q, A any](n *Node, mux *http.ServeMux, path string, f func(*http.Request, *Q) (*A, error)) {
-	failed := func(err error) {
-		if errors.Is(err, ledger.ErrStopped) {
-			n.fail(err)
+	writes := path == protocol.PathKey || path == protocol.PathPut || path == protocol.PathGuess
+	answer := func(r *http.Request) (*A, error) {
+		var q Q
+		if body, err := io.ReadAll(io.LimitReader(r.Body, protocol.MaxMessage+1)); err != nil {
+			return nil, &protocol.Refusal{Reason: protocol.Busy} // the client is too slow
+		} else if protocol.Decode(body, &q) != nil {
+			return nil, &protocol.Refusal{Reason: protocol.Malformed}
 		}
-		if !errors.Is(err, context.Canceled) {
-			n.c.Log.Error("answering "+path, zap.Error(err))
-		}
-	}
-	mux.Handle(path, protocol.Handle(func(r *http.Request, q *Q) (*A, error) {
 		select {
 		case n.busy <- struct{}{}:
 			defer func() { <-n.busy }()
 		default:
 			return nil, &protocol.Refusal{Reason: protocol.Busy, Seconds: 1}
 		}
-		if slices.Contains(commands, path) && n.room() != nil {
+		if writes && n.room() != nil {
 			return nil, &protocol.Refusal{Reason: protocol.Full}
 		}
-		a, err := f(r, q)
-		n.metrics.answered(path, err)
-		return a, err
-	}, failed))
+		return f(r, &q)
+	}
+	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
+		a, err := answer(r)
+		w.Header().Set("Content-Type", "application/cbor")
+		switch refusal, refused := errors.AsType[*protocol.Refusal](err); {
+		case err == nil:
+			n.requests.WithLabelValues(path, "ok").Inc()
+			w.Write(protocol.Encode(a))
+		case refused:
+			n.requests.WithLabelValues(path, "refused").Inc()
+			w.WriteHeader(http.StatusConflict)
+			w.Write(protocol.Encode(refusal))
+		case errors.Is(err, context.Canceled):
+		default:
+			n.requests.WithLabelValues(path, "failed").Inc()
+			n.c.Log.Error("answering "+path, zap.Error(err))
+			if w.WriteHeader(http.StatusInternalServerError); errors.Is(err, ledger.ErrStopped) {
+				n.stop(err)
+			}
+		}
+	})
 }
 
 // put stores parts and guesses of a box in the ledger.

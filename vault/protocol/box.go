@@ -3,12 +3,9 @@ package protocol
 import (
 	"crypto/ed25519"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"fmt"
-	"math/rand/v2"
 	"slices"
-	"time"
 
 	"coffer/ppss"
 )
@@ -64,14 +61,8 @@ type Part struct {
 // NewPart signs a part.
 func NewPart(owner ed25519.PrivateKey, kind Kind, number uint64, body []byte) Part {
 	p := Part{Kind: kind, Number: number, Body: body}
-	p.Sig = Signature(ed25519.Sign(owner, p.signed(Public(owner).BoxID())))
+	p.Sig = sign(owner, message("part", Public(owner).BoxID(), kind, number, body)).Sig
 	return p
-}
-
-func (p *Part) signed(box BoxID) []byte {
-	m := append([]byte("coffer vault part\n"), box[:]...)
-	m = append(m, byte(p.Kind))
-	return append(binary.BigEndian.AppendUint64(m, p.Number), p.Body...)
 }
 
 // Verify reports whether p is well-formed and signed by the owner. A card must also be signed by its own key.
@@ -83,7 +74,7 @@ func (p *Part) Verify(owner PublicKey) bool {
 			return false
 		}
 	case KindCard:
-		if c, err := p.Card(); err != nil || !c.Key.verify(cardMessage(box), c.Sig) {
+		if c, err := p.Card(); err != nil || !c.Key.verify(message("card", box), c.Sig) {
 			return false
 		}
 	case KindRound:
@@ -97,7 +88,7 @@ func (p *Part) Verify(owner PublicKey) bool {
 	default:
 		return false
 	}
-	return owner.verify(p.signed(box), p.Sig)
+	return owner.verify(message("part", box, p.Kind, p.Number, p.Body), p.Sig)
 }
 
 // Card is the body of a [KindCard]. Its key verifies guesses. The card key signs the box id, so that nobody else can
@@ -108,12 +99,10 @@ type Card struct {
 	Sig Signature
 }
 
-func cardMessage(box BoxID) []byte { return append([]byte("coffer vault card\n"), box[:]...) }
-
 // NewCardPart makes a card of the box, signed by both keys.
 func NewCardPart(owner, card ed25519.PrivateKey, number uint64) Part {
-	sig := ed25519.Sign(card, cardMessage(Public(owner).BoxID()))
-	return NewPart(owner, KindCard, number, Encode(&Card{Key: Public(card), Sig: Signature(sig)}))
+	s := sign(card, message("card", Public(owner).BoxID()))
+	return NewPart(owner, KindCard, number, Encode(&Card{Key: s.By, Sig: s.Sig}))
 }
 
 // Card returns the content of a card part.
@@ -173,16 +162,3 @@ func (r *Record) Place(server ServerID) int {
 func (r *Record) Names(public Element) bool {
 	return slices.ContainsFunc(r.Shares, func(s RecordShare) bool { return s.Public == public })
 }
-
-// NextNumber returns the number of a new password, note, invitation or server: the time in milliseconds and 16 random
-// bits. It is at least a second above highest, the highest number that the caller has seen.
-func NextNumber(now time.Time, highest uint64) uint64 {
-	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
-}
-
-// RenewedNumber returns the number of a record that replaces another one with the same password. It is only a little
-// higher, so a new password that another machine sets at the same time wins.
-func RenewedNumber(old uint64) uint64 { return old + 1 + rand.Uint64N(1<<20) }
-
-// NumberTime returns the time of a result of [NextNumber].
-func NumberTime(n uint64) time.Time { return time.UnixMilli(int64(n >> 16)) }

@@ -1,11 +1,6 @@
 package protocol
 
-import (
-	"crypto/ed25519"
-	"encoding/binary"
-	"fmt"
-	"time"
-)
+import "crypto/ed25519"
 
 // Budget is how many guesses a box accepts until its owner clears them.
 const Budget = 10
@@ -60,22 +55,12 @@ type Guess struct {
 
 // NewGuess signs a guess.
 func NewGuess(card ed25519.PrivateKey, box BoxID, at At, e Element) *Guess {
-	g := &Guess{Box: box, At: at, Element: e}
-	g.Sig = Signature(ed25519.Sign(card, g.signed()))
-	return g
-}
-
-func (g *Guess) signed() []byte {
-	m := append([]byte("coffer vault guess\n"), g.Box[:]...)
-	for _, n := range g.At {
-		m = binary.BigEndian.AppendUint64(m, n)
-	}
-	return append(m, g.Element[:]...)
+	return &Guess{Box: box, At: at, Element: e, Sig: sign(card, message("guess", box, at, e)).Sig}
 }
 
 // Verify reports whether the element is valid and the card's key signed the guess.
 func (g *Guess) Verify(card PublicKey) bool {
-	return g.Element.Valid() && card.verify(g.signed(), g.Sig)
+	return g.Element.Valid() && card.verify(message("guess", g.Box, g.At, g.Element), g.Sig)
 }
 
 // KeyRequest asks a server to make a key for one record and to evaluate one element with it.
@@ -90,97 +75,11 @@ type KeyRequest struct {
 
 // NewKeyRequest signs a key request.
 func NewKeyRequest(owner ed25519.PrivateKey, server ServerID, number uint64, e Element) *KeyRequest {
-	r := &KeyRequest{Owner: Public(owner), Server: server, Number: number, Element: e}
-	r.Sig = Signature(ed25519.Sign(owner, r.signed()))
-	return r
-}
-
-func (r *KeyRequest) signed() []byte {
-	m := append([]byte("coffer vault key\n"), r.Server[:]...)
-	return append(binary.BigEndian.AppendUint64(m, r.Number), r.Element[:]...)
+	s := sign(owner, message("key", server, number, e))
+	return &KeyRequest{Owner: s.By, Server: server, Number: number, Element: e, Sig: s.Sig}
 }
 
 // Verify reports whether the element is valid and the owner signed the request.
-func (r *KeyRequest) Verify() bool { return r.Element.Valid() && r.Owner.verify(r.signed(), r.Sig) }
-
-// KeyAnswer answers a [KeyRequest].
-type KeyAnswer struct {
-	_         struct{} `cbor:",toarray"`
-	Public    Element  // of the new key
-	Evaluated Element
+func (r *KeyRequest) Verify() bool {
+	return r.Element.Valid() && r.Owner.verify(message("key", r.Server, r.Number, r.Element), r.Sig)
 }
-
-// Read asks for a box, by its id or by the key of its card. The other field is zero.
-type Read struct {
-	_    struct{} `cbor:",toarray"`
-	Box  BoxID
-	Card PublicKey
-}
-
-// State is a server's view of a box.
-type State struct {
-	_       struct{} `cbor:",toarray"`
-	Numbers Numbers
-	Guesses []Guess // counted since the last card or round
-	Key     bool    // the server still has the key that the record names
-}
-
-// Contents answers a [Read].
-type Contents struct {
-	_     struct{} `cbor:",toarray"`
-	Owner PublicKey
-	Parts []Part
-	State State
-}
-
-// Evaluation answers a [Guess].
-type Evaluation struct {
-	_         struct{} `cbor:",toarray"`
-	Evaluated Element
-}
-
-// Reason says why a server refuses a request.
-type Reason uint8
-
-// The reasons.
-const (
-	Malformed   Reason = iota + 1 // not a valid message, or a wrong signature
-	Unknown                       // the server does not know the box
-	Stale                         // the guess names old numbers: read the box and make a new guess; for a key request, a newer record exists
-	Spent                         // ten guesses are counted, and the key is destroyed
-	NoKey                         // the server has lost the key that the record names
-	Invite                        // no friend has admitted the owner
-	Early                         // the record's number is more than a day ahead of the server's clock
-	Unavailable                   // the servers have not ordered the guess in time: send the same bytes again
-	Busy                          // too many requests: send it again after Seconds
-	Full                          // the server's disk is full: it only answers reads
-)
-
-// Refusal is the answer to a request that a server does not carry out. It is an error.
-type Refusal struct {
-	_       struct{} `cbor:",toarray"`
-	Reason  Reason
-	Seconds uint32 // how long to wait before the next request
-}
-
-func (r *Refusal) Error() string {
-	reason := map[Reason]string{
-		Malformed:   "the request is not valid",
-		Unknown:     "the server does not know the box",
-		Stale:       "the server has a newer box",
-		Spent:       "all tries are used up",
-		NoKey:       "the server has lost its key",
-		Invite:      "you need a new line from a friend",
-		Early:       "this machine's clock is more than a day ahead of the server's",
-		Unavailable: "the servers do not agree in time",
-		Full:        "the server's disk is full",
-		Busy:        fmt.Sprintf("the server is busy for %v", r.After()),
-	}[r.Reason]
-	if reason == "" {
-		reason = fmt.Sprintf("the server refuses for reason %d", r.Reason)
-	}
-	return reason
-}
-
-// After returns how long to wait before the next try.
-func (r *Refusal) After() time.Duration { return time.Duration(r.Seconds) * time.Second }

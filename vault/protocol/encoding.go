@@ -7,6 +7,7 @@ package protocol
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 
@@ -71,3 +72,21 @@ func DecodeOwn(data []byte, v any) error {
 	}
 	return nil
 }
+
+// Signed is a signature with its key.
+type Signed struct {
+	_   struct{} `cbor:",toarray"`
+	By  PublicKey
+	Sig Signature
+}
+
+// message returns the bytes that a signature covers: a label, and the fields as an array.
+func message(label string, fields ...any) []byte {
+	return append([]byte("coffer vault "+label+"\n"), Encode(fields)...)
+}
+
+func sign(key ed25519.PrivateKey, message []byte) Signed {
+	return Signed{By: Public(key), Sig: Signature(ed25519.Sign(key, message))}
+}
+
+func (s *Signed) covers(message []byte) bool { return s.By.verify(message, s.Sig) }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -33,10 +32,7 @@ func ServerTLS(key *ServerID) *tls.Config {
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // VerifyConnection compares the key instead
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if len(s.PeerCertificates) == 0 {
-				return errors.New("the server shows no certificate")
-			}
-			if shown := KeyHash(s.PeerCertificates[0].RawSubjectPublicKeyInfo); key != nil && subtle.ConstantTimeCompare(shown[:], key[:]) != 1 {
+			if key != nil && Shown(&s) != *key {
 				return errors.New("another server has this address")
 			}
 			return nil
@@ -46,6 +42,14 @@ func ServerTLS(key *ServerID) *tls.Config {
 
 // KeyHash returns the hash that names a server. info is the SubjectPublicKeyInfo of its certificate.
 func KeyHash(info []byte) ServerID { return sha256.Sum256(info) }
+
+// Shown returns the id of the other side of a connection, or zero if it has shown no certificate.
+func Shown(s *tls.ConnectionState) (id ServerID) {
+	if len(s.PeerCertificates) > 0 {
+		id = KeyHash(s.PeerCertificates[0].RawSubjectPublicKeyInfo)
+	}
+	return id
+}
 
 // DefaultPort is the port of addresses that name none.
 const DefaultPort = "8470"
@@ -94,39 +98,4 @@ func Call(ctx context.Context, c *http.Client, address, path string, request, an
 		return &refusal
 	}
 	return fmt.Errorf("%s answers with status %d", host, resp.StatusCode)
-}
-
-// Handle returns a handler that decodes a message, calls f, and encodes its answer. If f returns an error
-// that is not a [Refusal], failed gets it, and the client sees only the status 500.
-func Handle[Q, A any](f func(*http.Request, *Q) (*A, error), failed func(error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var q Q
-		var answer any
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxMessage))
-		switch {
-		case r.Method != http.MethodPost:
-			w.WriteHeader(http.StatusMethodNotAllowed)
-			return
-		case err != nil:
-			w.WriteHeader(http.StatusBadRequest)
-			return
-		case Decode(body, &q) != nil:
-			err = &Refusal{Reason: Malformed}
-		default:
-			answer, err = f(r, &q)
-		}
-		status := http.StatusOK
-		if err != nil {
-			var refusal *Refusal
-			if !errors.As(err, &refusal) {
-				failed(err)
-				w.WriteHeader(http.StatusInternalServerError)
-				return
-			}
-			status, answer = http.StatusConflict, refusal
-		}
-		w.Header().Set("Content-Type", "application/cbor")
-		w.WriteHeader(status)
-		w.Write(Encode(answer))
-	})
 }

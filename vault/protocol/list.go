@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -86,24 +87,6 @@ func CheckName(s string) error {
 	}
 	return nil
 }
-
-// Signed is a signature with its key.
-type Signed struct {
-	_   struct{} `cbor:",toarray"`
-	By  PublicKey
-	Sig Signature
-}
-
-// message returns the bytes that a signature covers: a label, and the fields as an array.
-func message(label string, fields ...any) []byte {
-	return append([]byte("coffer vault "+label+"\n"), Encode(fields)...)
-}
-
-func sign(key ed25519.PrivateKey, message []byte) Signed {
-	return Signed{By: Public(key), Sig: Signature(ed25519.Sign(key, message))}
-}
-
-func (s *Signed) covers(message []byte) bool { return s.By.verify(message, s.Sig) }
 
 // SignedList is a list with the votes for it.
 type SignedList struct {
@@ -233,3 +216,16 @@ func NewAdmission(by ed25519.PrivateKey, vault VaultID, owner PublicKey) *Admiss
 func (a *Admission) Verify(vault VaultID) bool {
 	return a.Signed.covers(message("admission", vault, a.Owner))
 }
+
+// NextNumber returns the number of a new password, note, invitation or server: the time in milliseconds and 16 random
+// bits. It is at least a second above highest, the highest number that the caller has seen.
+func NextNumber(now time.Time, highest uint64) uint64 {
+	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
+}
+
+// RenewedNumber returns the number of a record that replaces another one with the same password. It is only a little
+// higher, so a new password that another machine sets at the same time wins.
+func RenewedNumber(old uint64) uint64 { return old + 1 + rand.Uint64N(1<<20) }
+
+// NumberTime returns the time of a result of [NextNumber].
+func NumberTime(n uint64) time.Time { return time.UnixMilli(int64(n >> 16)) }

@@ -1,0 +1,88 @@
+package protocol
+
+import (
+	"fmt"
+	"time"
+)
+
+// KeyAnswer answers a [KeyRequest].
+type KeyAnswer struct {
+	_         struct{} `cbor:",toarray"`
+	Public    Element  // of the new key
+	Evaluated Element
+}
+
+// Read asks for a box, by its id or by the key of its card. The other field is zero.
+type Read struct {
+	_    struct{} `cbor:",toarray"`
+	Box  BoxID
+	Card PublicKey
+}
+
+// State is a server's view of a box.
+type State struct {
+	_       struct{} `cbor:",toarray"`
+	Numbers Numbers
+	Guesses []Guess // counted since the last card or round
+	Key     bool    // the server still has the key that the record names
+}
+
+// Contents answers a [Read].
+type Contents struct {
+	_     struct{} `cbor:",toarray"`
+	Owner PublicKey
+	Parts []Part
+	State State
+}
+
+// Evaluation answers a [Guess].
+type Evaluation struct {
+	_         struct{} `cbor:",toarray"`
+	Evaluated Element
+}
+
+// Reason says why a server refuses a request.
+type Reason uint8
+
+// The reasons.
+const (
+	Malformed   Reason = iota + 1 // not a valid message, or a wrong signature
+	Unknown                       // the server does not know the box
+	Stale                         // the guess names old numbers: read the box and make a new guess; for a key request, a newer record exists
+	Spent                         // ten guesses are counted, and the key is destroyed
+	NoKey                         // the server has lost the key that the record names
+	Invite                        // no friend has admitted the owner
+	Early                         // the record's number is more than a day ahead of the server's clock
+	Unavailable                   // the servers have not ordered the guess in time: send the same bytes again
+	Busy                          // too many requests: send it again after Seconds
+	Full                          // the server's disk is full: it only answers reads
+)
+
+// Refusal is the answer to a request that a server does not carry out. It is an error.
+type Refusal struct {
+	_       struct{} `cbor:",toarray"`
+	Reason  Reason
+	Seconds uint32 // how long to wait before the next request
+}
+
+func (r *Refusal) Error() string {
+	reason := map[Reason]string{
+		Malformed:   "the request is not valid",
+		Unknown:     "the server does not know the box",
+		Stale:       "the server has a newer box",
+		Spent:       "all tries are used up",
+		NoKey:       "the server has lost its key",
+		Invite:      "you need a new line from a friend",
+		Early:       "this machine's clock is more than a day ahead of the server's",
+		Unavailable: "the servers do not agree in time",
+		Full:        "the server's disk is full",
+		Busy:        fmt.Sprintf("the server is busy for %v", r.After()),
+	}[r.Reason]
+	if reason == "" {
+		reason = fmt.Sprintf("the server refuses for reason %d", r.Reason)
+	}
+	return reason
+}
+
+// After returns how long to wait before the next try.
+func (r *Refusal) After() time.Duration { return time.Duration(r.Seconds) * time.Second }
