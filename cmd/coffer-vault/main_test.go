@@ -129,7 +129,7 @@ func (m *machine) start() {
 	m.t.Helper()
 	m.launch()
 	for {
-		if _, err := control(m.dir).status(m.t.Context()); err == nil {
+		if m.answers() {
 			return
 		}
 		select {
@@ -343,11 +343,7 @@ func TestStartedTwice(t *testing.T) {
 }
 
 func (m *machine) answers() bool {
-	if _, err := os.Stat(socket(m.dir)); err != nil {
-		return false
-	}
-	_, err := control(m.dir).status(m.t.Context())
-	return err == nil
+	return ask(m.dir, "/status", new(any)) == nil
 }
 
 // initToken makes a SoftHSM token, which the server uses like the token of a real HSM. But if SoftHSM is killed, it may
