@@ -23,8 +23,8 @@ type proposal struct {
 // proposed it. After an error, the command may still be applied later. Propose works on every member, and sends the
 // command again to new leaders. So the log may contain a command more than once.
 func (l *Log) Propose(ctx context.Context, command []byte) error {
-	if len(command) > MaxCommand {
-		return fmt.Errorf("command of %d bytes, at most %d", len(command), MaxCommand)
+	if len(command) == 0 || len(command) > MaxCommand {
+		return fmt.Errorf("command of %d bytes, want 1 to %d", len(command), MaxCommand)
 	}
 	key := string(command)
 	l.mu.Lock()
@@ -56,8 +56,12 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 	}
 }
 
-// applied ends the proposals of commands.
-func (l *Log) applied(commands [][]byte) {
+// applied ends the proposals of commands, which this member has applied up to an index.
+func (l *Log) applied(commands [][]byte, index uint64) {
+	// Followers learn with the next entry that these are committed. If there is none, an empty one saves them the wait.
+	if l.raft.State() == raft.Leader && l.raft.LastIndex() == index {
+		go l.raft.Apply(nil, 0)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range commands {

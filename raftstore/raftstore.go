@@ -101,7 +101,7 @@ func (l *Log) startRaft() (err error) {
 	conf, heartbeat := raft.DefaultConfig(), l.c.Heartbeat
 	conf.LocalID = memberID(sha256.Sum256(l.c.Certificate.Leaf.RawSubjectPublicKeyInfo))
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = heartbeat, heartbeat, heartbeat
-	conf.CommitTimeout = 10 * time.Millisecond // how often the leader asks for commands, and says what is committed
+	conf.CommitTimeout = 50 * time.Millisecond // how often an idle leader asks the others for commands
 	conf.MaxAppendEntries = maxEntries
 	conf.BatchApplyCh = true
 	conf.SnapshotThreshold = 1 << 62 // never
@@ -162,9 +162,10 @@ type consumer struct{ l *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
 func (c consumer) ApplyBatch(entries []*raft.Log) []any {
+	<-c.l.started
 	var commands [][]byte
 	for _, e := range entries {
-		if e.Type == raft.LogCommand {
+		if e.Type == raft.LogCommand && len(e.Data) > 0 {
 			commands = append(commands, e.Data)
 		}
 	}
@@ -172,7 +173,7 @@ func (c consumer) ApplyBatch(entries []*raft.Log) []any {
 		if err := c.l.c.Apply(commands); err != nil {
 			c.l.cancel(fmt.Errorf("applying entry %d: %w", entries[0].Index, err))
 		} else {
-			c.l.applied(commands)
+			c.l.applied(commands, entries[len(entries)-1].Index)
 		}
 	}
 	return make([]any, len(entries))
