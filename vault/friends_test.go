@@ -2,11 +2,13 @@ package vault_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -282,5 +284,24 @@ func TestBlockedLog(t *testing.T) {
 	w.opens(w.anna, w.card, "right")
 	if n := w.steal(w.card, 12, 1, w.Servers[0]); n != 10 {
 		t.Errorf("one server answers %d guesses", n)
+	}
+}
+
+// A vault has many pages of news. A machine that knows them all reads only the first one, and still learns of a change.
+func TestManyNews(t *testing.T) {
+	w := newWorld(t, 1)
+	guest, before := w.NewLaptop(), w.Line(w.anna, "Guest")
+	for i := range 2 * protocol.MaxItems {
+		w.Line(w.anna, fmt.Sprint("Person ", i))
+	}
+	w.Join(guest, before)
+	var pages atomic.Int32
+	forge(w.Servers[0], protocol.PathNews, func(*protocol.News) { pages.Add(1) })
+	if w.check(guest); pages.Load() != 1 {
+		t.Errorf("the laptop reads %d pages", pages.Load())
+	}
+	w.remove("Guest", w.anna)
+	if r := w.check(guest); r.Name != "" {
+		t.Errorf("the laptop has not learnt of the removal: %+v", r)
 	}
 }

@@ -163,9 +163,6 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 	}); err != nil {
 		return 0, err
 	}
-	for before := time.Duration(0); v.cpu()-before > 100*time.Millisecond; time.Sleep(time.Second) { // the servers still pass on the records
-		before = v.cpu()
-	}
 	begin, cpu := time.Now(), v.cpu()
 	err = each(len(all), clients, func(i int) error {
 		s := i % len(links)

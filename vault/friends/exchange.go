@@ -3,6 +3,7 @@ package friends
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -201,7 +203,14 @@ func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
 			p.has[itemID(i)] = true
 		}
 		told = news.Addresses
-		return true
+		own := v.Items() // before the sum, because other servers may add items meanwhile
+		if news.Sum == [32]byte{} || news.Sum != v.Sum() {
+			return true
+		}
+		for _, i := range own {
+			p.has[itemID(i)] = true
+		}
+		return false
 	})
 	var slow net.Error
 	if errors.As(err, &slow) && slow.Timeout() && ctx.Err() == nil {
@@ -215,6 +224,19 @@ func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
 func itemID(i protocol.Item) string {
 	hash := protocol.KeyHash(protocol.Encode(&i))
 	return string(hash[:16])
+}
+
+// Sum returns a hash of the items. It ignores their order and old lists, because they differ between machines.
+func (v *Vault) Sum() [32]byte {
+	present := v.List()
+	var ids []string
+	for _, i := range v.Items() {
+		if i.List == nil || i.List.List.Number > present.Number {
+			ids = append(ids, itemID(i))
+		}
+	}
+	slices.Sort(ids)
+	return sha256.Sum256(append(protocol.Encode(present), strings.Join(ids, "")...))
 }
 
 // reached notes the address of a server, and reports whether a friend has chosen this server.

@@ -551,7 +551,7 @@ func TestAuditorReadsLittle(t *testing.T) {
 			t.Errorf("%s uses keys, and PROTOCOL.md does not list it", name)
 		}
 	}
-	if lines < 1000 || lines >= 1560 {
+	if lines < 1000 || lines >= 1570 {
 		t.Errorf("the files have %d lines", lines)
 	}
 }

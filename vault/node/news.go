@@ -71,11 +71,12 @@ func (n *Node) wakeUp() {
 // exchange gets news and addresses from the other servers, and sends them what they lack, until ctx is done.
 func (n *Node) exchange(ctx context.Context) {
 	for {
-		wait := exchangeEvery
+		wait, pages := exchangeEvery, 1
 		if v := n.vault.Load(); v != nil {
 			peers := v.Pull(ctx, friends.Caller{Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
 			n.save(v)
 			v.Push(ctx, peers, nil, nil)
+			pages += len(v.Items()) / protocol.MaxItems
 			s := n.Status()
 			if len(peers) == 0 || s.Owner == "" {
 				n.called.Store(time.Now().Unix())
@@ -89,7 +90,7 @@ func (n *Node) exchange(ctx context.Context) {
 			return
 		case <-time.After(wait):
 		case <-n.wake:
-			sleep(ctx, look) // a hostile friend can send news without end
+			sleep(ctx, time.Duration(pages)*look) // an exchange reads all pages, and a hostile friend can send news without end
 		}
 	}
 }
@@ -111,7 +112,11 @@ func (n *Node) news(r *http.Request, t *protocol.Tell) (*protocol.News, error) {
 	}
 	items := v.Items()
 	items = items[min(uint32(len(items)), t.Skip):]
-	return &protocol.News{Items: items[:min(len(items), protocol.MaxItems)], Addresses: v.Addresses(n.address()), Status: n.Status().Status}, nil
+	news := &protocol.News{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
+	if news.Items = items[:min(len(items), protocol.MaxItems)]; t.Skip == 0 && len(items) > protocol.MaxItems {
+		news.Sum = v.Sum()
+	}
+	return news, nil
 }
 
 func (n *Node) port() uint16 { return n.c.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }

@@ -49,6 +49,7 @@ func (t *Tell) Sender(to ServerID) PublicKey {
 type News struct {
 	_         struct{} `cbor:",toarray"`
 	Items     []Item
+	Sum       [32]byte // of all items, on the first page. A machine with the same sum needs no other page
 	Addresses []string // hints, at which the server expects itself and the others
 	Status    Status
 }
