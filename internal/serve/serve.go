@@ -25,15 +25,11 @@ type Server struct {
 	Handler http.Handler
 	Drain   time.Duration // time for running requests when the server stops
 	TLS     *tls.Config   // nil: plain HTTP
-
-	// Other serves application protocols of TLS.NextProtos that are not HTTP. The connection is trusted, so the function
-	// must refuse strangers at once. It is closed when the function returns. With Other, there is no HTTP/2.
-	Other map[string]func(*tls.Conn)
 }
 
 // build returns the http.Server, with all limits that net/http can enforce.
 func (s Server) build() *http.Server {
-	h := &http.Server{
+	return &http.Server{
 		Handler: limit(s.Handler), ErrorLog: log.New(panics{}, "", 0),
 		ReadHeaderTimeout: headerTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeaderBytes,
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
@@ -44,16 +40,6 @@ func (s Server) build() *http.Server {
 			return context.WithValue(ctx, connKey{}, c)
 		},
 	}
-	if s.Other != nil {
-		h.TLSNextProto = make(map[string]func(*http.Server, *tls.Conn, http.Handler))
-	}
-	for name, serve := range s.Other {
-		h.TLSNextProto[name] = func(_ *http.Server, c *tls.Conn, _ http.Handler) {
-			c.NetConn().(*conn).trust(1)
-			serve(c)
-		}
-	}
-	return h
 }
 
 // panics is the log of net/http. It drops mistakes of clients, because strangers could fill the disk with them.

@@ -2,17 +2,15 @@ package ledger
 
 import (
 	"encoding/binary"
-	"errors"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"coffer/bench"
 	"coffer/internal/exhaustive"
+	"coffer/internal/testuser"
 	"coffer/vault/protocol"
 )
 
@@ -48,37 +46,15 @@ func TestManyBoxes(t *testing.T) {
 
 // start runs a server, and asks it for the last box.
 func start(t *testing.T, dir string, boxes int) {
-	program := filepath.Join(t.TempDir(), "coffer-vault")
-	if out, err := exec.Command("go", "build", "-o", program, "coffer/cmd/coffer-vault").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	first, err := os.MkdirTemp("", "vault") // a server with a ledger makes no new keys
-	if err != nil {
+	m, program, address := testuser.New(t), testuser.Program(t, "coffer-vault"), testuser.FreeAddress(t)
+	args := []string{"up", "--foreground", "--dir", m.Path("data"), "--listen", address}
+	server := m.Start(program, args...) // a server with a ledger makes no new keys
+	server.Until("the server answers", func() bool { return m.Succeeds(program, "up", "--dir", m.Path("data")) })
+	server.Stop()
+	if err := os.Rename(filepath.Join(dir, "ledger"), m.Path("data", "ledger")); err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(first)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	address := l.Addr().String()
-	args := []string{"up", "--foreground", "--dir", first, "--listen", address}
-	server, err := bench.Start(nil, dir+".log", program, args...)
-	for end := time.Now().Add(time.Minute); err == nil && time.Now().Before(end) && exec.Command(program, "up", "--dir", first).Run() != nil; {
-		time.Sleep(50 * time.Millisecond)
-	}
-	if err == nil {
-		server.Stop()
-		err = os.Rename(filepath.Join(dir, "ledger"), filepath.Join(first, "ledger"))
-	}
-	if err == nil {
-		server, err = bench.Start(nil, dir+".log", program, args...)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Stop()
+	server = m.Start(program, args...)
 	begin := time.Now()
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(nil), DisableKeepAlives: true}}
 	for {
@@ -92,18 +68,11 @@ func start(t *testing.T, dir string, boxes int) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	took := time.Since(begin)
-	used, err1 := server.CPU()
-	memory, err2 := server.PeakRSS()
-	if err := errors.Join(err1, err2); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("%d boxes: the server answers after %v, with %v of processor time and %d MiB", boxes, took.Round(time.Millisecond), used, memory>>20)
-	if used > 30*time.Second { // on a busy machine, the time says nothing
-		t.Errorf("the start takes %v", used)
-	}
-	if memory > 600<<20 {
-		t.Errorf("%d MiB", memory>>20)
+	used := bench.Used(server)
+	t.Logf("%d boxes: the server answers after %v, with %.1f s of processor time and %.0f MiB",
+		boxes, time.Since(begin).Round(time.Millisecond), used.CPU, used.Peak)
+	if used.CPU > 30 || used.Peak > 600 { // on a busy machine, the time says nothing
+		t.Error("this is too much")
 	}
 }
 
