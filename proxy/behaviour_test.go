@@ -484,22 +484,22 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
-// lockedKeys is a keyring that is locked until it is opened.
-type lockedKeys struct{ keys atomic.Pointer[seal.Keys] }
+// lateKeys has no keys until the test stores them.
+type lateKeys struct{ keys atomic.Pointer[seal.Keys] }
 
-func (l *lockedKeys) Keys() (*seal.Keys, error) {
+func (l *lateKeys) Keys() (*seal.Keys, error) {
 	if k := l.keys.Load(); k != nil {
 		return k, nil
 	}
-	return nil, errors.New("locked")
+	return nil, upstream.ErrUnavailable
 }
 
-// TestLocked: without the key, requests fail. With the key, they succeed without a restart.
-func TestLocked(t *testing.T) {
-	keys := &lockedKeys{}
+// TestLateKeys: without the key, requests fail. With the key, they succeed without a restart.
+func TestLateKeys(t *testing.T) {
+	keys := &lateKeys{}
 	w := newWire(t, startGateway(t, func(c *Config) { c.Keys = keys }))
 	if a := w.do(call{method: "PUT", path: "/bucket"}); a.status != 503 {
-		t.Errorf("locked: %d", a.status)
+		t.Errorf("without keys: %d", a.status)
 	}
 	keys.keys.Store(seal.NewKey().Keys(seal.NewStoreID()))
 	w.must(call{method: "PUT", path: "/bucket"}, 200)

@@ -22,10 +22,10 @@ const (
 	testSecret = "coffer/test+secret/0123456789"
 )
 
-// unlocked is a keyring that is never locked.
-type unlocked struct{ keys *seal.Keys }
+// knownKeys implements [Keys].
+type knownKeys struct{ keys *seal.Keys }
 
-func (u unlocked) Keys() (*seal.Keys, error) { return u.keys, nil }
+func (u knownKeys) Keys() (*seal.Keys, error) { return u.keys, nil }
 
 // gateway is a running Proxy. It stores objects in a folder, unless a test sets another storage.
 type gateway struct {
@@ -48,7 +48,7 @@ func startGateway(t testing.TB, change ...func(*Config)) *gateway {
 		t.Fatal(err)
 	}
 	c := Config{
-		Bucket: bucket, Keys: unlocked{seal.NewKey().Keys(seal.NewStoreID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
+		Bucket: bucket, Keys: knownKeys{seal.NewKey().Keys(seal.NewStoreID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
 		Access: []AccessKey{{Key: sign.NewKey(testAccess, testSecret)}},
 	}
 	for _, f := range change {

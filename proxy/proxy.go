@@ -27,7 +27,7 @@ import (
 	"coffer/upstream"
 )
 
-// Keys provides the keys of the store. While the keyring is locked, it returns an error, and requests fail with 503.
+// Keys provides the keys of the store, which never change. While it returns an error, requests fail with 503.
 type Keys interface {
 	Keys() (*seal.Keys, error)
 }
@@ -68,8 +68,7 @@ type Proxy struct {
 	end    context.CancelFunc
 }
 
-// New checks the configuration. It does not open the store. Run or the first request opens it, after the keyring was
-// unlocked.
+// New checks the configuration. It does not open the store. Run or the first request opens it.
 func New(c Config) (*Proxy, error) {
 	if c.Bucket == nil || c.Keys == nil || c.StateDir == "" {
 		return nil, errors.New("gateway: Bucket, Keys and StateDir are required")
@@ -88,8 +87,8 @@ func New(c Config) (*Proxy, error) {
 	return p, nil
 }
 
-// Run opens the store as soon as the keyring is unlocked, and calls [objects.Store.Tidy] every minute. When ctx is
-// done, it waits for running requests, closes the store and returns nil. Later requests fail with 503.
+// Run opens the store as soon as the target answers, and calls [objects.Store.Tidy] every minute. When ctx is done, it
+// waits for running requests, closes the store and returns nil. Later requests fail with 503.
 func (p *Proxy) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
@@ -97,7 +96,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		p.follow(ctx)
 		if s, err := p.store(ctx); err == nil {
 			s.Tidy(ctx)
-		} else if _, locked := p.config.Keys.Keys(); locked == nil && ctx.Err() == nil {
+		} else if ctx.Err() == nil {
 			p.log.Warn("the gateway's store cannot be opened yet", zap.Error(err))
 		}
 		select {
@@ -108,15 +107,10 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 }
 
-// follow closes the store if the key of the target was replaced, if another gateway has used the target, or if the
-// index is damaged. The next request opens it again.
+// follow closes the store if another gateway has used the target, or if the index is damaged. The next request opens it
+// again.
 func (p *Proxy) follow(ctx context.Context) {
-	keys, err := p.config.Keys.Keys()
-	s := p.open.Load()
-	if err != nil || s == nil {
-		return
-	}
-	if s.KeyID() == keys.ID() && !s.Damaged() && !errors.Is(s.CheckTerm(ctx), objects.ErrTerm) {
+	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckTerm(ctx), objects.ErrTerm) {
 		return
 	}
 	p.life.Lock() // waits for running requests
@@ -133,41 +127,34 @@ func (p *Proxy) closeStore() error {
 	return nil
 }
 
-// store returns the open store while the keyring is unlocked. The first call opens the store. This takes long if the
-// index must be rebuilt, so it continues after ctx is done. After an error, the next call tries again.
+// store returns the open store. The first call opens it. This takes long if the index must be rebuilt, so it continues
+// after ctx is done. After an error, the next call tries again.
 func (p *Proxy) store(ctx context.Context) (*objects.Store, error) {
-	keys, err := p.config.Keys.Keys()
-	if err != nil {
-		return nil, s3.ErrServiceUnavailable.WithMessage("The backup key is locked.").WithCause(err)
+	if s := p.open.Load(); s != nil {
+		return s, nil
 	}
-	if p.open.Load() == nil {
-		select {
-		case opened := <-p.opening.DoChan("", func() (any, error) { return nil, p.openStore(keys) }):
-			if opened.Err != nil {
-				return nil, opened.Err
-			}
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+	select {
+	case opened := <-p.opening.DoChan("", func() (any, error) { return nil, p.openStore() }):
+		return p.open.Load(), opened.Err
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	s := p.open.Load()
-	if s.KeyID() != keys.ID() {
-		return nil, s3.ErrServiceUnavailable.WithMessage("The backup key has changed. Try again in a minute.")
-	}
-	return s, nil
 }
 
 // openStore opens the store, unless another call has opened it or the gateway closes.
-func (p *Proxy) openStore(keys *seal.Keys) error {
+func (p *Proxy) openStore() error {
 	if p.ending.Err() != nil {
 		return s3.ErrServiceUnavailable.WithMessage("The gateway is shutting down.")
 	}
 	if p.open.Load() != nil {
 		return nil
 	}
+	keys, err := p.config.Keys.Keys()
+	if err != nil {
+		return s3.ErrSlowDown.WithCause(err)
+	}
 	s, err := objects.Open(p.ending, objects.Config{
-		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir,
-		Log: p.log, Term: p.config.Term,
+		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir, Log: p.log, Term: p.config.Term,
 	})
 	if err == nil {
 		p.open.Store(s)

@@ -51,7 +51,7 @@ func (s *Store) compare(ctx context.Context, how look) error {
 				return nil
 			}
 			at, err := s.parseName(ctx, info.Name)
-			if IsForeign(err) || errors.Is(err, upstream.ErrNotExist) {
+			if s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist) {
 				return nil // a damaged version with a long name is found below
 			} else if err != nil {
 				return err

@@ -2,11 +2,13 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"syscall"
 	"testing"
 
 	"coffer/proxy/index"
@@ -96,7 +98,7 @@ func TestLost(t *testing.T) {
 	s.expect("first day", all+" missing older")
 	v, err := s.Find(ctx, "bucket", "read", "")
 	s.must(err)
-	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !IsForeign(err) {
+	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !s.damaged(ctx, err) {
 		t.Errorf("reading a damaged object: %t, %v", again, err)
 	}
 	s.reopen(false)
@@ -217,4 +219,53 @@ func TestUnlisted(t *testing.T) {
 	s.storage = unlisted{s.storage}
 	s.must(s.Compare(t.Context(), true))
 	s.expect("full check", "rotten sound, lost: rotten")
+}
+
+// badSectors is a disk that cannot read the objects whose names begin with bad.
+type badSectors struct {
+	upstream.ObjectStore
+	bad string
+}
+
+func (b *badSectors) fail(name string) error {
+	if strings.HasPrefix(name, b.bad) {
+		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, syscall.EIO)
+	}
+	return nil
+}
+
+func (b *badSectors) Head(ctx context.Context, name string) (upstream.Info, error) {
+	info, err := b.ObjectStore.Head(ctx, name)
+	return info, cmp.Or(b.fail(name), err)
+}
+
+func (b *badSectors) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if err := b.fail(name); err != nil {
+		return nil, upstream.Info{}, err
+	}
+	return b.ObjectStore.Get(ctx, name, off, n)
+}
+
+// A bad sector loses one object, and stops no comparison. A disk that reads nothing loses no object.
+func TestBadSector(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.must(errors.Join(s.put("bad", nil), s.put("missing", nil), s.put("sound", nil)))
+	bad, _ := s.stored("bad")
+	missing, _ := s.stored("missing")
+	disk := &badSectors{s.faults, ""}
+	s.config.Storage = disk
+	s.reopen(false)
+	if err := s.Compare(ctx, true); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Errorf("without the disk: %v", err)
+	}
+	s.expect("without the disk", "bad missing sound, lost:")
+	disk.bad = bad
+	s.must(errors.Join(s.storage.Delete(ctx, missing), s.Compare(ctx, false)))
+	s.expect("with a bad sector", "bad missing sound, lost: bad missing")
+	s.reopen(true)
+	s.expect("a new index", "sound, lost:")
+	disk.bad = "nothing"
+	s.must(s.Compare(ctx, false))
+	s.expect("readable again", "bad sound, lost:")
 }

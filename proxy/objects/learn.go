@@ -69,7 +69,7 @@ func (s *Store) learn(ctx context.Context, at location, how look) (err error) {
 	}
 	gone := errors.Is(err, upstream.ErrNotExist)
 	switch {
-	case err != nil && !gone && !IsForeign(err):
+	case err != nil && !gone && !s.damaged(ctx, err):
 		return err
 	case known == nil && !gone:
 		s.log.Warn("an object in the storage does not open and is left out of the index", zap.String("name", at.name), zap.Error(err))
@@ -116,7 +116,7 @@ func (s *Store) learnBucket(ctx context.Context, at location, how look) (lost *i
 	stored, err := s.readBucket(ctx, at.name)
 	gone := errors.Is(err, upstream.ErrNotExist)
 	switch {
-	case err != nil && !gone && !IsForeign(err):
+	case err != nil && !gone && !s.damaged(ctx, err):
 		return nil, err
 	case gone && (how.deleted || how.takeover) && known != nil:
 		c := s.ix.Change()

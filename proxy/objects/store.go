@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -115,9 +116,6 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	return s, nil
 }
 
-// KeyID returns the id of the backup key that the store uses.
-func (s *Store) KeyID() [8]byte { return s.keys.ID() }
-
 // Damaged reports whether the index is damaged. Open the store again to rebuild the index.
 func (s *Store) Damaged() bool { return s.ix.Damaged() }
 
@@ -162,8 +160,12 @@ func (s *Store) CheckRoom(removal bool) error {
 	return nil
 }
 
-// IsForeign reports whether err means that the storage holds something that this gateway did not write. Trying
-// again does not help.
-func IsForeign(err error) bool {
+// damaged reports whether err means that the storage cannot return an object as this gateway wrote it. Trying again
+// does not help.
+func (s *Store) damaged(ctx context.Context, err error) bool {
+	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone
+		_, err := s.storage.Head(ctx, storagePrefix+"none")
+		return errors.Is(err, upstream.ErrNotExist)
+	}
 	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion) || errors.Is(err, upstream.ErrDamaged)
 }
