@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -243,6 +244,13 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
 			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}
+		} else if !e.settings.AllowPlain {
+			var once sync.Once // or strangers could fill the log
+			l = serve.Local(l, func(peer net.Addr) {
+				once.Do(func() {
+					g.log.Warn("another machine was refused: it needs tls_cert or allow_plain", zap.Stringer("peer", peer))
+				})
+			})
 		}
 		return s.Run(ctx, l)
 	})

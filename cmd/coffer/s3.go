@@ -25,13 +25,22 @@ import (
 func (a *app) s3Command() *cobra.Command {
 	var id, listen string
 	var key config.GatewayKey
-	var readOnly, yes bool
+	var readOnly, containers, yes bool
 	on := &cobra.Command{
 		Use: "on", Short: "Turn the S3 endpoint on",
 		Long: `On lets S3 programs store encrypted objects at a target. Only one machine's endpoint can use a
-target. If another machine uses it, "on" asks whether to take over its objects.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3On(ctx, m, listen, yes) }),
+target. If another machine uses it, "on" asks whether to take over its objects.
+
+With --containers, programs in Docker or Podman on this machine can use the endpoint, too. Other
+machines cannot, unless the settings contain tls_cert or allow_plain.`,
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			if containers {
+				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)))
+			}
+			return a.s3On(ctx, m, listen, yes)
+		}),
 	}
+	on.Flags().BoolVar(&containers, "containers", false, "let containers on this machine use the endpoint")
 	on.Flags().BoolVar(&yes, "yes", false, "ask nothing, and stop the endpoint of another machine")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 	off := &cobra.Command{
@@ -81,7 +90,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 			return err
 		}
 	}
-	if next.Gateway.Listen != m.Settings.Gateway.Listen { // otherwise, the service may use the port already
+	if portOf(next.Gateway.Listen) != portOf(m.Settings.Gateway.Listen) { // otherwise, the service may use the port already
 		l, err := net.Listen("tcp", next.Gateway.Listen)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return hint(usagef("another program uses %s", next.Gateway.Listen), "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
@@ -96,11 +105,28 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	if err := config.SetGateway(a.configFile, next.Gateway.Listen); err != nil {
 		return err
 	}
-	if m.Settings.Gateway.Listen = next.Gateway.Listen; len(m.Settings.Gateway.Keys) == 0 {
+	g := &m.Settings.Gateway
+	g.Listen = next.Gateway.Listen
+	a.note("✓ The S3 endpoint is on, at %s.", g.URL())
+	if g.Everywhere() {
+		a.note("  In containers, it is %s. Docker needs: --add-host host.docker.internal:host-gateway",
+			strings.Replace(g.URL(), "127.0.0.1", "host.docker.internal", 1))
+	} else {
+		a.note("  For programs in containers: coffer s3 on --containers")
+	}
+	if g.Everywhere() && g.TLSCert == "" && !g.AllowPlain {
+		a.note("  It refuses other machines, because it has no certificate.")
+	}
+	if len(g.Keys) == 0 {
 		return a.s3KeyAdd(ctx, m, config.GatewayKey{})
 	}
-	a.note("✓ The S3 endpoint is on, at %s.", next.Gateway.Listen)
 	return a.applied(ctx, m.Settings)
+}
+
+// portOf returns the port of HOST:PORT, or "".
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
 }
 
 // checkGateway checks new settings of the S3 endpoint before they are saved.
@@ -144,8 +170,7 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 	lost, err = daemon.NewClient(m.Settings.Control).CheckObjects(ctx, daemon.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp})
 	switch {
 	case errors.Is(err, daemon.ErrNotRunning):
-		a.note("! The objects of the S3 endpoint were not checked, because the service is not running. %s", startService())
-		return nil, nil
+		return nil, hint(errors.New("the objects of the S3 endpoint were not checked, because the service is not running"), startService())
 	case err != nil:
 		return nil, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
 	case len(lost) == 0:

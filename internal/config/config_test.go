@@ -134,7 +134,7 @@ func TestFaults(t *testing.T) {
 		{"name", "[[target]]\nname = 'a/b'\npath = '/a'\n", ":2:1: target[0].name: "},
 		{"listen", minimal + "[gateway]\nlisten = ':9000'\n", ":6:1: gateway.listen: "},
 		{"port", minimal + "[gateway]\nlisten = 'localhost:http'\n", "the port must be a number"},
-		{"plain", minimal + "[gateway]\nlisten = '0.0.0.0:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: gateway.listen: \"0.0.0.0:9000\" can be reached"},
+		{"plain", minimal + "[gateway]\nlisten = '192.168.1.2:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: gateway.listen: \"192.168.1.2:9000\" can be reached"},
 		{"plain name", minimal + "[gateway]\nlisten = 'laptop.example:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", "allow_plain"},
 		{"half a certificate", minimal + "[gateway]\ntls_cert = '/c'\n", ":6:1: gateway.tls_cert: tls_cert and tls_key belong together"},
 		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: gateway.key[0].rights: "},

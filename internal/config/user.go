@@ -69,7 +69,8 @@ func (g *Gateway) URL() string {
 	return scheme + address
 }
 
-// Everywhere reports whether the gateway listens on all addresses of this machine.
+// Everywhere reports whether the gateway listens on all addresses of this machine. Then containers can use it.
+// Other machines still need TLS or AllowPlain.
 func (g *Gateway) Everywhere() bool {
 	host, _, err := net.SplitHostPort(g.Listen)
 	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
@@ -203,7 +204,7 @@ func (u *User) completeGateway(d document) {
 	if (g.TLSCert == "") != (g.TLSKey == "") {
 		d.fail("gateway.tls_cert", "tls_cert and tls_key belong together")
 	}
-	if g.Listen != "" && g.TLSCert == "" && !g.AllowPlain && !isLoopback(g.Listen) {
+	if g.Listen != "" && g.TLSCert == "" && !g.AllowPlain && !isLoopback(g.Listen) && !g.Everywhere() {
 		d.fail("gateway.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, or allow_plain = true", g.Listen)
 	}
 	seen := make(map[string]bool)

@@ -68,3 +68,27 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 	m.Sh(load)
 	m.outputs("docker exec shop_db psql -U owner -Atc 'select count(*) from a' shop", "20000")
 }
+
+// TestContainerUsesEndpoint: a program in a network of Docker stores an object. The service starts before Docker.
+func TestContainerUsesEndpoint(t *testing.T) {
+	m := newMachine(t)
+	m.SetUp(t.TempDir())
+	m.Shows(0, "http://host.docker.internal:9421", "coffer", "s3", "on", "--containers")
+	// The namespaces keep Docker's networks and files away from this machine, and end all processes.
+	m.Must("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "timeout", "300", "bash", "-ec", `
+ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker; mount -t tmpfs etc /etc/docker
+cofferd 2>service.log &
+until curl -s 127.0.0.1:9421; do sleep 0.2; done
+dockerd --data-root $HOME/docker --storage-driver vfs --iptables=false 2>docker.log &
+until docker network create shop; do sleep 0.5; done
+mkdir -p image/usr; ln -s usr/{bin,lib,lib64} image; tar -C image -c . | docker import - app
+eval "$(coffer s3 env)"
+s3="curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"
+$s3 -X PUT $AWS_ENDPOINT_URL/shop
+docker run --rm --ulimit nofile=1024 -v /usr:/usr:ro --network shop --add-host host.docker.internal:host-gateway app \
+	$s3 -X PUT -d milk http://host.docker.internal:9421/shop/list
+$s3 $AWS_ENDPOINT_URL/shop/list >list`)
+	if got := m.Read("list"); got != "milk" {
+		t.Errorf("the object contains %q", got)
+	}
+}

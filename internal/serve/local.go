@@ -1,0 +1,63 @@
+package serve
+
+import (
+	"net"
+	"regexp"
+)
+
+// containerBridge matches the names that Docker and Podman give to the bridges of their networks.
+var containerBridge = regexp.MustCompile(`^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+)$`)
+
+// Local returns a listener that accepts connections only from this machine and its containers. It closes other
+// connections before it reads a byte, and reports each one to refused.
+//
+// To listen only on the address of a bridge would not do: bridges come and go, rootless containers have none, and Linux
+// lets a neighbour reach that address, too.
+func Local(l net.Listener, refused func(net.Addr)) net.Listener { return local{l, refused} }
+
+type local struct {
+	net.Listener
+	refused func(net.Addr)
+}
+
+// Accept implements [net.Listener].
+func (l local) Accept() (net.Conn, error) {
+	for {
+		c, err := l.Listener.Accept()
+		if err != nil || isLocal(c.RemoteAddr().(*net.TCPAddr)) {
+			return c, err
+		}
+		l.refused(c.RemoteAddr())
+		c.Close()
+	}
+}
+
+// isLocal reports whether packets to a peer stay on this machine. It asks for the route, because the address of a
+// neighbour may also be in the range of a bridge. A forged address does not help: the handshake of TCP takes this route.
+func isLocal(peer *net.TCPAddr) bool {
+	if peer.IP.IsLoopback() {
+		return true
+	}
+	route, err := net.DialUDP("udp", nil, (*net.UDPAddr)(peer)) // sends nothing
+	if err != nil {
+		return false
+	}
+	defer route.Close()
+	from := route.LocalAddr().(*net.UDPAddr).IP
+	if from.Equal(peer.IP) { // rootless containers connect from an address of the machine
+		return true
+	}
+	all, _ := net.Interfaces() // after an error, no bridge is known
+	for _, i := range all {
+		if !containerBridge.MatchString(i.Name) {
+			continue
+		}
+		addresses, _ := i.Addrs()
+		for _, a := range addresses {
+			if n, ok := a.(*net.IPNet); ok && n.IP.Equal(from) && n.Contains(peer.IP) {
+				return true
+			}
+		}
+	}
+	return false
+}
