@@ -1,19 +1,19 @@
 package e2e
 
 import (
-	"fmt"
 	"path/filepath"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
+
+// addDevice makes a loop device of the host available.
+func (b *booted) addDevice(device string) {
+	b.Sh("mknod " + device + " b $(tr : ' ' </sys/block/" + filepath.Base(device) + "/dev)")
+}
 
 // attach plugs a loop device in as a USB disk: udev, udisks and polkit treat it as one.
 func (b *booted) attach(device string) {
 	b.T.Helper()
-	var st unix.Stat_t
-	must(b.T, unix.Stat(device, &st))
-	b.Must("mknod", device, "b", fmt.Sprint(unix.Major(st.Rdev)), fmt.Sprint(unix.Minor(st.Rdev)))
+	b.addDevice(device)
 	b.Write("run/udev/rules.d/99-usb.rules", `KERNEL=="loop*", ENV{UDISKS_SYSTEM}="0"`)
 	b.Write("etc/polkit-1/rules.d/10-usb.rules", `// A loop device is not plugged into the user's seat.
 polkit.addRule(function (action, subject) {

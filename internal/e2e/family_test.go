@@ -1,0 +1,209 @@
+//go:build exhaustive
+
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"coffer/internal/testuser"
+)
+
+// home is a friend's home: a server and a laptop behind a router with NAT, and a USB disk.
+type home struct {
+	t          *testing.T
+	name       string
+	router     *testuser.Machine
+	address    string // of the router on the internet
+	pi, laptop *booted
+	user       *machine // on the laptop
+	disk       string
+}
+
+// newNetwork returns a machine that runs commands in a new network namespace, and the PID that names this namespace.
+func newNetwork(t *testing.T) (*testuser.Machine, string) {
+	m, p := testuser.New(t), testuser.Background(t, exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
+	p.Until("a network", func() bool { return p.Log() != "" })
+	pid := fmt.Sprint(p.Cmd.Process.Pid)
+	m.Enter = []string{"nsenter", "--target", pid, "--net"}
+	m.Sh("ip link add lan up type bridge")
+	return m, pid
+}
+
+// cable connects the interface eth0 in the namespace of pid to the bridge of hub.
+func cable(hub *testuser.Machine, pid string) {
+	hub.Sh("ip link add to" + pid + " up master lan type veth peer name eth0 netns " + pid)
+}
+
+// newHome builds a home whose router forwards the port of the server. All homes use the same private addresses.
+func newHome(t *testing.T, internet *testuser.Machine, name, address string) *home {
+	router, pid := newNetwork(t)
+	cable(internet, pid)
+	router.Sh(`ip addr add 192.168.1.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
+		iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
+		iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
+	h := &home{t: t, name: name, router: router, disk: router.Loop("256M", "mkfs.ext4 -q -L Backup -E root_owner=4711:4711")}
+	h.moves(address)
+	h.newLaptop()
+	return h
+}
+
+// moves gives the router another address. Its connections break.
+func (h *home) moves(address string) {
+	h.address = address
+	h.router.Sh("ip addr flush eth0; ip link set eth0 up; ip addr add " + address + "/24 dev eth0")
+}
+
+// replace replaces a machine, if there is one, with a new one.
+func (h *home) replace(old *booted, program, address string) *booted {
+	if old != nil {
+		old.powerOff()
+	}
+	b := boot(h.t, program)
+	cable(h.router, b.pid)
+	h.router.Sh("ip neigh flush all")
+	b.Sh("ip link set eth0 up; ip addr add " + address + "/24 dev eth0; ip route add default via 192.168.1.1; hostname " + h.name)
+	return b
+}
+
+// newLaptop replaces the laptop with an empty one, and plugs the disk in.
+func (h *home) newLaptop() {
+	h.laptop = h.replace(h.laptop, "coffer", "192.168.1.30")
+	h.user = h.laptop.login(h.name)
+	h.laptop.addDevice(h.disk)
+	h.laptop.Must("mount", "--mkdir", h.disk, "/media/"+h.name+"/Backup")
+}
+
+// newServer replaces the server with an empty one, and returns its line.
+func (h *home) newServer() string {
+	h.pi = h.replace(h.pi, "coffer-vault", "192.168.1.20")
+	out := h.pi.Must("coffer-vault", "up")
+	fmt.Fprintf(h.t.Output(), "%s-pi$ sudo coffer-vault up\n%s\n", h.name, out)
+	return lastLine(out)
+}
+
+// types runs coffer on the laptop, answers its questions as [testuser.Terminal.Answers] does, and returns the screen.
+func (h *home) types(command string, dialogue ...string) string {
+	h.t.Helper()
+	s := h.user.Types("coffer", strings.Fields(command)...).Answers(dialogue...)
+	s.Ends(0)
+	fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer %s\n%s\n", h.name, command, s.Text())
+	return s.Text()
+}
+
+// sees waits until "coffer friends" says want. The service does the same check every hour.
+func (h *home) sees(want string) {
+	h.t.Helper()
+	last := ""
+	testuser.Eventually(h.t, h.name+"'s screen "+want, func() bool {
+		out, errOut, _ := h.user.Run("coffer", "friends")
+		if out += errOut; out != last {
+			fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer friends\n%s\n", h.name, out)
+		}
+		last = out
+		return testuser.Contains(out, want)
+	})
+}
+
+const askLine = "Line from a friend, or from your own server…: "
+
+func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
+
+// setUp runs "coffer setup" with a line, and waits for the first backup.
+func (h *home) setUp(line, greeting string) {
+	h.t.Helper()
+	h.user.Sh("echo Dear diary >diary")
+	screen := h.types("setup", "1  Backup", "1", askLine, line, "New password: ", h.password(), "Again: ", h.password(), "[Y/n] ", "n", "Your card: ")
+	if !strings.Contains(screen, greeting) {
+		h.t.Errorf("setup does not say %q", greeting)
+	}
+	h.user.status("✓ Everything is backed up")
+}
+
+// recovers loses the laptop, and gets the files back on a new one. The dialogue leads to the question for the password.
+func (h *home) recovers(dialogue ...string) {
+	h.t.Helper()
+	h.newLaptop()
+	h.types("recover", append(dialogue, "(10 tries left): ", h.password(), "press Enter: ", "", "[Y/n] ", "", "✓ Your files are back.")...)
+	h.user.Must("grep", "Dear diary", "diary")
+}
+
+// TestFamily lives through ten years of a vault, on booted machines with the packages. It types only what coffer and
+// docs/VAULT.md say. With -v, it prints all screens.
+func TestFamily(t *testing.T) {
+	t.Parallel()
+	chapter := func(title string) { fmt.Fprintf(t.Output(), "### %s\n\n", title) }
+	allSee := func(names string, homes ...*home) {
+		t.Helper()
+		for _, h := range homes {
+			h.sees("✓ " + names + " protect your password. Two of them together could guess it. One of them cannot. One server may fail.")
+		}
+	}
+	internet, _ := newNetwork(t)
+	anna, ben, cleo := newHome(t, internet, "anna", "203.0.113.1"), newHome(t, internet, "ben", "203.0.113.2"), newHome(t, internet, "cleo", "203.0.113.3")
+
+	chapter("From nothing to a vault with three passwords")
+	anna.setUp(anna.newServer(), "✓ Your server protects your password.")
+	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address, "Send Ben this line"))
+	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.")
+	ben.types("friends join", askLine, ben.newServer(), "✓ Your server is ready. It takes part when a third friend has one")
+	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
+	cleo.types("friends join", askLine, cleo.newServer(), "✓ Your server is ready.")
+	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("Each address changes, one after the other")
+	for i, h := range []*home{anna, ben, cleo} {
+		h.moves(fmt.Sprint("203.0.113.1", i+1))
+		allSee("Anna, Ben and Cleo", h, anna, ben, cleo)
+	}
+
+	chapter("All addresses change at once")
+	for i, h := range []*home{anna, ben, cleo} {
+		h.moves(fmt.Sprint("203.0.113.2", i+1))
+	}
+	ben.sees("If it has a new address, or is new: coffer friends join")
+	ben.types("friends join", askLine, anna.address)
+	cleo.types("friends join", askLine, anna.address)
+	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("Ben's server dies")
+	ben.pi.powerOff()
+	anna.sees("! Ben's server does not answer. Until it is back, no other server may fail.\nCall Ben.")
+	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
+	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("Cleo leaves, and Dora comes")
+	dora := newHome(t, internet, "dora", "203.0.113.4")
+	dora.setUp(lastLine(anna.types("friends invite Dora")), "✓ Hello Dora.")
+	dora.types("friends join", askLine, dora.newServer(), "Your server needs a line from Ben or Cleo, too.")
+	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
+	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo.")
+	ben.sees("! Anna wants to remove Cleo.\nDo you, too? coffer friends remove Cleo")
+	ben.types("friends remove Cleo")
+	cleo.pi.powerOff()
+	cleo.laptop.powerOff()
+	allSee("Anna, Ben and Dora", anna, ben, dora)
+
+	chapter("Anna loses her laptop")
+	anna.recovers()
+	allSee("Anna, Ben and Dora", anna)
+
+	chapter("A fire takes Ben's laptop and server, while his disk is at work")
+	ben.pi.powerOff()
+	ben.recovers()
+	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
+	allSee("Anna, Ben and Dora", anna, ben, dora)
+
+	chapter("All servers die")
+	for _, h := range []*home{anna, ben, dora} {
+		h.pi.powerOff()
+	}
+	anna.sees("! Your password does not work now")
+	for _, h := range []*home{anna, ben, dora} {
+		h.types("friends join", askLine, h.newServer(), "✓ This server replaces your old one.")
+	}
+	allSee("Anna, Ben and Dora", anna, ben, dora)
+	dora.recovers()
+}
