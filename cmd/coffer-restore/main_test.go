@@ -22,13 +22,7 @@ import (
 	"coffer/vault/client"
 )
 
-func TestMain(m *testing.M) {
-	if os.Getenv("COFFER_TEST_IS_PROGRAM") != "" {
-		main()
-		return
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { testuser.Main(m, "coffer-restore", main) }
 
 // A person types the password where the paper key is expected, then an old paper key, and then gives up.
 func TestTyping(t *testing.T) {
@@ -46,9 +40,7 @@ func TestTyping(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := func() *testuser.Terminal {
-		cmd := exec.Command(os.Args[0], "-from", disk)
-		cmd.Env = append(os.Environ(), "COFFER_TEST_IS_PROGRAM=1")
-		s := testuser.Start(t, cmd)
+		s := testuser.New(t).Types("coffer-restore", "-from", disk)
 		s.Reads("Enter to use your password, or line 1 of your paper key: ")
 		return s
 	}

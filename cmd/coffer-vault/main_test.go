@@ -5,76 +5,33 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
 
-// TestMain lets the test binary be the program, so that tests run real processes.
 func TestMain(m *testing.M) {
-	if os.Getenv("COFFER_VAULT_TEST") != "" {
-		main()
-		os.Exit(0)
-	}
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
-	os.Exit(m.Run())
-}
-
-// laptop is the home folder of a person.
-type laptop struct {
-	t    *testing.T
-	home string
-}
-
-func (l laptop) command(args ...string) *exec.Cmd {
-	c := exec.Command(os.Args[0], args...)
-	c.Env = append(os.Environ(), "COFFER_VAULT_TEST=1", "HOME="+l.home, "XDG_CONFIG_HOME="+filepath.Join(l.home, ".config"), "SUDO_USER=")
-	return c
-}
-
-// run returns what a command prints. want is its exit status.
-func (l laptop) run(want int, input string, args ...string) string {
-	l.t.Helper()
-	c := l.command(args...)
-	c.Stdin = strings.NewReader(input)
-	out, err := c.CombinedOutput()
-	if c.ProcessState == nil || c.ProcessState.ExitCode() != want {
-		l.t.Fatalf("%q: %v, want exit status %d\n%s", args, err, want, out)
-	}
-	return string(out)
-}
-
-// expect compares output with a transcript, in which "*" stands for anything within a line.
-func expect(t *testing.T, got, want string) {
-	t.Helper()
-	pattern := strings.ReplaceAll(regexp.QuoteMeta(strings.TrimSpace(want)), `\*`, `[^\n]*`)
-	if !regexp.MustCompile("^" + pattern + "$").MatchString(strings.TrimSpace(got)) {
-		t.Fatalf("got:\n%s\nwant:\n%s", got, want)
-	}
+	testuser.Main(m, "coffer-vault", main)
 }
 
 // machine runs a vault server.
 type machine struct {
+	*testuser.Machine
+	*testuser.Process
 	t       *testing.T
 	dir     string
 	address string
-	name    string
 	flags   []string
-	env     []string
-	process *exec.Cmd
-	ended   chan struct{}
-	log     bytes.Buffer
 }
 
 func newMachine(t *testing.T, name string) *machine {
@@ -87,74 +44,45 @@ func newMachine(t *testing.T, name string) *machine {
 func prepareMachine(t *testing.T, name string) *machine {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "vault") // short enough for a socket
-	if err != nil {
-		t.Fatal(err)
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	address := testuser.FreeAddress(t)
+	return &machine{Machine: testuser.New(t), t: t, dir: dir, address: address, flags: []string{"--listen", address, "--name", name}}
+}
+
+var must = testfiles.Must
+
+// prints runs a command for the server, compares its output with a transcript, and returns the output.
+func (m *machine) prints(status int, want string, args ...string) string {
+	m.t.Helper()
+	out, errOut, got := m.Pipe("yes\n", "coffer-vault", append(args, "--dir", m.dir)...)
+	if got != status || !testuser.Transcript(want).MatchString(errOut+out) {
+		m.t.Fatalf("%q ends with %d and prints\n%s%s\nwant %d and\n%s", args, got, errOut, out, status, want)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	l.Close()
-	m := &machine{t: t, dir: dir, address: l.Addr().String(), name: name}
-	t.Cleanup(func() {
-		m.kill()
-		os.RemoveAll(dir)
-		if t.Failed() {
-			t.Logf("log of %s:\n%s", name, m.log.String())
-		}
-	})
-	return m
+	return out
 }
 
 // launch starts the server, but does not wait until it is ready. A server that runs already must be about to end.
 func (m *machine) launch() {
 	m.t.Helper()
-	if m.ended != nil {
-		<-m.ended
+	if m.Process != nil {
+		m.Wait()
 	}
-	flags := append([]string{"up", "--foreground", "--dir", m.dir, "--listen", m.address, "--name", m.name}, m.flags...)
-	m.process = laptop{m.t, m.dir}.command(flags...)
-	m.process.Stdout, m.process.Stderr, m.process.Env = &m.log, &m.log, append(m.process.Env, m.env...)
-	if err := m.process.Start(); err != nil {
-		m.t.Fatal(err)
-	}
-	m.ended = make(chan struct{})
-	go func() {
-		m.process.Wait()
-		close(m.ended)
-	}()
+	m.Process = m.Start("coffer-vault", append([]string{"up", "--foreground", "--dir", m.dir}, m.flags...)...)
 }
 
 func (m *machine) start() {
 	m.t.Helper()
 	m.launch()
-	for {
-		if m.answers() {
-			return
-		}
-		select {
-		case <-m.ended:
-			m.t.Fatalf("%s does not start", m.name)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
-
-func (m *machine) kill() {
-	if m.process == nil {
-		return
-	}
-	m.process.Process.Signal(syscall.SIGKILL)
-	<-m.ended
+	m.Until("the server", m.answers)
 }
 
 // up runs "coffer-vault up" on the machine, and returns the line with address and code.
 func (m *machine) up() string {
 	m.t.Helper()
-	out := laptop{m.t, m.dir}.run(0, "", "up", "--dir", m.dir)
-	expect(m.t, out, "✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n    "+m.address+"   *")
-	lines := strings.Split(strings.TrimSpace(out), "\n")
-	return strings.TrimSpace(lines[len(lines)-1])
+	out := m.prints(0, "✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n"+m.address+" …", "up")
+	_, line, _ := strings.Cut(out, "\n")
+	return strings.TrimSpace(line)
 }
 
 // person keeps a backup key in a vault, as coffer does.
@@ -166,56 +94,46 @@ type person struct {
 
 func (p *person) recovers() {
 	p.t.Helper()
-	var err error
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		var r *client.Recovery
-		if r, err = client.Find(p.t.Context(), p.card); err != nil {
-			continue
+	testuser.Retry(p.t, "the right password", func() error {
+		r, err := client.Find(p.t.Context(), p.card)
+		if err != nil {
+			return err
 		}
-		var got *client.Recovered
-		if got, err = r.Try(p.t.Context(), "right"); err != nil {
-			continue
-		}
-		if got.Key != p.key {
+		got, err := r.Try(p.t.Context(), "right")
+		if err == nil && got.Key != p.key {
 			p.t.Fatal("the vault returns another key")
 		}
-		return
-	}
-	p.t.Fatalf("the right password does not work: %v", err)
+		return err
+	})
 }
 
 // registerAlone protects a key with a vault that has only this server.
 func (m *machine) registerAlone() *person {
 	m.t.Helper()
 	access, err := protocol.ParseAccess(m.up())
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	c := &client.Client{Path: filepath.Join(m.t.TempDir(), "vault"), Keys: [][32]byte{{1}}}
 	var r *client.Registration
 	if _, err = c.Join(m.t.Context(), access, "", false); err == nil {
 		r, err = c.Register(m.t.Context(), "right", false)
 	}
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	return &person{m.t, c.Keys[0], r.Card}
 }
 
 func TestUpStatusDown(t *testing.T) {
 	t.Parallel()
 	pi := newMachine(t, "Anna")
-	root := laptop{t, pi.dir}
-	expect(t, root.run(1, "", "status", "--dir", pi.dir), "! This server belongs to nobody yet. *")
+	pi.prints(1, "! This server belongs to nobody yet. …", "status")
 	anna := pi.registerAlone()
-	pi.kill()
-	expect(t, root.run(1, "", "status", "--dir", pi.dir), "! the server is not running*\n  start it: *")
+	pi.Kill()
+	pi.prints(1, "! the server is not running…\n  start it: …", "status")
 	pi.start()
 	anna.recovers()
-	expect(t, root.run(0, "", "status", "--dir", pi.dir), "✓ Anna's server works, and keeps 1 password. Friends: Anna.")
-	expect(t, root.run(1, "", "up", "--foreground", "--dir", pi.dir, "--name", "Ben"), "! this server has other settings already\n  change them in *")
-	expect(t, root.run(2, "", "up", "--nonsense"), "! unknown flag: --nonsense\n  see: coffer-vault up --help")
-	expect(t, root.run(0, "yes\n", "down", "--dir", pi.dir), "Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.")
+	pi.prints(0, "✓ Anna's server works, and keeps 1 password. Friends: Anna.", "status")
+	pi.prints(1, "! this server has other settings already\n  change them in …", "up", "--foreground", "--name", "Ben")
+	pi.prints(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
+	pi.prints(0, "Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.", "down")
 	pi.start()
 	pi.registerAlone().recovers()
 }
@@ -226,29 +144,19 @@ func TestLostFile(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "Anna")
 	anna := m.registerAlone()
-	m.kill()
+	m.Kill()
 	files, _ := os.ReadDir(m.dir)
 	for _, file := range slices.DeleteFunc(files, func(f fs.DirEntry) bool { return f.Name() == "token.copy" }) { // each start replaces it
 		path, away := filepath.Join(m.dir, file.Name()), m.dir+".away"
-		if err := os.Rename(path, away); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Rename(path, away))
 		m.launch()
-		ended := false
-		for !ended && !m.answers() {
-			select {
-			case <-m.ended:
-				ended = true
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-		m.kill()
+		testuser.Eventually(t, "the start", func() bool { return m.Ended() || m.answers() })
+		ended := m.Ended()
+		m.Kill()
 		if want := slices.Contains([]string{"ledger", "pin", "tls.pem", "token"}, file.Name()); ended != want {
 			t.Errorf("without %s, the server refuses to start: %v", file.Name(), ended)
 		}
-		if err := errors.Join(os.RemoveAll(path), os.Rename(away, path)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(os.RemoveAll(path), os.Rename(away, path)))
 	}
 	m.start()
 	anna.recovers()
@@ -263,7 +171,7 @@ func TestKilledFirstStart(t *testing.T) {
 			t.Parallel()
 			m := prepareMachine(t, "Anna")
 			run := filepath.Join(m.dir, "run")
-			m.env = []string{"RUNTIME_DIRECTORY=" + run}
+			m.Env = append(m.Env, "RUNTIME_DIRECTORY="+run)
 			keepToken := func() {}
 			if hardware {
 				keepToken = m.initToken()
@@ -277,26 +185,22 @@ func TestKilledFirstStart(t *testing.T) {
 				m.launch()
 				killed = false
 				for !killed && !m.answers() {
-					select {
-					case <-m.ended:
+					if m.Ended() {
 						t.Fatalf("after %d kills, the server does not start", kills)
-					default:
 					}
 					for _, name := range m.files() {
 						killed = killed || !seen[name]
 						seen[name] = true
 					}
 				}
-				m.kill()
+				m.Kill()
 				keepToken()
 				if killed {
 					kills++
 				}
 			}
 			if hardware { // as if the server was killed after the token had made the keys
-				if err := errors.Join(os.Rename(filepath.Join(m.dir, "tls.pem"), filepath.Join(m.dir, "tls.new")), os.Remove(filepath.Join(m.dir, "ledger"))); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errors.Join(os.Rename(filepath.Join(m.dir, "tls.pem"), filepath.Join(m.dir, "tls.new")), os.Remove(filepath.Join(m.dir, "ledger"))))
 			}
 			m.start()
 			m.up()
@@ -312,32 +216,17 @@ func TestKilledFirstStart(t *testing.T) {
 func TestStartedTwice(t *testing.T) {
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
-	other := &machine{t: t, dir: m.dir, address: m.address, name: m.name}
+	other := *m
 	m.launch()
-	for len(m.files()) < 5 { // wait until the server creates its keys
-		time.Sleep(time.Millisecond)
-	}
+	m.Until("the first keys", func() bool { return len(m.files()) >= 5 })
 	other.launch()
-	t.Cleanup(other.kill)
-	select {
-	case <-other.ended:
-	case <-m.ended:
-		t.Fatal("the first server has ended")
-	case <-time.After(time.Minute):
-		t.Fatal("both servers run")
+	m.Until("the end of the second server", other.Ended)
+	if want := "another server runs in " + m.dir; !strings.Contains(other.Log(), want) {
+		t.Errorf("the second server does not print %q", want)
 	}
-	if want := "another server runs in " + m.dir; !strings.Contains(other.log.String(), want) {
-		t.Errorf("the second server prints %q, want %q", other.log.String(), want)
-	}
-	for !m.answers() {
-		select {
-		case <-m.ended:
-			t.Fatal("the first server has ended")
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
+	m.Until("the first server", m.answers)
 	anna := m.registerAlone()
-	m.kill()
+	m.Kill()
 	m.start()
 	anna.recovers()
 }
@@ -354,16 +243,10 @@ func (m *machine) initToken() (keep func()) {
 	tokens := filepath.Join(m.dir, "hsm")
 	err := errors.Join(os.Mkdir(tokens, 0o700), os.WriteFile(pin, []byte("1234\n"), 0o600),
 		os.WriteFile(conf, []byte("directories.tokendir = "+tokens+"\n"), 0o600))
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.env = append(m.env, "SOFTHSM2_CONF="+conf)
-	m.flags = []string{"--hsm", softHSM[0], "--hsm-pin", pin}
-	c := exec.Command("softhsm2-util", "--init-token", "--free", "--label", "coffer", "--so-pin", "12345678", "--pin", "1234")
-	c.Env = append(os.Environ(), m.env...)
-	if out, err := c.CombinedOutput(); err != nil {
-		m.t.Fatalf("%v\n%s", err, out)
-	}
+	must(m.t, err)
+	m.Env = append(m.Env, "SOFTHSM2_CONF="+conf)
+	m.flags = append(m.flags, "--hsm", softHSM[0], "--hsm-pin", pin)
+	m.Must("softhsm2-util", "--init-token", "--free", "--label", "coffer", "--so-pin", "12345678", "--pin", "1234")
 	object, err := filepath.Glob(filepath.Join(tokens, "*", "token.object"))
 	if err != nil || len(object) != 1 {
 		m.t.Fatalf("tokens: %q, %v", object, err)
@@ -380,9 +263,7 @@ func (m *machine) initToken() (keep func()) {
 		} else {
 			err = errors.Join(os.RemoveAll(tokens), os.CopyFS(tokens, os.DirFS(before)))
 		}
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		must(m.t, err)
 	}
 }
 
@@ -394,18 +275,14 @@ func TestHSMIsGone(t *testing.T) {
 	m.initToken()
 	m.start()
 	anna, tokens := m.registerAlone(), filepath.Join(m.dir, "hsm")
-	if err := os.Rename(tokens, tokens+".away"); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Rename(tokens, tokens+".away"))
 	for range protocol.Budget {
 		if r, err := client.Find(t.Context(), anna.card); err == nil {
 			r.Try(t.Context(), "right")
 		}
 	}
-	<-m.ended
-	if err := os.Rename(tokens+".away", tokens); err != nil {
-		t.Fatal(err)
-	}
+	m.Wait()
+	must(t, os.Rename(tokens+".away", tokens))
 	m.start()
 	anna.recovers()
 }
@@ -419,7 +296,7 @@ func TestDownOverwritesPIN(t *testing.T) {
 	if err = errors.Join(err, os.Link(pin, disk)); err != nil {
 		t.Fatal(err)
 	}
-	laptop{t, m.dir}.run(0, "", "down", "--yes", "--dir", m.dir)
+	m.prints(0, "✓ …", "down", "--yes")
 	if after, err := os.ReadFile(disk); err != nil || bytes.Equal(before, after) {
 		t.Errorf("the disk still contains the PIN, %v", err)
 	}
@@ -431,11 +308,7 @@ func TestDownWithHSM(t *testing.T) {
 	m := prepareMachine(t, "Anna")
 	m.initToken()
 	m.start()
-	c := laptop{t, m.dir}.command("down", "--yes", "--dir", m.dir)
-	c.Env = append(c.Env, m.env...)
-	if out, err := c.CombinedOutput(); err != nil || strings.Contains(string(out), "!") {
-		t.Errorf("%v\n%s", err, out)
-	}
+	m.prints(0, "✓ …", "down", "--yes")
 	m.start()
 	m.registerAlone().recovers()
 }
@@ -446,9 +319,7 @@ func TestRelativePIN(t *testing.T) {
 	t.Chdir(dir)
 	for range 2 { // the second time, the settings exist
 		s := &settings{HSM: token{Module: "module.so", PINFile: "pin"}}
-		if err := s.prepare(dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.prepare(dir))
 	}
 	if s, err := readSettings(dir); err != nil || s.HSM.PINFile != filepath.Join(dir, "pin") {
 		t.Errorf("got %+v, %v", s, err)
@@ -460,15 +331,11 @@ func TestExposedPIN(t *testing.T) {
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
 	m.initToken()
-	if err := os.Chmod(filepath.Join(m.dir, "hsm-pin"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chmod(filepath.Join(m.dir, "hsm-pin"), 0o644))
 	m.launch()
-	select {
-	case <-m.ended:
-		expect(t, m.log.String(), "! reading the PIN of the HSM: *lets others read it\n  only the server may read it: *")
-	case <-time.After(time.Minute):
-		t.Error("the server runs")
+	m.Until("the end of the server", m.Ended)
+	if !testuser.Transcript("! reading the PIN of the HSM: …lets others read it\nonly the server may read it: …").MatchString(m.Log()) {
+		t.Error("the server gives another reason")
 	}
 }
 

@@ -4,60 +4,39 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 )
 
-// TestMain lets the tests start this binary as coffer. So coffer has the same build flags as the tests, such as -race.
-func TestMain(m *testing.M) {
-	if os.Getenv("COFFER_TEST_IS_PROGRAM") != "" {
-		main()
-	}
-	os.Exit(m.Run())
-}
+func TestMain(m *testing.M) { testuser.Main(m, "coffer", main) }
 
 // person uses coffer on a computer with a home folder of its own.
 type person struct {
+	*testuser.Machine
 	t    *testing.T
 	home string
 	env  []string // in addition to the usual variables
 }
 
-func newPerson(t *testing.T) *person {
-	t.Helper()
-	return &person{t: t, home: t.TempDir()}
-}
-
-func (p *person) path(elem ...string) string {
-	return filepath.Join(append([]string{p.home}, elem...)...)
-}
-
-// write makes a file in the home folder.
-func (p *person) write(name, text string) {
-	p.t.Helper()
-	if err := os.MkdirAll(filepath.Dir(p.path(name)), 0o755); err != nil {
-		p.t.Fatal(err)
-	}
-	if err := os.WriteFile(p.path(name), []byte(text), 0o644); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
 // noonZone is a time zone in which the tests began about noon, so that they do not run past midnight.
 var noonZone = fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12)
 
+func newPerson(t *testing.T) *person {
+	m := testuser.New(t, "TMPDIR="+os.TempDir(), "TZ="+noonZone, "XDG_RUNTIME_DIR=")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path(".config/coffer/coffer.toml"))
+	return &person{m, t, m.Home, nil}
+}
+
+func (p *person) path(elem ...string) string { return p.Path(elem...) }
+
+func (p *person) write(name, text string) { testfiles.Write(p.t, p.Home, name, text) }
+
 func (p *person) command(args ...string) *exec.Cmd {
-	self, err := os.Executable()
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	cmd := exec.Command(self, args...)
-	cmd.Dir = p.home
-	cmd.Env = []string{"COFFER_TEST_IS_PROGRAM=1", "COFFER_CONFIG=" + p.path(".config/coffer/coffer.toml"), "HOME=" + p.home, "TMPDIR=" + os.TempDir(), "PATH=" + os.Getenv("PATH"), "TERM=xterm", "NO_COLOR=1", "TZ=" + noonZone, "GORACE=atexit_sleep_ms=1"}
+	cmd := p.Command("coffer", args...)
 	cmd.Env = append(cmd.Env, p.env...)
 	return cmd
 }

@@ -19,6 +19,7 @@ func (b *booted) attach(device string) {
 polkit.addRule(function (action, subject) {
 	if (action.id.endsWith("-other-seat") && subject.active && subject.local) return "yes";
 });`)
+	b.Must("chmod", "a+r", "/etc/polkit-1/rules.d/10-usb.rules")
 	b.announce(device)
 	b.Must("systemctl", "restart", "polkit.service", "udisks2.service")
 }
