@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -142,10 +141,8 @@ func TestDamagedCard(t *testing.T) {
 // Without backups, the program says how to name their folder. Its help explains all arguments.
 func TestHelp(t *testing.T) {
 	for want, args := range map[string][]string{"with -from FOLDER": {"-from", t.TempDir()}, "coffer-restore [flags] [DIR]": {"-help"}} {
-		cmd := exec.Command(os.Args[0], args...)
-		cmd.Env = append(os.Environ(), "COFFER_TEST_IS_PROGRAM=1")
-		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
-			t.Errorf("%s: got %s, want %s", args, out, want)
+		if out, errOut, _ := testuser.New(t).Run("coffer-restore", args...); !strings.Contains(out+errOut, want) {
+			t.Errorf("%s: got %s, want %s", args, out+errOut, want)
 		}
 	}
 }

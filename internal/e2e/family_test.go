@@ -20,6 +20,7 @@ type home struct {
 	pi, laptop *booted
 	user       *machine // on the laptop
 	disk       string
+	screen     string // what "coffer friends" has printed last
 }
 
 // newNetwork returns a machine that runs commands in a new network namespace, and the PID that names this namespace.
@@ -43,7 +44,7 @@ func newHome(t *testing.T, internet *testuser.Machine, name, address string) *ho
 	cable(internet, pid)
 	router.Sh(`ip addr add 192.168.1.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
 		iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
-		iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
+		iptables -t nat -A PREROUTING -i eth0 -m addrtype --dst-type LOCAL -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
 	h := &home{t: t, name: name, router: router, disk: router.Loop("256M", "mkfs.ext4 -q -L Backup -E root_owner=4711:4711")}
 	h.moves(address)
 	h.newLaptop()
@@ -96,13 +97,12 @@ func (h *home) types(command string, dialogue ...string) string {
 // sees waits until "coffer friends" says want. The service does the same check every hour.
 func (h *home) sees(want string) {
 	h.t.Helper()
-	last := ""
 	testuser.Eventually(h.t, h.name+"'s screen "+want, func() bool {
 		out, errOut, _ := h.user.Run("coffer", "friends")
-		if out += errOut; out != last {
+		if out += errOut; out != h.screen {
 			fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer friends\n%s\n", h.name, out)
 		}
-		last = out
+		h.screen = out
 		return testuser.Contains(out, want)
 	})
 }
