@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -57,21 +58,28 @@ func (h *home) moves(address string) {
 	h.router.Sh("ip addr flush eth0; ip link set eth0 up; ip addr add " + address + "/24 dev eth0")
 }
 
-// replace replaces a machine, if there is one, with a new one.
-func (h *home) replace(old *booted, program, address string) *booted {
+// loses destroys a machine.
+func (h *home) loses(b *booted) {
+	h.router.Run("ip", "link", "del", "to"+b.pid) // open connections would keep its network alive
+	b.powerOff()
+}
+
+// replace replaces a machine, if there is one, with a new one. host is the last number of its address.
+func (h *home) replace(old *booted, program, host string) *booted {
 	if old != nil {
-		old.powerOff()
+		h.loses(old)
 	}
 	b := boot(h.t, program)
 	cable(h.router, b.pid)
-	h.router.Sh("ip neigh flush all")
-	b.Sh("ip link set eth0 up; ip addr add " + address + "/24 dev eth0; ip route add default via 192.168.1.1; hostname " + h.name)
+	// It gets the hardware address of the old machine, because the others remember that address.
+	b.Sh("ip link set eth0 up address 02:00:00:00:00:" + host + "; ip addr add 192.168.1." + host + "/24 dev eth0")
+	b.Sh("ip route add default via 192.168.1.1; hostname " + h.name)
 	return b
 }
 
 // newLaptop replaces the laptop with an empty one, and plugs the disk in.
 func (h *home) newLaptop() {
-	h.laptop = h.replace(h.laptop, "coffer", "192.168.1.30")
+	h.laptop = h.replace(h.laptop, "coffer", "30")
 	h.user = h.laptop.login(h.name)
 	h.laptop.addDevice(h.disk)
 	h.laptop.Must("mount", "--mkdir", h.disk, "/media/"+h.name+"/Backup")
@@ -79,7 +87,7 @@ func (h *home) newLaptop() {
 
 // newServer replaces the server with an empty one, and returns its line.
 func (h *home) newServer() string {
-	h.pi = h.replace(h.pi, "coffer-vault", "192.168.1.20")
+	h.pi = h.replace(h.pi, "coffer-vault", "20")
 	out := h.pi.Must("coffer-vault", "up")
 	fmt.Fprintf(h.t.Output(), "%s-pi$ sudo coffer-vault up\n%s\n", h.name, out)
 	return lastLine(out)
@@ -141,6 +149,23 @@ func TestFamily(t *testing.T) {
 			h.sees("✓ " + names + " protect your password. Two of them together could guess it. One of them cannot. One server may fail.")
 		}
 	}
+	// A laptop renews its password by itself once a day, but the test cannot move the clocks.
+	dayPasses := func(names string, homes ...*home) {
+		t.Helper()
+		for _, h := range homes {
+			testuser.Retry(t, h.name+"'s renewal", func() error {
+				h.sees("")
+				if out, errOut, status := h.user.Run("coffer", "password", "--renew"); status != 0 {
+					return errors.New(out + errOut)
+				}
+				if out := h.user.Must("coffer", "friends"); !strings.Contains(out, "One server may fail") {
+					return errors.New(out)
+				}
+				return nil
+			})
+		}
+		allSee(names, homes...)
+	}
 	internet, _ := newNetwork(t)
 	anna, ben, cleo := newHome(t, internet, "anna", "203.0.113.1"), newHome(t, internet, "ben", "203.0.113.2"), newHome(t, internet, "cleo", "203.0.113.3")
 
@@ -169,10 +194,10 @@ func TestFamily(t *testing.T) {
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("Ben's server dies")
-	ben.pi.powerOff()
+	ben.loses(ben.pi)
 	anna.sees("! Ben's server does not answer. Until it is back, no other server may fail.\nCall Ben.")
 	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
-	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("Cleo leaves, and Dora comes")
 	dora := newHome(t, internet, "dora", "203.0.113.4")
@@ -182,23 +207,23 @@ func TestFamily(t *testing.T) {
 	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo.")
 	ben.sees("! Anna wants to remove Cleo.\nDo you, too? coffer friends remove Cleo")
 	ben.types("friends remove Cleo")
-	cleo.pi.powerOff()
-	cleo.laptop.powerOff()
-	allSee("Anna, Ben and Dora", anna, ben, dora)
+	cleo.loses(cleo.pi)
+	cleo.loses(cleo.laptop)
+	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 
 	chapter("Anna loses her laptop")
 	anna.recovers()
 	allSee("Anna, Ben and Dora", anna)
 
 	chapter("A fire takes Ben's laptop and server, while his disk is at work")
-	ben.pi.powerOff()
+	ben.loses(ben.pi)
 	ben.recovers()
 	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
-	allSee("Anna, Ben and Dora", anna, ben, dora)
+	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 
 	chapter("All servers die")
 	for _, h := range []*home{anna, ben, dora} {
-		h.pi.powerOff()
+		h.loses(h.pi)
 	}
 	anna.sees("! Your password does not work now")
 	for _, h := range []*home{anna, ben, dora} {
