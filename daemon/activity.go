@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
+
+	"go.uber.org/zap"
 
 	"coffer/internal/durable"
 )
@@ -15,16 +18,17 @@ const (
 	keptPaths    = 100  // number of paths that an event lists
 )
 
-func (b *bus) load() {
+// loadBus returns a bus with the list in the folder dir.
+func loadBus(dir string, log *zap.Logger) *bus {
+	b := &bus{file: filepath.Join(dir, "activity.jsonl"), log: log, subs: make(map[chan Event]struct{})}
 	data, _ := os.ReadFile(b.file) // without the file, the list is empty
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	for line := range bytes.Lines(data) {
 		var e Event
 		if json.Unmarshal(line, &e) == nil { // incomplete lines are ignored
 			b.events = append(b.events, e)
 		}
 	}
+	return b
 }
 
 // worth reports whether e belongs in the list.

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// clock returns the time since the first start of the service. It includes sleep and restarts, and does not jump when a
+// user sets the wall clock. So pauses, tasks and problems use it.
+func (d *Daemon) clock() time.Duration { return d.epoch + d.c.clocks().Up }
+
 // clockReading is the time on two clocks. The difference between two readings is correct even if a user set the wall
 // clock or the service restarted in between.
 type clockReading struct {

@@ -11,10 +11,6 @@ import (
 	"coffer/upstream"
 )
 
-// Runner runs a shell command as a user, outside the service's sandbox, and waits until it has ended. An empty user
-// means the user of the service.
-type Runner func(ctx context.Context, user, line string) error
-
 // commands is the state of a folder's commands. Backups of the folder to several targets may overlap. The command
 // Before runs when the first of these backups begins, and After when the last one has ended.
 type commands struct {
@@ -34,7 +30,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	if c.users == 0 {
 		f.d.state.change(func(c *contents) { c.Owed[f.c.Name] = owed{f.c.After, f.c.User} })
 		if f.c.Before != "" {
-			err = f.d.c.Run(ctx, f.c.User, f.c.Before)
+			err = f.d.c.shell(ctx, f.c.User, f.c.Before)
 		}
 		if err != nil {
 			f.after()
@@ -68,7 +64,7 @@ type owed struct {
 // settle runs an owed command and returns why it failed.
 func (d *Daemon) settle(ctx context.Context, folder string, o owed) (fault string) {
 	if o.After != "" {
-		if err := d.c.Run(ctx, o.User, o.After); err != nil {
+		if err := d.c.shell(ctx, o.User, o.After); err != nil {
 			d.log.Error("the command after the backup failed", zap.String("folder", folder), zap.Error(err))
 			fault = brief(err)
 		}
@@ -78,20 +74,13 @@ func (d *Daemon) settle(ctx context.Context, folder string, o owed) (fault strin
 }
 
 // runOwed runs the commands that are still owed because the service was killed.
-func (d *Daemon) runOwed(ctx context.Context) {
-	var all map[string]owed
-	d.state.read(func(c *contents) { all = maps.Clone(c.Owed) })
-	d.all.Go(func() {
+func (d *Daemon) runOwed() {
+	all := maps.Clone(d.state.c.Owed) // no other goroutine runs yet
+	d.all.Go(func() error {
 		defer close(d.owed)
 		for folder, o := range all {
-			d.settle(ctx, folder, o)
+			d.settle(d.ctx, folder, o)
 		}
+		return nil
 	})
-}
-
-func (d *Daemon) waitForOwed(ctx context.Context) {
-	select {
-	case <-d.owed:
-	case <-ctx.Done():
-	}
 }

@@ -11,15 +11,13 @@
 // an event is lost, the file is saved later, but never forgotten. If a file changes during a backup, the next backup
 // saves it.
 //
-// [Client] controls a running service. It sends HTTP and JSON to the control socket.
+// To follow a change, read folder.changed, job.changed, job.run and job.save, which calls [machine.Target.Backup].
 package daemon
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"sync"
@@ -30,171 +28,104 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"coffer"
 	"coffer/backup"
+	"coffer/daemon/notify"
+	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/telemetry"
+	"coffer/machine"
 )
 
-var (
-	// ErrUnknown means that no folder or target has the name.
-	ErrUnknown = errors.New("there is no such folder or target")
-	// ErrRunning means that another service uses the same state folder.
-	ErrRunning = errors.New("the service is running already")
-)
+// ErrUnknown means that no folder or target has the name.
+var ErrUnknown = errors.New("there is no such folder or target")
 
-// Repo is the repository at a target. The daemon runs the commands Before and After of a folder.
-type Repo interface {
-	Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
-}
-
-// Folder is a directory, a file, or the output of a command. The settings are complete.
-type Folder struct {
-	config.Folder
-	Options backup.BackupOptions
-}
-
-// Target is a place that holds complete backups.
-type Target struct {
-	Name    string // unique
-	Kind    string // shown to the user: "USB disk", "folder", "bucket"
-	Address string // shown to the user
-	Disk    string // UUID of the file system; "": the target is not on an external disk
-	Network bool   // backups wait while the battery is low or the network is metered
-
-	// Of names another target. If it is set, this is a second entry for that target, which makes its first backups with
-	// a new key. Nobody waits for them, and the status shows them as a part of that target.
-	Of string
-}
-
-// Config describes a service.
+// Config describes a daemon.
 type Config struct {
-	Settings
-	StateDir string
-	Host     string // name of this machine, for the status
-	Version  string
-
-	// Open opens the repository at a target. If the user can solve a problem, the error has an [upstream.Hint].
-	Open func(ctx context.Context, target string) (Repo, error)
-	// Inspect runs whenever a target is connected, even if backups are paused. It returns news for the user,
-	// or "". It may be nil.
-	Inspect func(target string) string
-	// Hold returns why backups over the network must wait, such as "on battery", or "".
-	Hold func() string
-	// Problems returns the problems that other parts of the process know.
-	Problems func() []Problem
-	Run      Runner
-
-	Notify     func(Notice)    // sends a message to the user; must not block
-	Notified   func() []string // channels that Notify uses, such as "mail"
-	TestNotify func(context.Context) []Delivery
-
-	Endpoint func() string                                 // URL of the S3 endpoint, for the status
-	Login    func(context.Context) (url string, err error) // makes a link that opens the page once
-	Reload   func() Configured                             // reads the settings again, for ReloadSettings
-
-	// CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
-	CheckObjects func(context.Context, ObjectCheck) ([]string, error)
-
-	Control string // path of the control socket; "": the service has none
-	Started func() // called when the control socket is open
-	Stop    func() // ends the process, for [Client.Stop]; must not block
-
-	Log     *zap.Logger
-	Metrics prometheus.Registerer
+	Machine  *machine.Machine // the caller has locked its state folder
+	Problems func() []Problem // returns the problems that other parts of the process know
+	Metrics  prometheus.Registerer
 
 	system // functions that tests replace
 }
 
-// Settings are the part of [Config] that [Daemon.Reload] replaces.
-type Settings struct {
-	Folders []Folder
-	Targets []Target
-	Tasks   []Task
-	Notify  config.Notify // when the user is told of problems
-}
-
-// Daemon is the service.
+// Daemon makes the automatic backups of a machine, and runs the tasks of its targets.
 type Daemon struct {
 	c       Config
 	log     *zap.Logger
+	people  *notify.Notifier
 	events  *bus
 	metrics *metrics
 	state   *state
 	started time.Time
+	version string
+	epoch   time.Duration // see clock
 	pulse   *telemetry.Pulse
 	owed    chan struct{} // closed when runOwed has ended
 
-	ctx context.Context // of Run
-	now atomic.Pointer[parts]
-	all sync.WaitGroup // the goroutines of all parts
+	ctx context.Context // done when the daemon stops
+	all *errgroup.Group // all its goroutines
 
-	mu       sync.Mutex    // never held during slow calls; locked after state.mu, and before the locks of targets and jobs
-	pauseEnd time.Duration // end of the pause, in time since the machine started; or untilResumed
-	stoppers []net.Conn    // see stop; the garbage collector must not close them
+	now      atomic.Pointer[parts]
+	pauseEnd atomic.Int64 // on the clock, or untilResumed
+	held     atomic.Value // string: see target.hold
 
-	configured Configured
-	reloading  sync.Mutex // locked before mu
-	looking    sync.Mutex // held by lookForDisks
+	replacing sync.Mutex // held while now is replaced
+	looking   sync.Mutex // held by lookForDisks
 }
 
-// parts are the folders, targets and jobs that match the settings. They never change.
+// parts are the folders, targets and jobs that match the settings of a machine. They never change.
 type parts struct {
+	m       *machine.Machine
 	folders []*folder // in the order of the settings
 	targets []*target
 	jobs    []*job
+	tasks   []upkeep.Task
 	running map[[2]string]*part // by the names of the target and the folder; a target and a folder have one name, and a job has both
-	notify  config.Notify
 }
 
-// New returns a service that does nothing until [Daemon.Run].
-func New(c Config) *Daemon {
+// Start starts a daemon that runs until ctx is done. Then call [Daemon.Wait].
+func Start(ctx context.Context, c Config) *Daemon {
+	d := newDaemon(ctx, c)
+	d.runOwed()
+	d.Use(c.Machine)
+	d.all.Go(d.watchConditions)
+	d.all.Go(d.watchProblems)
+	d.all.Go(func() error { return d.c.watchDisks(d.ctx, d.lookForDisks) })
+	return d
+}
+
+// newDaemon returns a daemon with the state of the last one, and without parts.
+func newDaemon(ctx context.Context, c Config) *Daemon {
 	if c.clocks == nil {
 		c.system = realSystem
 	}
+	m, log := c.Machine, c.Machine.Log.Named("daemon")
 	d := &Daemon{
-		c: c, log: c.Log, started: time.Now(),
-		configured: Configured{Loaded: time.Now()},
-		pulse:      telemetry.NewPulse(4 * lookEvery),
-		owed:       make(chan struct{}),
-		state:      newState(filepath.Join(c.StateDir, "service.json"), c.Log),
+		c: c, log: log, people: notify.New(m.Log.Named("notify")), started: time.Now(), version: coffer.Version(),
+		events: loadBus(m.Settings.StateDir, log), pulse: telemetry.NewPulse(4 * lookEvery), owed: make(chan struct{}),
 	}
-	d.state.stamp = d.stamp
-	d.now.Store(new(parts))
-	d.events = newBus(c.StateDir, c.Log)
+	d.all, d.ctx = errgroup.WithContext(ctx)
+	d.now.Store(&parts{m: m})
+	d.held.Store("")
+	d.loadState()
 	d.metrics = newMetrics(d, c.Metrics)
 	return d
 }
 
-// Run runs the service until ctx is done. It returns ErrRunning if another service uses the state folder.
-func (d *Daemon) Run(ctx context.Context) error {
-	unlock, err := lockFolder(d.c.StateDir)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	control, err := d.listen()
-	if err != nil {
-		return err
-	}
-	d.state.load()
-	d.events.load()
-	g, ctx := errgroup.WithContext(ctx)
-	d.ctx = ctx
-	d.continuePause()
-	d.runOwed(ctx)
-	d.replace(d.c.Settings)
+// Wait waits until the daemon has stopped. Running backups write a checkpoint first.
+func (d *Daemon) Wait() error {
+	<-d.ctx.Done()
+	d.replacing.Lock() // a replacement may still start goroutines
+	all := d.all
+	d.replacing.Unlock()
 	defer d.state.save()
-	defer d.all.Wait()
-	if control != nil {
-		g.Go(func() error { return d.serveControl(ctx, control) })
-	}
-	d.c.Started()
-	g.Go(func() error { return d.watchConditions(ctx) })
-	g.Go(func() error { return d.watchProblems(ctx) })
-	g.Go(func() error { return d.c.watchDisks(ctx, d.lookForDisks) })
-	return g.Wait()
+	return all.Wait()
 }
+
+// Machine returns the machine with the settings in force.
+func (d *Daemon) Machine() *machine.Machine { return d.now.Load().m }
 
 // Alive returns an error if the service is stuck and only a restart helps.
 func (d *Daemon) Alive() error { return d.pulse.Check() }
@@ -204,11 +135,31 @@ func (d *Daemon) Busy() bool {
 	return slices.ContainsFunc(d.now.Load().jobs, func(j *job) bool { age, _, _ := j.running(); return age > 0 })
 }
 
-// Reload replaces the settings. Unchanged folders and targets continue without interruption.
-func (d *Daemon) Reload(s Settings) {
-	d.replace(s)
+// Configured is the result of reading the settings.
+type Configured struct {
+	Error   string   `json:"error,omitempty"`   // mistake in the settings file; the earlier settings stay in force
+	Restart []string `json:"restart,omitempty"` // changed settings that need a restart
+}
+
+// Use replaces the settings by those of m. Unchanged folders and targets continue without interruption.
+func (d *Daemon) Use(m *machine.Machine) {
+	d.replacing.Lock()
+	defer d.replacing.Unlock()
+	d.lookAtPower(m)
+	d.replace(m, d.c.plan(m))
 	for _, j := range d.now.Load().jobs {
 		j.retry()
+	}
+}
+
+// followKeys adds and removes the second entries of targets, which make the first backups with a new key.
+func (d *Daemon) followKeys() {
+	d.replacing.Lock()
+	defer d.replacing.Unlock()
+	now := d.now.Load()
+	p := d.c.plan(now.m)
+	if !slices.EqualFunc(p.targets, now.targets, func(c targetPlan, t *target) bool { return c == t.c }) {
+		d.replace(now.m, p)
 	}
 }
 
@@ -218,27 +169,28 @@ type part struct {
 	ended  chan struct{}
 }
 
-// replace starts and stops folders, targets and jobs until they match the settings.
-func (d *Daemon) replace(s Settings) {
-	old, now := d.now.Load(), &parts{notify: s.Notify, running: make(map[[2]string]*part)}
+// replace starts and stops folders, targets and jobs until they match the plan for m. The caller holds replacing.
+func (d *Daemon) replace(m *machine.Machine, p plan) {
+	if d.ctx.Err() != nil {
+		return
+	}
+	old, now := d.now.Load(), &parts{m: m, tasks: p.tasks, running: make(map[[2]string]*part)}
 	begin := make(chan struct{}) // closed when d.now contains the parts that run
 	start := func(name [2]string, run func(context.Context)) {
 		now.running[name] = d.start(begin, old.running[name], run)
 	}
-	for _, c := range s.Targets {
+	for _, c := range p.targets {
 		name := [2]string{c.Name, ""}
 		t := find(old.targets, func(t *target) bool { return t.c.Name == c.Name })
 		if now.running[name] = old.running[name]; t == nil || t.c != c {
-			t = newTarget(d, c)
-			start(name, t.scheduler.run)
+			t = newTarget(d, c, p.stores[c.Name])
+			start(name, t.runTasks)
 			t.inspect()
 		}
-		if c.Of == "" {
-			t.scheduler.reload(s.Tasks)
-		}
+		t.at.Store(p.stores[c.Name]) // its access key may be new
 		now.targets = append(now.targets, t)
 	}
-	for _, c := range s.Folders {
+	for _, c := range p.folders {
 		name := [2]string{"", c.Name}
 		f := find(old.folders, func(f *folder) bool { return f.c.Name == c.Name })
 		if now.running[name] = old.running[name]; f == nil || !reflect.DeepEqual(f.c, c) {
@@ -276,7 +228,7 @@ func (d *Daemon) replace(s Settings) {
 func (d *Daemon) start(begin <-chan struct{}, old *part, run func(context.Context)) *part {
 	ctx, cancel := context.WithCancel(d.ctx)
 	p := &part{cancel, make(chan struct{})}
-	d.all.Go(func() {
+	d.all.Go(func() error {
 		defer close(p.ended)
 		defer cancel()
 		<-begin
@@ -284,6 +236,7 @@ func (d *Daemon) start(begin <-chan struct{}, old *part, run func(context.Contex
 			<-old.ended
 		}
 		run(ctx)
+		return nil
 	})
 	return p
 }
@@ -306,21 +259,25 @@ func (d *Daemon) wakeAll() {
 	}
 }
 
-// stopAll stops the running backups and tasks.
-func (d *Daemon) stopAll(why error) {
-	for _, t := range d.now.Load().targets {
-		t.stop(why)
+// BackupRequest asks for backups.
+type BackupRequest struct {
+	Folders []string `json:"folders"`          // names; empty: all
+	Keep    string   `json:"keep,omitempty"`   // if not empty, the backups get this name, and are kept for good
+	Shrunk  bool     `json:"shrunk,omitempty"` // save the output of a command even if it is much smaller than last time
+}
+
+// Apply changes the options for a backup of f, as q asks.
+func (q BackupRequest) Apply(f config.Folder, o *backup.BackupOptions) {
+	if q.Keep != "" {
+		o.Tags, o.SkipUnchanged = append(o.Tags, q.Keep), false
 	}
+	o.AllowUnmounted = o.AllowUnmounted || q.Shrunk && len(f.Command) > 0
 }
 
 // Backup backs up folders now, and waits until all backups have ended. It returns the last event of each folder at each
 // target. fn is called with each event, and may be nil. If ctx ends first, Backup returns, but the backups continue.
 func (d *Daemon) Backup(ctx context.Context, q BackupRequest, fn func(Event)) ([]Event, error) {
 	jobs, err := d.choose(q.Folders)
-	if err != nil { // the user may have added the folder to the settings a moment ago
-		d.ReloadSettings()
-		jobs, err = d.choose(q.Folders)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -333,7 +290,7 @@ func (d *Daemon) Backup(ctx context.Context, q BackupRequest, fn func(Event)) ([
 	}
 	hear := func(e Event) {
 		ours := slices.ContainsFunc(jobs, func(j *job) bool { return j.f.c.Name == e.Folder && j.t.c.Name == e.Target })
-		if fn != nil && ours && !e.final() {
+		if fn != nil && ours && !e.Final() {
 			fn(e)
 		}
 	}
@@ -400,26 +357,4 @@ func (d *Daemon) Eject(ctx context.Context, name string) error {
 		d.log.Warn("ejecting a disk failed", zap.String("target", name), zap.Error(err))
 	}
 	return err
-}
-
-// Configured is the result of reading the settings.
-type Configured struct {
-	Loaded  time.Time `json:"loaded,omitzero"`   // when the settings in force were read
-	Error   string    `json:"error,omitempty"`   // mistake in the settings file; the earlier settings stay in force
-	Restart []string  `json:"restart,omitempty"` // changed settings that need a restart
-}
-
-// ReloadSettings reads the settings again. If the file has a mistake, the earlier settings stay in force.
-func (d *Daemon) ReloadSettings() Configured {
-	d.reloading.Lock()
-	defer d.reloading.Unlock()
-	now := d.c.Reload()
-	d.mu.Lock()
-	if now.Error != "" {
-		now.Loaded, now.Restart = d.configured.Loaded, d.configured.Restart
-	}
-	d.configured = now
-	d.mu.Unlock()
-	d.events.publish(Event{Kind: Reloaded, Error: now.Error})
-	return now
 }

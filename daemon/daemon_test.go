@@ -17,15 +17,42 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/daemon/notify"
+	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/machine"
 	"coffer/upstream"
 )
 
 func init() { time.Local = time.UTC } // some texts contain times
 
+// quietStore has the methods of a store other than Backup.
+type quietStore struct {
+	gone      atomic.Bool // its folder is missing
+	inspected atomic.Int32
+}
+
+func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
+	if s.gone.Load() {
+		return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrAway)
+	}
+	return nil, nil
+}
+
+// BackupWithNewKey takes an hour.
+func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+	time.Sleep(time.Hour)
+	return new(backup.Snapshot), backup.Report{}, nil
+}
+
+func (s *quietStore) CheckPrograms() string { s.inspected.Add(1); return "" }
+
+func (s *quietStore) Explain(err error) error { return err }
+
 // fakeRepo records the backups that it is asked for. A test sets how long they take and whether they fail.
 type fakeRepo struct {
+	quietStore
 	mu      sync.Mutex
 	begun   []time.Time
 	folders []string
@@ -85,11 +112,18 @@ func (r *fakeRepo) runs() []time.Time {
 }
 
 // realRepo is a repository for folders with files.
-type realRepo struct{ *backup.Repo }
+type realRepo struct {
+	quietStore
+	open func() (*backup.Repo, error)
+}
 
-func (r realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (r *realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
 	o.Source, o.Path = f.Name, f.Path
-	return r.Repo.Backup(ctx, o)
+	repo, err := r.open()
+	if err != nil {
+		return nil, backup.Report{}, err
+	}
+	return repo.Backup(ctx, o)
 }
 
 // bench is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.
@@ -98,6 +132,7 @@ type bench struct {
 	home, usb *fakeRepo
 	disks     *fakeDisks
 	told      *told
+	setup     *setup
 	stop      func()
 }
 
@@ -133,7 +168,7 @@ type told struct {
 	all []string
 }
 
-func (n *told) tell(x Notice) {
+func (n *told) tell(_ *notify.Notifier, _ context.Context, _ *config.User, x notify.Notice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	line := string(x.Change) + ": " + x.Text
@@ -155,35 +190,37 @@ func (n *told) want(t *testing.T, want ...string) {
 	n.all = nil
 }
 
-func testFolder(name string) Folder {
-	return Folder{Folder: config.Folder{Name: name, Path: "/" + name, ScanOnly: true, Quiet: config.Duration(5 * time.Second),
+func testFolder(name string) folderPlan {
+	return folderPlan{Folder: config.Folder{Name: name, Path: "/" + name, ScanOnly: true, Quiet: config.Duration(5 * time.Second),
 		MaxWait: config.Duration(time.Minute), Scan: config.Duration(time.Hour)}}
 }
 
-// alone is a service that nothing else in the process uses.
-func alone(state string) Config {
-	return Config{
-		StateDir: state, Log: zap.NewNop(), Metrics: prometheus.NewRegistry(),
-		Open: func(context.Context, string) (Repo, error) { return nil, errors.New("not here") },
-		Hold: func() string { return "" }, Problems: func() []Problem { return nil },
-		Notify: func(Notice) {}, Notified: func() []string { return nil }, Endpoint: func() string { return "" }, Started: func() {},
-		Reload: func() Configured { return Configured{} },
-	}
+// setup describes a daemon and its work.
+type setup struct {
+	Config
+	plan
+}
+
+// alone is a daemon without work on the real system.
+func alone(state string) *setup {
+	u := &config.User{StateDir: state, Targets: []config.Target{{URL: "https://"}},
+		Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour), Desktop: new(false)}}
+	c := &setup{Config: Config{Machine: &machine.Machine{Settings: u, Log: zap.NewNop()}, Metrics: prometheus.NewRegistry(),
+		Problems: func() []Problem { return nil }, system: realSystem}}
+	c.system.plan = func(*machine.Machine) plan { return c.plan }
+	c.hold = func(context.Context, config.Power) string { return "" }
+	return c
 }
 
 // begin runs a service until the test ends. Without change, only "home" is used.
-func begin(t *testing.T, state string, change func(bench, *Config), folders ...Folder) bench {
+func begin(t *testing.T, state string, change func(bench, *setup), folders ...folderPlan) bench {
 	t.Helper()
 	repo := func() *fakeRepo { return &fakeRepo{takes: make(map[string]time.Duration)} }
 	b := bench{home: repo(), usb: repo(), disks: &fakeDisks{}, told: &told{}}
 	c := alone(state)
-	c.Settings = Settings{Folders: folders, Targets: []Target{{Name: "home", Kind: "folder"}}, Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour)}}
-	c.Notify = b.told.tell
-	c.Open = func(_ context.Context, target string) (Repo, error) {
-		return map[string]Repo{"home": b.home, "usb": b.usb}[target], nil
-	}
+	c.plan = plan{folders: folders, targets: []targetPlan{{Name: "home", Kind: "folder"}}, stores: map[string]store{"home": b.home, "usb": b.usb}}
+	b.setup, c.tell = c, b.told.tell
 	start := time.Now()
-	c.system = realSystem
 	c.system.clocks = func() clockReading { return clockReading{time.Now().Round(0), "boot", time.Since(start)} }
 	c.system.disks = b.disks.list
 	c.system.missing = func(string) bool { return false }
@@ -201,16 +238,13 @@ func begin(t *testing.T, state string, change func(bench, *Config), folders ...F
 		return nil
 	}
 	if change != nil {
-		change(b, &c)
+		change(b, c)
 	}
-	d := New(c)
-	b.Daemon = d
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- d.Run(ctx) }()
+	b.Daemon = Start(ctx, c.Config)
 	b.stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := b.Wait(); err != nil {
 			t.Errorf("Run: %v", err)
 		}
 	})
@@ -219,8 +253,8 @@ func begin(t *testing.T, state string, change func(bench, *Config), folders ...F
 }
 
 // bothTargets adds the USB disk to the service.
-func bothTargets(_ bench, c *Config) {
-	c.Targets = append(c.Targets, Target{Name: "usb", Kind: "USB disk", Disk: usbDisk.UUID})
+func bothTargets(_ bench, c *setup) {
+	c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "USB disk", Disk: usbDisk.UUID})
 }
 
 // change reports a changed file in the first folder, as the watcher does.
@@ -267,7 +301,7 @@ func inBubble(t *testing.T, fn func(t *testing.T, state string, start time.Time)
 // same target.
 func TestTargetsStandAlone(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *Config) {
+		b := begin(t, state, func(b bench, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
 			b.usb.takes = map[string]time.Duration{"photos": 5 * time.Hour, "films": 5 * time.Hour}
@@ -311,7 +345,7 @@ func TestTargetsStandAlone(t *testing.T) {
 // be unplugged. A disk that is unplugged for too long is reported as late, not as failing.
 func TestDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *Config) { bothTargets(b, c); c.Targets = c.Targets[1:] }, testFolder("docs"))
+		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.takes["docs"] = time.Minute })
 		time.Sleep(time.Hour)
 		wantRuns(t, b.usb, start)
@@ -362,10 +396,9 @@ func TestDisk(t *testing.T) {
 // TestSecondEntry: nobody waits for the first backup with a new key, but its disk is not safe to remove.
 func TestSecondEntry(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, c *Config) {
+		b := begin(t, state, func(b bench, c *setup) {
 			bothTargets(b, c)
-			c.Targets = []Target{c.Targets[1], {Name: "home", Disk: usbDisk.UUID, Of: "usb"}}
-			b.home.takes["docs"] = time.Hour
+			c.targets = []targetPlan{c.targets[1], {Name: "home", Disk: usbDisk.UUID, Of: "usb"}}
 		}, testFolder("docs"))
 		time.Sleep(time.Minute)
 		b.disks.plug(usbDisk)
@@ -386,13 +419,13 @@ func TestSecondEntry(t *testing.T) {
 // TestDiskBeforeBackup: after a restart, the disk is not safe to remove while the first backup waits.
 func TestDiskBeforeBackup(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		if err := os.WriteFile(filepath.Join(state, "service.json"), []byte(`{"version":2,"owed":{"docs":{"after":"x"}}}`), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(state, "service.json"), []byte(`{"owed":{"docs":{"after":"x"}}}`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b := begin(t, state, func(b bench, c *Config) {
+		b := begin(t, state, func(b bench, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
-			c.Run = func(context.Context, string, string) error { time.Sleep(time.Minute); return nil }
+			c.shell = func(context.Context, string, string) error { time.Sleep(time.Minute); return nil }
 		}, testFolder("docs"))
 		time.Sleep(30 * time.Second)
 		if st := b.Status().Targets[1]; st.SafeToRemove || !st.Busy || len(b.usb.runs()) > 0 {
@@ -409,11 +442,11 @@ func TestDiskBeforeBackup(t *testing.T) {
 func TestTaskBeforeUnplugging(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		check := new(counted)
-		b := begin(t, state, func(b bench, c *Config) {
+		b := begin(t, state, func(b bench, c *setup) {
 			bothTargets(b, c)
-			c.Targets, c.Tasks = c.Targets[1:], []Task{check.task("check", 24*time.Hour)}
+			c.targets, c.tasks = c.targets[1:], []upkeep.Task{check.task("check", 24*time.Hour)}
 		}, testFolder("docs"))
-		time.Sleep(48 * time.Hour)
+		time.Sleep(48*time.Hour + time.Second) // between two looks for tasks
 		b.disks.plug(usbDisk)
 		time.Sleep(5 * time.Second)
 		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
@@ -432,7 +465,7 @@ func TestTaskBeforeUnplugging(t *testing.T) {
 func TestNotRestored(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var back atomic.Bool
-		b := begin(t, state, func(_ bench, c *Config) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
+		b := begin(t, state, func(_ bench, c *setup) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
 		time.Sleep(time.Second)
 		wantHeadline(t, b, "problem", "docs is missing on this machine.")
 		time.Sleep(5 * 24 * time.Hour)
@@ -446,18 +479,15 @@ func TestNotRestored(t *testing.T) {
 // TestOtherDisk: a new disk has the name of an old one. The status does not say that it contains backups.
 func TestOtherDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *Config) { bothTargets(b, c); b.disks.plugged = []disk.Disk{usbDisk} }, testFolder("docs"))
+		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); b.disks.plugged = []disk.Disk{usbDisk} }, testFolder("docs"))
 		time.Sleep(time.Minute)
-		s := b.c.Settings
-		s.Targets = []Target{s.Targets[0], s.Targets[1]}
-		s.Targets[1].Network = true
-		b.Reload(s)
+		b.setup.targets[1].Network = true
+		b.Use(b.Machine())
 		if b.at(1).Saved.IsZero() {
 			t.Error("the backups of the disk are forgotten")
 		}
-		s.Targets = []Target{s.Targets[0], s.Targets[1]}
-		s.Targets[1].Disk = "5678-EF01"
-		b.Reload(s)
+		b.setup.targets[1].Disk = "5678-EF01"
+		b.Use(b.Machine())
 		if got := b.at(1); !got.Saved.IsZero() {
 			t.Errorf("the new disk: %+v", got)
 		}
@@ -470,10 +500,10 @@ func TestCommandsOnce(t *testing.T) {
 		wiki, ran := testFolder("wiki"), atomic.Int32{}
 		wiki.Schedule, wiki.Before = []string{"03:00"}, "stop"
 		for range 10 {
-			b := begin(t, state, func(b bench, c *Config) {
+			b := begin(t, state, func(b bench, c *setup) {
 				bothTargets(b, c)
 				b.disks.plugged = []disk.Disk{usbDisk}
-				c.Run = func(context.Context, string, string) error { ran.Add(1); return nil }
+				c.shell = func(context.Context, string, string) error { ran.Add(1); return nil }
 			}, wiki)
 			time.Sleep(24 * time.Hour)
 			b.stop()
@@ -487,7 +517,7 @@ func TestCommandsOnce(t *testing.T) {
 // TestStuck: a network share hangs, so the backup never ends. The user is told after a day.
 func TestStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *Config) { b.home.takes["docs"] = 1000 * time.Hour }, testFolder("docs"))
+		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = 1000 * time.Hour }, testFolder("docs"))
 		time.Sleep(23 * time.Hour)
 		b.told.want(t)
 		wantHeadline(t, b, "busy", "Backing up docs.")
@@ -501,16 +531,8 @@ func TestStuck(t *testing.T) {
 // headline names the target, and the backup starts when the folder is back.
 func TestMissingFolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		var gone atomic.Bool
-		b := begin(t, state, func(b bench, c *Config) {
-			open := c.Open
-			c.Open = func(ctx context.Context, target string) (Repo, error) {
-				if gone.Load() {
-					return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrAway)
-				}
-				return open(ctx, target)
-			}
-		}, testFolder("docs"))
+		b := begin(t, state, nil, testFolder("docs"))
+		gone := &b.home.gone
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
@@ -548,9 +570,9 @@ func TestMissingFolder(t *testing.T) {
 func TestMount(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		device, refusal, mounts := "", error(nil), 0
-		b := begin(t, state, func(b bench, c *Config) {
+		b := begin(t, state, func(b bench, c *setup) {
 			bothTargets(b, c)
-			c.Targets = c.Targets[1:]
+			c.targets = c.targets[1:]
 			c.system.device = func(string) string { return device }
 			c.system.mount = func(context.Context, string) error {
 				if mounts++; refusal == nil {
@@ -612,8 +634,8 @@ func TestDiskUnplugged(t *testing.T) {
 // other target continue.
 func TestFailures(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *Config) {
-			c.Targets = append(c.Targets, Target{Name: "usb", Kind: "bucket"})
+		b := begin(t, state, func(b bench, c *setup) {
+			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
 			b.usb.set(func() { b.usb.fault = errors.New("no route to host") })
 		}, testFolder("docs"))
 		time.Sleep(50 * time.Minute)
@@ -652,7 +674,7 @@ func TestFailures(t *testing.T) {
 // A failure is no problem during the first hour. Until then, the headline says why the backup waits.
 func TestFirstFailure(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *Config) {
+		b := begin(t, state, func(b bench, _ *setup) {
 			b.home.set(func() { b.home.fault = errors.New("the folder is gone") })
 		}, testFolder("docs"))
 		time.Sleep(20 * time.Minute)
@@ -715,7 +737,7 @@ func TestBusy(t *testing.T) {
 // TestPause: a pause stops running backups. During the pause, a backup starts only if the user asks for it.
 func TestPause(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *Config) { b.home.takes["docs"] = time.Hour }, testFolder("docs"))
+		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = time.Hour }, testFolder("docs"))
 		time.Sleep(100 * time.Second)
 		b.Pause(2 * time.Hour)
 		synctest.Wait()
@@ -748,7 +770,7 @@ func TestPauseClockWasAhead(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		clock := newMachineClock()
 		clock.wall = 3 * 365 * 24 * time.Hour
-		set := func(_ bench, c *Config) { c.system.clocks = clock.read }
+		set := func(_ bench, c *setup) { c.system.clocks = clock.read }
 		b := begin(t, state, set)
 		synctest.Wait()
 		b.Pause(2 * time.Hour)
@@ -779,9 +801,9 @@ func TestHold(t *testing.T) {
 		var mu sync.Mutex
 		hold := ""
 		set := func(why string) { mu.Lock(); hold = why; mu.Unlock() }
-		b := begin(t, state, func(b bench, c *Config) {
-			c.Targets = append(c.Targets, Target{Name: "usb", Network: true})
-			c.Hold = func() string { mu.Lock(); defer mu.Unlock(); return hold }
+		b := begin(t, state, func(b bench, c *setup) {
+			c.targets = append(c.targets, targetPlan{Name: "usb", Network: true})
+			c.hold = func(context.Context, config.Power) string { mu.Lock(); defer mu.Unlock(); return hold }
 			b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
 		}, testFolder("docs"))
 		time.Sleep(time.Minute)
@@ -807,7 +829,7 @@ func TestHold(t *testing.T) {
 func TestSleep(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		clock := newMachineClock()
-		b := begin(t, state, func(_ bench, c *Config) { c.system.clocks = clock.read }, testFolder("docs"))
+		b := begin(t, state, func(_ bench, c *setup) { c.system.clocks = clock.read }, testFolder("docs"))
 		time.Sleep(10 * time.Minute)
 		clock.set(func() { clock.slept = 8 * time.Hour })
 		time.Sleep(31 * time.Second)
@@ -852,7 +874,7 @@ func TestState(t *testing.T) {
 
 // FuzzState: no state file stops the service.
 func FuzzState(f *testing.F) {
-	for _, text := range []string{"", "{", `{"version":1}`, `{"version":2,"targets":{"home":null}}`, `{"version":2,"targets":{"home":{"folders":{"docs":{"failures":1,"retry_at":"2036-01-01T00:00:00Z"}}}}}`} {
+	for _, text := range []string{"", "{", `{"targets":{"home":null}}`, `{"targets":{"home":{"folders":{"docs":{"failures":1,"retry_at":"2036-01-01T00:00:00Z"}}}}}`} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -866,17 +888,6 @@ func FuzzState(f *testing.F) {
 				t.Error("nothing was backed up")
 			}
 		})
-	})
-}
-
-// TestTwoServices: a second service with the same state folder does not start.
-func TestTwoServices(t *testing.T) {
-	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		begin(t, state, nil, testFolder("docs"))
-		synctest.Wait()
-		if err := New(alone(state)).Run(t.Context()); !errors.Is(err, ErrRunning) {
-			t.Errorf("got %v, want %v", err, ErrRunning)
-		}
 	})
 }
 
@@ -923,7 +934,7 @@ func TestBackupNow(t *testing.T) {
 // TestReload: unchanged folders and targets continue without interruption.
 func TestReload(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *Config) { b.home.takes["docs"], b.home.takes["pics"] = time.Minute, time.Minute }, testFolder("docs"), testFolder("pics"))
+		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"], b.home.takes["pics"] = time.Minute, time.Minute }, testFolder("docs"), testFolder("pics"))
 		time.Sleep(10 * time.Second)
 		asked := make(chan []Event, 1)
 		go func() {
@@ -931,9 +942,8 @@ func TestReload(t *testing.T) {
 			asked <- last
 		}()
 		synctest.Wait()
-		s := b.c.Settings
-		s.Folders = []Folder{testFolder("new"), testFolder("docs")}
-		b.Reload(s)
+		b.setup.folders = []folderPlan{testFolder("new"), testFolder("docs")}
+		b.Use(b.Machine())
 		synctest.Wait()
 		if got := b.Status().Targets[0].Backups; len(got) != 2 || got[0].Folder != "new" || got[0].State != "running" || got[1].State != "running" {
 			t.Errorf("got %+v", got)
@@ -966,4 +976,55 @@ func TestBusyProblem(t *testing.T) {
 			t.Errorf("%v: %+v", version, got)
 		}
 	}
+}
+
+// TestBackupTellsAll: a slow client gets the events of each backup in order.
+func TestBackupTellsAll(t *testing.T) {
+	b := begin(t, t.TempDir(), quick, testFolder("docs"), testFolder("pics"))
+	for range 10 {
+		begun := make(map[string]bool)
+		_, err := b.Backup(t.Context(), BackupRequest{}, func(e Event) {
+			if len(begun) == 0 {
+				time.Sleep(50 * time.Millisecond)
+			}
+			begun[e.Folder] = begun[e.Folder] || e.Kind == Started
+			if e.Kind == Saved && !begun[e.Folder] {
+				t.Errorf("%s has ended and never began", e.Folder)
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// quick makes backups short, for tests in real time.
+func quick(b bench, _ *setup) {
+	b.home.takes["docs"], b.home.takes["pics"] = time.Millisecond, time.Millisecond
+}
+
+// TestWallClock: the time of a backup has no monotonic reading, or the service would not notice that the clock was set.
+func TestWallClock(t *testing.T) {
+	b := begin(t, t.TempDir(), quick, testFolder("docs"))
+	_, err := b.Backup(t.Context(), BackupRequest{}, nil)
+	if at := b.at(0).Saved; err != nil || at != at.Round(0) {
+		t.Errorf("got %v, %v", at, err)
+	}
+}
+
+// TestStateDiskFull: the status says that the state cannot be written, and the service writes it as soon as it can.
+func TestStateDiskFull(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil)
+		rename(t, state, state+".away")
+		b.Pause(time.Hour)
+		if p := b.Status().Problems; len(p) != 1 || p[0].ID != "state" {
+			t.Errorf("got %+v", p)
+		}
+		rename(t, state+".away", state)
+		time.Sleep(2 * problemCheck)
+		if st := newDaemon(t.Context(), alone(state).Config).Status(); !st.Paused || len(b.Status().Problems) > 0 {
+			t.Errorf("got %+v", st)
+		}
+	})
 }

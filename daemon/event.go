@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -27,15 +26,12 @@ const (
 	Unplugged   Kind = "unplugged"    // Target is not available; Result as for PluggedIn
 	Paused      Kind = "paused"       // backups are paused until Until; zero: until resumed
 	Resumed     Kind = "resumed"      // the pause has ended
-	Slept       Kind = "slept"        // the machine was suspended for Took
 	Overflow    Kind = "overflow"     // the system lost file events, so the folder is scanned
-	WatchLimit  Kind = "watch-limit"  // a part of the folder is not watched
 	TaskDone    Kind = "task-done"    // a task succeeded; Result says what it did
 	TaskFailed  Kind = "task-failed"  // a task failed; see Error and Hint
 	TaskStopped Kind = "task-stopped" // a task was interrupted, and will run again
-	Reloaded    Kind = "reloaded"     // the settings were read again; Error is a mistake in the file
+	Reloaded    Kind = "reloaded"     // the settings were read again
 	ProblemNews Kind = "problem"      // Result is "problem", "reminder" or "solved"; Error is the text
-	Done        Kind = "done"         // ends the answer to a backup request
 )
 
 // Event is one thing that happened.
@@ -58,8 +54,8 @@ type Event struct {
 // waitingLimit is the number of events that wait for a slow subscriber. The subscriber misses further events.
 const waitingLimit = 512
 
-// final returns whether e ends a backup.
-func (e Event) final() bool {
+// Final returns whether e ends a backup.
+func (e Event) Final() bool {
 	return e.Kind == Saved || e.Kind == Failed || e.Kind == Stopped
 }
 
@@ -73,10 +69,6 @@ type bus struct {
 	seq    uint64     // number of events so far, without Progress
 	subs   map[chan Event]struct{}
 	events []Event // the list, the oldest first
-}
-
-func newBus(dir string, log *zap.Logger) *bus {
-	return &bus{file: filepath.Join(dir, "activity.jsonl"), log: log, subs: make(map[chan Event]struct{})}
 }
 
 func (b *bus) publish(e Event) {

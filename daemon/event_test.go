@@ -11,7 +11,7 @@ import (
 // TestActivityOrder: the activity list has the order in which subscribers got the events, also after a restart.
 func TestActivityOrder(t *testing.T) {
 	dir := t.TempDir()
-	b := newBus(dir, zap.NewNop())
+	b := loadBus(dir, zap.NewNop())
 	events := b.subscribe(t.Context())
 	var all sync.WaitGroup
 	for i := range 8 {
@@ -22,8 +22,7 @@ func TestActivityOrder(t *testing.T) {
 		})
 	}
 	all.Wait()
-	read := newBus(dir, zap.NewNop())
-	read.load()
+	read := loadBus(dir, zap.NewNop())
 	if len(read.events) != waitingLimit/2 {
 		t.Fatalf("%d events in the file, want %d", len(read.events), waitingLimit/2)
 	}
@@ -36,7 +35,7 @@ func TestActivityOrder(t *testing.T) {
 
 // TestSlowSubscriber: a subscriber that does not read misses events, and does not delay others.
 func TestSlowSubscriber(t *testing.T) {
-	b := newBus(t.TempDir(), zap.NewNop())
+	b := loadBus(t.TempDir(), zap.NewNop())
 	slow, other := b.subscribe(t.Context()), b.subscribe(t.Context())
 	for range 2 * waitingLimit {
 		b.publish(Event{Kind: Progress})

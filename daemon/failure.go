@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"coffer/daemon/upkeep"
 	"coffer/upstream"
 )
 
@@ -16,25 +17,18 @@ const (
 	lastRetry  = time.Hour
 )
 
-// Damage is the error of a task that worked, and found damaged backups.
-type Damage struct{ Err error }
-
-func (d Damage) Error() string { return d.Err.Error() }
-
-func (d Damage) Unwrap() error { return d.Err }
-
 // failed describes the failures of a backup or task since it last succeeded.
 type failed struct {
 	Failures int    `json:"failures,omitempty"`
 	Error    string `json:"error,omitempty"` // of the last failure, as the fields below
 	Hint     string `json:"hint,omitempty"`
 	Cause    string `json:"cause,omitempty"` // "access", "full", "read-only", or "" for any other cause
-	Found    bool   `json:"found,omitempty"` // it was a [Damage]
+	Found    bool   `json:"found,omitempty"` // it was a [upkeep.Damage]
 }
 
 // add records a failure, and returns the delay before the next attempt.
 func (f *failed) add(err error) time.Duration {
-	*f = failed{Failures: f.Failures + 1, Error: brief(err), Hint: upstream.Hint(err), Found: errors.As(err, new(Damage))}
+	*f = failed{Failures: f.Failures + 1, Error: brief(err), Hint: upstream.Hint(err), Found: errors.As(err, new(upkeep.Damage))}
 	switch {
 	case errors.Is(err, upstream.ErrDenied):
 		f.Cause = "access"

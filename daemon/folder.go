@@ -14,10 +14,10 @@ import (
 	"coffer/internal/calendar"
 )
 
-// folder watches one [Folder] and tells its jobs what changed.
+// folder watches one folder and tells its jobs what changed.
 type folder struct {
 	d        *Daemon
-	c        Folder
+	c        folderPlan
 	schedule calendar.Schedule // nil: back up after changes
 	offset   time.Duration     // delay after the scheduled time, see scheduleJitter; equal for all targets, so that the commands run only once
 	ignore   ignore.Rules      // excluded files, which are not watched
@@ -30,7 +30,7 @@ type folder struct {
 	fault string // why the command after the last backup failed; "": it succeeded
 }
 
-func newFolder(d *Daemon, c Folder) *folder {
+func newFolder(d *Daemon, c folderPlan) *folder {
 	f := &folder{d: d, c: c, offset: rand.N(scheduleJitter), watched: make(chan struct{}), ignore: ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.Private))}
 	f.schedule, _ = calendar.Parse(c.Schedule) // the settings were checked
 	f.watcher = newWatcher(f)
@@ -53,7 +53,7 @@ func (f *folder) missing() bool {
 
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
-	f.d.waitForOwed(ctx)
+	<-f.d.owed
 	if f.watches() {
 		f.watcher.sync()
 	}

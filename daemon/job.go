@@ -70,7 +70,7 @@ type turn struct {
 // checkpointTime is how long a backup may take to write a checkpoint before it is cancelled.
 const checkpointTime = time.Minute
 
-// halt tells the backup to write a checkpoint and to stop. After limit, it cancels the backup. Without the key, the
+// halt tells the backup to write a checkpoint and to stop. After limit, it cancels the backup. Without the
 // target or new files, no checkpoint is possible, so it cancels the backup at once.
 func (t *turn) halt(why error, limit time.Duration) {
 	if t.why != nil {
@@ -314,9 +314,9 @@ func (j *job) begin(cancel context.CancelCauseFunc) *turn {
 
 func (j *job) save(ctx context.Context, t *turn) (*backup.Snapshot, backup.Report, error) {
 	var none backup.Report
-	repo, err := j.d.c.Open(ctx, j.t.c.Name)
-	if err != nil {
-		return nil, none, err
+	to := j.t.store()
+	if _, err := to.Open(ctx); err != nil { // the commands of the folder must not run for a target that is away
+		return nil, none, to.Explain(err)
 	}
 	finish, err := j.f.prepare(ctx)
 	if err != nil {
@@ -328,7 +328,13 @@ func (j *job) save(ctx context.Context, t *turn) (*backup.Snapshot, backup.Repor
 	for _, r := range t.asked {
 		r.Apply(j.f.c.Folder, &o)
 	}
-	snapshot, report, err := repo.Backup(ctx, j.f.c.Folder, o)
+	f, save := j.f.c.Folder, to.Backup
+	f.Before, f.After = "", "" // prepare runs them once for all targets
+	if j.t.c.Of != "" {
+		save = to.BackupWithNewKey
+	}
+	snapshot, report, err := save(ctx, f, o)
+	j.d.followKeys() // now, before the user is told that a disk can be unplugged
 	if errors.Is(err, backup.ErrUnconfirmed) && snapshot != nil {
 		j.d.log.Warn("the backup is stored, but not confirmed", zap.String("folder", j.f.c.Name), zap.String("target", j.t.c.Name), zap.Error(err))
 		err = nil // the next check reports the cause
@@ -336,7 +342,7 @@ func (j *job) save(ctx context.Context, t *turn) (*backup.Snapshot, backup.Repor
 	if errors.Is(err, backup.ErrUnmounted) {
 		err = upstream.WithHint(err, "Mount the disk of "+j.f.c.Name+". If the folder is meant to be empty, set allow_unmounted = true for it.")
 	}
-	return snapshot, report, err
+	return snapshot, report, to.Explain(err)
 }
 
 // fresh returns the paths that changed since the last call. A long backup saves these files first.
@@ -413,6 +419,7 @@ func (j *job) end(t *turn, snapshot *backup.Snapshot, report backup.Report, err 
 	}
 	switch e.Kind {
 	case Saved:
+		j.d.people.Ping(j.d.ctx, j.f.c.Folder)
 		log.Info("backup saved", zap.String("snapshot", snapshot.ID), zap.Int64("uploaded", report.Uploaded), zap.Int("unreadable", len(report.Failed)))
 	case Stopped:
 		log.Info("backup stopped", zap.String("reason", e.Error))

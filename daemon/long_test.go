@@ -36,7 +36,7 @@ func (b busyLine) Put(ctx context.Context, name string, body io.Reader, size int
 func TestLetterDuringFirstBackup(t *testing.T) {
 	dir := t.TempDir()
 	home, notes := testFolder("home"), testFolder("notes")
-	for _, f := range []*Folder{&home, &notes} {
+	for _, f := range []*folderPlan{&home, &notes} {
 		f.Path, f.ScanOnly, f.Options.Every = filepath.Join(dir, f.Name), false, 20*time.Millisecond
 		if err := os.Mkdir(f.Path, 0o700); err != nil {
 			t.Fatal(err)
@@ -62,8 +62,8 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 	busy := make(chan struct{})
 	line := busyLine{store, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
 	slow := connect(line)
-	b := begin(t, t.TempDir(), func(_ bench, c *Config) {
-		c.Open = func(context.Context, string) (Repo, error) { return realRepo{slow}, nil }
+	b := begin(t, t.TempDir(), func(_ bench, c *setup) {
+		c.stores["home"] = &realRepo{open: func() (*backup.Repo, error) { return slow, nil }}
 	}, home, notes)
 	arrives := func(folder, name, want string) {
 		t.Helper()

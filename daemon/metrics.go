@@ -69,7 +69,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
-	gauge("config_last_reload_success", "1 if the settings file had no mistake when it was last read.", nil, flag(st.Settings.Error == ""))
 	problems := map[string]int{"late": 0, "failing": 0} // alerts need these labels before the first problem
 	for _, p := range st.Problems {
 		problems[p.Kind]++

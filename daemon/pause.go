@@ -16,57 +16,35 @@ const untilResumed = time.Duration(math.MaxInt64)
 // Pause stops the running backups and starts no automatic ones for this time, also after a restart. 0 means until
 // [Daemon.Resume]. [Daemon.Backup] still works.
 func (d *Daemon) Pause(length time.Duration) {
-	e := Event{Kind: Paused}
-	if length <= 0 {
-		length = untilResumed
-	} else {
+	e, end := Event{Kind: Paused}, untilResumed
+	if length > 0 {
+		end = d.clock() + min(length, never)
 		e.Until = time.Now().Add(length).Round(0) // Round removes the monotonic clock, which stops while the machine sleeps
 	}
-	d.setPause(length)
-	d.state.save()
-	d.log.Info("paused", zap.Time("until", e.Until))
-	d.events.publish(e)
-	d.stopAll(errPaused)
+	d.setPause(end, e)
+	for _, t := range d.now.Load().targets {
+		t.stop(errPaused)
+	}
 }
 
 // Resume ends a pause, and starts the backups and tasks that are due.
 func (d *Daemon) Resume() {
-	d.setPause(0)
-	d.state.save()
-	d.log.Info("resumed")
-	d.events.publish(Event{Kind: Resumed})
+	d.setPause(0, Event{Kind: Resumed})
 	d.wakeAll()
 }
 
-// setPause begins a pause of this length. It uses the time since the machine started, because a user may set the clock.
-func (d *Daemon) setPause(length time.Duration) {
-	end := length
-	if length != untilResumed {
-		end += d.c.clocks().Up
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.pauseEnd = end
-}
-
-// continuePause continues the pause in the state file.
-func (d *Daemon) continuePause() {
-	var left time.Duration
-	d.state.read(func(c *contents) {
-		if left = c.Pause; left != untilResumed {
-			left -= d.c.clocks().since(c.Clock)
-		}
-	})
-	d.setPause(left)
+func (d *Daemon) setPause(end time.Duration, e Event) {
+	d.pauseEnd.Store(int64(end))
+	d.state.save()
+	d.log.Info(string(e.Kind), zap.Time("until", e.Until))
+	d.events.publish(e)
 }
 
 // pauseLeft returns the rest of the pause: 0 if there is none, or untilResumed.
 func (d *Daemon) pauseLeft() time.Duration {
-	now := d.c.clocks().Up
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.pauseEnd == untilResumed {
+	end := time.Duration(d.pauseEnd.Load())
+	if end == untilResumed {
 		return untilResumed
 	}
-	return max(d.pauseEnd-now, 0)
+	return max(end-d.clock(), 0)
 }

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/seal"
-	store "coffer/upstream/folder"
+	storage "coffer/upstream/folder"
 )
 
 // TestPluggedIn backs up to a real file system on a loop device. It is mounted, unmounted, and mounted elsewhere.
@@ -36,35 +35,29 @@ func TestPluggedIn(t *testing.T) {
 	t.Cleanup(func() { run("losetup", "--detach", device) })
 
 	keys := seal.NewKey().Keys(seal.NewStoreID())
-	open := func(context.Context, string) (Repo, error) {
+	open := func() (*backup.Repo, error) {
 		d, err := disk.Find(uuid)
 		if err != nil {
 			return nil, disk.ErrAway
 		}
-		b, err := store.Create(filepath.Join(d.Path, "coffer"))
+		b, err := storage.Create(filepath.Join(d.Path, "coffer"))
 		if err != nil {
 			return nil, err
 		}
 		b.Close()
-		r, err := backup.Open(backup.Config{Bucket: store.NewLater(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
-		return realRepo{r}, err
+		return backup.Open(backup.Config{Bucket: storage.NewLater(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
 	}
 	docs := testFolder("docs")
 	docs.Path, docs.ScanOnly, docs.Quiet, docs.MaxWait = t.TempDir(), false, config.Duration(10*time.Millisecond), config.Duration(time.Second)
 	write(t, filepath.Join(docs.Path, "letter"), "Dear Anna")
-	news, started := new(told), make(chan struct{})
-	c := alone(t.TempDir())
-	c.Settings = Settings{Folders: []Folder{docs}, Targets: []Target{{Name: "Backup", Kind: "USB disk", Disk: uuid}}}
-	c.Open, c.Notify, c.Started = open, news.tell, func() { close(started) }
-	var inspected atomic.Int32
-	c.Inspect = func(string) string { inspected.Add(1); return "" }
-	d := New(c)
+	news, repo, c := new(told), &realRepo{open: open}, alone(t.TempDir())
+	c.plan = plan{folders: []folderPlan{docs}, targets: []targetPlan{{Name: "Backup", Kind: "USB disk", Disk: uuid}}, stores: map[string]store{"Backup": repo}}
+	c.tell = news.tell
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
+	d := Start(ctx, c.Config)
+	defer d.Wait()
+	defer cancel()
 	events := d.Subscribe(ctx)
-	go func() { ended <- d.Run(ctx) }()
-	defer func() { cancel(); <-ended }()
-	<-started // a disk that is mounted before the start does not count as plugged in
 	wait := func(kind Kind) {
 		t.Helper()
 		for late := time.After(time.Minute); ; {
@@ -113,7 +106,7 @@ func TestPluggedIn(t *testing.T) {
 			}
 		}
 	}
-	if n := inspected.Load(); n != 2 {
+	if n := repo.inspected.Load(); n != 2 {
 		t.Errorf("the disk was plugged in twice, and inspected %d times", n)
 	}
 	news.mu.Lock()

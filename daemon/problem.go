@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"path"
@@ -12,44 +11,13 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
 
 // Problem is something that needs the user's attention.
-type Problem struct {
-	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
-	Kind    string    `json:"kind"` // "failing", "late", "missing", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault", "key" or "heirs"
-	Folder  string    `json:"folder,omitempty"`
-	Target  string    `json:"target,omitempty"`
-	Since   time.Time `json:"since"`
-	Text    string    `json:"text"`            // what happened
-	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
-	Hint    string    `json:"hint,omitempty"`  // what to do
-	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "missing", "key", or "" for any other cause
-	Minor   bool      `json:"minor"`           // backups continue
-
-	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
-	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
-}
-
-// Change says what happened to problems.
-type Change string
-
-// The changes that a [Notice] reports.
-const (
-	Began    Change = "problem"
-	Solved   Change = "solved"
-	Reminder Change = "reminder" // the problems still last
-	News     Change = "news"     // a text that only the desktop shows
-)
-
-// Notice is news for the user.
-type Notice struct {
-	Change   Change
-	Problems []Problem
-	Text     string
-}
+type Problem = notify.Problem
 
 const (
 	problemCheck = time.Minute
@@ -62,12 +30,12 @@ const (
 	busyTold    = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
-// known is the part of the state file about one problem.
+// known is the part of the state file about one problem. Its times are on the clock; 0 means never.
 type known struct {
-	Problem    Problem      `json:"problem"`
-	Since      clockReading `json:"since"`
-	NotifiedAt clockReading `json:"told,omitzero"` // when the user was last told
-	Gone       clockReading `json:"gone,omitzero"` // when the problem was first absent
+	Problem    Problem       `json:"problem"`
+	Since      time.Duration `json:"since"`
+	NotifiedAt time.Duration `json:"told,omitzero"` // when the user was last told
+	Gone       time.Duration `json:"gone,omitzero"` // when the problem was first absent
 }
 
 // problems returns what is wrong in st, the most important first. Since is not set.
@@ -100,13 +68,9 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	for _, p := range unwatched(st.Folders) {
 		add(p)
 	}
-	if st.Settings.Error != "" {
-		add(Problem{Kind: "settings", Text: "The settings file has a mistake, so the earlier settings are in force: " + st.Settings.Error,
-			General: "the settings file has a mistake", Hint: "Correct it: coffer config edit"})
-	}
 	if err := d.state.failed(); err != nil {
 		add(Problem{Kind: "state", Minor: true, Text: "The service cannot write its state: " + err.Error(), General: "the service cannot write its state",
-			Hint: "Make room on the disk of " + d.c.StateDir})
+			Hint: "Make room on the disk of " + d.Machine().Settings.StateDir})
 	}
 	for _, p := range d.c.Problems() {
 		add(p)
@@ -252,11 +216,11 @@ func unwatched(folders []FolderStatus) []Problem {
 		Text: fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error), Hint: w.Hint}}
 }
 
-// watchProblems tells Notify of problems that begin, last and end.
-func (d *Daemon) watchProblems(ctx context.Context) error {
+// watchProblems tells the user of problems that begin, last and end.
+func (d *Daemon) watchProblems() error {
 	for {
 		select {
-		case <-ctx.Done():
+		case <-d.ctx.Done():
 			return nil
 		case <-time.After(problemCheck):
 			d.lookForProblems()
@@ -267,12 +231,11 @@ func (d *Daemon) watchProblems(ctx context.Context) error {
 // lookForProblems tells the user which problems have begun, ended or lasted since the last call.
 func (d *Daemon) lookForProblems() {
 	st := d.Status()
-	now := d.c.clocks()
-	news, changed := d.state.note(d.problems(&st, time.Now().Round(0)), now, d.now.Load().notify)
+	news, changed := d.state.note(d.problems(&st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
 	if changed || d.state.failed() != nil {
 		d.state.save()
 	}
-	for _, change := range []Change{Began, Solved, Reminder} {
+	for _, change := range []notify.Change{notify.Began, notify.Solved, notify.Reminder} {
 		about := news[change]
 		if len(about) == 0 {
 			continue
@@ -281,30 +244,19 @@ func (d *Daemon) lookForProblems() {
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text), zap.String("hint", p.Hint))
 			d.events.publish(Event{Kind: ProblemNews, Folder: p.Folder, Target: p.Target, Result: string(change), Error: p.Text, Hint: p.Hint})
 		}
-		d.c.Notify(Notice{Change: change, Problems: about})
+		d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
 	}
 }
 
 // news tells the user something that is not a problem.
 func (d *Daemon) news(text string) {
 	d.log.Info(text)
-	d.c.Notify(Notice{Change: News, Text: text})
-}
-
-// Delivery is the result of a test message.
-type Delivery struct {
-	Channel string `json:"channel"`         // "webhook", "mail" or "desktop"
-	Error   string `json:"error,omitempty"` // "": it was accepted
-}
-
-// TestNotify sends a test message to everybody who is told of problems.
-func (d *Daemon) TestNotify(ctx context.Context) []Delivery {
-	return d.c.TestNotify(ctx)
+	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
 
 // note updates the known problems and returns what is new.
-func (s *state) note(found []Problem, now clockReading, policy config.Notify) (news map[Change][]Problem, changed bool) {
-	news = make(map[Change][]Problem)
+func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (news map[notify.Change][]Problem, changed bool) {
+	news = make(map[notify.Change][]Problem)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	after, remind := time.Duration(policy.After), time.Duration(policy.Remind)
@@ -312,32 +264,32 @@ func (s *state) note(found []Problem, now clockReading, policy config.Notify) (n
 	for _, p := range found {
 		k, old := before[p.ID]
 		if !old {
-			k.Since = now
+			k.Since, k.Problem.Since = now, time.Now().Round(0)
 		}
-		p.Since = k.Since.Wall
-		k.Problem, k.Gone = p, clockReading{}
-		told := !k.NotifiedAt.Wall.IsZero()
+		p.Since = k.Problem.Since
+		k.Problem, k.Gone = p, 0
+		told := k.NotifiedAt != 0
 		switch {
-		case !told && now.since(k.Since) >= max(p.After, after):
-			news[Began] = append(news[Began], p)
+		case !told && now-k.Since >= max(p.After, after):
+			news[notify.Began] = append(news[notify.Began], p)
 			k.NotifiedAt = now
-		case told && remind > 0 && now.since(k.NotifiedAt) >= max(p.After, p.Rarely, remind):
-			news[Reminder] = append(news[Reminder], p)
+		case told && remind > 0 && now-k.NotifiedAt >= max(p.After, p.Rarely, remind):
+			news[notify.Reminder] = append(news[notify.Reminder], p)
 			k.NotifiedAt = now
 		}
 		all[p.ID] = k
 	}
 	for id, k := range before {
-		if _, here := all[id]; here || k.NotifiedAt.Wall.IsZero() {
+		if _, here := all[id]; here || k.NotifiedAt == 0 {
 			continue
 		}
-		if k.Gone.Wall.IsZero() {
+		if k.Gone == 0 {
 			k.Gone = now
 		}
-		if now.since(k.Gone) < after { // it may come back
+		if now-k.Gone < after { // it may come back
 			all[id] = k
 		} else {
-			news[Solved] = append(news[Solved], k.Problem)
+			news[notify.Solved] = append(news[notify.Solved], k.Problem)
 		}
 	}
 	s.c.Problems = all
@@ -349,15 +301,16 @@ func (s *state) note(found []Problem, now clockReading, policy config.Notify) (n
 
 // lasting returns the problems that the status shows, and sets Since. A problem is shown once it has lasted for After.
 // A problem with a known cause is shown at once, because it does not go away by itself.
-func (s *state) lasting(found []Problem, now clockReading) (all []Problem) {
+func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range found {
 		since := now
+		p.Since = time.Now().Round(0)
 		if k, ok := s.c.Problems[p.ID]; ok {
-			since = k.Since
+			since, p.Since = k.Since, k.Problem.Since
 		}
-		if p.Since = since.Wall; p.Cause != "" || now.since(since) >= p.After {
+		if p.Cause != "" || now-since >= p.After {
 			all = append(all, p)
 		}
 	}

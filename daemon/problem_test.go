@@ -29,9 +29,9 @@ func TestOneDiskFull(t *testing.T) {
 // A problem such as the yearly call to the heirs gets one message at once, and the next one after Rarely.
 func TestRareReminder(t *testing.T) {
 	const day = 24 * time.Hour
-	s, messages := newState("", nil), 0
+	s, messages := new(state), 0
 	for n := range 400 {
-		now := clockReading{Wall: time.Unix(0, 0).Add(time.Duration(n) * day)}
+		now := time.Duration(n+1) * day
 		news, _ := s.note([]Problem{{ID: "heirs", Rarely: 365 * day}}, now, config.Notify{Remind: config.Interval(3 * day)})
 		messages += len(news)
 	}

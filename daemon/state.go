@@ -1,9 +1,9 @@
 package daemon
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -16,7 +16,6 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/durable"
-	"coffer/internal/flock"
 )
 
 // record is the part of the state file about one folder at one target.
@@ -34,9 +33,9 @@ type record struct {
 
 // contents is the state file. It is replaced as a whole.
 type contents struct {
-	Version  int                      `json:"version"` // 2
-	Clock    clockReading             `json:"clock,omitzero"`
-	Pause    time.Duration            `json:"pause,omitempty"` // from Clock until automatic backups continue, or untilResumed
+	Written  clockReading             `json:"written"`
+	Clock    time.Duration            `json:"clock"`           // [Daemon.clock] at that time
+	Pause    time.Duration            `json:"pause,omitempty"` // its end on the clock, or untilResumed
 	Targets  map[string]*targetRecord `json:"targets"`
 	Problems map[string]known         `json:"problems,omitempty"`
 	Owed     map[string]owed          `json:"owed,omitempty"` // by folder
@@ -63,39 +62,23 @@ type state struct {
 	fault error // of the last write
 }
 
-func newState(file string, log *zap.Logger) *state {
-	return &state{file: file, log: log, c: contents{Version: 2, Targets: make(map[string]*targetRecord), Problems: make(map[string]known), Owed: make(map[string]owed)}}
-}
-
-// load reads the file. It ignores a damaged file.
-func (s *state) load() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c, err := readState(s.file)
-	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			s.log.Warn("the state of the service is lost", zap.Error(err))
+// loadState reads the state file. It ignores a damaged file.
+func (d *Daemon) loadState() {
+	file := filepath.Join(d.Machine().Settings.StateDir, "service.json")
+	var old contents
+	if data, err := os.ReadFile(file); !errors.Is(err, fs.ErrNotExist) {
+		if err := cmp.Or(err, json.Unmarshal(data, &old)); err != nil {
+			d.log.Warn("the state of the service is lost", zap.Error(err))
+			old = contents{}
 		}
-		return
 	}
-	s.c.Pause, s.c.Clock = c.Pause, c.Clock
-	maps.Copy(s.c.Problems, c.Problems)
-	maps.Copy(s.c.Owed, c.Owed)
-	maps.Copy(s.c.Targets, c.Targets)
-}
-
-func readState(file string) (c contents, err error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return c, err
-	}
-	if err := json.Unmarshal(data, &c); err != nil {
-		return c, err
-	}
-	if c.Version != 2 {
-		return c, fmt.Errorf("version %d is unknown", c.Version)
-	}
-	return c, nil
+	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owed)}
+	maps.Copy(c.Targets, old.Targets)
+	maps.Copy(c.Owed, old.Owed)
+	d.state = &state{file: file, log: d.log, stamp: d.stamp, c: c}
+	now := d.c.clocks()
+	d.epoch = old.Clock + now.since(old.Written) - now.Up
+	d.pauseEnd.Store(int64(old.Pause))
 }
 
 // target returns the record of a target.
@@ -108,11 +91,14 @@ func (c *contents) target(name string) *targetRecord {
 	if t.Folders == nil {
 		t.Folders = make(map[string]record)
 	}
+	if t.Tasks == nil {
+		t.Tasks = make(map[string]taskRecord)
+	}
 	return t
 }
 
 // forgetReplaced forgets the record of another target that had the same name.
-func (s *state) forgetReplaced(t Target) {
+func (s *state) forgetReplaced(t targetPlan) {
 	place := strings.TrimSpace(t.Disk + " " + t.Address)
 	s.read(func(c *contents) {
 		if r := c.target(t.Name); r.Place != place {
@@ -158,28 +144,10 @@ func (s *state) write() {
 	s.fault = err
 }
 
-// stamp updates the values that change all the time: the clock, the pause, the tasks and the disks.
+// stamp updates the values that change all the time: the clock, the pause and the disks.
 func (d *Daemon) stamp(c *contents) {
-	c.Clock, c.Pause = d.c.clocks(), d.pauseLeft()
+	c.Written, c.Clock, c.Pause = d.c.clocks(), d.clock(), time.Duration(d.pauseEnd.Load())
 	for _, t := range d.now.Load().targets {
-		r := c.target(t.c.Name)
-		r.Tasks = t.scheduler.stamp(c.Clock)
-		t.see(r)
+		t.see(c.target(t.c.Name))
 	}
-}
-
-// lockFolder creates and locks the state folder, so that only one service uses it. The kernel releases
-// the lock when the process ends.
-func lockFolder(dir string) (unlock func(), err error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("state folder: %w", err)
-	}
-	unlock, err = flock.TryLock(filepath.Join(dir, "daemon.lock"))
-	if errors.Is(err, flock.ErrLocked) {
-		return nil, fmt.Errorf("%w (state folder %s)", ErrRunning, dir)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("state folder: %w", err)
-	}
-	return unlock, nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/daemon/notify"
 	"coffer/internal/human"
 )
 
@@ -22,14 +23,13 @@ type Status struct {
 	PausedUntil time.Time      `json:"paused_until,omitzero"` // absent: until resumed
 	Hold        string         `json:"hold,omitempty"`        // why backups over the network wait, such as "on battery"
 
-	Host     string     `json:"host"`
-	Version  string     `json:"version"`
-	PID      int        `json:"pid"`
-	Started  time.Time  `json:"started"`
-	Seq      uint64     `json:"seq"`                // of the newest event
-	Endpoint string     `json:"endpoint,omitempty"` // URL of the S3 endpoint
-	Settings Configured `json:"settings"`
-	Notified []string   `json:"notified"` // channels for messages about problems, such as "mail"
+	Host     string    `json:"host"`
+	Version  string    `json:"version"`
+	PID      int       `json:"pid"`
+	Started  time.Time `json:"started"`
+	Seq      uint64    `json:"seq"`                // of the newest event
+	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint; package service sets it
+	Notified []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 }
 
 // FolderStatus is the state of a folder.
@@ -108,16 +108,13 @@ func (d *Daemon) Status() Status {
 	now := time.Now()
 	pause := d.pauseLeft()
 	st := Status{
-		Version: d.c.Version, PID: os.Getpid(), Started: d.started, Host: d.c.Host,
+		Version: d.version, PID: os.Getpid(), Started: d.started, Host: d.Machine().Settings.Host,
 		Paused: pause > 0, Seq: d.events.last(),
-		Folders: []FolderStatus{}, Targets: []TargetStatus{}, Notified: d.c.Notified(), Endpoint: d.c.Endpoint(), Hold: d.c.Hold(),
+		Folders: []FolderStatus{}, Targets: []TargetStatus{}, Notified: notify.Channels(d.Machine().Settings), Hold: d.held.Load().(string),
 	}
 	if st.Paused && pause != untilResumed {
 		st.PausedUntil = now.Add(pause)
 	}
-	d.mu.Lock()
-	st.Settings = d.configured
-	d.mu.Unlock()
 	parts := d.now.Load()
 	for _, t := range parts.targets {
 		t.look()
@@ -143,7 +140,7 @@ func (d *Daemon) Status() Status {
 	for _, f := range parts.folders {
 		st.Folders = append(st.Folders, f.status(parts.jobs))
 	}
-	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.c.clocks())
+	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.clock())
 	st.Headline = headline(&st, now)
 	return st
 }
@@ -179,7 +176,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 }
 
 func (t *target) status() TargetStatus {
-	s := TargetStatus{Name: t.c.Name, Kind: t.c.Kind, Address: t.c.Address, Backups: []BackupStatus{}, Tasks: t.scheduler.status()}
+	s := TargetStatus{Name: t.c.Name, Kind: t.c.Kind, Address: t.c.Address, Backups: []BackupStatus{}, Tasks: t.taskStatus()}
 	t.d.state.read(func(c *contents) {
 		r := c.target(t.c.Name)
 		t.see(r)

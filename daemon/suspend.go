@@ -1,10 +1,13 @@
 package daemon
 
 import (
-	"context"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
+
+	"coffer/internal/config"
+	"coffer/machine"
 )
 
 const (
@@ -23,7 +26,7 @@ func (h held) Error() string { return string(h) }
 // watchConditions looks regularly whether backups must wait or can begin. So no other part has to notice that a pause
 // has ended, that the machine is on battery, or that a user has set the clock. It also proves to the watchdog that the
 // service is not stuck.
-func (d *Daemon) watchConditions(ctx context.Context) error {
+func (d *Daemon) watchConditions() error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	saved := time.Now()
@@ -32,13 +35,14 @@ func (d *Daemon) watchConditions(ctx context.Context) error {
 		for _, j := range now.jobs {
 			j.saved() // waits for ever if the service is stuck
 		}
-		up, awake := d.c.clocks().Up, time.Now()
+		up, awake := d.clock(), time.Now()
 		d.pulse.Beat()
 		select {
-		case <-ctx.Done():
+		case <-d.ctx.Done():
 			return nil
 		case <-tick.C:
 		}
+		d.lookAtPower(d.Machine())
 		for _, t := range now.targets {
 			if why := t.hold(); why != "" {
 				t.stop(held(why))
@@ -47,9 +51,8 @@ func (d *Daemon) watchConditions(ctx context.Context) error {
 				t.look()
 			}
 		}
-		if slept := d.c.clocks().Up - up - time.Since(awake); slept >= sleepLimit { // time.Since does not include sleep
+		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit { // time.Since does not include sleep
 			d.log.Info("machine slept", zap.Duration("for", slept))
-			d.events.publish(Event{Kind: Slept, Took: slept})
 			for _, t := range now.targets { // another operating system may have changed the files
 				t.catchUp(jitter(afterSleep, 2))
 			}
@@ -60,4 +63,13 @@ func (d *Daemon) watchConditions(ctx context.Context) error {
 			d.state.save()
 		}
 	}
+}
+
+// lookAtPower finds out whether backups over the network must wait.
+func (d *Daemon) lookAtPower(m *machine.Machine) {
+	why := ""
+	if slices.ContainsFunc(m.Settings.Targets, func(t config.Target) bool { return t.URL != "" }) {
+		why = d.c.hold(d.ctx, m.Settings.Power)
+	}
+	d.held.Store(why)
 }

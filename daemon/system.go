@@ -4,8 +4,12 @@ import (
 	"context"
 	"os"
 
+	"coffer/daemon/notify"
+	"coffer/daemon/power"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/machine"
+	"coffer/machine/apps"
 )
 
 // signal wakes a goroutine. It has room for one value, so nobody waits to send it.
@@ -20,8 +24,9 @@ func (s signal) send() {
 	}
 }
 
-// system contains functions of the operating system that tests replace.
+// system contains the functions that tests replace, so that months can pass without disks, networks and people.
 type system struct {
+	plan       func(*machine.Machine) plan
 	clocks     func() clockReading
 	disks      func() ([]disk.Disk, error)
 	watchDisks func(ctx context.Context, fn func()) error
@@ -29,9 +34,15 @@ type system struct {
 	device     func(uuid string) string // path of the disk's device; "": the disk is not plugged in
 	mount      func(ctx context.Context, uuid string) error
 	missing    func(path string) bool
+	hold       func(context.Context, config.Power) string
+	shell      func(ctx context.Context, user, line string) error
+	tell       func(*notify.Notifier, context.Context, *config.User, notify.Notice)
 }
 
-var realSystem = system{readClocks, disk.List, disk.Watch, disk.Flush, disk.Device, disk.Mount, missing}
+var realSystem = system{
+	plan: planFor, clocks: readClocks, hold: power.Hold, shell: apps.RunShell, tell: (*notify.Notifier).Tell,
+	disks: disk.List, watchDisks: disk.Watch, flush: disk.Flush, device: disk.Device, mount: disk.Mount, missing: missing,
+}
 
 // missing reports whether path does not exist. It does not ask a network disk, which may hang.
 func missing(path string) bool {

@@ -17,15 +17,6 @@ func uptime() time.Duration {
 	return time.Duration(up.Nano())
 }
 
-// peerOf returns the user at the other end of a Unix socket.
-func peerOf(fd int) (uid uint32, err error) {
-	cred, err := unix.GetsockoptXucred(fd, 0, unix.LOCAL_PEERCRED) // 0 is SOL_LOCAL
-	if err != nil {
-		return 0, err
-	}
-	return cred.Uid, nil
-}
-
 // watcher watches nothing, because kqueue needs an open file for each watched file. The regular scan finds the changes.
 type watcher struct{ lost atomic.Bool }
 

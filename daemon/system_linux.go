@@ -15,15 +15,6 @@ func uptime() time.Duration {
 	return time.Duration(up.Nano())
 }
 
-// peerOf returns the user at the other end of a Unix socket.
-func peerOf(fd int) (uid uint32, err error) {
-	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
-	if err != nil {
-		return 0, err
-	}
-	return cred.Uid, nil
-}
-
 // device returns the number of the file system that a file is in.
 func device(info os.FileInfo) uint64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

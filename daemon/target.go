@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -31,14 +32,14 @@ const (
 	lookPause  = 2 * time.Second  // between two looks; the folder is closed meanwhile, so that its disk can be unmounted
 )
 
-// target runs the backups and the tasks of one [Target].
+// target runs the backups and the tasks of one target.
 type target struct {
 	d          *Daemon
-	c          Target
-	scheduler  *taskScheduler
-	looking    sync.Mutex // held while look waits for the folder; protects looked
+	c          targetPlan
+	at         atomic.Value // store
+	looking    sync.Mutex   // held while look waits for the folder; protects looked
 	looked     time.Time
-	inspecting sync.Mutex    // held during Config.Inspect
+	inspecting sync.Mutex    // held during inspect
 	places     chan struct{} // has room for the running backups
 	long       chan struct{} // has room for one long backup; see place
 
@@ -51,18 +52,25 @@ type target struct {
 	told      bool      // the user was told to keep the disk plugged in
 	working   int       // number of backups and tasks that run or wait for their turn
 	flushed   bool      // the disk contains everything that was written
+
+	settled    time.Duration // on the clock; no task starts earlier
+	task       string        // the running task
+	cancelTask context.CancelCauseFunc
 }
 
-func newTarget(d *Daemon, c Target) *target {
+func newTarget(d *Daemon, c targetPlan, at store) *target {
 	d.state.forgetReplaced(c)
 	t := &target{d: d, c: c, places: make(chan struct{}, places), long: make(chan struct{}, 1), here: c.Disk == "", flushed: true}
-	t.scheduler = newTaskScheduler(t)
+	t.at.Store(at)
+	t.settle()
 	if disks, err := d.c.disks(); err == nil && c.Disk != "" {
 		t.lookFor(disks)
 		t.came = time.Time{} // the user did not plug it in just now
 	}
 	return t
 }
+
+func (t *target) store() store { return t.at.Load().(store) }
 
 func (t *target) isHere() bool {
 	t.mu.Lock()
@@ -90,7 +98,11 @@ func (t *target) stop(why error) {
 	for _, j := range t.jobs() {
 		j.stop(why)
 	}
-	t.scheduler.stop(why)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.cancelTask != nil {
+		t.cancelTask(why)
+	}
 }
 
 // catchUp scans all folders after wait, and delays the tasks so that backups go first.
@@ -98,7 +110,7 @@ func (t *target) catchUp(wait time.Duration) {
 	for _, j := range t.jobs() {
 		j.scanSoon(wait)
 	}
-	t.scheduler.settle()
+	t.settle()
 }
 
 // hold returns why automatic backups and tasks at the target must wait, or "".
@@ -106,7 +118,7 @@ func (t *target) hold() string {
 	if !t.c.Network {
 		return ""
 	}
-	return t.d.c.Hold()
+	return t.d.held.Load().(string)
 }
 
 // lookForDisks starts the backups to disks that were plugged in, and stops those to disks that were unplugged.
@@ -152,9 +164,10 @@ func (t *target) returned() {
 	t.catchUp(0)
 }
 
-// inspect runs [Config.Inspect] in the background. Until it ends, the disk is not safe to remove.
+// inspect checks the restore programs in the background, even during a pause. Until it ends,
+// the disk is not safe to remove.
 func (t *target) inspect() {
-	if t.d.c.Inspect == nil || t.c.Network || !t.isHere() {
+	if t.c.Network || t.c.Of != "" || !t.isHere() {
 		return
 	}
 	done := t.use()
@@ -162,7 +175,7 @@ func (t *target) inspect() {
 		defer done()
 		t.inspecting.Lock()
 		defer t.inspecting.Unlock()
-		if text := t.d.c.Inspect(t.c.Name); text != "" {
+		if text := t.store().CheckPrograms(); text != "" {
 			t.d.news(text)
 		}
 	}()
@@ -182,8 +195,8 @@ func (t *target) look() {
 		defer close(done)
 		defer t.looking.Unlock()
 		defer func() { t.looked = time.Now() }()
-		_, err := t.d.c.Open(t.d.ctx, t.c.Name)
-		t.found(!errors.Is(err, disk.ErrAway))
+		_, err := t.store().Open(t.d.ctx)
+		t.found(!errors.Is(t.store().Explain(err), disk.ErrAway))
 	}()
 	select {
 	case <-done:
@@ -320,7 +333,7 @@ func (t *target) expectsWork() bool {
 	if t.c.Disk == "" {
 		return t.backsUp(0)
 	}
-	_, task := t.scheduler.due(unplugTime)
+	_, task := t.dueTask(unplugTime)
 	return task || t.backsUp(unplugTime)
 }
 

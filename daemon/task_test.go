@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coffer/daemon/upkeep"
 	"coffer/upstream"
 )
 
@@ -45,8 +46,8 @@ type counted struct {
 	during func(ctx context.Context) error
 }
 
-func (c *counted) task(name string, every time.Duration) Task {
-	return Task{Name: name, Every: every, Run: func(ctx context.Context, _ string, round int) (string, error) {
+func (c *counted) task(name string, every time.Duration) upkeep.Task {
+	return upkeep.Task{Name: name, Every: every, Run: func(ctx context.Context, _ string, round int) (string, error) {
 		c.mu.Lock()
 		c.at, c.rounds = append(c.at, time.Now()), append(c.rounds, round)
 		fault, during := c.fault, c.during
@@ -67,9 +68,9 @@ func (c *counted) runs() int {
 }
 
 // withTask puts the task and the clock into a daemon.
-func withTask(c *counted, clock *machineClock, every time.Duration) func(bench, *Config) {
-	return func(_ bench, cfg *Config) {
-		cfg.Tasks = []Task{c.task("check", every)}
+func withTask(c *counted, clock *machineClock, every time.Duration) func(bench, *setup) {
+	return func(_ bench, cfg *setup) {
+		cfg.tasks = []upkeep.Task{c.task("check", every)}
 		cfg.system.clocks = clock.read
 	}
 }
@@ -194,7 +195,7 @@ func TestTaskCatchUp(t *testing.T) {
 			t.Errorf("%d runs after five weeks off", n)
 		}
 		clock.set(func() { clock.slept += 3 * week })
-		b.now.Load().targets[0].scheduler.settle() // what watchConditions does
+		b.now.Load().targets[0].settle() // what watchConditions does
 		time.Sleep(time.Hour)
 		if n := c.runs(); n != 3 {
 			t.Errorf("%d runs after three weeks of sleep", n)
@@ -238,7 +239,7 @@ func TestTaskFailures(t *testing.T) {
 			t.Errorf("%d attempts", n)
 		}
 		c.mu.Lock()
-		c.fault = Damage{upstream.WithHint(errors.New("2 objects are damaged"), "coffer check --repair")}
+		c.fault = upkeep.Damage{Err: upstream.WithHint(errors.New("2 objects are damaged"), "coffer check --repair")}
 		c.mu.Unlock()
 		time.Sleep(2 * time.Hour)
 		n := c.runs()
@@ -264,8 +265,8 @@ func TestTaskFailures(t *testing.T) {
 func TestTaskParts(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		c := new(counted)
-		bad := Damage{errors.New("damage in part 1")}
-		b := begin(t, state, func(b bench, cfg *Config) {
+		bad := upkeep.Damage{Err: errors.New("damage in part 1")}
+		b := begin(t, state, func(b bench, cfg *setup) {
 			task := c.task("read", 24*time.Hour)
 			run := task.Run
 			task.Parts = 4
@@ -276,7 +277,7 @@ func TestTaskParts(t *testing.T) {
 				}
 				return result, err
 			}
-			cfg.Tasks, cfg.system.clocks = []Task{task}, newMachineClock().read
+			cfg.tasks, cfg.system.clocks = []upkeep.Task{task}, newMachineClock().read
 		})
 		for c.runs() < 8 {
 			time.Sleep(time.Hour)

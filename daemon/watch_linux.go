@@ -82,7 +82,6 @@ func (w *watcher) sync() {
 	if w.limited && !limited {
 		w.f.d.log.Warn("watch limit reached", zap.String("folder", w.f.c.Name),
 			zap.Int("watched", len(w.dirs)), zap.String("hint", limitHint))
-		w.f.d.events.publish(Event{Kind: WatchLimit, Folder: w.f.c.Name, Error: limitError, Hint: limitHint})
 	}
 }
 

@@ -22,17 +22,17 @@ type watching struct {
 	root string
 }
 
-func watch(t *testing.T, root string, change func(*Folder)) watching {
+func watch(t *testing.T, root string, change func(*folderPlan)) watching {
 	t.Helper()
 	c := testFolder("docs")
 	c.Path, c.ScanOnly = root, false
 	if change != nil {
 		change(&c)
 	}
-	d := New(alone(t.TempDir()))
+	d := newDaemon(t.Context(), alone(t.TempDir()).Config)
 	f := newFolder(d, c)
-	j := newJob(newTarget(d, Target{Name: "home"}), f)
-	d.now.Store(&parts{jobs: []*job{j}})
+	j := newJob(newTarget(d, targetPlan{Name: "home"}, new(fakeRepo)), f)
+	d.now.Store(&parts{m: d.Machine(), jobs: []*job{j}})
 	f.watcher.sync()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -257,7 +257,7 @@ func TestWatchIgnored(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, "src/node_modules/x/y"))
 	mkdir(t, filepath.Join(root, "cache/deep"))
-	w := watch(t, root, func(s *Folder) { s.Options.Exclude = []string{"node_modules/", "/cache", "*.tmp"} })
+	w := watch(t, root, func(s *folderPlan) { s.Options.Exclude = []string{"node_modules/", "/cache", "*.tmp"} })
 	w.wantDirectories(t, 2)
 	write(t, filepath.Join(root, "src/node_modules/x/f"), "1")
 	write(t, filepath.Join(root, "cache/f"), "1")
@@ -373,7 +373,6 @@ func TestWatchLimit(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, "a/b"))
 	w := watch(t, root, nil)
-	events := w.d.Subscribe(t.Context())
 	w.w.watchDir = func(dir string) error {
 		if filepath.Base(dir) == "b" {
 			return fmt.Errorf("adding: %w", syscall.ENOSPC)
@@ -381,7 +380,6 @@ func TestWatchLimit(t *testing.T) {
 		return w.w.fs.Add(dir)
 	}
 	w.w.sync()
-	w.w.sync() // the user is told only once
 	st := w.state()
 	if st.Mode != "limited" || st.Directories != 2 || st.Hint != limitHint {
 		t.Errorf("got %+v", st)
@@ -389,9 +387,6 @@ func TestWatchLimit(t *testing.T) {
 	all := []FolderStatus{{Name: "a"}, {Name: "b", Watch: st}, {Name: "c", Watch: st}, {Name: "d", Watch: st}}
 	if p := unwatched(all); len(p) != 1 || p[0].After != 0 || !strings.HasPrefix(p[0].Text, "Changes in b and 2 other folders are found once an hour: ") {
 		t.Errorf("the status does not show one problem at once: %+v", p)
-	}
-	if e := <-events; e.Kind != WatchLimit || len(events) != 0 {
-		t.Errorf("got %+v and %d more", e, len(events))
 	}
 	write(t, filepath.Join(root, "a/f"), "1")
 	w.want(t, "write in what is watched")
@@ -415,7 +410,7 @@ func TestWatchQuota(t *testing.T) {
 	if st := w.state(); st.Mode != "limited" || st.Directories != 30 {
 		t.Errorf("got %+v", st)
 	}
-	w.d.now.Store(&parts{jobs: []*job{w.job}, folders: []*folder{w.f, {watch: WatchStatus{Directories: 20}}}})
+	w.d.now.Store(&parts{m: w.d.Machine(), jobs: []*job{w.job}, folders: []*folder{w.f, {watch: WatchStatus{Directories: 20}}}})
 	w.w.sync()
 	if st := w.state(); st.Mode != "limited" || st.Directories != 10 {
 		t.Errorf("next to another folder: %+v", st)

@@ -21,11 +21,11 @@ import (
 )
 
 // BackupOptions converts the settings of a folder to options for [Target.Backup]. An unchanged folder gets no new
-// backup.
-func (m *Machine) BackupOptions(f config.Folder) backup.BackupOptions {
+// backup. The backup leaves out coffer's own folders, and the paths in own.
+func (m *Machine) BackupOptions(f config.Folder, own ...string) backup.BackupOptions {
 	return backup.BackupOptions{
 		Source: f.Name, Path: f.Path, Host: m.Settings.Host, Exclude: f.Exclude,
-		Private:       append(m.Settings.Private(f.Path), apps.WithoutDumped(m.Settings, f.Path)...),
+		Private:       append(m.Settings.Private(f.Path, own...), apps.WithoutDumped(m.Settings, f.Path)...),
 		ExcludeLarger: int64(f.ExcludeLarger), ExcludeCaches: f.ExcludeCaches, OneFileSystem: f.OneFileSystem,
 		AllowUnmounted: f.AllowUnmounted, SkipUnchanged: true,
 	}

@@ -238,3 +238,23 @@ func HasBackups(path string) bool {
 	repositories, _ := fs.Glob(os.DirFS(path), "repo/"+strings.Repeat("[0-9a-f]", 32))
 	return disk.Exists(file) || disk.Exists(file+"=") || len(repositories) > 0
 }
+
+// Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is
+// [disk.ErrAway].
+func (t *Target) Explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, upstream.ErrDenied):
+		return upstream.WithHint(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
+	case errors.Is(err, upstream.ErrFull):
+		return upstream.WithHint(err, "Free space there: coffer forget --now")
+	case errors.Is(err, upstream.ErrUnavailable) && t.Disk != "":
+		if _, missing := disk.Find(t.Disk); missing != nil {
+			return disk.ErrAway
+		}
+	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
+		return upstream.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
+	}
+	return err
+}

@@ -29,6 +29,7 @@ import (
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/proxy/sign"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -37,7 +38,6 @@ const gatewayDrain = time.Minute
 
 // gateway runs the S3 endpoint. If its settings have a fault, the service still makes backups.
 type gateway struct {
-	repo    *repository
 	ports   *ports
 	metrics telemetry.Lease // of the running endpoint
 	log     *zap.Logger
@@ -53,12 +53,12 @@ type gateway struct {
 type endpoint struct {
 	*proxy.Proxy
 	settings config.Gateway // without Keys, which may change while the endpoint runs
-	target   config.Target
+	target   *machine.Target
 	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
 }
 
-// problems implements [daemon.Config.Problems].
+// problems returns what the user should know.
 func (g *gateway) problems() (all []daemon.Problem) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -107,24 +107,25 @@ func place(stateDir string) string {
 	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Device, folder.Inode)
 }
 
-func newGateway(c *config.User, repo *repository, p *ports, log *zap.Logger, reg prometheus.Registerer) *gateway {
-	g := &gateway{repo: repo, ports: p, log: log.Named("gateway"), end: func() {}}
+func newGateway(m *machine.Machine, p *ports, reg prometheus.Registerer) *gateway {
+	g := &gateway{ports: p, log: m.Log.Named("gateway"), end: func() {}}
 	g.metrics.Registerer = telemetry.Prefix(reg, "s3")
-	g.reload(c)
+	g.reload(m)
 	return g
 }
 
 // reload applies the settings. New access keys and certificates do not interrupt requests. After other
 // changes, the endpoint starts again. If the settings have a fault, it continues as before.
-func (g *gateway) reload(c *config.User) {
+func (g *gateway) reload(m *machine.Machine) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.fault = g.use(c); g.fault != nil {
+	if g.fault = g.use(m); g.fault != nil {
 		g.log.Error("the settings of the S3 endpoint have a fault; backups continue", zap.Error(g.fault))
 	}
 }
 
-func (g *gateway) use(c *config.User) error {
+func (g *gateway) use(m *machine.Machine) error {
+	c := m.Settings
 	if err := c.Gateway.Check(); err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (g *gateway) use(c *config.User) error {
 	if err != nil {
 		return err
 	}
-	target, err := g.repo.machine().Gateway()
+	target, err := m.Gateway()
 	if err != nil {
 		return err
 	}
@@ -145,10 +146,10 @@ func (g *gateway) use(c *config.User) error {
 	if err != nil {
 		return err
 	}
-	next := &endpoint{settings: c.Gateway, target: target.Target}
+	next := &endpoint{settings: c.Gateway, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
-	if e := g.now; e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target == next.target {
+	if e := g.now; e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target {
 		e.cert.Store(cert)
 		e.SetAccess(keys)
 		return nil
@@ -168,7 +169,7 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 	}
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: bucket, Keys: g.repo, Term: g.term(e.claim), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
+		Bucket: bucket, Keys: e, Term: g.term(e.claim), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
 		Region: e.settings.Region, Log: g.log, Metrics: &g.metrics,
 	})
 	return err
@@ -234,7 +235,7 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 	var parts errgroup.Group
 	parts.Go(func() error {
 		defer end()
-		g.repo.meetGateway(ctx)
+		meet(ctx, e.target)
 		all := g.ports.open(ctx, "S3 gateway", on(e.settings.Listen))
 		if all == nil {
 			return nil
@@ -272,8 +273,8 @@ func (g *gateway) current() (*endpoint, error) {
 	return g.now, nil
 }
 
-// checkObjects implements [daemon.Config.CheckObjects].
-func (g *gateway) checkObjects(ctx context.Context, q daemon.ObjectCheck) (names []string, err error) {
+// checkObjects serves [Client.CheckObjects].
+func (g *gateway) checkObjects(ctx context.Context, q ObjectCheck) (names []string, err error) {
 	e, err := g.current()
 	if err != nil {
 		return nil, err
@@ -292,4 +293,19 @@ func (g *gateway) url() string {
 		return ""
 	}
 	return e.settings.URL()
+}
+
+// Keys returns the keys of the objects.
+func (e *endpoint) Keys() (*seal.Keys, error) { return e.target.EndpointKeys() }
+
+// meet asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
+func meet(ctx context.Context, t *machine.Target) {
+	first, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_, err := t.MeetEndpoint(first)
+	go func() {
+		for err != nil && sleep(ctx, time.Minute) {
+			_, err = t.MeetEndpoint(ctx)
+		}
+	}()
 }

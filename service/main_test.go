@@ -155,7 +155,7 @@ type daemonStatus = daemon.Status
 
 // process is a running cofferd.
 type process struct {
-	*daemon.Client
+	*Client
 	m    *computer
 	cmd  *exec.Cmd
 	logs chan map[string]any // lines of the log; a line is dropped if nobody waits for it
@@ -180,7 +180,7 @@ func (m *computer) start() *process { return m.startCommand(m.command()) }
 
 func (m *computer) startCommand(cmd *exec.Cmd) *process {
 	m.t.Helper()
-	p := &process{Client: daemon.NewClient(m.config.Control), m: m, cmd: cmd, logs: make(chan map[string]any, 10000), done: make(chan struct{})}
+	p := &process{Client: NewClient(m.config.Control), m: m, cmd: cmd, logs: make(chan map[string]any, 10000), done: make(chan struct{})}
 	out, err := cmd.StderrPipe()
 	if err != nil {
 		m.t.Fatal(err)
@@ -404,8 +404,8 @@ func TestBackup(t *testing.T) {
 		t.Errorf("watch: %+v", st.Folders[0].Watch)
 	}
 	p.stop()
-	if _, err := p.Status(t.Context()); !errors.Is(err, daemon.ErrNotRunning) {
-		t.Errorf("got %v, want %v", err, daemon.ErrNotRunning)
+	if _, err := p.Status(t.Context()); !errors.Is(err, ErrNotRunning) {
+		t.Errorf("got %v, want %v", err, ErrNotRunning)
 	}
 }
 

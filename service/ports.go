@@ -62,7 +62,7 @@ func (p *ports) check(server string) error {
 	return p.taken[server]
 }
 
-// problems implements [daemon.Config.Problems].
+// problems returns what the user should know.
 func (p *ports) problems() []daemon.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -36,7 +35,7 @@ func Start(ctx context.Context, file string, c *config.User) error {
 	if !AtLogin {
 		return startUnit(ctx)
 	}
-	client := daemon.NewClient(c.Control)
+	client := NewClient(c.Control)
 	if err := client.Stop(ctx); err != nil {
 		return err
 	}
@@ -86,7 +85,7 @@ func startUnit(ctx context.Context) error {
 
 // Stop stops the service for good. Without [AtLogin], it stops only a service of systemd.
 func Stop(ctx context.Context, c *config.User) error {
-	err := daemon.NewClient(c.Control).Stop(ctx) // the user may have started it by hand
+	err := NewClient(c.Control).Stop(ctx) // the user may have started it by hand
 	if AtLogin {
 		return errors.Join(err, removeLogin(ctx))
 	}

@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -40,7 +38,7 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 	report := func(why error) error {
 		p := failure()
 		p.Hint = human.Sentence(why.Error())
-		return tell(ctx, start{file: file, c: config.LoadNotify(file), log: zap.NewNop()}, p)
+		return tell(ctx, file, p)
 	}
 	for failures := 1; ; failures++ {
 		c, err := config.LoadUser(file)
@@ -67,10 +65,8 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 		if failures == toldFailure {
 			_ = report(err) // there is no other way to reach the user
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

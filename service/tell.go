@@ -8,30 +8,27 @@ import (
 	"strconv"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/daemon"
 	"coffer/daemon/notify"
+	"coffer/internal/config"
 )
 
 // tellTimeout is shorter than TimeoutStartSec in coffer-notify.service.
 const tellTimeout = 100 * time.Second
 
 // tell notifies people that the service has failed. Another process runs it, because the failed service cannot.
-func tell(ctx context.Context, s start, p daemon.Problem) error {
+func tell(ctx context.Context, file string, p daemon.Problem) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
-	all := notify.New(s.c, s.log.Named("notify")).Send(ctx, daemon.Notice{Change: daemon.Began, Problems: []daemon.Problem{p}})
+	all := notify.Send(ctx, config.LoadNotify(file), notify.Notice{Change: notify.Began, Problems: []daemon.Problem{p}})
 	var errs []error
 	if len(all) == 0 {
-		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: [notify] in %s names no receiver, and there is no desktop", s.file))
+		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: [notify] in %s names no receiver, and there is no desktop", file))
 	}
 	for _, d := range all {
 		if d.Error != "" {
 			errs = append(errs, fmt.Errorf("%s: %s", d.Channel, d.Error))
-			continue
 		}
-		s.log.Info("told", zap.String("channel", d.Channel))
 	}
 	return errors.Join(errs...)
 }

@@ -8,9 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/bench"
 	"coffer/daemon"
 	"coffer/internal/testuser"
+	"coffer/service"
 )
 
 var (
@@ -29,7 +31,7 @@ func run(t *testing.T) {
 	}
 	m.SetUp(m.Path("target"))
 
-	service, client := m.Start("cofferd"), daemon.NewClient(m.Path(".local/state/coffer/control.sock"))
+	service, client := m.Start("cofferd"), service.NewClient(m.Path(".local/state/coffer/control.sock"))
 	var backup daemon.BackupStatus
 	// until waits for a status, and returns the seconds that it has waited.
 	until := func(ok func(daemon.FolderStatus) bool) float64 {

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
+	"coffer/service"
 	"coffer/upstream"
 )
 
@@ -58,7 +59,7 @@ func (a *app) backup(ctx context.Context, m *machine.Machine, paths []string, ke
 	}
 	q := daemon.BackupRequest{Keep: keep, Shrunk: len(paths) > 0}
 	results, err := a.backupByService(ctx, m.Settings, folders, q)
-	if errors.Is(err, daemon.ErrNotRunning) {
+	if errors.Is(err, service.ErrNotRunning) {
 		results, err = a.backupHere(ctx, m, folders, q)
 	}
 	if err != nil {
@@ -127,7 +128,7 @@ func (a *app) backupByService(ctx context.Context, u *config.User, folders []con
 	meter, current := a.meter(""), "" // one bar at a time
 	waiting := time.AfterFunc(time.Second, func() { a.note("Another backup is running. This one follows.") })
 	defer waiting.Stop()
-	events, err := daemon.NewClient(u.Control).Backup(ctx, q, func(e daemon.Event) {
+	events, err := service.NewClient(u.Control).Backup(ctx, q, func(e daemon.Event) {
 		waiting.Stop()
 		switch {
 		case e.Kind == daemon.Progress && e.Progress != nil && (current == "" || current == e.Folder):

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/service"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -90,8 +90,8 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 		return hint(err, "Backups continue, but the S3 endpoint does not run. Correct it: coffer config edit")
 	}
 	a.printText("✓ %s is valid.", config.FolderName(a.configFile))
-	told, err := daemon.NewClient(u.Control).TestNotify(cmd.Context())
-	if errors.Is(err, daemon.ErrNotRunning) {
+	told, err := service.NewClient(u.Control).TestNotify(cmd.Context())
+	if errors.Is(err, service.ErrNotRunning) {
 		a.printText("  The service does not run, so nobody was notified.")
 		return nil
 	}

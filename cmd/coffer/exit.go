@@ -10,7 +10,6 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/restic"
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -100,9 +99,8 @@ var statuses = []struct {
 	{client.ErrOtherVault, exitFailed, "To leave your vault for this one: coffer friends join --new"},
 	{client.ErrTaken, exitFailed, "To destroy its keys and begin again: sudo coffer-vault down && sudo coffer-vault up"},
 	{client.ErrNoVote, exitFailed, "coffer friends"},
-	{daemon.ErrUnknown, exitUsage, "coffer status"},
-	{daemon.ErrNotRunning, exitFailed, startService()},
-	{daemon.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},
+	{service.ErrNotRunning, exitFailed, startService()},
+	{service.ErrNotOwner, exitFailed, "Run coffer as the user of the service."},
 	{client.ErrWrongPassword, exitWrongKey, "No try was counted."},
 	{keyring.ErrWeak, exitFailed, "Use four or more random words."},
 	{keyring.ErrPaper, exitWrongKey, "Compare it with the paper."},

@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
@@ -205,9 +204,9 @@ const serviceTimeout = 5 * time.Second
 func (a *app) applied(ctx context.Context, u *config.User) error {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	now, err := daemon.NewClient(u.Control).ReloadSettings(ctx)
+	now, err := service.NewClient(u.Control).ReloadSettings(ctx)
 	switch {
-	case errors.Is(err, daemon.ErrNotRunning):
+	case errors.Is(err, service.ErrNotRunning):
 		return nil
 	case err != nil:
 		return hint(fmt.Errorf("the settings are saved, but the service did not read them: %w", err), service.Command("restart"))

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/service"
 )
 
 func (a *app) pauseCommand() *cobra.Command {
@@ -25,9 +25,9 @@ func (a *app) pauseCommand() *cobra.Command {
 
 func (a *app) pause(ctx context.Context, m *machine.Machine, args []string) error {
 	length := cmp.Or(firstArg(args), "1h")
-	service := daemon.NewClient(m.Settings.Control)
+	client := service.NewClient(m.Settings.Control)
 	if length == "off" {
-		if _, err := service.Resume(ctx); err != nil {
+		if _, err := client.Resume(ctx); err != nil {
 			return err
 		}
 		a.printText("✓ Backups run again.")
@@ -37,7 +37,7 @@ func (a *app) pause(ctx context.Context, m *machine.Machine, args []string) erro
 	if err != nil || d <= 0 {
 		return hint(usagef("%q is not a duration", length), "Write it as 90m or 8h.")
 	}
-	st, err := service.Pause(ctx, d)
+	st, err := client.Pause(ctx, d)
 	if err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine"
+	"coffer/service"
 	"coffer/upstream"
 )
 
@@ -167,9 +167,9 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 
 // checkObjects lets the service check the objects of the S3 endpoint, because only the service can open their index.
 func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlags) (lost []string, err error) {
-	lost, err = daemon.NewClient(m.Settings.Control).CheckObjects(ctx, daemon.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp})
+	lost, err = service.NewClient(m.Settings.Control).CheckObjects(ctx, service.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp})
 	switch {
-	case errors.Is(err, daemon.ErrNotRunning):
+	case errors.Is(err, service.ErrNotRunning):
 		return nil, hint(errors.New("the objects of the S3 endpoint were not checked, because the service is not running"), startService())
 	case err != nil:
 		return nil, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
@@ -210,7 +210,7 @@ type s3Access struct {
 func endpoint(ctx context.Context, u *config.User) (url string, serving bool) {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	if st, err := daemon.NewClient(u.Control).Status(ctx); err == nil && st.Endpoint != "" {
+	if st, err := service.NewClient(u.Control).Status(ctx); err == nil && st.Endpoint != "" {
 		return st.Endpoint, true
 	}
 	return u.Gateway.URL(), false

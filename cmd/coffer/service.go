@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/service"
@@ -92,7 +91,7 @@ func (a *app) doubleClick() int {
 func serviceRuns(ctx context.Context) bool {
 	c, err := config.LoadUser(config.UserFile())
 	if err == nil {
-		_, err = daemon.NewClient(c.Control).Status(ctx)
+		_, err = service.NewClient(c.Control).Status(ctx)
 	}
 	return err == nil
 }

@@ -46,11 +46,11 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	}
 	asking, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	st, err := daemon.NewClient(m.Settings.Control).Status(asking)
+	st, err := service.NewClient(m.Settings.Control).Status(asking)
 	switch {
 	case err == nil:
 		s.Service = &st
-	case !errors.Is(err, daemon.ErrNotRunning):
+	case !errors.Is(err, service.ErrNotRunning):
 		return err
 	}
 	if full {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/daemon"
 	"coffer/machine"
 	"coffer/service"
 )
@@ -36,7 +35,7 @@ If your browser does not find coffer.localhost, write 127.0.0.1 instead.`,
 }
 
 func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
-	url, err := daemon.NewClient(m.Settings.Control).LoginURL(ctx)
+	url, err := service.NewClient(m.Settings.Control).LoginURL(ctx)
 	if err != nil {
 		return err
 	}

@@ -46,8 +46,9 @@ func (s shown) Notify(app string, replaces uint32, icon, title, body string, act
 func TestDesktop(t *testing.T) {
 	address := sessionBus(t)
 	t.Setenv("DBUS_SESSION_BUS_ADDRESS", address)
-	n, _, _ := begin(t, config.Notify{Desktop: new(true), Details: true})
-	if all := n.Test(t.Context()); !strings.Contains(all[0].Error, "org.freedesktop.Notifications") {
+	c := config.Notify{Desktop: new(true), Details: true}
+	n, _ := begin(t)
+	if all := Test(t.Context(), user(c)); !strings.Contains(all[0].Error, "org.freedesktop.Notifications") {
 		t.Errorf("without a desktop: %+v", all)
 	}
 	conn, err := dbus.Connect(address)
@@ -62,7 +63,7 @@ func TestDesktop(t *testing.T) {
 	if r, err := conn.RequestName("org.freedesktop.Notifications", 0); err != nil || r != dbus.RequestNameReplyPrimaryOwner {
 		t.Fatal(r, err)
 	}
-	n.Tell(notice)
+	n.Tell(t.Context(), user(c), notice)
 	got := receive(t, desktop.got)
 	if got[0] != "coffer" || got[1] != "coffer: a problem with the backups on laptop" || !strings.Contains(got[2].(string), "source letters has not been") || got[3] != byte(2) {
 		t.Errorf("got %q", got)

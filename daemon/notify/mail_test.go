@@ -18,8 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/internal/config"
 )
 
@@ -144,8 +142,8 @@ func TestMail(t *testing.T) {
 			address, got := mailServer(t, cert, how == "tls")
 			c := config.Notify{Mail: config.NotifyMail{Server: address, TLS: how, CAFile: ca, User: "anna", PasswordFile: secretFile(t, canary),
 				From: "coffer@example.org", To: []string{"anna@example.org", "ben@example.org"}}}
-			n, _, _ := begin(t, c)
-			n.Tell(notice)
+			n, _ := begin(t)
+			n.Tell(t.Context(), user(c), notice)
 			x := receive(t, got)
 			if !x.encrypted || x.user != "anna" || x.password != canary || !strings.Contains(x.from, "coffer@example.org") || strings.Count(x.to, "@example.org") != 2 {
 				t.Errorf("got %+v", x)
@@ -164,8 +162,8 @@ func TestMail(t *testing.T) {
 	}
 	_, other := authority(t)
 	address, got := mailServer(t, cert, false)
-	n := New(user(config.Notify{Mail: config.NotifyMail{Server: address, TLS: "starttls", CAFile: other, User: "anna", PasswordFile: secretFile(t, canary), From: "a@example.org", To: []string{"b@example.org"}}}), zap.NewNop())
-	if all := n.Test(t.Context()); len(all) != 1 || !strings.Contains(all[0].Error, "certificate") || strings.Contains(all[0].Error, canary) || len(got) > 0 {
+	u := user(config.Notify{Mail: config.NotifyMail{Server: address, TLS: "starttls", CAFile: other, User: "anna", PasswordFile: secretFile(t, canary), From: "a@example.org", To: []string{"b@example.org"}}})
+	if all := Test(t.Context(), u); len(all) != 1 || !strings.Contains(all[0].Error, "certificate") || strings.Contains(all[0].Error, canary) || len(got) > 0 {
 		t.Errorf("a server with another certificate: %+v", all)
 	}
 }

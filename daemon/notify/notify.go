@@ -17,49 +17,84 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 )
 
 const (
-	queued  = 32               // number of messages that wait for one channel
-	timeout = 30 * time.Second // for one attempt
+	timeout   = 30 * time.Second // for one attempt
+	pingPause = 5 * time.Minute  // between the pings of a folder, because busy folders are saved very often
+	pingLife  = time.Hour        // a later ping would say nothing about the machine
 )
 
 // retries are the delays before a message is sent again, varied by up to a quarter. If it cannot be sent after the last
 // delay, it is dropped.
 var retries = []time.Duration{5 * time.Second, time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour}
 
+// Problem is something that needs the user's attention.
+type Problem struct {
+	ID      string    `json:"id"`   // such as "late:Backup"; it does not change while the problem lasts
+	Kind    string    `json:"kind"` // "failing", "late", "missing", "unreadable", "busy", "command", "damage", "deleted", "watch", "state", "settings", "listen", "gateway", "objects", "vault", "key" or "heirs"
+	Folder  string    `json:"folder,omitempty"`
+	Target  string    `json:"target,omitempty"`
+	Since   time.Time `json:"since"`
+	Text    string    `json:"text"`            // what happened
+	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
+	Hint    string    `json:"hint,omitempty"`  // what to do
+	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "missing", "key", or "" for any other cause
+	Minor   bool      `json:"minor"`           // backups continue
+
+	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
+	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
+}
+
+// Change says what happened to problems.
+type Change string
+
+// The changes that a [Notice] reports.
+const (
+	Began    Change = "problem"
+	Solved   Change = "solved"
+	Reminder Change = "reminder" // the problems still last
+	News     Change = "news"     // a text that only the desktop shows
+)
+
+// Notice is news for the user.
+type Notice struct {
+	Change   Change
+	Problems []Problem
+	Text     string
+}
+
 // Message is a message in any channel. In JSON, it is the body of the webhook.
 type Message struct {
-	Event    string           `json:"event"` // "problem", "solved", "reminder" or "test"
-	Time     time.Time        `json:"time"`
-	Text     string           `json:"text"` // the whole message for people; chat programs show this field
-	Host     string           `json:"host,omitempty"`
-	Problems []daemon.Problem `json:"problems"`
+	Event    string    `json:"event"` // "problem", "solved", "reminder" or "test"
+	Time     time.Time `json:"time"`
+	Text     string    `json:"text"` // the whole message for people; chat programs show this field
+	Host     string    `json:"host,omitempty"`
+	Problems []Problem `json:"problems"`
 }
 
 // message converts a notice. Without the setting details, the message contains no names.
-func message(u *config.User, n daemon.Notice) Message {
-	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: []daemon.Problem{}}
-	if n.Change == daemon.News {
+func message(u *config.User, n Notice) Message {
+	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: []Problem{}}
+	if n.Change == News {
 		m.Text = n.Text // it stays on this desktop, so it may contain names
 		return m
 	}
 	var lines []string
 	for _, p := range n.Problems {
 		if !u.Notify.Details {
-			p = daemon.Problem{Kind: p.Kind, Since: p.Since, Text: p.General, General: p.General, Minor: p.Minor}
+			p = Problem{Kind: p.Kind, Since: p.Since, Text: p.General, General: p.General, Minor: p.Minor}
 		}
 		line := "- " + p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
-		if p.Hint != "" && n.Change != daemon.Solved {
+		if p.Hint != "" && n.Change != Solved {
 			line += "\n  what helps: " + p.Hint
 		}
 		lines = append(lines, line)
 		m.Problems = append(m.Problems, p)
 	}
-	if n.Change != daemon.Solved && len(n.Problems) > 0 {
+	if n.Change != Solved && len(n.Problems) > 0 {
 		lines = append(lines, `"coffer status" on that machine says more.`)
 	}
 	first := m.subject()
@@ -79,11 +114,11 @@ func (m *Message) subject() string {
 		what = fmt.Sprintf("%d problems with the backups", n)
 	}
 	switch m.Event {
-	case string(daemon.Began):
+	case string(Began):
 		return "coffer: " + what
-	case string(daemon.Solved):
+	case string(Solved):
 		return "coffer: solved: " + what
-	case string(daemon.Reminder):
+	case string(Reminder):
 		return "coffer: still " + what
 	}
 	return "coffer: a test message"
@@ -91,142 +126,103 @@ func (m *Message) subject() string {
 
 // channel is one way to send messages.
 type channel struct {
-	name  string
-	on    func(*config.Notify) bool
-	send  func(context.Context, *config.Notify, Message) error
-	queue chan Message
+	name string
+	send func(context.Context, *config.Notify, Message) error
 }
 
-// Notifier sends notices to all channels that the settings turn on.
-type Notifier struct {
-	log      *zap.Logger
-	channels []channel
-
-	mu       sync.Mutex
-	u        *config.User
-	replaced chan struct{} // closed when u is replaced
-}
-
-// New returns a Notifier. It sends nothing before Run.
-func New(u *config.User, log *zap.Logger) *Notifier {
-	return &Notifier{log: log, u: u, replaced: make(chan struct{}), channels: []channel{
-		{"webhook", func(c *config.Notify) bool { return c.Webhook.URLFile != "" }, sendWebhook, make(chan Message, queued)},
-		{"mail", func(c *config.Notify) bool { return c.Mail.Server != "" }, sendMail, make(chan Message, queued)},
-		{"desktop", (*config.Notify).OnDesktop, sendDesktop, make(chan Message, queued)},
-	}}
-}
-
-// Reload replaces the settings. Messages that could not be sent are tried again.
-func (n *Notifier) Reload(u *config.User) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.u = u
-	close(n.replaced)
-	n.replaced = make(chan struct{})
-}
-
-// settings returns the current settings, and a channel that is closed when they are replaced.
-func (n *Notifier) settings() (*config.User, <-chan struct{}) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.u, n.replaced
-}
-
-// on returns the channels that the settings turn on.
-func (n *Notifier) on(u *config.User) (all []channel) {
-	for _, ch := range n.channels {
-		if ch.on(&u.Notify) {
-			all = append(all, ch)
-		}
+// channels returns the channels that the settings turn on.
+func channels(c *config.Notify) (all []channel) {
+	if c.Webhook.URLFile != "" {
+		all = append(all, channel{"webhook", sendWebhook})
+	}
+	if c.Mail.Server != "" {
+		all = append(all, channel{"mail", sendMail})
+	}
+	if c.OnDesktop() {
+		all = append(all, channel{"desktop", sendDesktop})
 	}
 	return all
 }
 
 // Channels returns the names of the channels that are on, such as "mail".
-func (n *Notifier) Channels() (names []string) {
-	names = []string{}
-	u, _ := n.settings()
-	for _, ch := range n.on(u) {
+func Channels(u *config.User) []string {
+	names := []string{}
+	for _, ch := range channels(&u.Notify) {
 		names = append(names, ch.name)
 	}
 	return names
 }
 
-// Tell queues a notice for every channel, and returns at once. If a queue is full, it drops the oldest
-// notice.
-func (n *Notifier) Tell(notice daemon.Notice) {
-	u, _ := n.settings()
+// Notifier sends notices and pings in the background, until the context of each call is done.
+type Notifier struct {
+	log *zap.Logger
+
+	mu     sync.Mutex
+	last   map[string]chan struct{} // by channel; closed when its last message is sent or given up
+	pinged map[string]time.Time     // by folder
+}
+
+// New returns a Notifier that logs the messages that it gives up.
+func New(log *zap.Logger) *Notifier {
+	return &Notifier{log: log, last: make(map[string]chan struct{}), pinged: make(map[string]time.Time)}
+}
+
+// Tell sends a notice to every channel. Each channel gets the notices in order.
+func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	m := message(u, notice)
-	for _, ch := range n.on(u) {
-		if notice.Change == daemon.News && ch.name != "desktop" {
+	for _, ch := range channels(&u.Notify) {
+		if notice.Change == News && ch.name != "desktop" {
 			continue
 		}
-		for queued := false; !queued; {
-			select {
-			case ch.queue <- m:
-				queued = true
-			default:
-				select {
-				case <-ch.queue:
-				default:
-				}
+		before, done := n.last[ch.name], make(chan struct{})
+		n.last[ch.name] = done
+		go func() {
+			defer close(done)
+			if before != nil {
+				<-before
 			}
-		}
-	}
-}
-
-// Run sends queued notices, and pings for the events of the service, until ctx is done.
-func (n *Notifier) Run(ctx context.Context, events <-chan daemon.Event) error {
-	var all sync.WaitGroup
-	defer all.Wait()
-	for _, ch := range n.channels {
-		all.Go(func() { n.serve(ctx, ch) })
-	}
-	n.ping(ctx, events)
-	return nil
-}
-
-// serve sends the messages of one channel until ctx is done.
-func (n *Notifier) serve(ctx context.Context, ch channel) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case m := <-ch.queue:
-			if err := n.persist(ctx, func() error { return n.attempt(ctx, ch, m) }); err != nil && ctx.Err() == nil {
+			err := persist(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
+			if err != nil && ctx.Err() == nil {
 				n.log.Warn("notification given up", zap.String("channel", ch.name), zap.Error(err))
 			}
+		}()
+	}
+}
+
+// Ping tells the dead man's switch of a folder, if it has one, that the folder was saved.
+func (n *Notifier) Ping(ctx context.Context, f config.Folder) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if f.PingFile == "" || time.Since(n.pinged[f.Name]) < pingPause {
+		return
+	}
+	n.pinged[f.Name] = time.Now()
+	go func() {
+		life, cancel := context.WithTimeout(ctx, pingLife)
+		defer cancel()
+		err := persist(life, retries, func(ctx context.Context) error { return post(ctx, f.PingFile, nil) })
+		if err != nil && ctx.Err() == nil {
+			n.log.Warn("ping given up", zap.String("folder", f.Name), zap.Error(err))
 		}
-	}
+	}()
 }
 
-// attempt sends a message once, unless the channel was turned off meanwhile.
-func (n *Notifier) attempt(ctx context.Context, ch channel, m Message) error {
-	u, _ := n.settings()
-	if !ch.on(&u.Notify) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return ch.send(ctx, &u.Notify, m)
-}
-
-// persist calls try until it succeeds. It gives up when ctx is done, after the last of retries, or after an error of
-// type refused. It begins again when the settings are replaced, because this may solve the problem.
-func (n *Notifier) persist(ctx context.Context, try func() error) error {
-	for i := 0; ; i++ {
-		_, replaced := n.settings()
-		err := try()
-		var final *refused
-		if err == nil || i == len(retries) || errors.As(err, &final) {
+// persist calls try until it succeeds. It gives up when ctx is done, after the last of delays, or after an error of
+// type refused.
+func persist(ctx context.Context, delays []time.Duration, try func(context.Context) error) error {
+	for ; ; delays = delays[1:] {
+		one, cancel := context.WithTimeout(ctx, timeout)
+		err := try(one)
+		cancel()
+		if err == nil || len(delays) == 0 || errors.As(err, new(*refused)) {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
-		case <-replaced:
-			i = -1
-		case <-time.After(retries[i]*3/4 + rand.N(retries[i]/2)):
+		case <-time.After(delays[0]*3/4 + rand.N(delays[0]/2)):
 		}
 	}
 }
@@ -234,27 +230,30 @@ func (n *Notifier) persist(ctx context.Context, try func() error) error {
 // refused is an error that another attempt would not solve.
 type refused struct{ error }
 
-// Test sends one test message to every channel and returns the results.
-func (n *Notifier) Test(ctx context.Context) []daemon.Delivery {
-	return n.deliver(daemon.Notice{Change: "test"}, func(ch channel, m Message) error { return n.attempt(ctx, ch, m) })
+// Delivery is the result of a message in one channel.
+type Delivery struct {
+	Channel string `json:"channel"`         // "webhook", "mail" or "desktop"
+	Error   string `json:"error,omitempty"` // "": it was accepted
 }
 
-// Send sends a notice to every channel, without Run. It repeats failed attempts until ctx is done.
-func (n *Notifier) Send(ctx context.Context, notice daemon.Notice) []daemon.Delivery {
-	return n.deliver(notice, func(ch channel, m Message) error {
-		return n.persist(ctx, func() error { return n.attempt(ctx, ch, m) })
-	})
+// Test sends a test message to every channel, once.
+func Test(ctx context.Context, u *config.User) []Delivery {
+	return deliver(ctx, u, Notice{Change: "test"}, nil)
 }
 
-func (n *Notifier) deliver(notice daemon.Notice, send func(channel, Message) error) []daemon.Delivery {
-	u, _ := n.settings()
-	m, channels := message(u, notice), n.on(u)
-	all := make([]daemon.Delivery, len(channels))
+// Send sends a notice to every channel, and waits. It repeats failed attempts until ctx is done.
+func Send(ctx context.Context, u *config.User, notice Notice) []Delivery {
+	return deliver(ctx, u, notice, retries)
+}
+
+func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.Duration) []Delivery {
+	m, on := message(u, notice), channels(&u.Notify)
+	all := make([]Delivery, len(on))
 	var some sync.WaitGroup
-	for i, ch := range channels {
+	for i, ch := range on {
 		some.Go(func() {
 			all[i].Channel = ch.name
-			if err := send(ch, m); err != nil {
+			if err := persist(ctx, delays, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) }); err != nil {
 				all[i].Error = err.Error()
 			}
 		})

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -18,7 +17,6 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
-	"coffer/daemon"
 	"coffer/internal/config"
 )
 
@@ -71,34 +69,25 @@ func server(t *testing.T, statuses ...int) (url string, got <-chan request) {
 }
 
 // user returns settings with c. By default, messages do not appear on the desktop of the developer.
-func user(c config.Notify, folders ...config.Folder) *config.User {
+func user(c config.Notify) *config.User {
 	if c.Desktop == nil {
 		c.Desktop = new(bool)
 	}
-	return &config.User{Host: "laptop", Notify: c, Folders: folders}
+	return &config.User{Host: "laptop", Notify: c}
 }
 
-// begin runs a notifier until the test ends. Its log must contain no secret.
-func begin(t *testing.T, c config.Notify, folders ...config.Folder) (*Notifier, chan<- daemon.Event, *observer.ObservedLogs) {
+// begin returns a notifier. Its log must contain no secret.
+func begin(t *testing.T) (*Notifier, *observer.ObservedLogs) {
 	t.Helper()
 	core, logs := observer.New(zapcore.DebugLevel)
-	n := New(user(c, folders...), zap.New(core))
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	e := make(chan daemon.Event, 10)
-	go func() { ended <- n.Run(ctx, e) }()
 	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
 		for _, l := range logs.All() {
 			if text := fmt.Sprint(l.Message, l.ContextMap()); strings.Contains(text, canary) {
 				t.Errorf("a secret is in the log: %s", text)
 			}
 		}
 	})
-	return n, e, logs
+	return New(zap.New(core)), logs
 }
 
 func receive[T any](t *testing.T, c <-chan T) (v T) {
@@ -111,7 +100,7 @@ func receive[T any](t *testing.T, c <-chan T) (v T) {
 	return v
 }
 
-var notice = daemon.Notice{Change: daemon.Began, Problems: []daemon.Problem{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
+var notice = Notice{Change: Began, Problems: []Problem{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
 	Since: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), Text: "source letters has not been backed up for 3 days",
 	General: "a source has not been backed up for longer than it may", Hint: "coffer backup letters"}}}
 
@@ -119,8 +108,8 @@ var notice = daemon.Notice{Change: daemon.Began, Problems: []daemon.Problem{{ID:
 func TestWebhook(t *testing.T) {
 	url, got := server(t, 503, 500, 200)
 	c := config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url+"/hook/"+canary)}}
-	n, _, _ := begin(t, c)
-	n.Tell(notice)
+	n, _ := begin(t)
+	n.Tell(t.Context(), user(c), notice)
 	var r request
 	for range 3 {
 		r = receive(t, got)
@@ -138,12 +127,11 @@ func TestWebhook(t *testing.T) {
 		}
 	}
 	c.Details = true
-	n.Reload(user(c))
-	n.Tell(notice)
+	n.Tell(t.Context(), user(c), notice)
 	if r = receive(t, got); !strings.Contains(string(r.body), "letters") || !strings.Contains(string(r.body), `"host":"laptop"`) {
 		t.Errorf("no details in %s", r.body)
 	}
-	n.Tell(daemon.Notice{Change: daemon.Solved, Problems: notice.Problems})
+	n.Tell(t.Context(), user(c), Notice{Change: Solved, Problems: notice.Problems})
 	if r = receive(t, got); !strings.Contains(string(r.body), `"event":"solved"`) || strings.Contains(string(r.body), "what helps") {
 		t.Errorf("got %s", r.body)
 	}
@@ -153,14 +141,15 @@ func TestWebhook(t *testing.T) {
 // contain the address.
 func TestRefused(t *testing.T) {
 	url, got := server(t, 404, 302, 500)
-	n, _, logs := begin(t, config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url+"/"+canary)}})
+	c := config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url+"/"+canary)}}
+	n, logs := begin(t)
 	for range 2 {
-		n.Tell(notice)
+		n.Tell(t.Context(), user(c), notice)
 		if r := receive(t, got); r.path != "/"+canary {
 			t.Errorf("asked for %s", r.path)
 		}
 	}
-	n.Tell(notice)
+	n.Tell(t.Context(), user(c), notice)
 	for range len(retries) + 1 {
 		receive(t, got)
 	}
@@ -174,60 +163,16 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestNeverWaits: a channel that hangs delays nobody. Its newest messages are kept.
-func TestNeverWaits(t *testing.T) {
-	n := New(user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/")}}), zap.NewNop())
-	for range 10 * queued {
-		n.Tell(notice)
-	}
-	n.Tell(daemon.Notice{Change: daemon.Solved})
-	queue := n.channels[0].queue
-	if len(queue) != queued {
-		t.Errorf("%d wait, want %d", len(queue), queued)
-	}
-	var last Message
-	for len(queue) > 0 {
-		last = <-queue
-	}
-	if last.Event != "solved" {
-		t.Errorf("the newest was dropped: %+v", last)
-	}
-}
-
-// TestPings: each folder has its own address. On a busy day, there is not a ping for each backup.
-func TestPings(t *testing.T) {
-	url, got := server(t, 200)
-	_, e, _ := begin(t, config.Notify{}, config.Folder{Name: "docs", PingFile: secretFile(t, url+"/ping/"+canary)})
-	send := func(kind daemon.Kind, source, want string) {
-		t.Helper()
-		e <- daemon.Event{Kind: kind, Folder: source, Error: "secret"}
-		if want == "" {
-			return
-		}
-		want = strings.TrimSuffix(want, "-") // the address itself
-		if r := receive(t, got); r.path != "/ping/"+canary+want || len(r.body) > 0 {
-			t.Errorf("%s: got %s %q, want %s", kind, r.path, r.body, want)
-		}
-	}
-	send(daemon.Started, "docs", "/start")
-	send(daemon.Saved, "docs", "-")
-	send(daemon.Saved, "docs", "")
-	send(daemon.Saved, "other", "")
-	send(daemon.Failed, "docs", "/fail")
-	send(daemon.Failed, "docs", "")
-	send(daemon.Saved, "docs", "-")
-	if len(got) > 0 {
-		t.Errorf("%d more", len(got))
-	}
-}
-
-// TestPingRetries: a ping that does not get through is tried again.
-func TestPingRetries(t *testing.T) {
+// TestPing: a ping that does not get through is tried again. On a busy day, there is not a ping for each backup.
+func TestPing(t *testing.T) {
 	url, got := server(t, 503, 503, 200)
-	_, e, _ := begin(t, config.Notify{}, config.Folder{Name: "docs", PingFile: secretFile(t, url)})
-	e <- daemon.Event{Kind: daemon.Saved, Folder: "docs"}
+	n, _ := begin(t)
+	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/"+canary)})
+	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/again")})
 	for range 3 {
-		receive(t, got)
+		if r := receive(t, got); r.path != "/"+canary || len(r.body) > 0 {
+			t.Errorf("got %s %q", r.path, r.body)
+		}
 	}
 }
 
@@ -236,17 +181,17 @@ func TestTest(t *testing.T) {
 	t.Setenv("DBUS_SESSION_BUS_ADDRESS", "")
 	t.Setenv("XDG_RUNTIME_DIR", "")
 	url, got := server(t, 200)
-	n := New(user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, Desktop: new(true),
-		Mail: config.NotifyMail{Server: "127.0.0.1:1", From: "a@example.org", To: []string{"b@example.org"}}}), zap.NewNop())
-	all := n.Test(t.Context())
-	if len(all) != 3 || all[0] != (daemon.Delivery{Channel: "webhook"}) || !strings.Contains(all[1].Error, "connection refused") || !strings.Contains(all[2].Error, "no session bus") {
+	u := user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, Desktop: new(true),
+		Mail: config.NotifyMail{Server: "127.0.0.1:1", From: "a@example.org", To: []string{"b@example.org"}}})
+	all := Test(t.Context(), u)
+	if len(all) != 3 || all[0] != (Delivery{Channel: "webhook"}) || !strings.Contains(all[1].Error, "connection refused") || !strings.Contains(all[2].Error, "no session bus") {
 		t.Errorf("got %+v", all)
 	}
 	if r := receive(t, got); !strings.Contains(string(r.body), `"event":"test"`) {
 		t.Errorf("got %s", r.body)
 	}
-	n.Reload(user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/"+canary)}}))
-	if all = n.Test(t.Context()); len(all) != 1 || !strings.Contains(all[0].Error, "connection refused") || strings.Contains(all[0].Error, canary) || strings.Contains(all[0].Error, "127.0.0.1:1/") {
+	u = user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/"+canary)}})
+	if all = Test(t.Context(), u); len(all) != 1 || !strings.Contains(all[0].Error, "connection refused") || strings.Contains(all[0].Error, canary) || strings.Contains(all[0].Error, "127.0.0.1:1/") {
 		t.Errorf("got %+v", all)
 	}
 }

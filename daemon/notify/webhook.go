@@ -24,11 +24,11 @@ func sendWebhook(ctx context.Context, c *config.Notify, m Message) error {
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
 	}
-	return post(ctx, c.Webhook.URLFile, "", http.Header{"Content-Type": {"application/json"}}, body)
+	return post(ctx, c.Webhook.URLFile, body)
 }
 
-// post sends body to the address in a file, with path appended.
-func post(ctx context.Context, file, path string, header http.Header, body []byte) error {
+// post sends JSON, or an empty body, to the address in a file.
+func post(ctx context.Context, file string, body []byte) error {
 	address, err := secret.Read(file)
 	if err != nil {
 		return fmt.Errorf("reading the address: %w", err)
@@ -37,16 +37,14 @@ func post(ctx context.Context, file, path string, header http.Header, body []byt
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return &refused{fmt.Errorf("%s holds no http:// or https:// address", file)}
 	}
-	u = u.JoinPath(path)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
 	if err != nil {
 		return &refused{fmt.Errorf("the address in %s is not valid", file)}
 	}
-	header.Set("User-Agent", "coffer")
-	req.Header = header
+	req.Header = http.Header{"User-Agent": {"coffer"}, "Content-Type": {"application/json"}}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("the address in %s does not answer: %w", file, withoutAddress(err))
+		return fmt.Errorf("the address in %s does not answer: %w", file, errors.Unwrap(err)) // err contains the secret address
 	}
 	defer resp.Body.Close()
 	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // so that the connection can be reused
@@ -56,15 +54,6 @@ func post(ctx context.Context, file, path string, header http.Header, body []byt
 		return nil
 	case resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode != http.StatusRequestTimeout:
 		return &refused{err}
-	}
-	return err
-}
-
-// withoutAddress removes the address from an error, because it is secret.
-func withoutAddress(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
-		return u.Err
 	}
 	return err
 }

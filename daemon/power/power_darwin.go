@@ -2,7 +2,6 @@ package power
 
 import (
 	"context"
-	"errors"
 	"os"
 	"os/exec"
 	"strconv"
@@ -16,13 +15,13 @@ func onBattery() (level int, ok bool) {
 	return parsePmset(string(out))
 }
 
-func isMetered(context.Context) (bool, error) { return false, errors.ErrUnsupported }
+func isMetered(context.Context) bool { return false }
 
 // inhibitSleep prevents automatic sleep until allow is called, or this process ends.
-func inhibitSleep(context.Context) (allow func(), err error) {
+func inhibitSleep(context.Context) (allow func()) {
 	cmd := exec.Command("/usr/bin/caffeinate", "-i", "-w", strconv.Itoa(os.Getpid()))
 	if err := cmd.Start(); err != nil {
-		return nil, err
+		return nil
 	}
-	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }, nil
+	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 }

@@ -4,8 +4,6 @@ package power
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -55,39 +53,33 @@ func onBattery() (level int, ok bool) {
 
 // Values of NetworkManager's NMMetered that mean "metered".
 const (
-	meteredYes     = 1
-	meteredGuessed = 3
+	meteredYes     uint32 = 1
+	meteredGuessed uint32 = 3
 )
 
-// isMetered asks NetworkManager whether the network is metered. It does not start NetworkManager.
-func isMetered(ctx context.Context) (bool, error) {
+// isMetered asks NetworkManager whether the network is metered. It does not start NetworkManager. Without an
+// answer, as on many servers, it reports false.
+func isMetered(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
-		return false, fmt.Errorf("asking NetworkManager: %w", err)
+		return false
 	}
 	defer conn.Close()
 	var v dbus.Variant
 	err = conn.Object("org.freedesktop.NetworkManager", "/org/freedesktop/NetworkManager").CallWithContext(ctx,
 		"org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, "org.freedesktop.NetworkManager", "Metered").Store(&v)
-	if err != nil {
-		return false, fmt.Errorf("asking NetworkManager: %w", err)
-	}
-	state, ok := v.Value().(uint32)
-	if !ok {
-		return false, errors.New("asking NetworkManager: unexpected answer")
-	}
-	return state == meteredYes || state == meteredGuessed, nil
+	return err == nil && (v.Value() == meteredYes || v.Value() == meteredGuessed)
 }
 
-// inhibitSleep gets a lock from logind. It lasts until allow is called.
-func inhibitSleep(ctx context.Context) (allow func(), err error) {
+// inhibitSleep gets a lock from logind. It lasts until allow is called. Without logind, allow is nil.
+func inhibitSleep(ctx context.Context) (allow func()) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
-		return nil, fmt.Errorf("asking logind: %w", err)
+		return nil
 	}
 	defer conn.Close()
 	login := conn.Object("org.freedesktop.login1", "/org/freedesktop/login1")
@@ -96,8 +88,8 @@ func inhibitSleep(ctx context.Context) (allow func(), err error) {
 		err = login.CallWithContext(ctx, "org.freedesktop.login1.Manager.Inhibit", 0, what, "coffer", "A backup is running", "block").Store(&fd)
 		if err == nil {
 			lock := os.NewFile(uintptr(fd), "inhibitor")
-			return func() { lock.Close() }, nil
+			return func() { lock.Close() }
 		}
 	}
-	return nil, fmt.Errorf("asking logind: %w", err)
+	return nil
 }

@@ -2,6 +2,7 @@ package power
 
 import (
 	"bufio"
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,7 +11,8 @@ import (
 
 	"github.com/godbus/dbus/v5"
 	"github.com/godbus/dbus/v5/prop"
-	"go.uber.org/zap"
+
+	"coffer/internal/config"
 )
 
 // plug replaces the power supplies of this machine.
@@ -30,6 +32,10 @@ func plug(t *testing.T, all map[string]map[string]string) {
 			}
 		}
 	}
+}
+
+func hold(battery int, metered bool) string {
+	return Hold(context.Background(), config.Power{Battery: &battery, Metered: &metered})
 }
 
 func TestBattery(t *testing.T) {
@@ -54,18 +60,15 @@ func TestBattery(t *testing.T) {
 		{"nonsense", map[string]map[string]string{"BAT0": battery("much", "Discharging")}, ""},
 	} {
 		plug(t, tt.all)
-		w := New(Config{Battery: 20}, zap.NewNop())
-		if got := w.Hold(); got != tt.want {
+		if got := hold(20, false); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}
 	plug(t, map[string]map[string]string{"BAT0": battery("9", "Discharging")})
-	w := New(Config{}, zap.NewNop())
-	if got := w.Hold(); got != "" {
+	if got := hold(0, false); got != "" {
 		t.Errorf("never was asked for, got %q", got)
 	}
-	w.Reload(Config{Battery: 101})
-	if got := w.Hold(); got != "on battery, 9 %" {
+	if got := hold(101, false); got != "on battery, 9 %" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -87,9 +90,8 @@ func TestMetered(t *testing.T) {
 	}
 	plug(t, nil)
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", strings.TrimSpace(address))
-	c := Config{Metered: true}
-	w := New(c, zap.NewNop())
-	if got := w.Hold(); got != "" {
+	metering := true
+	if got := hold(0, metering); got != "" {
 		t.Errorf("without NetworkManager: %q", got)
 	}
 	conn, err := dbus.ConnectSystemBus()
@@ -107,15 +109,13 @@ func TestMetered(t *testing.T) {
 	}
 	for state, want := range []string{"", "metered network", "", "metered network", ""} { // unknown, yes, no, guessed yes, guessed no
 		props.SetMust("org.freedesktop.NetworkManager", "Metered", uint32(state))
-		w.Reload(c)
-		if got := w.Hold(); got != want {
+		if got := hold(0, metering); got != want {
 			t.Errorf("%d: got %q, want %q", state, got, want)
 		}
 	}
 	props.SetMust("org.freedesktop.NetworkManager", "Metered", uint32(1))
-	c.Metered = false
-	w.Reload(c)
-	if got := w.Hold(); got != "" {
+	metering = false
+	if got := hold(0, metering); got != "" {
 		t.Errorf("not asked for, got %q", got)
 	}
 }

@@ -2,7 +2,6 @@ package power
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"unsafe"
 
@@ -25,10 +24,10 @@ func onBattery() (level int, ok bool) {
 	return int(s.percent), done != 0 && s.pluggedIn == 0 && s.percent <= 100
 }
 
-func isMetered(context.Context) (bool, error) { return false, errors.ErrUnsupported }
+func isMetered(context.Context) bool { return false }
 
 // inhibitSleep prevents automatic sleep until allow is called.
-func inhibitSleep(context.Context) (allow func(), err error) {
+func inhibitSleep(context.Context) (allow func()) {
 	const continuous, systemRequired = 0x80000000, 1
 	allowed := make(chan struct{})
 	go func() {
@@ -38,5 +37,5 @@ func inhibitSleep(context.Context) (allow func(), err error) {
 		<-allowed
 		_, _, _ = setThreadExecutionState.Call(continuous)
 	}()
-	return func() { close(allowed) }, nil
+	return func() { close(allowed) }
 }

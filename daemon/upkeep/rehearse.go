@@ -28,6 +28,9 @@ const (
 	maxBytes = 32 << 20 // for each folder; larger files are skipped
 )
 
+// rehearsal returns the private folder for the restored files.
+func (k keeper) rehearsal() string { return filepath.Join(k.CacheDir, "rehearsal") }
+
 // sample is a file of a snapshot.
 type sample struct {
 	name  string // within the snapshot
@@ -37,34 +40,34 @@ type sample struct {
 // rehearse restores some files of the newest backup of each folder, and compares them with
 // the backup. It also compares them with the files on this machine that have not changed. Each dump adds a line to
 // the result.
-func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
+func (k keeper) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
 	all, err := repo.Snapshots(ctx)
 	if err != nil && len(all) == 0 { // the check reports missing and damaged backups
 		return "", err
 	}
 	newest := make(map[string]*backup.Snapshot)
 	for _, s := range all { // the oldest first
-		if s.Host == c.Host {
+		if s.Host == k.Host {
 			newest[s.Source] = s
 		}
 	}
-	if err := os.RemoveAll(c.Dir); err != nil { // left by a rehearsal that was killed
+	if err := os.RemoveAll(k.rehearsal()); err != nil { // left by a rehearsal that was killed
 		return "", fmt.Errorf("deleting the last rehearsal: %w", err)
 	}
-	defer os.RemoveAll(c.Dir)
+	defer os.RemoveAll(k.rehearsal())
 	files, bad, dumps := 0, 0, ""
-	for _, folder := range c.Folders {
-		s := newest[folder]
+	for _, folder := range k.Folders {
+		s := newest[folder.Name]
 		if s == nil {
 			continue
 		}
-		n, wrong, err := c.rehearseFolder(ctx, repo, s)
+		n, wrong, err := k.rehearseFolder(ctx, repo, s)
 		if err != nil {
-			return "", fmt.Errorf("rehearsing a restore of %s: %w", folder, err)
+			return "", fmt.Errorf("rehearsing a restore of %s: %w", folder.Name, err)
 		}
 		files, bad = files+n, bad+wrong
-		if c.Dumps[folder] != nil && s.File() != "" {
-			result, err := c.rehearseDump(ctx, repo, s)
+		if server, ok := apps.Of(folder); ok && s.File() != "" {
+			result, err := rehearseDump(ctx, repo, s, server)
 			if err != nil {
 				return "", err
 			}
@@ -78,13 +81,13 @@ func (c *Config) rehearse(ctx context.Context, repo *backup.Repo, _ int) (string
 }
 
 // rehearseDump loads a dump into an empty server. If no such server can be started, the result says why.
-func (c *Config) rehearseDump(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) (string, error) {
+func rehearseDump(ctx context.Context, repo *backup.Repo, s *backup.Snapshot, server apps.Server) (string, error) {
 	file, err := repo.ReadFile(ctx, s, s.File())
 	if err != nil {
 		return "", err
 	}
 	dump := &firstError{r: file}
-	result, err := c.Dumps[s.Source](ctx, dump, file.Size())
+	tables, err := server.Rehearse(ctx, dump, file.Size())
 	switch {
 	case dump.err != nil || ctx.Err() != nil:
 		return "", fmt.Errorf("reading %s: %w", s.Source, cmp.Or(ctx.Err(), dump.err))
@@ -93,7 +96,7 @@ func (c *Config) rehearseDump(ctx context.Context, repo *backup.Repo, s *backup.
 	case err != nil:
 		return fmt.Sprintf("%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " ")), nil
 	}
-	return result, nil
+	return fmt.Sprintf("An empty %s server loaded %s from %s", server.Name, human.Count(tables, "table"), s.Source), nil
 }
 
 // firstError remembers why a reader has failed.
@@ -111,12 +114,12 @@ func (f *firstError) Read(b []byte) (int, error) {
 }
 
 // rehearseFolder restores random files of s. It returns their number, and how many are wrong.
-func (c *Config) rehearseFolder(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) (files, bad int, err error) {
+func (k keeper) rehearseFolder(ctx context.Context, repo *backup.Repo, s *backup.Snapshot) (files, bad int, err error) {
 	samples, err := pick(ctx, repo, s)
 	if err != nil || len(samples) == 0 {
 		return 0, 0, err
 	}
-	o := backup.RestoreOptions{To: filepath.Join(c.Dir, s.ID), Verify: true}
+	o := backup.RestoreOptions{To: filepath.Join(k.rehearsal(), s.ID), Verify: true}
 	for _, x := range samples {
 		o.Paths = append(o.Paths, x.name)
 	}
@@ -125,12 +128,12 @@ func (c *Config) rehearseFolder(ctx context.Context, repo *backup.Repo, s *backu
 		return 0, 0, err
 	}
 	for _, f := range r.Failed {
-		c.Log.Error("rehearsal: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
+		k.log.Error("rehearsal: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
 	}
 	for _, x := range samples {
 		if err := compare(filepath.Join(o.To, x.name), filepath.Join(s.Place(), x.name), x.entry); err != nil {
 			bad++
-			c.Log.Error("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
+			k.log.Error("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		}
 	}
 	return len(samples), max(bad, len(r.Failed)), os.RemoveAll(o.To)

@@ -10,71 +10,101 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
-	"coffer/daemon"
+	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/machine"
 	"coffer/upstream"
 )
 
-// Config describes the tasks.
-type Config struct {
-	// Open returns the repositories of a target, one for each key. Backups go to the first. It is required.
-	Open func(ctx context.Context, target string) ([]*backup.Repo, error)
+// Task is regular work at a target, for example a check. Each target runs its own tasks.
+type Task struct {
+	Name  string        // unique
+	Every time.Duration // plus or minus a tenth
 
-	Host    string      // required: only this machine's backups are rehearsed
-	Folders []string    // names of the folders to maintain
-	Keep    backup.Keep // the zero value keeps all backups
-	Dir     string      // required: private folder for rehearsals, deleted afterwards
+	// Parts is the number of rounds that together check everything. 0: each round checks everything. Damage is
+	// reported until a later check of the same part finds none.
+	Parts int
 
-	// Dumps contains, by folder, a function that loads a dump into an empty server. It returns [apps.ErrRefused] for
-	// a bad dump.
-	Dumps map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error)
-
-	Clean, Check, Rehearse time.Duration // intervals; 0 or less: never
-
-	Log *zap.Logger
+	// Run does one round and describes the result in a line. round counts the completed
+	// rounds. A round that was interrupted runs again.
+	Run func(ctx context.Context, target string, round int) (result string, err error)
 }
+
+// Damage is the error of a task that worked, and found damaged backups.
+type Damage struct{ Err error }
+
+func (d Damage) Error() string { return d.Err.Error() }
+
+func (d Damage) Unwrap() error { return d.Err }
 
 // readParts is the number of checks that together read all data.
 const readParts = 26
 
-// Tasks returns the tasks in the order in which they run if all are due.
-func Tasks(c Config) []daemon.Task {
-	task := func(name string, every time.Duration, parts int, fn func(context.Context, *backup.Repo, int) (string, error)) daemon.Task {
-		return daemon.Task{Name: name, Every: every, Parts: parts, Run: func(ctx context.Context, target string, round int) (string, error) {
-			repos, err := c.Open(ctx, target)
+// keeper runs the tasks of a machine.
+type keeper struct {
+	*config.User
+	log *zap.Logger
+}
+
+// step is a round of a task in one repository.
+type step func(ctx context.Context, repo *backup.Repo, round int) (result string, err error)
+
+// Tasks returns the tasks that the settings turn on, in the order in which they run if all are due.
+func Tasks(m *machine.Machine) (all []Task) {
+	add := func(name string, every config.Interval, parts int, inUse, others step) {
+		run := func(ctx context.Context, target string, round int) (string, error) {
+			t, err := m.Target(target)
 			if err != nil {
 				return "", err
 			}
-			result, err := fn(ctx, repos[0], round)
-			for i := 1; i < len(repos) && name != "rehearse"; i++ { // old backups need their checks and object locks, too
-				_, e := fn(ctx, repos[i], round)
-				err = cmp.Or(err, e)
+			repos, err := t.Writable(ctx)
+			if err != nil {
+				return "", t.Explain(err)
 			}
-			return result, err
-		}}
+			return visit(ctx, repos, round, inUse, others)
+		}
+		if every > 0 {
+			all = append(all, Task{name, time.Duration(every), parts, run})
+		}
 	}
-	all := []daemon.Task{task("clean", c.Clean, 0, c.clean), task("check", c.Check, readParts, c.check), task("rehearse", c.Rehearse, 0, c.rehearse)}
-	return slices.DeleteFunc(all, func(t daemon.Task) bool { return t.Every <= 0 })
+	k := keeper{m.Settings, m.Log.Named("upkeep")}
+	add("clean", k.Maintenance.Prune, 0, k.clean, k.clean)
+	add("check", k.Maintenance.Check, readParts, k.check, k.check)
+	add("rehearse", k.Maintenance.Rehearse, 0, k.rehearse, nil)
+	return all
+}
+
+// visit runs inUse in the repository that backups go to, and returns its result. Backups with other keys need their
+// checks and object locks, too, so it runs others there, unless it is nil.
+func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, others step) (result string, err error) {
+	for _, r := range repos {
+		var e error
+		if r.InUse {
+			result, e = inUse(ctx, r.Repo, round)
+		} else if others != nil {
+			_, e = others(ctx, r.Repo, round)
+		}
+		err = cmp.Or(err, e)
+	}
+	return result, err
 }
 
 // clean deletes the backups that no rule keeps, and frees their space.
-func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
-	forgotten := 0
-	for _, folder := range c.Folders {
-		if c.Keep.Empty() {
+func (k keeper) clean(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
+	forgotten, keep := 0, machine.Keep(k.Keep)
+	for _, folder := range k.Folders {
+		if keep.Empty() {
 			break
 		}
-		r, err := repo.Forget(ctx, backup.ForgetOptions{Keep: c.Keep, Source: folder})
+		r, err := repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Source: folder.Name})
 		if err != nil {
-			return "", fmt.Errorf("forgetting old backups of %s: %w", folder, err)
+			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
 		}
 		forgotten += len(r.Removed)
 	}
@@ -94,21 +124,21 @@ func (c *Config) clean(ctx context.Context, repo *backup.Repo, _ int) (string, e
 }
 
 // check verifies that everything is there, and reads a part of the data.
-func (c *Config) check(ctx context.Context, repo *backup.Repo, round int) (string, error) {
+func (k keeper) check(ctx context.Context, repo *backup.Repo, round int) (string, error) {
 	r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: round%readParts + 1, Of: readParts})
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes)), c.sound(r)
+	return fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes)), k.sound(r)
 }
 
 // sound returns an error if a check found damage.
-func (c *Config) sound(r maintenance.CheckReport) error {
+func (k keeper) sound(r maintenance.CheckReport) error {
 	for i, p := range r.Problems {
 		if i == 100 {
 			break // "coffer check" lists all
 		}
-		c.Log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err), zap.Int("touches", len(p.Touches)))
+		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err), zap.Int("touches", len(p.Touches)))
 	}
 	switch {
 	case len(r.Problems) > 0:
@@ -119,7 +149,7 @@ func (c *Config) sound(r maintenance.CheckReport) error {
 	return nil
 }
 
-func damage(err error, hint string) error { return daemon.Damage{Err: upstream.WithHint(err, hint)} }
+func damage(err error, hint string) error { return Damage{Err: upstream.WithHint(err, hint)} }
 
 // isAre returns "1 object is" or "2 objects are".
 func isAre(n int, one string) string {

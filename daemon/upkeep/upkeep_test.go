@@ -1,7 +1,6 @@
 package upkeep
 
 import (
-	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -16,7 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
-	"coffer/daemon"
+	"coffer/internal/config"
+	"coffer/machine"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -30,7 +30,7 @@ type home struct {
 	source string
 	store  string
 	bucket upstream.Bucket
-	c      Config
+	c      keeper
 }
 
 func newHome(t *testing.T) *home {
@@ -51,8 +51,7 @@ func newHome(t *testing.T) *home {
 	if h.other, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
-	h.c = Config{Host: "laptop", Dir: filepath.Join(dir, "rehearsal"), Folders: []string{"docs"}, Clean: time.Hour, Check: time.Hour, Rehearse: time.Hour,
-		Open: func(context.Context, string) ([]*backup.Repo, error) { return []*backup.Repo{h.repo}, nil }, Log: zap.NewNop()}
+	h.c = keeper{&config.User{Host: "laptop", CacheDir: dir, Folders: []config.Folder{{Name: "docs"}}}, zap.NewNop()}
 	return h
 }
 
@@ -76,20 +75,13 @@ func (h *home) backup(host string, at time.Time) {
 
 // run runs one task.
 func (h *home) run(name string, round int) (string, error) {
-	h.t.Helper()
-	for _, task := range Tasks(h.c) {
-		if task.Name == name {
-			return task.Run(h.t.Context(), "usb", round)
-		}
-	}
-	h.t.Fatalf("no task %s", name)
-	return "", nil
+	return map[string]step{"clean": h.c.clean, "check": h.c.check, "rehearse": h.c.rehearse}[name](h.t.Context(), h.repo, round)
 }
 
 // wantFound checks that err reports damage, with a hint.
 func wantFound(t *testing.T, err error, text string) {
 	t.Helper()
-	if !errors.As(err, new(daemon.Damage)) || upstream.Hint(err) == "" || !strings.Contains(err.Error(), text) {
+	if !errors.As(err, new(Damage)) || upstream.Hint(err) == "" || !strings.Contains(err.Error(), text) {
 		t.Errorf("got %v, want damage with %q and a hint", err, text)
 	}
 }
@@ -104,11 +96,10 @@ func TestClean(t *testing.T) {
 	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
 		t.Errorf("without rules: %q, %v", got, err)
 	}
-	h.c.Keep = backup.Keep{Daily: 3}
-	open, newKey := h.c.Open, newHome(t).repo
-	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return []*backup.Repo{newKey, h.repo}, nil }
-	_, oldKey := h.run("clean", 0) // also visits the repository of an old key
-	h.c.Open, h.c.Keep = open, backup.Keep{Daily: 2}
+	h.c.Keep = config.Keep{Daily: 3}
+	repos := []*machine.Repository{{Repo: newHome(t).repo, InUse: true}, {Repo: h.repo}}
+	_, oldKey := visit(t.Context(), repos, 0, h.c.clean, h.c.clean) // also visits the repository of an old key
+	h.c.Keep = config.Keep{Daily: 2}
 	if got, err := h.run("clean", 0); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
 		t.Errorf("%q, %v, %v", got, err, oldKey)
 	}
@@ -213,14 +204,14 @@ func TestRehearse(t *testing.T) {
 		h.write(fmt.Sprintf("dir%d/sub/file%d", i%5, i), noise(5000+i))
 	}
 	h.backup("laptop", time.Now())
-	if err := os.MkdirAll(filepath.Join(h.c.Dir, "left by one that was killed"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(h.c.rehearsal(), "left by one that was killed"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	got, err := h.run("rehearse", 0)
 	if err != nil || got != "Restore rehearsed: 20 of 20 files were right" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if _, err := os.Stat(h.c.Dir); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(h.c.rehearsal()); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the sample stays: %v", err)
 	}
 	for pack := range h.packs() {
@@ -283,15 +274,5 @@ func TestRehearseSingleFile(t *testing.T) {
 	h.backup("laptop", time.Now())
 	if got, err := h.run("rehearse", 0); err != nil || !strings.Contains(got, "1 of 1 file") {
 		t.Errorf("%q, %v", got, err)
-	}
-}
-
-func TestOpenFails(t *testing.T) {
-	h := newHome(t)
-	h.c.Open = func(context.Context, string) ([]*backup.Repo, error) { return nil, daemon.ErrUnknown }
-	for _, task := range Tasks(h.c) {
-		if _, err := task.Run(t.Context(), "usb", 0); !errors.Is(err, daemon.ErrUnknown) {
-			t.Errorf("%s: got %v, want %v", task.Name, err, daemon.ErrUnknown)
-		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
+	"coffer/daemon/notify"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
 	"coffer/machine/history"
@@ -90,7 +91,7 @@ func describe(e daemon.Event, now time.Time) line {
 	case daemon.TaskFailed:
 		l.Text, l.Detail, l.Tone = fmt.Sprintf("Upkeep of %q failed", e.Target), human.Sentence(e.Error), "bad"
 	case daemon.ProblemNews:
-		if l.Text, l.Tone = e.Error, "bad"; e.Result == string(daemon.Solved) {
+		if l.Text, l.Tone = e.Error, "bad"; e.Result == string(notify.Solved) {
 			l.Text, l.Tone = "Solved: "+e.Error, "ok"
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
+	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
@@ -99,10 +100,7 @@ func emptySite(t *testing.T) *site {
 	s.url = "http://" + l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	s.Web = New(Config{Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(), Machine: s.machine.Load,
-		History: func(ctx context.Context, host string) (*history.History, error) {
-			return history.Open(ctx, s.machine.Load(), history.From{Host: host, Wait: 10 * time.Second})
-		}})
+	s.Web = New(Config{Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop()})
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
 	t.Cleanup(func() { stop(); server.Close() })
@@ -283,6 +281,12 @@ func (s *service) note(what string) {
 	s.asked = append(s.asked, what)
 }
 
+func (s *service) Machine() *machine.Machine { return s.machine.Load() }
+
+func (s *service) History(ctx context.Context, host string) (*history.History, error) {
+	return history.Open(ctx, s.Machine(), history.From{Host: host, Wait: 10 * time.Second})
+}
+
 func (s *service) Status() daemon.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -317,7 +321,7 @@ func (s *service) Eject(_ context.Context, name string) error { s.note("eject " 
 
 func (s *service) Note(e daemon.Event) { s.note(e.Result) }
 
-func (s *service) TestNotify(context.Context) []daemon.Delivery { s.note("test"); return nil }
+func (s *service) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
 
 func (s *service) ReloadSettings() daemon.Configured {
 	m := s.machine.Load()

@@ -25,13 +25,16 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
+	"coffer/daemon/notify"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/history"
 )
 
-// Service is the service that the page controls. *daemon.Daemon implements it.
+// Service is the service that the page controls. Tests play it, to show each state.
 type Service interface {
+	Machine() *machine.Machine                                          // with the settings in force
+	History(ctx context.Context, host string) (*history.History, error) // host "" is this machine
 	Status() daemon.Status
 	Activity() []daemon.Event
 	Subscribe(ctx context.Context) <-chan daemon.Event
@@ -41,17 +44,15 @@ type Service interface {
 	Eject(ctx context.Context, target string) error
 	Note(daemon.Event) // adds an event, such as a restore
 	ReloadSettings() daemon.Configured
-	TestNotify(ctx context.Context) []daemon.Delivery
+	TestNotify(ctx context.Context) []notify.Delivery
 }
 
 // Config describes a page.
 type Config struct {
-	Service Service                                                          // required
-	Machine func() *machine.Machine                                          // required: this machine, with the settings in force
-	History func(ctx context.Context, host string) (*history.History, error) // required; host "" is this machine
-	Port    int                                                              // required
-	Stop    <-chan struct{}                                                  // closed when the service stops, which ends the event streams
-	Log     *zap.Logger                                                      // required
+	Service                 // required
+	Port    int             // required
+	Stop    <-chan struct{} // closed when the service stops, which ends the event streams
+	Log     *zap.Logger     // required
 }
 
 // Web is the page. It is an http.Handler.

@@ -1,22 +1,16 @@
 package e2e
 
 import (
-	"context"
 	"errors"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
-	"go.uber.org/zap"
-
-	"coffer/backup"
-	service "coffer/daemon"
 	"coffer/daemon/upkeep"
 	"coffer/internal/exhaustive"
 	"coffer/internal/testuser"
 	computer "coffer/machine"
-	"coffer/machine/apps"
 )
 
 // newServerMachine returns a machine that is set up, and whose home folder other users can enter.
@@ -53,15 +47,7 @@ func (m *machine) rehearse() (string, error) {
 	}
 	c, err := computer.Open(m.Path("coffer.toml"), computer.Options{})
 	must(m.T, err)
-	u := upkeep.Config{Host: c.Settings.Host, Dir: m.Path("rehearsal"), Dumps: apps.Rehearsals(c.Settings), Rehearse: 1, Log: zap.NewNop(),
-		Open: func(ctx context.Context, _ string) ([]*backup.Repo, error) {
-			repo, err := c.Targets()[0].Open(ctx)
-			return []*backup.Repo{repo}, err
-		}}
-	for _, f := range c.Settings.Folders {
-		u.Folders = append(u.Folders, f.Name)
-	}
-	return upkeep.Tasks(u)[0].Run(m.T.Context(), "", 0)
+	return upkeep.Tasks(c)[2].Run(m.T.Context(), c.Targets()[0].Name, 0)
 }
 
 // loadLine returns the command that a restore prints for a dump.
@@ -128,7 +114,7 @@ func TestDatabaseServers(t *testing.T) {
 			m.outputs("echo 'select count(*) from a' | "+c.sql+" shop", "20000")
 
 			m.Sh(bad(`sed "s/^CREATE TABLE/CREATE FABLE/"`))
-			if _, err := m.rehearse(); !errors.As(err, new(service.Damage)) {
+			if _, err := m.rehearse(); !errors.As(err, new(upkeep.Damage)) {
 				t.Errorf("rehearsal of a bad dump: %v", err)
 			}
 		})

@@ -4,7 +4,6 @@ package apps
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"path"
@@ -16,13 +15,13 @@ import (
 	"coffer/backup"
 	"coffer/backup/ignore"
 	"coffer/internal/config"
-	"coffer/internal/human"
 )
 
 // askTime is how long Docker and database servers may take to say what they store.
 const askTime = time.Minute
 
-// output implements [Run].
+// output runs a program as a user, and returns its output without spaces at both ends. "" is the current user. in may
+// be nil.
 func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
 	out := tail{most: 32 << 20} // a container may print without end
 	err := run(ctx, username, args, in, &out)
@@ -41,7 +40,7 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 	inPlaces := func(p string) bool {
 		return slices.ContainsFunc(places, func(place string) bool { _, in := config.Within(place, p); return in })
 	}
-	containers, err := Containers(ctx, output)
+	containers, err := Containers(ctx)
 	for _, c := range containers {
 		project, at := c.Project()
 		if _, in := config.Within(dir, at); at == "" || !in {
@@ -54,7 +53,7 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 			places = append(places, p)
 		}
 	}
-	return volumes, Find(ctx, output, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
+	return volumes, Find(ctx, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
 }
 
 // copier returns a folder of the settings whose backups contain a directory, or nil.
@@ -81,7 +80,7 @@ func hasDump(u *config.User, dir string) bool {
 func Undumped(ctx context.Context, u *config.User) []Server {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	all := Find(ctx, output, func(p string) bool { f := copier(u, p); return f != nil && f.Before == "" && !hasDump(u, p) })
+	all := Find(ctx, func(p string) bool { f := copier(u, p); return f != nil && f.Before == "" && !hasDump(u, p) })
 	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil })
 }
 
@@ -121,21 +120,6 @@ func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder
 			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
 		}
 	}
-}
-
-// Rehearsals returns the functions that load dumps into empty servers, by the names of the dumps. See
-// [Server.Rehearse] for their errors.
-func Rehearsals(u *config.User) map[string]func(ctx context.Context, dump io.Reader, size int64) (result string, err error) {
-	all := make(map[string]func(context.Context, io.Reader, int64) (string, error))
-	for _, f := range u.Folders {
-		if s, ok := Of(f); ok {
-			all[f.Name] = func(ctx context.Context, dump io.Reader, size int64) (string, error) {
-				n, err := s.Rehearse(ctx, output, dump, size)
-				return fmt.Sprintf("An empty %s server loaded %s from %s", s.Name, human.Count(n, "table"), f.Name), err
-			}
-		}
-	}
-	return all
 }
 
 // Sudo returns "sudo " if this process was started with it. Commands that coffer suggests then need it, too.

@@ -1,8 +1,6 @@
 package apps
 
 import (
-	"context"
-	"io"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -41,8 +39,7 @@ func TestPlantedServer(t *testing.T) {
 			if _, err := ready.Read(make([]byte, 1)); err != nil {
 				t.Fatal(err)
 			}
-			silent := func(context.Context, string, io.Reader, ...string) (string, error) { return "", nil }
-			if got := Find(t.Context(), silent, func(dir string) bool { return dir == cmd.Dir }); len(got) != c.want {
+			if got := Find(t.Context(), func(dir string) bool { return dir == cmd.Dir }); len(got) != c.want {
 				t.Errorf("found %+v", got)
 			}
 		})

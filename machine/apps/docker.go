@@ -20,12 +20,12 @@ type Container struct {
 }
 
 // Containers lists the containers of Docker, also those that are stopped.
-func Containers(ctx context.Context, run Run) (all []Container, err error) {
-	out, err := run(ctx, "", nil, "docker", "ps", "--all", "--quiet")
+func Containers(ctx context.Context) (all []Container, err error) {
+	out, err := output(ctx, "", nil, "docker", "ps", "--all", "--quiet")
 	if err != nil || out == "" {
 		return nil, err
 	}
-	if out, err = run(ctx, "", nil, append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)...); err == nil {
+	if out, err = output(ctx, "", nil, append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)...); err == nil {
 		err = json.Unmarshal([]byte(out), &all)
 	}
 	for i := range all {

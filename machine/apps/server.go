@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -41,10 +40,6 @@ var kinds = []*Kind{
 		"mysqldump" + mysqlDump, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
 }
 
-// Run runs a program as a user, and returns its output without spaces at both ends. "" is the current user. in may
-// be nil.
-type Run func(ctx context.Context, user string, in io.Reader, args ...string) (string, error)
-
 // Server is a database server on this machine.
 type Server struct {
 	*Kind
@@ -64,8 +59,8 @@ func (s Server) command(line string) []string {
 	return args
 }
 
-func (s Server) query(ctx context.Context, run Run, sql string) (string, error) {
-	return run(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
+func (s Server) query(ctx context.Context, sql string) (string, error) {
+	return output(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
 }
 
 // Dump returns the settings that back up a dump of the server.
@@ -124,8 +119,8 @@ func (s Server) Load() string {
 
 // Find returns the running servers whose folders want accepts. Each server works in its folder, so Find looks at the
 // processes, and reads no directory trees.
-func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Server) {
-	containers := sync.OnceValue(func() []Container { all, _ := Containers(ctx, run); return all }) // most machines have no Docker
+func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
+	containers := sync.OnceValue(func() []Container { all, _ := Containers(ctx); return all }) // most machines have no Docker
 	names, _ := filepath.Glob("/proc/[0-9]*/comm")
 	for _, file := range names {
 		name, _ := os.ReadFile(file)
@@ -150,7 +145,7 @@ func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Serve
 			ways = append(ways, Server{Dir: dir})
 		}
 		ways = slices.DeleteFunc(ways, func(s Server) bool { return !same(s.Dir, process+"/cwd") || !want(s.Dir) })
-		if s := reach(ctx, run, process, ways); s.Kind != nil {
+		if s := reach(ctx, process, ways); s.Kind != nil {
 			all = append(all, s)
 		}
 	}
@@ -159,7 +154,7 @@ func Find(ctx context.Context, run Run, want func(dir string) bool) (all []Serve
 
 // reach returns the first way on which the server with a process answers. It asks for the folder of the server, because
 // the dump of another server must never replace these files. If no way works, it returns the first one, with Err.
-func reach(ctx context.Context, run Run, process string, ways []Server) (first Server) {
+func reach(ctx context.Context, process string, ways []Server) (first Server) {
 	for _, s := range ways {
 		for _, s.Kind = range kinds {
 			owner, pid, ok := s.look()
@@ -173,7 +168,7 @@ func reach(ctx context.Context, run Run, process string, ways []Server) (first S
 				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) + " PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 			var dir string
-			if dir, s.Err = s.query(ctx, run, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
+			if dir, s.Err = s.query(ctx, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
 				return s
 			} else if s.Err == nil {
 				s.Err = errors.New("another server answers in its place")

@@ -1,6 +1,6 @@
 //go:build unix
 
-package daemon
+package service
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func listenAt(path string) (net.Listener, error) {
 		return nil, err
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // the short name is no longer valid
-	if err := os.Chmod(path, 0o600); err != nil { // until now, only onlyOwner refuses other users
+	if err := os.Chmod(path, 0o600); err != nil { // until now, only service.control refuses other users
 		l.Close()
 		return nil, err
 	}

@@ -1,0 +1,153 @@
+package service
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"coffer/daemon"
+	"coffer/daemon/notify"
+)
+
+// ErrNotRunning means that no service answers at the control socket.
+var ErrNotRunning = errors.New("the service is not running")
+
+const (
+	answerTimeout = 30 * time.Second // for requests that the service answers at once
+	stopTimeout   = 90 * time.Second // running backups write a checkpoint first
+)
+
+// Client talks to a service over its control socket.
+type Client struct {
+	http *http.Client
+}
+
+// NewClient returns a client for the control socket at path. It does not connect.
+func NewClient(path string) *Client {
+	return &Client{&http.Client{Transport: &http.Transport{
+		DialContext:  func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, path) },
+		MaxIdleConns: 1,
+	}}}
+}
+
+// Status returns the state of the service.
+func (c *Client) Status(ctx context.Context) (daemon.Status, error) {
+	return ask[daemon.Status](ctx, c, answerTimeout, "/status", request{})
+}
+
+// Pause calls [daemon.Daemon.Pause] in the service.
+func (c *Client) Pause(ctx context.Context, length time.Duration) (daemon.Status, error) {
+	return ask[daemon.Status](ctx, c, answerTimeout, "/pause", request{Pause: length})
+}
+
+// Resume calls [daemon.Daemon.Resume] in the service.
+func (c *Client) Resume(ctx context.Context) (daemon.Status, error) {
+	return ask[daemon.Status](ctx, c, answerTimeout, "/resume", request{})
+}
+
+// ReloadSettings makes the service read its settings again.
+func (c *Client) ReloadSettings(ctx context.Context) (daemon.Configured, error) {
+	return ask[daemon.Configured](ctx, c, answerTimeout, "/reload", request{})
+}
+
+// TestNotify calls [notify.Test] in the service, which may see other files and networks than this process.
+func (c *Client) TestNotify(ctx context.Context) ([]notify.Delivery, error) {
+	return ask[[]notify.Delivery](ctx, c, 2*answerTimeout, "/notify", request{})
+}
+
+// CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
+func (c *Client) CheckObjects(ctx context.Context, q ObjectCheck) (lost []string, err error) {
+	return ask[[]string](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
+}
+
+// LoginURL returns a link to the page. It works once, for a few minutes.
+func (c *Client) LoginURL(ctx context.Context) (string, error) {
+	return ask[string](ctx, c, answerTimeout, "/login", request{})
+}
+
+// Stop ends the service, and waits until its process has ended. It is no error if the service does not run.
+func (c *Client) Stop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	body, err := c.post(ctx, "/stop", request{})
+	if err == nil {
+		defer body.Close()
+		_, _ = io.Copy(io.Discard, body) // Windows reports the end of the process as an error
+		err = ctx.Err()
+	}
+	if err != nil && !errors.Is(err, ErrNotRunning) {
+		return fmt.Errorf("stopping the service: %w", err)
+	}
+	return nil
+}
+
+// Backup calls [daemon.Daemon.Backup] in the service.
+func (c *Client) Backup(ctx context.Context, q daemon.BackupRequest, fn func(daemon.Event)) (last []daemon.Event, err error) {
+	body, err := c.post(ctx, "/backup", request{Backup: q})
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	for dec := json.NewDecoder(body); ; {
+		var e daemon.Event
+		if err := dec.Decode(&e); err == io.EOF { // an answer that is cut off ends with io.ErrUnexpectedEOF
+			return last, nil
+		} else if err != nil {
+			return last, cmp.Or(ctx.Err(), fmt.Errorf("the service stopped before the backup ended: %w", err))
+		}
+		if e.Final() {
+			last = append(last, e)
+		}
+		if fn != nil {
+			fn(e)
+		}
+	}
+}
+
+// ask sends a request, and decodes the answer.
+func ask[T any](ctx context.Context, c *Client, limit time.Duration, path string, q request) (answer T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	body, err := c.post(ctx, path, q)
+	if err != nil {
+		return answer, err
+	}
+	defer body.Close()
+	if err := json.NewDecoder(body).Decode(&answer); err != nil {
+		return answer, fmt.Errorf("reading the service's answer: %w", err)
+	}
+	return answer, nil
+}
+
+// post sends a request, and returns the body of a successful answer.
+func (c *Client) post(ctx context.Context, path string, q request) (io.ReadCloser, error) {
+	raw, _ := json.Marshal(q) // never fails for this type
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://cofferd"+path, bytes.NewReader(raw))
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.http.Do(req)
+	switch {
+	case nobodyListens(err):
+		return nil, ErrNotRunning
+	case err != nil:
+		return nil, fmt.Errorf("asking the service: %w", err)
+	case resp.StatusCode == http.StatusOK:
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusForbidden {
+		return nil, ErrNotOwner
+	}
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	return nil, errors.New(cmp.Or(strings.TrimSpace(string(text)), resp.Status))
+}

@@ -1,0 +1,144 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"coffer/daemon"
+	"coffer/internal/serve"
+	"coffer/upstream/retry"
+)
+
+// The control socket speaks HTTP. Each request is a POST with JSON, and so is its answer. An error has the status 400
+// and a text.
+
+const (
+	maxBody      = 64 << 10 // bytes
+	controlDrain = 5 * time.Second
+)
+
+var (
+	// ErrNotOwner means that another user sent the request.
+	ErrNotOwner = errors.New("the control socket is for its owner")
+
+	errRunning = errors.New("the service is running already")
+)
+
+// listen opens the control socket.
+func listen(ctx context.Context, path string) (net.Listener, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return nil, err
+	}
+	if c, err := dial(ctx, path); err == nil {
+		c.Close()
+		return nil, errRunning
+	}
+	return listenAt(path)
+}
+
+// trusted reports whether uid is this user or root.
+func trusted(uid uint32) bool { return uid == 0 || uid == uint32(os.Geteuid()) }
+
+// control answers a request at the control socket. Each case belongs to a method of [Client].
+func (s *service) control(w http.ResponseWriter, r *http.Request) {
+	if uid, err := peer(serve.Conn(r)); err != nil || !trusted(uid) {
+		http.Error(w, ErrNotOwner.Error(), http.StatusForbidden)
+		return
+	}
+	var q request
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(&q); err != nil {
+		http.Error(w, "reading the request: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	var answer any
+	var err error
+	switch ctx := r.Context(); r.URL.Path {
+	case "/status":
+		answer = s.Status()
+	case "/backup":
+		err = s.streamBackup(ctx, w, q.Backup)
+	case "/pause":
+		s.Pause(q.Pause)
+		answer, err = s.savedStatus()
+	case "/resume":
+		s.Resume()
+		answer, err = s.savedStatus()
+	case "/reload":
+		answer = s.ReloadSettings()
+	case "/notify":
+		answer = s.TestNotify(ctx)
+	case "/login":
+		answer, err = s.login(ctx)
+	case "/objects":
+		answer, err = s.gateway.checkObjects(retry.Long(ctx), q.Objects)
+	case "/stop":
+		err = s.stopAndHold(w)
+	default:
+		err = errors.New("the service is older than this program, so restart it")
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	} else if answer != nil {
+		_ = json.NewEncoder(w).Encode(answer) // a client that left needs no answer
+	}
+}
+
+// request contains the arguments of all requests.
+type request struct {
+	Backup  daemon.BackupRequest `json:",omitzero"`
+	Pause   time.Duration        `json:",omitzero"`
+	Objects ObjectCheck          `json:",omitzero"`
+}
+
+// ObjectCheck asks for a check of the objects of the S3 endpoint.
+type ObjectCheck struct {
+	Read   bool `json:"read"`    // verify their content, too
+	GiveUp bool `json:"give_up"` // delete the objects that are lost
+}
+
+// stopAndHold ends the service. Only the end of the process closes the connection, so the client knows when all files
+// and ports are free.
+func (s *service) stopAndHold(w http.ResponseWriter) error {
+	c, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return err
+	}
+	_, _ = io.WriteString(c, "HTTP/1.0 200 OK\r\n\r\n") // a client that left needs no answer
+	s.stop()
+	_, _ = io.Copy(io.Discard, c) // otherwise, the garbage collector would close c
+	return nil
+}
+
+// savedStatus returns the status. It returns an error if the last change was not saved, because a restart would undo
+// it.
+func (s *service) savedStatus() (daemon.Status, error) {
+	st := s.Status()
+	for _, p := range st.Problems {
+		if p.Kind == "state" {
+			return st, fmt.Errorf("done, but a restart would undo it. %s", p.Text)
+		}
+	}
+	return st, nil
+}
+
+// streamBackup runs [daemon.Daemon.Backup], and sends each event as a line of JSON.
+func (s *service) streamBackup(ctx context.Context, w http.ResponseWriter, q daemon.BackupRequest) error {
+	send := func(e daemon.Event) {
+		_ = json.NewEncoder(w).Encode(e) // if the client has left, ctx ends, but the backup continues
+		_ = http.NewResponseController(w).Flush()
+	}
+	_, err := s.Backup(ctx, q, send)
+	if errors.Is(err, daemon.ErrUnknown) { // the user may have added the folder to the settings a moment ago
+		s.ReloadSettings()
+		_, err = s.Backup(ctx, q, send)
+	}
+	return err
+}

@@ -1,0 +1,88 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+
+	"coffer/daemon/web"
+	"coffer/internal/serve"
+	"coffer/machine/history"
+)
+
+const (
+	pageName   = "local page"
+	pageDrain  = 5 * time.Second         // time for running downloads when the service stops
+	pageOpens  = 10 * time.Second        // time to open a port, which may be in use
+	answerTime = 1500 * time.Millisecond // how long to wait for a target; after that, the page uses this machine's cache
+	sameView   = 5 * time.Second         // how long to reuse a history, so that the page waits for a silent target only once
+)
+
+// servePage serves the page until ctx is done. Without a port in the settings, it chooses a free port when the user
+// first asks for a link.
+func (s *service) servePage(ctx context.Context) error {
+	m := s.Machine()
+	if m.Settings.Web.Listen == "" {
+		select {
+		case <-s.pageWanted:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	all := s.ports.open(ctx, pageName, onLoopback(cmp.Or(m.Settings.Web.Listen, "127.0.0.1:0")))
+	if all == nil {
+		return nil
+	}
+	log := m.Log.Named("web")
+	page := web.New(web.Config{Service: s, Port: all[0].Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: log})
+	s.page.Store(page)
+	servers, ctx := errgroup.WithContext(ctx) // if one server fails, both end
+	for _, l := range all {
+		log.Info("local page", zap.Stringer("listen", l.Addr()))
+		servers.Go(func() error { return serve.Server{Handler: page, Drain: pageDrain}.Run(ctx, l) })
+	}
+	return servers.Wait()
+}
+
+// login returns a link that logs the user in.
+func (s *service) login(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, pageOpens)
+	defer cancel()
+	for s.page.Load() == nil {
+		select {
+		case s.pageWanted <- struct{}{}:
+		case <-time.After(20 * time.Millisecond):
+		}
+		if err := cmp.Or(s.ports.check(pageName), ctx.Err()); err != nil {
+			return "", err
+		}
+	}
+	return s.page.Load().NewLoginURL(), nil
+}
+
+// opened is a history that the page has asked for.
+type opened struct {
+	host string
+	seq  uint64 // of the newest event when h was read
+	h    *history.History
+}
+
+// History returns the backups of the machine with the name host, or of this machine if host is "".
+func (s *service) History(ctx context.Context, host string) (*history.History, error) {
+	m, seq := s.Machine(), s.Status().Seq
+	if last := s.history.Load(); last != nil && last.host == host && last.seq == seq {
+		return last.h, nil
+	}
+	h, err := history.Open(ctx, m, history.From{Host: host, Wait: answerTime})
+	if err != nil {
+		return nil, m.Targets()[0].Explain(err)
+	}
+	now := &opened{host, seq, h}
+	s.history.Store(now)
+	time.AfterFunc(sameView, func() { s.history.CompareAndSwap(now, nil) })
+	return h, nil
+}

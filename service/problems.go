@@ -1,0 +1,86 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"coffer/daemon"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/vault"
+)
+
+const (
+	keyTold       = 3 * 24 * time.Hour // a replacement of the key may take this long before the user gets a message
+	vaultEvery    = time.Hour
+	vaultPatience = 24 * time.Hour // before a silent server is a problem; a laptop is often offline
+)
+
+// problems returns the problems that the daemon does not find by itself.
+func (s *service) problems() []daemon.Problem {
+	s.mu.Lock()
+	m, mistake, found := s.machine, s.mistake, s.vault
+	s.mu.Unlock()
+	var all []daemon.Problem
+	if mistake != nil {
+		all = append(all, daemon.Problem{Kind: "settings", General: "the settings file has a mistake", Hint: "Correct it: coffer config edit",
+			Text: "The settings file has a mistake, so the earlier settings are in force: " + mistake.Error()})
+	}
+	for _, t := range m.Targets() {
+		for _, f := range checkup.Deleted(t) {
+			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "somebody has deleted backups", Hint: f.Fix})
+		}
+	}
+	for _, f := range slices.CompactFunc(checkup.Keys(m), func(a, b machine.Finding) bool { return a.Check == b.Check }) {
+		all = append(all, keyProblem(f))
+	}
+	if i := slices.IndexFunc(found, func(f machine.Finding) bool { return f.State != "ok" }); i >= 0 { // problems of one kind have one ID
+		all = append(all, daemon.Problem{Kind: "vault", Minor: true, Text: human.Sentence(found[i].Text), General: "the vault needs attention", Hint: found[i].Fix})
+	}
+	return slices.Concat(all, s.ports.problems(), s.gateway.problems())
+}
+
+// keyProblem converts a finding of [checkup.Keys].
+func keyProblem(f machine.Finding) daemon.Problem {
+	p := daemon.Problem{ID: f.Check, Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
+		Hint: f.Fix, Cause: "key", After: keyTold}
+	switch f.Check {
+	case "newer key": // a thief may have replaced it
+		p.After = 0
+	case "heirs":
+		p.After, p.Rarely = 0, 365*24*time.Hour
+		fallthrough
+	case "old sheets":
+		p.Kind, p.General = "heirs", "the sheets for your family need attention"
+	}
+	return p
+}
+
+// watchVault looks after the vault: every hour, after sleep, and after a command has used it.
+func (s *service) watchVault(ctx context.Context) error {
+	var last, used time.Time
+	for sleep(ctx, time.Minute) {
+		m, now := s.Machine(), time.Now().Round(0) // the wall clock, because the other one stops during sleep
+		if now.Sub(last).Abs() < vaultEvery && vault.Used(m).Equal(used) {
+			continue
+		}
+		_, found := vault.Check(ctx, m, vaultPatience)
+		s.mu.Lock()
+		s.vault = found
+		s.mu.Unlock()
+		last, used = now, vault.Used(m)
+	}
+	return nil
+}
+
+// sleep waits for some time. It reports false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

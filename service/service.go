@@ -1,0 +1,158 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+
+	"coffer"
+	"coffer/daemon"
+	"coffer/daemon/notify"
+	"coffer/daemon/power"
+	"coffer/daemon/web"
+	"coffer/internal/config"
+	"coffer/internal/flock"
+	"coffer/internal/serve"
+	"coffer/internal/telemetry"
+	"coffer/keyring"
+	"coffer/machine"
+)
+
+// service contains all parts of the process. It adds to the daemon what the page and the control socket need from the
+// other parts.
+type service struct {
+	*daemon.Daemon // set by run
+	gateway        *gateway
+	ports          ports
+	systemd        *telemetry.Notifier
+	level          zap.AtomicLevel // of the log
+	metrics        *prometheus.Registry
+	stop           func() // ends the process
+
+	pageWanted chan struct{}
+	page       atomic.Pointer[web.Web] // nil until it has a port
+	history    atomic.Pointer[opened]
+
+	reloading sync.Mutex
+	seen      atomic.Value // string: the state of the files when they were last read
+
+	mu      sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
+	machine *machine.Machine
+	mistake error // in the settings file
+	vault   []machine.Finding
+}
+
+// open reads the settings in file and the key.
+func open(file string) (*service, error) {
+	state := stateOf(file) // before reading, so that a later change is noticed
+	c, err := config.LoadUser(file)
+	if err != nil {
+		return nil, &exitError{err, exitConfig, `correct the settings with "coffer config edit", or create them with "coffer setup"`}
+	}
+	s := &service{metrics: telemetry.NewRegistry(coffer.Version()), pageWanted: make(chan struct{})}
+	if s.level, err = zap.ParseAtomicLevel(c.Log.Level); err != nil {
+		return nil, &exitError{err, exitConfig, ""}
+	}
+	ring, err := keyring.Load(c.StateDir)
+	if err != nil {
+		return nil, &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
+	}
+	log := telemetry.NewLogger(s.level)
+	if s.machine, err = machine.New(file, c, ring, machine.Options{Log: log, Metrics: s.metrics}); err != nil {
+		return nil, &exitError{err, exitConfig, ""}
+	}
+	s.systemd = telemetry.NewNotifier(log)
+	s.seen.Store(state + otherState(s.machine))
+	return s, nil
+}
+
+// run starts all parts, and waits until ctx is done and they have stopped.
+func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
+	m, c := s.machine, s.machine.Settings
+	unlock, err := flock.TryLock(filepath.Join(c.StateDir, "daemon.lock"))
+	if errors.Is(err, flock.ErrLocked) {
+		err = errRunning
+	}
+	if err != nil {
+		return fmt.Errorf("state folder %s: %w", c.StateDir, err)
+	}
+	defer unlock()
+	socket, err := listen(ctx, c.Control)
+	if err != nil {
+		return fmt.Errorf("control socket %s: %w", c.Control, err)
+	}
+	defer os.Remove(c.Control)
+	ctx, s.stop = context.WithCancel(ctx)
+	defer s.stop()
+	g, ctx := errgroup.WithContext(ctx)
+	s.gateway = newGateway(m, &s.ports, s.metrics)
+	s.Daemon = daemon.Start(ctx, daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
+	m.Log.Info("control socket", zap.String("path", c.Control))
+	s.systemd.Ready()
+
+	answering, hangUp := context.WithCancel(context.Background()) // clients learn how their backups have ended
+	g.Go(func() error { defer hangUp(); return s.Wait() })
+	g.Go(func() error {
+		return serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}.Run(answering, socket)
+	})
+	g.Go(func() error { return s.gateway.run(ctx) })
+	g.Go(func() error { return s.servePage(ctx) })
+	g.Go(func() error { return s.serveMetrics(ctx) })
+	g.Go(func() error { return s.watchSettings(ctx, hup) })
+	g.Go(func() error { return s.watchVault(ctx) })
+	g.Go(func() error { return s.systemd.Watchdog(ctx, s.Alive) })
+	g.Go(func() error { return s.tellSystemd(ctx) })
+	go power.KeepAwake(ctx, s.Busy)
+	return g.Wait()
+}
+
+// Status describes the service at this moment.
+func (s *service) Status() daemon.Status {
+	st := s.Daemon.Status()
+	st.Endpoint = s.gateway.url()
+	return st
+}
+
+// TestNotify sends a test message to everybody who is told of problems.
+func (s *service) TestNotify(ctx context.Context) []notify.Delivery {
+	return notify.Test(ctx, s.Machine().Settings)
+}
+
+// tellSystemd updates the line in "systemctl status" until ctx is done.
+func (s *service) tellSystemd(ctx context.Context) error {
+	defer s.systemd.Stopping()
+	for events, e := s.Subscribe(ctx), (daemon.Event{}); ; {
+		if e.Kind != daemon.Progress {
+			s.systemd.Status(s.Status().String())
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case e = <-events:
+		}
+	}
+}
+
+// serveMetrics serves metrics on a local port, if one is configured.
+func (s *service) serveMetrics(ctx context.Context) error {
+	m := s.Machine()
+	if m.Settings.Metrics.Listen == "" {
+		return nil
+	}
+	l := s.ports.open(ctx, "metrics", on(m.Settings.Metrics.Listen))
+	if l == nil {
+		return nil
+	}
+	m.Log.Info("metrics", zap.Stringer("listen", l[0].Addr()))
+	return serve.Server{Handler: telemetry.Handler(s.metrics), Drain: time.Second}.Run(ctx, l[0])
+}
