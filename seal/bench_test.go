@@ -15,16 +15,9 @@ func BenchmarkWrite(b *testing.B) {
 				b.SetBytes(int64(size))
 				b.ReportAllocs()
 				for b.Loop() {
-					w, err := NewWriter(io.Discard, k, Options{Suite: suite})
-					if err == nil {
-						_, err = w.Write(plain)
-					}
-					if err == nil {
-						err = w.Close()
-					}
-					if err != nil {
-						b.Fatal(err)
-					}
+					w := must(NewWriter(io.Discard, k, Options{Suite: suite}))
+					must(w.Write(plain))
+					must(w, w.Close())
 				}
 			})
 		}

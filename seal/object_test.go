@@ -152,7 +152,8 @@ func TestReadStart(t *testing.T) {
 		m := &memory{b: k.Seal("name", plain)}
 		r := must(ReadStart(t.Context(), m.source, int64(len(m.b)), int64(n), k, "name"))
 		got, err := io.ReadAll(r)
-		if err != nil || !bytes.Equal(got, plain[:min(n, len(plain))]) || m.fetches != 1 || m.fetched > SealedSize(int64(n+ChunkSize)) {
+		if err != nil || !bytes.Equal(got, plain[:min(n, len(plain))]) ||
+			m.fetches != 1 || m.fetched > SealedSize(int64(n+ChunkSize)) {
 			t.Errorf("%d bytes: got %d, %v, after fetching %d", n, len(got), err, m.fetched)
 		}
 	}

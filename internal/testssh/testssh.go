@@ -58,7 +58,8 @@ Subsystem sftp internal-sftp
 `, s.Address, s.File("host"), s.File("client.pub")))
 	s.write("ssh", fmt.Sprintf("#!/bin/sh\nexec /usr/bin/ssh -F '%s' \"$@\"\n", s.File("ssh_config"))) // ssh ignores $HOME
 	s.Path = s.Dir + ":" + os.Getenv("PATH")
-	s.write("ssh_config", fmt.Sprintf("IdentityFile %s\nUserKnownHostsFile %s\nIdentityAgent none\nIdentitiesOnly yes\n", s.File("client"), s.File("known_hosts")))
+	s.write("ssh_config", fmt.Sprintf("IdentityFile %s\nUserKnownHostsFile %s\nIdentityAgent none\nIdentitiesOnly yes\n",
+		s.File("client"), s.File("known_hosts")))
 	if os.Getuid() == 0 { // sshd wants this folder, which packages create at boot
 		if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
 			tb.Fatal(err)

@@ -52,8 +52,8 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, 
 	return temp, upstream.Info{Size: size, ModTime: stat.ModTime(), ETag: etag, Meta: meta}, nil
 }
 
-// commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable when
-// commit returns nil.
+// commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable
+// when commit returns nil.
 func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
 	dir, base := path.Split(layout.Path(name))
 	for range 100 { // a concurrent Delete may remove the empty folder

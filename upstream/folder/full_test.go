@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -64,14 +63,8 @@ func TestFolderOnFullDisk(t *testing.T) {
 			t.Errorf("%d objects are listed, %d were acknowledged", len(names), len(acked))
 		}
 		for name, want := range acked {
-			r, info, err := f.Get(t.Context(), name, 0, -1)
-			if err != nil {
-				t.Error(err)
-				continue
-			}
-			got, err := io.ReadAll(r)
-			if err := errors.Join(err, r.Close()); err != nil || !bytes.Equal(got, want) || info.Meta["k"] != "v" {
-				t.Errorf("%s: %d bytes, %v", name, len(got), err)
+			if got, info := buckettest.Get(t, f, name, 0, -1); !bytes.Equal(got, want) || info.Meta["k"] != "v" {
+				t.Errorf("%s: %d bytes", name, len(got))
 			}
 		}
 	}

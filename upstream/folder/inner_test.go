@@ -3,7 +3,6 @@ package folder
 import (
 	"bytes"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -230,32 +229,6 @@ func TestFolderGone(t *testing.T) {
 		if !errors.Is(err, upstream.ErrUnavailable) {
 			t.Errorf("got %v, want ErrUnavailable", err)
 		}
-	}
-}
-
-// After a failed write to a full disk, the old object is unchanged.
-func TestFolderFull(t *testing.T) {
-	f, dir := newTestFolder(t)
-	if _, err := f.Put(t.Context(), "object", strings.NewReader("old"), 3, upstream.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	full := func(io.Writer) (int64, error) {
-		dev, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
-		if err != nil {
-			return 0, err
-		}
-		defer dev.Close()
-		return upstream.CopyBody(t.Context(), dev, strings.NewReader("new"), 3)
-	}
-	if _, err := f.put(t.Context(), "object", upstream.PutOptions{}, full); !errors.Is(err, upstream.ErrFull) {
-		t.Errorf("got %v, want ErrFull", err)
-	}
-	left, err := filepath.Glob(filepath.Join(dir, layout.Own, "tmp", "*"))
-	if err != nil || len(left) != 0 {
-		t.Errorf("left: %q, %v", left, err)
-	}
-	if info, err := f.Head(t.Context(), "object"); err != nil || info.Size != 3 {
-		t.Errorf("%+v, %v", info, err)
 	}
 }
 

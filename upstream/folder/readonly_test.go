@@ -2,7 +2,6 @@ package folder_test
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -52,15 +51,8 @@ func TestFolderReadOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	body, _, err := f.Get(t.Context(), "object", 0, -1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if b, err := io.ReadAll(body); err != nil || string(b) != "data" {
-		t.Errorf("read %q, %v", b, err)
-	}
-	if err := body.Close(); err != nil {
-		t.Error(err)
+	if b, _ := buckettest.Get(t, f, "object", 0, -1); string(b) != "data" {
+		t.Errorf("read %q", b)
 	}
 	_, errPut := f.Put(t.Context(), "object", strings.NewReader("new"), 3, upstream.PutOptions{})
 	for _, err := range []error{errPut, f.Delete(t.Context(), "object")} {
@@ -131,10 +123,7 @@ func TestPartsNotRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	id, err := f.StartMultipart(t.Context(), "object", upstream.PutOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	id := buckettest.Start(t, f, "object")
 	part := buckettest.Part(t, f, "object", id, 1, []byte("data"))
 	busy := filepath.Join(dir, ".coffer/parts", id, "mounted")
 	if err := os.Mkdir(busy, 0o700); err != nil {

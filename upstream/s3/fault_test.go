@@ -718,7 +718,8 @@ func TestMetrics(t *testing.T) {
 			got[name] = m.GetCounter().GetValue()
 		}
 	}
-	if got["requests_total PUT 2xx"] != 3 || got["requests_total GET 2xx"] < 2 || got["bytes_total received"] < 2000 || got["bytes_total sent"] < 2000 {
+	if got["requests_total PUT 2xx"] != 3 || got["requests_total GET 2xx"] < 2 ||
+		got["bytes_total received"] < 2000 || got["bytes_total sent"] < 2000 {
 		t.Errorf("got %v", got)
 	}
 }

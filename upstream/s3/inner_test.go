@@ -2,11 +2,11 @@ package s3
 
 import (
 	"bytes"
-	"io"
 	"testing"
 
 	"coffer/internal/testminio"
 	"coffer/upstream"
+	"coffer/upstream/buckettest"
 )
 
 // Large objects are copied in parts. The test uses a smaller limit than 5 GiB.
@@ -18,24 +18,14 @@ func TestCopyInParts(t *testing.T) {
 	}
 	s.maxCopy = 5 << 20
 	data := bytes.Repeat([]byte("0123456789abcdef"), 11<<20/16)
-	if _, err := s.Put(t.Context(), "src", bytes.NewReader(data), int64(len(data)), upstream.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	buckettest.Put(t, s, "src", data, upstream.PutOptions{})
 	for _, dst := range []string{"dst", "src"} {
 		info, err := s.Copy(t.Context(), dst, "src", upstream.PutOptions{Meta: map[string]string{"k": dst}})
 		if err != nil || info.Size != int64(len(data)) || info.Meta["k"] != dst {
 			t.Fatalf("%+v, %v", info, err)
 		}
-		r, _, err := s.Get(t.Context(), dst, 0, -1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, err := io.ReadAll(r)
-		if err != nil || !bytes.Equal(got, data) {
-			t.Errorf("%d bytes, %v", len(got), err)
-		}
-		if err := r.Close(); err != nil {
-			t.Error(err)
+		if got, _ := buckettest.Get(t, s, dst, 0, -1); !bytes.Equal(got, data) {
+			t.Errorf("%s has %d other bytes", dst, len(got))
 		}
 	}
 }

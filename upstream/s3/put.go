@@ -214,8 +214,8 @@ func (b *sentBody) stop(wait bool) error {
 	return err
 }
 
-// Copy implements [upstream.ObjectStore]. S3 has no conditions for the destination of a copy. So Copy checks them before it
-// copies, which is not atomic.
+// Copy implements [upstream.ObjectStore]. S3 has no conditions for the destination of a copy. So Copy checks them
+// before it copies, which is not atomic.
 func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 	from, err := s.key(src)

@@ -63,7 +63,7 @@ func SSH(user, address string, limits *limit.Limits) Connect {
 func refusedLogin(said, login string) error {
 	switch {
 	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
-		return upstream.WithHint(errors.New("the server's key has changed: somebody may be intercepting the connection"),
+		return upstream.WithHint(errors.New("the server's key has changed: an attacker may be intercepting the connection"),
 			"Ask the owner of the server. For details, type: ssh "+login)
 	case strings.Contains(said, "Host key verification failed"):
 		return upstream.WithHint(errors.New("the server's key is not in known_hosts"),

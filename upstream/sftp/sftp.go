@@ -284,11 +284,14 @@ func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadClo
 			return nil, upstream.Info{}, err
 		}
 		f, info, err := b.open(ctx, s, name)
+		if err != nil {
+			return nil, info, err
+		}
 		off, n = upstream.CutRange(off, n, info.Size)
 		return struct {
 			io.Reader
 			io.Closer
-		}{bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece))), f}, info, err
+		}{bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece))), f}, info, nil
 	})
 	return r, info, b.describeError("reading", name, err)
 }

@@ -174,11 +174,11 @@ func TestLogin(t *testing.T) {
 	key, known := "IdentityFile "+server.File("client")+"\n", "UserKnownHostsFile "+server.File("known_hosts")+"\n"
 	jump := "Host nas\nHostName localhost\nHostKeyAlias [127.0.0.1]:" + port + "\nProxyJump " + server.Address + "\n"
 	for _, tt := range []struct{ user, host, config, want string }{
-		{"", "127.0.0.1", key + "UserKnownHostsFile none", "compare the key: ssh -p " + port + " 127.0.0.1"},
+		{"", "127.0.0.1", key + "UserKnownHostsFile /dev/null", "compare the key: ssh -p " + port + " 127.0.0.1"},
 		{"", "127.0.0.1", key + "UserKnownHostsFile " + server.File("other"), "intercepting"},
 		{"nobody", "127.0.0.1", "IdentityFile " + server.File("host") + "\n" + known, "ssh-copy-id -p " + port + " nobody@127.0.0.1"},
 		{"", "nas", key + known + jump, "<nil>"},
-		{"", "nas", key + "UserKnownHostsFile none\n" + jump, "not in known_hosts"},
+		{"", "nas", key + "UserKnownHostsFile /dev/null\n" + jump, "not in known_hosts"},
 		{"", "-oProxyCommand=id", "", "not safe"},
 		{"-oProxyCommand=id", "nas", "", "not safe"},
 		{"$(id)", "nas", "", "not safe"},
