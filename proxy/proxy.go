@@ -1,9 +1,9 @@
 // Package proxy is the S3 gateway: an HTTP endpoint through which any S3 program stores encrypted objects. Clients work
 // unchanged, because they see the names, sizes, ETags and checksums of the plain objects.
 //
-// This package contains routing, limits and one handler for each S3 operation. Package objects stores
-// the objects, index finds them, sign verifies requests, and s3 defines the protocol. FORMAT.md
-// describes what the gateway stores.
+// This package contains routing, limits and one handler for each S3 operation; begin with request.go. Package objects
+// stores the objects, index finds them, sign verifies requests, and s3 defines the protocol. FORMAT.md describes what
+// the gateway stores.
 //
 // An operation that is not supported returns 501. Clients never receive data that could not be verified. After an error
 // in the middle of a response, the gateway closes the connection.

@@ -46,7 +46,7 @@ type Gateway struct {
 	Listen     string       `toml:"listen,omitempty"`      // host:port; default 127.0.0.1:9421 if there is a key
 	TLSCert    string       `toml:"tls_cert,omitempty"`    // PEM file with the certificate and its intermediates; read again when it changes; "": no TLS
 	TLSKey     string       `toml:"tls_key,omitempty"`     // PEM file (0600) with its private key
-	AllowPlain bool         `toml:"allow_plain,omitempty"` // allow plain HTTP on an address that other machines can reach
+	AllowPlain bool         `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
 	Region     string       `toml:"region,omitempty"`      // region that clients must use; default "us-east-1"
 	Keys       []GatewayKey `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
 

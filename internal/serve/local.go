@@ -33,7 +33,7 @@ func (l local) Accept() (net.Conn, error) {
 }
 
 // isLocal reports whether packets to a peer stay on this machine. It asks for the route, because the address of a
-// neighbour may also be in the range of a bridge. A forged address does not help: the handshake of TCP takes this route.
+// neighbour may also be in the range of a bridge. A forged address does not help: TCP's handshake takes this route.
 func isLocal(peer *net.TCPAddr) bool {
 	if peer.IP.IsLoopback() {
 		return true

@@ -79,7 +79,7 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 // object returns the description of the new version, without the fields that depend on its content.
 func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
 
-// Put stores an object. It encrypts the body, and calls [Store.replace] only after all of it has arrived and is correct.
+// Put stores an object. It encrypts the body, and calls [Store.replace] only after it is complete and correct.
 // When Put returns nil, the storage has the object and the index knows it.
 func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
