@@ -19,6 +19,7 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/testsqlite"
+	"coffer/internal/testssh"
 	"coffer/internal/testuser"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -137,8 +138,13 @@ func TestUnusualSettings(t *testing.T) {
 func TestCommentsInSettings(t *testing.T) {
 	p := ready(t)
 	testuser.Shell(t, p.home, "echo '# mine' >>.config/coffer/coffer.toml")
+	p.run(exitOK, "backup")
+	const moved = "now in ~/.config/coffer/coffer.toml.comments."
+	if got := newPerson(t).run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key"); !strings.Contains(got, moved) {
+		t.Error(got)
+	}
 	for _, want := range []bool{true, false} {
-		if got := p.run(exitOK, "skip", "*.iso"); strings.Contains(got, "now in ~/.config/coffer/coffer.toml.comments.") != want {
+		if got := p.run(exitOK, "skip", "*.iso"); strings.Contains(got, moved) != want {
 			t.Error(got)
 		}
 	}
@@ -1045,6 +1051,20 @@ func TestChooseTarget(t *testing.T) {
 	if made, err := filepath.Glob(p.path("usb/coffer.json*")); err != nil || len(made) == 0 {
 		t.Errorf("no backups in the typed folder: %v", err)
 	}
+}
+
+// Setup tries an SSH server at once. If it cannot log in, the user can choose again.
+func TestChooseServer(t *testing.T) {
+	p, server := newPerson(t), testssh.Start(t)
+	p.env = []string{"PATH=" + server.Path}
+	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	for _, user := range []string{"nobody-here@", ""} {
+		s.Types(s.Reads(`(\d)  an SSH server[^>]+> `)[1])
+		s.Reads(`For example sftp://.*An empty line goes back\.\r\nAddress: `)
+		s.Types("sftp://" + user + server.Address + server.Dir + "/backups")
+	}
+	s.Ends(exitOK)
+	p.run(exitOK, "backup")
 }
 
 // After a repair that found no copy, a check still reports the loss, until a backup stores the files again.

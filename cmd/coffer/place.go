@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,17 @@ func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int
 	if yes || !a.interactive() {
 		return config.Target{}, hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
 	}
-	return a.askTarget(ctx, "Where to?", need)
+	for {
+		t, err := a.askTarget(ctx, "Where to?", need)
+		if err != nil || t.URL == "" || isBucket(t) {
+			return t, err
+		}
+		// Try a server now, before the user writes down a paper key.
+		if err = machine.TryAccessKeys(ctx, t, "", ""); err == nil || ctx.Err() != nil {
+			return t, err
+		}
+		a.printError(hint(err, cmp.Or(upstream.Hint(err), "Check the address. For a cloud drive, first type: rclone config")))
+	}
 }
 
 // targetAt makes the settings of a target. place is a folder or an address.
