@@ -142,6 +142,9 @@ func (t *Target) backup(ctx context.Context, repo *backup.Repo, f config.Folder,
 			s, r, err = repo.BackupStream(ctx, o, out)
 			return err
 		})
+		if ctx.Err() == nil {
+			apps.NoteDump(t.Machine.Settings, f, err)
+		}
 		if shrunk := new(backup.ShrunkError); errors.As(err, &shrunk) {
 			err = upstream.WithHint(shrunk, "If this is right: coffer backup "+human.ShellWord(f.Name))
 		}

@@ -4,6 +4,9 @@ package apps
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path"
@@ -15,6 +18,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/ignore"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 )
 
 // askTime is how long Docker and database servers may take to say what they store.
@@ -107,8 +111,27 @@ func WithoutDumped(u *config.User, folder string) (patterns []string) {
 	return patterns
 }
 
-// CopyUndumped lets a backup contain the folder of a database server until the repository has a dump of it, and when
-// the folder no longer contains a server.
+// dumpPatience is how long dumps may fail before backups contain the files of their server again. A dump also fails
+// while its server starts, and files of a running server are a poor substitute.
+const dumpPatience = 24 * time.Hour
+
+// failureFile exists while the dumps f fail. It has the time of the first failure.
+func failureFile(u *config.User, f config.Folder) string {
+	return filepath.Join(u.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
+}
+
+// NoteDump remembers for [CopyUndumped] whether the command of f has failed. err is the result of its backup. It ignores
+// its own errors, because the user is told of the failing backup anyway.
+func NoteDump(u *config.User, f config.Folder, err error) {
+	if file := failureFile(u, f); err == nil {
+		_ = os.Remove(file)
+	} else if errors.Is(err, errNoOutput) && !disk.Exists(file) {
+		_ = os.WriteFile(file, nil, 0o600)
+	}
+}
+
+// CopyUndumped lets a backup contain the folder of a database server unless a dump replaces it. A dump does so if the
+// repository has one, the dumps have not failed for a day, and the folder still contains a server.
 func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder string, o *backup.BackupOptions) {
 	for _, f := range u.Folders {
 		patterns := dumpPatterns(folder, f)
@@ -116,7 +139,10 @@ func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder
 			continue
 		}
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
-		if s, _ := Of(f); !s.Exists() || !slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == f.Name }) {
+		saved := slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == f.Name })
+		failure, err := os.Stat(failureFile(u, f))
+		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpPatience
+		if s, _ := Of(f); !saved || failing || !s.Exists() {
 			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
 		}
 	}
