@@ -46,6 +46,8 @@ func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.Bac
 	return new(backup.Snapshot), backup.Report{}, nil
 }
 
+func (s *quietStore) NeedsNewBackups() bool { return false }
+
 func (s *quietStore) CheckPrograms() string { s.inspected.Add(1); return "" }
 
 func (s *quietStore) Explain(err error) error { return err }

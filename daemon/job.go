@@ -334,7 +334,9 @@ func (j *job) save(ctx context.Context, t *turn) (*backup.Snapshot, backup.Repor
 		save = to.BackupWithNewKey
 	}
 	snapshot, report, err := save(ctx, f, o)
-	j.d.followKeys() // now, before the user is told that a disk can be unplugged
+	if j.t.c.Of != "" || to.NeedsNewBackups() {
+		j.d.followKeys() // now, before the user is told that a disk can be unplugged
+	}
 	if errors.Is(err, backup.ErrUnconfirmed) && snapshot != nil {
 		j.d.log.Warn("the backup is stored, but not confirmed", zap.String("folder", j.f.c.Name), zap.String("target", j.t.c.Name), zap.Error(err))
 		err = nil // the next check reports the cause

@@ -43,6 +43,7 @@ type store interface {
 	Open(context.Context) (*backup.Repo, error)
 	Backup(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
 	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
+	NeedsNewBackups() bool
 	CheckPrograms() string
 	Explain(error) error
 }

@@ -68,14 +68,14 @@ func start(ctx context.Context, args []string) error {
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process
 	defer signal.Stop(hup)
 	flags := flag.NewFlagSet("cofferd", flag.ContinueOnError)
-	config := flags.String("config", config.UserFile(), "read this `FILE`")
+	name := flags.String("config", config.UserFile(), "read this `FILE`")
 	onlyTell := flags.Bool("tell", false, "only notify people that the service has failed")
 	version := flags.Bool("version", false, "print the version and exit")
 	if err := flags.Parse(args); err != nil || flags.NArg() > 0 {
 		err = cmp.Or(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
 		return &exitError{err, exitUsage, `"cofferd --help" lists the flags`}
 	}
-	file, err := filepath.Abs(*config)
+	file, err := filepath.Abs(*name)
 	switch {
 	case err != nil:
 		return err

@@ -25,27 +25,31 @@ func (s *service) problems() []daemon.Problem {
 	s.mu.Unlock()
 	var all []daemon.Problem
 	if mistake != nil {
-		all = append(all, daemon.Problem{Kind: "settings", General: "the settings file has a mistake", Hint: "Correct it: coffer config edit",
+		all = append(all, daemon.Problem{Kind: "settings", General: "the settings file has a mistake",
+			Hint: "Correct it: coffer config edit",
 			Text: "The settings file has a mistake, so the earlier settings are in force: " + mistake.Error()})
 	}
 	for _, t := range m.Targets() {
 		for _, f := range checkup.Deleted(t) {
-			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text), General: "somebody has deleted backups", Hint: f.Fix})
+			all = append(all, daemon.Problem{Kind: f.Check, Target: t.Name, Text: human.Sentence(f.Text),
+				General: "somebody has deleted backups", Hint: f.Fix})
 		}
 	}
 	for _, f := range slices.CompactFunc(checkup.Keys(m), func(a, b machine.Finding) bool { return a.Check == b.Check }) {
 		all = append(all, keyProblem(f))
 	}
-	if i := slices.IndexFunc(found, func(f machine.Finding) bool { return f.State != "ok" }); i >= 0 { // problems of one kind have one ID
-		all = append(all, daemon.Problem{Kind: "vault", Minor: true, Text: human.Sentence(found[i].Text), General: "the vault needs attention", Hint: found[i].Fix})
+	// Problems of one kind have one ID, so only the most urgent finding about the vault is a problem.
+	if i := slices.IndexFunc(found, func(f machine.Finding) bool { return f.State != "ok" }); i >= 0 {
+		all = append(all, daemon.Problem{Kind: "vault", Minor: true, Text: human.Sentence(found[i].Text),
+			General: "the vault needs attention", Hint: found[i].Fix})
 	}
 	return slices.Concat(all, s.ports.problems(), s.gateway.problems())
 }
 
 // keyProblem converts a finding of [checkup.Keys].
 func keyProblem(f machine.Finding) daemon.Problem {
-	p := daemon.Problem{ID: f.Check, Kind: "key", Minor: true, Text: human.Sentence(f.Text), General: "the key is not replaced everywhere",
-		Hint: f.Fix, Cause: "key", After: keyTold}
+	p := daemon.Problem{ID: f.Check, Kind: "key", Minor: true, Text: human.Sentence(f.Text),
+		General: "the key is not replaced everywhere", Hint: f.Fix, Cause: "key", After: keyTold}
 	switch f.Check {
 	case "newer key": // a thief may have replaced it
 		p.After = 0

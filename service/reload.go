@@ -87,9 +87,9 @@ func (s *service) reload() (restart []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	keep := func(name string, new *string, old string) {
-		if *new != old {
-			*new, restart = old, append(restart, name)
+	keep := func(name string, value *string, old string) {
+		if *value != old {
+			*value, restart = old, append(restart, name)
 		}
 	}
 	keep("state_dir", &next.StateDir, m.Settings.StateDir)

@@ -100,11 +100,10 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	m.Log.Info("control socket", zap.String("path", c.Control))
 	s.systemd.Ready()
 
-	answering, hangUp := context.WithCancel(context.Background()) // clients learn how their backups have ended
+	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
+	answering, hangUp := context.WithCancel(context.Background()) // ends after the daemon, so that clients get its last events
 	g.Go(func() error { defer hangUp(); return s.Wait() })
-	g.Go(func() error {
-		return serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}.Run(answering, socket)
-	})
+	g.Go(func() error { return control.Run(answering, socket) })
 	g.Go(func() error { return s.gateway.run(ctx) })
 	g.Go(func() error { return s.servePage(ctx) })
 	g.Go(func() error { return s.serveMetrics(ctx) })
