@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"coffer/internal/exhaustive"
+	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/vault/client"
 	"coffer/vault/friends"
@@ -38,32 +39,15 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	if !done {
-		if programDir, err = os.MkdirTemp("", "coffer-chaos-"); err != nil {
-			fmt.Fprintln(os.Stderr, "chaos:", err)
-			os.Exit(1)
-		}
 		status = m.Run()
-		os.RemoveAll(programDir)
 	}
 	os.Exit(status)
 }
-
-var programDir string
-
-// program returns the path of coffer-vault, built once.
-var program = sync.OnceValues(func() (string, error) {
-	path := filepath.Join(programDir, "coffer-vault")
-	if out, err := exec.Command("go", "build", "-o", path, "coffer/cmd/coffer-vault").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building coffer-vault: %w\n%s", err, out)
-	}
-	return path, nil
-})
 
 // vault is a vault with its owner.
 type vault struct {
 	t       *testing.T
 	dir     string
-	program string
 	servers []*Server
 	laptops []*client.Client
 	peers   []*friends.Peer // of the servers
@@ -76,30 +60,13 @@ var key = [32]byte{1}
 // newVault forms a vault as people do, and sets the password "right".
 func newVault(t *testing.T, names ...string) *vault {
 	t.Helper()
-	path, err := program()
-	if err != nil {
-		t.Fatal(err)
-	}
-	v := &vault{t: t, dir: t.TempDir(), program: path}
+	v, program := &vault{t: t, dir: t.TempDir()}, testuser.Program(t, "coffer-vault")
 	for i, name := range names {
-		s, err := NewServer(name, i+1, filepath.Join(v.dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			s.Close()
-			if log, _ := os.ReadFile(s.Disk + ".log"); t.Failed() {
-				t.Logf("%s:\n%s", name, log[max(0, len(log)-3000):])
-			}
-		})
-		s.Program = []string{v.program, "up", "--foreground", "--dir", s.Dir(), "--name", name}
-		v.start(s)
-		var out string
-		v.eventually("a code of "+name, func() error {
-			out, err = v.run("up", "--dir", s.Dir())
-			return err
-		})
-		lines := strings.Split(strings.TrimSpace(out), "\n")
+		s := NewServer(t, name, i+1)
+		s.Program = []string{program, "up", "--foreground", "--dir", s.Dir(), "--name", name}
+		s.Start()
+		s.inside.Shows(0, "ready", program, "up", "--dir", s.Dir())
+		lines := strings.Split(strings.TrimSpace(s.inside.Must(program, "up", "--dir", s.Dir())), "\n")
 		c := &client.Client{Path: filepath.Join(v.dir, name+".vault"), Keys: [][32]byte{{byte(i + 1)}}}
 		if i > 0 {
 			invitation, err := v.laptops[0].Invite(t.Context(), name, func() (string, error) { return "", nil })
@@ -116,7 +83,7 @@ func newVault(t *testing.T, names ...string) *vault {
 		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
 	v.client = v.laptops[0]
-	v.eventually("the first friend sets a password", func() error {
+	testuser.Retry(v.t, "the first friend sets a password", func() error {
 		r, err := v.client.Register(t.Context(), "right", false)
 		if err == nil {
 			v.card = r.Card
@@ -124,16 +91,6 @@ func newVault(t *testing.T, names ...string) *vault {
 		return err
 	})
 	return v
-}
-
-func (v *vault) run(args ...string) (string, error) {
-	c := exec.Command(v.program, args...)
-	c.Env = append(os.Environ(), "HOME="+v.dir, "XDG_CONFIG_HOME="+filepath.Join(v.dir, "config"))
-	out, err := c.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%q: %w\n%s", args, err, out)
-	}
-	return string(out), err
 }
 
 func (v *vault) must(out string, err error) string {
@@ -145,34 +102,15 @@ func (v *vault) must(out string, err error) string {
 }
 
 func (v *vault) start(servers ...*Server) {
-	v.t.Helper()
 	for _, s := range servers {
-		if err := s.Start(); err != nil {
-			v.t.Fatal(err)
-		}
+		s.Start()
 	}
 }
 
-// eventually allows the vault a minute to recover from a fault.
-func (v *vault) eventually(what string, f func() error) {
-	v.t.Helper()
-	begin := time.Now()
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Since(begin) > time.Minute {
-			v.t.Fatalf("after a minute, still not: %s: %v", what, err)
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-}
-
-// recovers checks that the right password works within a minute.
+// recovers checks that the right password works.
 func (v *vault) recovers(after string) {
 	v.t.Helper()
-	v.eventually("the right password works after "+after, func() error {
+	testuser.Retry(v.t, "the right password works after "+after, func() error {
 		card := v.card
 		for _, s := range v.servers { // the address of any server works
 			card.Address = s.Address
@@ -209,7 +147,7 @@ func (v *vault) steal() *thief {
 	v.t.Helper()
 	th := &thief{v: v, servers: v.peers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
 	cardKey := protocol.CardKey(th.card.Code)
-	v.eventually("the thief reads the box", func() error {
+	testuser.Retry(v.t, "the thief reads the box", func() error {
 		var c protocol.Contents
 		err := ask(v.t.Context(), th.servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(cardKey)}, &c)
 		th.box, th.at = c.Owner.BoxID(), c.State.Numbers.At()
@@ -242,7 +180,7 @@ func (th *thief) guess(ctx context.Context, n int) {
 // useUp guesses until the thief has ten answers, and then once more.
 func (th *thief) useUp(during string) {
 	th.v.t.Helper()
-	th.v.eventually("the thief uses up the tries during "+during, func() error {
+	testuser.Retry(th.v.t, "the thief uses up the tries during "+during, func() error {
 		th.guess(th.v.t.Context(), len(th.guesses))
 		if n := th.useful(0); n < protocol.Budget {
 			return fmt.Errorf("it got %d guesses", n)
@@ -279,7 +217,7 @@ func (th *thief) useful(hostile int) (n int) {
 // renews sets the password again, with a new card, after a thief has used up the tries.
 func (v *vault) renews(during string) {
 	v.t.Helper()
-	v.eventually("the owner sets the password during "+during, func() error {
+	testuser.Retry(v.t, "the owner sets the password during "+during, func() error {
 		r, err := v.client.Register(v.t.Context(), "right", true)
 		if err == nil {
 			v.card = r.Card
@@ -379,7 +317,7 @@ func TestSplit(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	th := v.steal()
 	leader := -1
-	v.eventually("there is a leader", func() error {
+	testuser.Retry(v.t, "there is a leader", func() error {
 		if leader = slices.IndexFunc(v.servers, func(s *Server) bool { return s.Status().Leading }); leader < 0 {
 			return errors.New("none")
 		}
@@ -387,17 +325,13 @@ func TestSplit(t *testing.T) {
 	})
 	other := (leader + 1) % 3
 	th.send(t.Context(), th.servers[other], th.guesses[0])
-	if err := v.servers[leader].Split(v.servers[other], true); err != nil {
-		t.Fatal(err)
-	}
+	v.servers[leader].Split(v.servers[other], true)
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); {
 		th.send(t.Context(), th.servers[other], th.guesses[1])
 	}
-	if err := v.servers[leader].Split(v.servers[other], false); err != nil {
-		t.Fatal(err)
-	}
+	v.servers[leader].Split(v.servers[other], false)
 	begin := time.Now()
-	v.eventually("the server counts a new guess", func() error {
+	testuser.Retry(v.t, "the server counts a new guess", func() error {
 		th.send(t.Context(), th.servers[other], th.guesses[2])
 		if len(th.answered[th.guesses[2].Element]) == 0 {
 			return fmt.Errorf("it does not answer")
@@ -428,10 +362,9 @@ func TestNewAddress(t *testing.T) {
 	v := newVault(t, "Anna")
 	s := v.servers[0]
 	v.must("", run("ip", "route", "replace", "default", "dev", "br0"))
-	v.must("", run(s.inside("ip", "addr", "flush", "dev", "eth0")...))
 	s.Address = "10.77.0.99"
-	v.must("", run(s.inside("ip", "addr", "add", s.Address+"/24", "dev", "eth0")...))
-	v.eventually("the card has the new address", func() error {
+	s.inside.Sh("ip addr flush dev eth0; ip addr add " + s.Address + "/24 dev eth0")
+	testuser.Retry(v.t, "the card has the new address", func() error {
 		card, err := v.client.Card(t.Context(), false)
 		if err == nil && card.Address != s.Address {
 			err = errors.New(card.Address)

@@ -18,6 +18,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/raftstore"
 	"coffer/vault/friends"
@@ -141,7 +142,7 @@ func TestFullDisks(t *testing.T) {
 	honest, hostile := v.servers[:2], v.servers[2]
 	v.turn(hostile, floodEnv+"=1")
 	v.start(hostile)
-	v.eventually("the honest servers have no room for junk", func() error {
+	testuser.Retry(v.t, "the honest servers have no room for junk", func() error {
 		v.start(v.servers...) // as systemd does
 		v.depose(honest)
 		for _, s := range honest {
@@ -193,7 +194,7 @@ func TestHostileServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	v.start(hostile)
-	v.eventually("the hostile server leads and has its guesses ordered", func() error {
+	testuser.Retry(v.t, "the hostile server leads and has its guesses ordered", func() error {
 		if _, err := os.Stat(filepath.Join(hostile.Dir(), "ordered")); err == nil {
 			return nil
 		}

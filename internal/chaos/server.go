@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"syscall"
+	"slices"
+	"testing"
+
+	"coffer/internal/testuser"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,101 +21,34 @@ type Server struct {
 	Program []string
 	Env     []string
 
-	link   string    // name of its network interface at the bridge
-	holder *exec.Cmd // a process that keeps the network namespace alive
-	cmd    *exec.Cmd
-	ended  chan struct{}
+	link    string            // name of its network interface at the bridge
+	inside  *testuser.Machine // runs commands in its network
+	process *testuser.Process
 }
 
 // Dir returns the data directory of the server.
 func (s *Server) Dir() string { return filepath.Join(s.Disk, "data") }
 
-// NewServer connects a server to the network and mounts its disk. number is unique.
-func NewServer(name string, number int, disk string) (*Server, error) {
-	s := &Server{Name: name, Address: fmt.Sprintf("10.77.0.%d", number), Disk: disk, link: fmt.Sprintf("server%d", number)}
-	if err := os.MkdirAll(disk, 0o700); err != nil {
-		return nil, err
-	}
-	if err := unix.Mount("chaos", disk, "tmpfs", 0, "size=160m,mode=0700"); err != nil {
-		return nil, fmt.Errorf("mounting the disk of %s: %w", name, err)
-	}
-	s.holder = exec.Command("sleep", "infinity")
-	s.holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if err := s.holder.Start(); err != nil {
-		return nil, err
-	}
-	pid := strconv.Itoa(s.holder.Process.Pid)
-	for _, args := range [][]string{
-		{"ip", "link", "add", s.link, "type", "veth", "peer", "name", "eth0", "netns", pid},
-		{"ip", "link", "set", s.link, "master", "br0", "up"},
-		s.inside("ip", "link", "set", "lo", "up"),
-		s.inside("ip", "addr", "add", s.Address+"/24", "dev", "eth0"),
-		s.inside("ip", "link", "set", "eth0", "up"),
-	} {
-		if err := run(args...); err != nil {
-			return nil, err
-		}
-	}
-	return s, nil
-}
-
-// inside returns the command line that runs a program in the server's network.
-func (s *Server) inside(args ...string) []string {
-	return append([]string{"nsenter", "-t", strconv.Itoa(s.holder.Process.Pid), "-n"}, args...)
-}
-
-// Close kills the process, and removes its disk and network.
-func (s *Server) Close() {
-	s.Kill()
-	run("ip", "link", "del", s.link)
-	s.holder.Process.Kill()
-	s.holder.Wait()
-	unix.Unmount(s.Disk, unix.MNT_DETACH)
+// NewServer connects a server to the network and mounts its disk, until the test ends. number is unique.
+func NewServer(t testing.TB, name string, number int) *Server {
+	host, inside := testuser.New(t), testuser.Network(t)
+	s := &Server{Name: name, Address: fmt.Sprintf("10.77.0.%d", number), Disk: host.Path("disk"), link: fmt.Sprintf("server%d", number), inside: inside}
+	host.Sh(fmt.Sprintf(`mount --mkdir -t tmpfs -o size=160m,mode=0700 chaos disk
+		ip link add %s up master br0 type veth peer name eth0 netns %s`, s.link, inside.PID))
+	t.Cleanup(func() { host.Sh("umount --lazy disk; ip link del " + s.link) })
+	inside.Sh("ip link set lo up; ip link set eth0 up; ip addr add " + s.Address + "/24 dev eth0")
+	return s
 }
 
 // Start starts the process, unless it runs.
-func (s *Server) Start() error {
-	if s.running() {
-		return nil
-	}
-	args := s.inside(s.Program...)
-	log, err := os.OpenFile(s.Disk+".log", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	s.cmd, s.ended = exec.Command(args[0], args[1:]...), make(chan struct{})
-	s.cmd.Stdout, s.cmd.Stderr, s.cmd.Env = log, log, append(os.Environ(), s.Env...)
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := s.cmd.Start(); err != nil {
-		return err
-	}
-	go func(cmd *exec.Cmd, ended chan struct{}) {
-		cmd.Wait()
-		close(ended)
-	}(s.cmd, s.ended)
-	return nil
-}
-
-func (s *Server) running() bool {
-	if s.cmd == nil {
-		return false
-	}
-	select {
-	case <-s.ended:
-		return false
-	default:
-		return true
+func (s *Server) Start() {
+	if s.process == nil || s.process.Ended() {
+		s.process = s.inside.Start("env", slices.Concat(s.Env, s.Program)...)
 	}
 }
 
 // Kill kills the process, if it runs.
-func (s *Server) Kill() {
-	if s.running() {
-		s.cmd.Process.Kill()
-		<-s.ended
-	}
-}
+func (s *Server) Kill() { s.process.Kill() }
 
 // Cut disconnects the server from the network. If cut is false, it connects the server again.
 func (s *Server) Cut(cut bool) error {
@@ -126,12 +60,12 @@ func (s *Server) Cut(cut bool) error {
 }
 
 // Split drops all packets between two servers. If split is false, it connects them again.
-func (s *Server) Split(other *Server, split bool) error {
+func (s *Server) Split(other *Server, split bool) {
 	change := "add"
 	if !split {
 		change = "del"
 	}
-	return run(s.inside("ip", "route", change, "blackhole", other.Address)...)
+	s.inside.Must("ip", "route", change, "blackhole", other.Address)
 }
 
 // Fill fills the disk of the server. free makes room again.

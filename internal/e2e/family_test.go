@@ -5,7 +5,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -24,25 +23,22 @@ type home struct {
 	screen     string // what "coffer friends" has printed last
 }
 
-// newNetwork returns a machine that runs commands in a new network namespace, and the PID that names this namespace.
-func newNetwork(t *testing.T) (*testuser.Machine, string) {
-	m, p := testuser.New(t), testuser.Background(t, exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
-	p.Until("a network", func() bool { return p.Log() != "" })
-	pid := fmt.Sprint(p.Cmd.Process.Pid)
-	m.Enter = []string{"nsenter", "--target", pid, "--net"}
+// newNetwork returns a machine with the bridge "lan".
+func newNetwork(t *testing.T) *testuser.Machine {
+	m := testuser.Network(t)
 	m.Sh("ip link add lan up type bridge")
-	return m, pid
+	return m
 }
 
-// cable connects the interface eth0 in the namespace of pid to the bridge of hub.
-func cable(hub *testuser.Machine, pid string) {
-	hub.Sh("ip link add to" + pid + " up master lan type veth peer name eth0 netns " + pid)
+// cable connects the interface eth0 of a machine to the bridge of hub.
+func cable(hub, m *testuser.Machine) {
+	hub.Sh("ip link add to" + m.PID + " up master lan type veth peer name eth0 netns " + m.PID)
 }
 
 // newHome builds a home whose router forwards the port of the server. All homes use the same private addresses.
 func newHome(t *testing.T, internet *testuser.Machine, name, address string) *home {
-	router, pid := newNetwork(t)
-	cable(internet, pid)
+	router := newNetwork(t)
+	cable(internet, router)
 	router.Sh(`ip addr add 192.168.1.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
 		iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
 		iptables -t nat -A PREROUTING -i eth0 -m addrtype --dst-type LOCAL -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
@@ -60,7 +56,7 @@ func (h *home) moves(address string) {
 
 // loses destroys a machine.
 func (h *home) loses(b *booted) {
-	h.router.Run("ip", "link", "del", "to"+b.pid) // open connections would keep its network alive
+	h.router.Run("ip", "link", "del", "to"+b.PID) // open connections would keep its network alive
 	b.powerOff()
 }
 
@@ -70,7 +66,7 @@ func (h *home) replace(old *booted, program, host string) *booted {
 		h.loses(old)
 	}
 	b := boot(h.t, program)
-	cable(h.router, b.pid)
+	cable(h.router, b.Machine)
 	// It gets the hardware address of the old machine, because the others remember that address.
 	b.Sh("ip link set eth0 up address 02:00:00:00:00:" + host + "; ip addr add 192.168.1." + host + "/24 dev eth0")
 	b.Sh("ip route add default via 192.168.1.1; hostname " + h.name)
@@ -166,7 +162,7 @@ func TestFamily(t *testing.T) {
 		}
 		allSee(names, homes...)
 	}
-	internet, _ := newNetwork(t)
+	internet := newNetwork(t)
 	anna, ben, cleo := newHome(t, internet, "anna", "203.0.113.1"), newHome(t, internet, "ben", "203.0.113.2"), newHome(t, internet, "cleo", "203.0.113.3")
 
 	chapter("From nothing to a vault with three passwords")

@@ -34,7 +34,6 @@ func packages(t testing.TB) string {
 // booted is a machine with its own systemd; see testdata/boot.sh. Root runs its commands, and Home is its root folder.
 type booted struct {
 	*testuser.Machine
-	pid    string // of its systemd, as the host sees it
 	system *testuser.Process
 }
 
@@ -45,10 +44,10 @@ func boot(t testing.TB, install ...string) *booted {
 	b.system = testuser.Background(t, exec.Command("bash", "testdata/boot.sh"))
 	b.system.Until("systemd", func() bool {
 		out, _, _ := b.Run("pgrep", "--exact", "systemd", "--parent", fmt.Sprint(b.system.Cmd.Process.Pid))
-		b.pid = strings.TrimSpace(out)
-		return b.pid != ""
+		b.PID = strings.TrimSpace(out)
+		return b.PID != ""
 	})
-	b.Home, b.Enter = "/proc/"+b.pid+"/root", []string{"nsenter", "--target", b.pid, "--all", "--"}
+	b.Home, b.Enter = "/proc/"+b.PID+"/root", []string{"nsenter", "--target", b.PID, "--all", "--"}
 	b.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "SYSTEMD_PAGER=", "TERM=dumb"}
 	t.Cleanup(func() {
 		if t.Failed() && !b.system.Ended() {
@@ -71,7 +70,7 @@ func boot(t testing.TB, install ...string) *booted {
 // powerOff cuts the power. The disk is lost, too.
 func (b *booted) powerOff() {
 	if !b.system.Ended() {
-		testuser.New(b.T).Must("kill", "-KILL", b.pid)
+		testuser.New(b.T).Must("kill", "-KILL", b.PID)
 		b.system.Wait()
 	}
 }

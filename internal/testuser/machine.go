@@ -25,6 +25,7 @@ type Machine struct {
 	Home  string
 	Env   []string // the whole environment; the last value of a name counts
 	Enter []string // a command that runs all commands, such as nsenter
+	PID   string   // of a process in its namespaces, if it has its own
 }
 
 // New returns a machine with an empty home folder. Its settings are in ~/coffer.toml. env contains more variables.
@@ -35,6 +36,16 @@ func New(t testing.TB, env ...string) *Machine {
 		"XDG_RUNTIME_DIR=" + filepath.Join(home, "run"), "COFFER_CONFIG=" + filepath.Join(home, "coffer.toml"),
 		"GORACE=atexit_sleep_ms=1", // by default, the race detector waits for a second at the end
 	}, env...)}
+}
+
+// Network is like New, but the machine has its own network namespace, without any interface that is up.
+func Network(t testing.TB) *Machine {
+	m := New(t)
+	holder := m.Start("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity")
+	holder.Until("a network namespace", func() bool { return holder.Log() == "ready\n" })
+	m.PID = fmt.Sprint(holder.Cmd.Process.Pid)
+	m.Enter = []string{"nsenter", "--target", m.PID, "--net"}
+	return m
 }
 
 func must(t testing.TB, err error) {

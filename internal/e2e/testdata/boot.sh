@@ -3,8 +3,8 @@
 # namespaces, on an overlay of this machine's root whose upper layer is a tmpfs:
 # nothing is written to the machine. It ends with its systemd.
 #
-# Needs root, overlayfs and a writable cgroup2. The PID of this script becomes
-# the parent of systemd.
+# Needs root, overlayfs and a writable cgroup2. systemd is a child of this
+# process.
 set -euo pipefail
 dir=$(mktemp -d /var/tmp/coffer-boot-XXXXXX) # overlayfs does not work on top of another overlay
 mkdir "$dir"/{up,root}
