@@ -34,6 +34,7 @@ type item struct {
 	Entry   backup.Entry
 	Saved   time.Time // of the backup that the entry is from
 	Deleted time.Time // of the first backup without it; zero: it was not deleted
+	Offline bool      // its target does not answer
 }
 
 // kinds contains the endings of the files that the grid shows. Only a "photo" has a picture there.
@@ -148,15 +149,15 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	if err != nil {
 		return err
 	}
-	b.Crumbs, b.Time, b.Away = b.Way(config.FolderName(v.In.Top(v.Backup))), v.Time, away(v.In)
-	all, err := v.Repo().List(ctx, v.Backup, v.Inside)
+	b.Crumbs, b.Time, b.Away = b.Way(v.In.Top(v.Backup)), v.Time, away(v.In)
+	all, err := children(ctx, v.In, v.Backup, v.Inside)
 	if err != nil && b.Away != nil { // this machine has never seen the folder
 		return b.Away
 	}
 	known := make(map[string]bool)
 	for _, e := range all {
 		known[e.Name] = true
-		b.Items.add(item{place: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time})
+		b.Items.add(item{place: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
 	}
 	var older []*backup.Snapshot
 	for _, s := range v.In.Backups {
@@ -174,6 +175,15 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	return err
 }
 
+// children returns the entries of a folder in a backup, sorted by name regardless of case.
+func children(ctx context.Context, h *history.History, s *backup.Snapshot, dir string) ([]*backup.Child, error) {
+	all, err := h.Repo(s).List(ctx, s, dir)
+	slices.SortStableFunc(all, func(a, b *backup.Child) int {
+		return strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
+	})
+	return all, err
+}
+
 // listDeleted lists the entries of a folder in older backups whose names are not known, the last deleted first. It
 // skips backups that it cannot read.
 func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*backup.Snapshot, known map[string]bool) {
@@ -187,7 +197,7 @@ func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older 
 		var all []*backup.Child
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
-			all, _ = v.In.Repo(s).List(ctx, s, v.Inside)
+			all, _ = children(ctx, v.In, s, v.Inside)
 			listed = dir
 		}
 		for _, e := range all {
@@ -195,7 +205,7 @@ func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older 
 				continue
 			}
 			known[e.Name] = true
-			i := item{b.To(path.Join(b.Path, e.Name)), e.Entry, s.Time, later}
+			i := item{b.To(path.Join(b.Path, e.Name)), e.Entry, s.Time, later, v.In.Away}
 			if !i.At.IsZero() { // without a time, a link finds the last version
 				i.At = s.Time
 			}
@@ -219,7 +229,7 @@ type fileView struct {
 }
 
 // file shows a file. Unless the request names a time, it chooses the newest version that differs from the file on this
-// machine, because nobody restores the version that he has.
+// machine, because the user wants to get that one back.
 func (w *Web) file(r *http.Request) (page, error) {
 	p, h, err := w.history(r.Context(), r.Form)
 	if err != nil {
@@ -277,7 +287,7 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
 	if err != nil {
 		return
 	}
-	entries, _ := v.Repo().List(ctx, v.Backup, path.Dir(v.Inside))
+	entries, _ := children(ctx, v.In, v.Backup, path.Dir(v.Inside))
 	var folder listing
 	for _, e := range entries {
 		folder.add(item{place: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})

@@ -98,7 +98,7 @@ func TestBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	show("/restore/file?path=~/Recipes/cake.md", "away-file")
-	show("/restore?path=~/Recipes", "away-folder")
+	show("/restore?path=~/Photos", "away-folder")
 	b.signIn(emptySite(t))
 	show("/restore", "first-backup")
 }
@@ -136,13 +136,13 @@ func TestBrowserPhotos(t *testing.T) {
 	b.signIn(s)
 	s.write("Photos/2.jpg", "spoiled")
 	b.open("/restore?path=~/Photos")
-	b.wait(`document.getElementById("3.jpg").querySelector("img").naturalHeight === 480`) // sharp and upright
-	b.wait(`document.getElementById("4.jpg").querySelector("img").hidden`)
-	b.press(`[id="1.jpg"] a`)
+	b.wait(`document.getElementById("/3.jpg").querySelector("img").naturalHeight === 480`) // sharp and upright
+	b.wait(`document.getElementById("/4.jpg").querySelector("img").hidden`)
+	b.press(`[id="/1.jpg"] a`)
 	b.do(chromedp.KeyEvent(kb.ArrowRight))
 	b.wait(`document.readyState === "complete" && document.body.innerText.includes("2 of 5")`)
 	b.do(chromedp.KeyEvent(kb.Escape))
-	b.wait(`document.activeElement.parentNode.id === "2.jpg"`)
+	b.wait(`document.activeElement.parentNode.id === "/2.jpg"`)
 	b.do(chromedp.KeyEvent(" \t\t ")) // choose it, pass "Choose all", and choose the deleted photo
 	b.wait(`document.querySelector("output").value === "2 chosen"`)
 	b.enter("Put back")

@@ -172,7 +172,9 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	}
 	p := explain(err)
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
-	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: p.status == http.StatusServiceUnavailable, Body: p})
+	// Only a view can continue by itself. The script must not repeat a restore or a download.
+	waits := p.status == http.StatusServiceUnavailable && r.Method == http.MethodGet && r.URL.Path != "/restore/download"
+	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})
 }
 
 // withoutName returns the innermost error for the log. The outer errors may contain names of the user's files.

@@ -34,8 +34,10 @@ func parsePlace(form url.Values) (p place, err error) {
 		if p.Path = path.Clean(strings.ReplaceAll(p.Path, `\`, "/")); len(p.Path) == len("D:") {
 			p.Path += "/"
 		}
-	} else if p.Path != "" && p.Path[0] != '/' && p.Path[0] != '~' {
-		return p, &problem{http.StatusBadRequest, "A path begins with ~ or /.", ""}
+	} else if p.Path != "" {
+		if p.Path = path.Clean(p.Path); p.Path[0] != '/' && p.Path[0] != '~' {
+			return p, &problem{http.StatusBadRequest, "A path begins with ~ or /.", ""}
+		}
 	}
 	at := form.Get("at")
 	if day, err := time.Parse(time.DateOnly, at); err == nil {
@@ -44,7 +46,7 @@ func parsePlace(form url.Values) (p place, err error) {
 		return p, &problem{http.StatusBadRequest, "This is not a date.", ""}
 	}
 	_, err = config.Expand("/", p.Path)
-	return p, err
+	return p.To(p.Path), err
 }
 
 // whole returns the path on this machine.
@@ -80,10 +82,10 @@ func (p place) Up() place {
 // Name returns the last part of the path, for the user.
 func (p place) Name() string { return path.Base(home(p.Path)) }
 
-// Way returns the folders from top down to p.
+// Way returns the folders from top, a path on this machine, down to p.
 func (p place) Way(top string) (all []place) {
-	for at := p.Path; len(at) >= len(top) && at != "." && at != "/"; at = path.Dir(at) {
-		all = append([]place{{p.Machine, at, p.At}}, all...)
+	for ; p.Path != "." && p.Path != "/" && len(p.whole()) >= len(top); p.Path = path.Dir(p.Path) {
+		all = append([]place{p}, all...)
 	}
 	return all
 }

@@ -171,6 +171,16 @@ func TestForms(t *testing.T) {
 	}
 }
 
+// TestAddLooksForApps: like "coffer add", the page asks Docker what a project stores, and says if it cannot.
+func TestAddLooksForApps(t *testing.T) {
+	s := emptySite(t)
+	s.write("shop/compose.yml", "")
+	t.Setenv("PATH", "")
+	if _, body := s.post(t, s.client(t), "/folders/add", url.Values{"path": {"~/shop"}}); !strings.Contains(body, "Docker does not answer") {
+		t.Error(body)
+	}
+}
+
 // TestSettingsShare: the settings appear although the target is on a network disk that does not answer.
 func TestSettingsShare(t *testing.T) {
 	if !testuser.Alone(t) {
