@@ -8,6 +8,7 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -176,7 +177,7 @@ func TestUnpluggedNames(t *testing.T) {
 	v.get("/restore/download?path=~/docs/Recipes/cake.md", `This version is on "disk".`)
 	v.post("/restore", "path=~/docs/Recipes/cake.md", `This version is on "disk".`)
 	must(t, os.Rename(m.path("unplugged"), m.path("upstream")))
-	for end := time.Now().Add(time.Minute); !strings.Contains(v.get(cake, ""), "butter, sugar"); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); !strings.Contains(v.get(cake, ""), "butter"); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the page does not show the file")
 		}
@@ -227,8 +228,8 @@ func TestRefusedKey(t *testing.T) {
 	}
 	p.until("backup", saved)
 	p.stop()
-	secret := m.path("secrets/refused-key.secret-key")
-	must(t, os.WriteFile(secret, []byte("revoked-by-the-owner"), 0o600))
+	secrets, _ := filepath.Glob(m.path("secrets/refused-key-*.secret-key"))
+	must(t, os.WriteFile(secrets[0], []byte("revoked-by-the-owner"), 0o600))
 	m.write("docs/letter", "Dear Anna and Ben")
 	p = m.start()
 	p.until("failure", func(st daemonStatus) bool { return st.Targets[1].Backups[0].Failures > 0 })

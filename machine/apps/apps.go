@@ -78,9 +78,9 @@ func hasDump(u *config.User, dir string) bool {
 	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
 
-// Undumped returns the running database servers whose files are backed up without a dump. It ignores servers that coffer
-// cannot reach, because many desktop programs run their own as a cache. It also ignores folders with a command that may
-// stop the server.
+// Undumped returns the running database servers whose files are backed up without a dump. It ignores servers that
+// coffer cannot reach, because many desktop programs run their own as a cache. It also ignores folders with a command
+// that may stop the server.
 func Undumped(ctx context.Context, u *config.User) []Server {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
@@ -120,8 +120,8 @@ func failureFile(u *config.User, f config.Folder) string {
 	return filepath.Join(u.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
 }
 
-// NoteDump remembers for [CopyUndumped] whether the command of f has failed. err is the result of its backup. It ignores
-// its own errors, because the user is told of the failing backup anyway.
+// NoteDump remembers for [CopyUndumped] whether the command of f has failed. err is the result of its backup. It
+// ignores its own errors, because the user is told of the failing backup anyway.
 func NoteDump(u *config.User, f config.Folder, err error) {
 	if file := failureFile(u, f); err == nil {
 		_ = os.Remove(file)
