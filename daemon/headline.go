@@ -104,7 +104,7 @@ func restingHeadline(st *Status, now time.Time) Headline {
 		h.Detail += ", except " + human.Count(unreadable, "file") + " that cannot be read"
 	}
 	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
-		h.Detail += fmt.Sprintf(", but %q has nothing yet", st.Targets[i].Name)
+		h.Detail += fmt.Sprintf(", but %q has nothing from this machine yet", st.Targets[i].Name)
 	}
 	return h
 }

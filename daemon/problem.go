@@ -204,7 +204,9 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 
 // unwatched reports the folders that are not watched completely. They usually have the same cause.
 func unwatched(folders []FolderStatus) []Problem {
-	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool { return f.Watch.Mode != "limited" && f.Watch.Mode != "failed" })
+	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool {
+		return f.Missing || f.Watch.Mode != "limited" && f.Watch.Mode != "failed"
+	})
 	if len(folders) == 0 {
 		return nil
 	}

@@ -127,7 +127,7 @@ func (d *Daemon) Status() Status {
 			continue
 		}
 		newest := time.Time{}
-		for i, b := range s.Backups {
+		for i, b := range slices.DeleteFunc(slices.Clone(s.Backups), func(b BackupStatus) bool { return b.Reason == "missing" }) {
 			if i == 0 || b.Saved.Before(s.Saved) {
 				s.Saved = b.Saved
 			}
@@ -253,8 +253,11 @@ func (t *TargetStatus) hasAny() bool {
 
 // Last returns the time of the last backup to the target, such as "2 minutes ago".
 func (t TargetStatus) Last() string {
-	if t.Saved.IsZero() {
-		return "no backup yet"
+	switch {
+	case !t.hasAny():
+		return "nothing sent yet" // after a recovery, it contains the backups of the old machine
+	case t.Saved.IsZero():
+		return "not complete yet"
 	}
 	return human.Ago(t.Saved, time.Now())
 }

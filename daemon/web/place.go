@@ -113,9 +113,13 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 	} else if len(picks) == 0 {
 		picks = []string{r.Form.Encode()}
 	}
+	var h *history.History
 	for _, pick := range picks {
 		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
-		p, h, err := w.history(r.Context(), form)
+		p, err := parsePlace(form)
+		if err == nil && h == nil { // a view shows the files of one machine
+			h, err = w.c.Service.History(r.Context(), p.Machine)
+		}
 		if err != nil {
 			return nil, err
 		}
