@@ -17,7 +17,7 @@ import (
 // TestControl: pauses, a folder that does not exist, and a pause that cannot be saved.
 func TestControl(t *testing.T) {
 	m, ctx := newMachine(t), t.Context()
-	m.config.Control = m.path(strings.Repeat("long", 30), "control.sock") // the kernel accepts only 107 bytes
+	m.config.Control = m.Path(strings.Repeat("long", 30), "control.sock") // the kernel accepts only 107 bytes
 	m.writeConfig()
 	p := m.start()
 	p.saved(time.Time{})
@@ -30,7 +30,7 @@ func TestControl(t *testing.T) {
 	if st, err := p.Pause(ctx, 2*time.Hour); err != nil || !st.Paused || time.Until(st.PausedUntil) < time.Hour {
 		t.Errorf("got %+v, %v", st, err)
 	}
-	file := m.path("state", "service.json")
+	file := m.Path("state", "service.json")
 	must(t, errors.Join(os.Remove(file), os.Mkdir(file, 0o700))) // also root cannot replace a folder by a file
 	if _, err := p.Resume(ctx); err == nil || !strings.Contains(err.Error(), "a restart would undo it") {
 		t.Errorf("got %v", err)
@@ -41,11 +41,11 @@ func TestControl(t *testing.T) {
 // service from stopping.
 func TestStopDuringBackup(t *testing.T) {
 	m := newMachine(t)
-	m.config.Folders[0].Before = "test ! -e " + m.path("slow") + " || exec sleep 600"
+	m.config.Folders[0].Before = "test ! -e " + m.Path("slow") + " || exec sleep 600"
 	m.writeConfig()
 	p := m.start()
 	p.saved(time.Time{})
-	m.write("slow", "")
+	m.Write("slow", "")
 	last, err := p.Backup(t.Context(), daemon.BackupRequest{}, func(e daemon.Event) {
 		if e.Kind == daemon.Started {
 			p.stop()

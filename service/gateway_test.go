@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,18 +25,11 @@ import (
 
 // s3 runs an S3 client. Its environment variables contain the address of the gateway and the access key.
 func (m *computer) s3(url string, name string, args ...string) (string, error) {
-	cmd := exec.CommandContext(m.t.Context(), name, args...)
-	for _, v := range os.Environ() {
-		variable, _, _ := strings.Cut(v, "=")
-		// Settings of this machine for proxies and certificates do not apply to loopback.
-		if !strings.HasPrefix(variable, "AWS_") && !strings.HasSuffix(strings.ToLower(variable), "_proxy") {
-			cmd.Env = append(cmd.Env, v)
-		}
-	}
-	cmd.Env = append(cmd.Env, "HOME="+m.dir, "AWS_ACCESS_KEY_ID=anna", "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_DEFAULT_REGION=us-east-1",
+	cmd := m.Command(name, args...)
+	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID=anna", "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_DEFAULT_REGION=us-east-1",
 		"AWS_ENDPOINT_URL="+url, "AWS_EC2_METADATA_DISABLED=true", "AWS_PAGER=", "AWS_MAX_ATTEMPTS=1")
 	if strings.HasPrefix(url, "https:") {
-		cmd.Env = append(cmd.Env, "AWS_CA_BUNDLE="+m.path("tls.crt"))
+		cmd.Env = append(cmd.Env, "AWS_CA_BUNDLE="+m.Path("tls.crt"))
 	}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -57,24 +49,18 @@ func (m *computer) mustS3(url string, name string, args ...string) string {
 func (m *computer) certificate() *x509.CertPool {
 	m.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	must(m.t, err)
 	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	m.write("tls.crt", string(text))
-	m.write("tls.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})))
+	m.Write("tls.crt", string(text))
+	m.Write("tls.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})))
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(text)
 	return pool
@@ -85,7 +71,7 @@ func (m *computer) certificate() *x509.CertPool {
 func TestTLS(t *testing.T) {
 	m := newMachine(t)
 	m.config.Folders = nil
-	m.config.Gateway.TLSCert, m.config.Gateway.TLSKey = m.path("tls.crt"), m.path("tls.key")
+	m.config.Gateway.TLSCert, m.config.Gateway.TLSKey = m.Path("tls.crt"), m.Path("tls.key")
 	m.writeConfig()
 	old := m.certificate()
 	p := m.start()
@@ -93,11 +79,11 @@ func TestTLS(t *testing.T) {
 	url := "https://" + address
 	random := make([]byte, 20<<20)
 	rand.Read(random)
-	m.write("big", string(random))
+	m.Write("big", string(random))
 	m.mustS3(url, "aws", "s3", "mb", "s3://bucket")
-	m.mustS3(url, "aws", "s3", "cp", "--only-show-errors", m.path("big"), "s3://bucket/big")
-	m.mustS3(url, "aws", "s3", "cp", "--only-show-errors", "s3://bucket/big", m.path("back"))
-	if back, err := os.ReadFile(m.path("back")); err != nil || !bytes.Equal(back, random) {
+	m.mustS3(url, "aws", "s3", "cp", "--only-show-errors", m.Path("big"), "s3://bucket/big")
+	m.mustS3(url, "aws", "s3", "cp", "--only-show-errors", "s3://bucket/big", m.Path("back"))
+	if back, err := os.ReadFile(m.Path("back")); err != nil || !bytes.Equal(back, random) {
 		t.Errorf("%d bytes came back, want %d; %v", len(back), len(random), err)
 	}
 
@@ -117,7 +103,7 @@ func TestTLS(t *testing.T) {
 		t.Errorf("plain HTTP: %s", resp.Status)
 	}
 	fresh := m.certificate()
-	p.signal(syscall.SIGHUP)
+	p.program.Signal(syscall.SIGHUP)
 	p.logged("configuration reloaded")
 	if _, err := get(fresh); err != nil {
 		t.Errorf("new certificate after SIGHUP: %v", err)
@@ -125,8 +111,8 @@ func TestTLS(t *testing.T) {
 	if _, err := get(old); err == nil {
 		t.Error("the old certificate is still used")
 	}
-	m.write("tls.key", "no key")
-	p.signal(syscall.SIGHUP)
+	m.Write("tls.key", "no key")
+	p.program.Signal(syscall.SIGHUP)
 	p.logged("the settings of the S3 endpoint have a fault; backups continue")
 	p.logged("configuration reloaded")
 	if _, err := get(fresh); err != nil {
@@ -137,11 +123,11 @@ func TestTLS(t *testing.T) {
 	if _, err := get(last); err != nil {
 		t.Errorf("new certificate without SIGHUP: %v", err)
 	}
-	m.write("coffer.toml", "mistake")
-	p.signal(syscall.SIGHUP)
+	m.Write("coffer.toml", "mistake")
+	p.program.Signal(syscall.SIGHUP)
 	p.logged("configuration was not reloaded")
 	last = m.certificate()
-	p.signal(syscall.SIGHUP)
+	p.program.Signal(syscall.SIGHUP)
 	p.logged("configuration was not reloaded")
 	if _, err := get(last); err != nil {
 		t.Errorf("new certificate while the settings have a mistake: %v", err)
@@ -154,9 +140,7 @@ func TestBucketAsFolder(t *testing.T) {
 	m := newMachine(t)
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
 	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	m.config.Gateway.Listen = free.Addr().String()
 	free.Close()
 	m.writeConfig()
@@ -174,16 +158,14 @@ func TestBucketAsFolder(t *testing.T) {
 	}
 	last, err := p.Backup(t.Context(), daemon.BackupRequest{}, func(daemon.Event) {})
 	if err != nil || len(last) != 1 || last[0].Kind != daemon.Saved {
-		t.Fatalf("backup: %+v, %v\n%s", last, err, p.output())
+		t.Fatalf("backup: %+v, %v\n%s", last, err, p.program.Log())
 	}
 	curl("-X", "DELETE", url+"/photos/a")
 	curl("-X", "DELETE", url+"/photos/a//c")
 	curl("-X", "PUT", "--data-binary", "newer", url+"/photos/a/b")
 	var r history.Restored
-	here, err := machine.Open(m.path("coffer.toml"), machine.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	here, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
+	must(t, err)
 	h, err := history.Open(t.Context(), here, history.From{})
 	if err == nil {
 		r, err = h.Restore(t.Context(), history.RestoreOptions{Path: "/s3/photos"})

@@ -29,13 +29,9 @@ type visitor struct {
 func (p *process) visit(want string) visitor {
 	p.m.t.Helper()
 	link, err := p.LoginURL(p.m.t.Context())
-	if err != nil {
-		p.m.t.Fatal(err)
-	}
+	must(p.m.t, err)
 	u, err := url.Parse(link)
-	if err != nil {
-		p.m.t.Fatal(err)
-	}
+	must(p.m.t, err)
 	jar, _ := cookiejar.New(nil)
 	v := visitor{p.m.t, &http.Client{Jar: jar}, "http://127.0.0.1:" + u.Port()}
 	v.post("/login", "token="+u.Fragment, want)
@@ -56,9 +52,7 @@ func (v visitor) get(path, want string) string {
 
 func (v visitor) check(path string, resp *http.Response, err error, want string) string {
 	v.t.Helper()
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	must(v.t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	text := html.UnescapeString(string(b))
@@ -73,7 +67,7 @@ func (v visitor) check(path string, resp *http.Response, err error, want string)
 func TestPage(t *testing.T) {
 	m := newMachine(t)
 	m.mkdir("docs/Recipes")
-	m.write("docs/Recipes/cake.md", "butter, sugar")
+	m.Write("docs/Recipes/cake.md", "butter, sugar")
 	p := m.start()
 	p.saved(time.Time{})
 	v := p.visit("Everything is backed up")
@@ -85,13 +79,13 @@ func TestPage(t *testing.T) {
 	v.get("/restore/download?path=~/docs/Recipes/cake.md", "butter, sugar")
 
 	before := time.Now()
-	m.write("docs/Recipes/cake.md", "spoiled")
+	m.Write("docs/Recipes/cake.md", "spoiled")
 	p.saved(before)
 	text := v.get("/restore/file?path=~/docs/Recipes/cake.md", "2 versions")
 	v.post(regexp.MustCompile(`/restore\?at=[^"]*`).FindString(text), "", "cake.md is back") // the older version is chosen
 	content := func(want string) {
 		t.Helper()
-		if b, err := os.ReadFile(m.path("docs/Recipes/cake.md")); err != nil || string(b) != want {
+		if b, err := os.ReadFile(m.Path("docs/Recipes/cake.md")); err != nil || string(b) != want {
 			t.Errorf("the file contains %q, %v; want %q", b, err, want)
 		}
 	}
@@ -109,7 +103,7 @@ func TestPage(t *testing.T) {
 	}
 
 	m.mkdir("Music")
-	m.write("Music/song", "la")
+	m.Write("Music/song", "la")
 	v.get("/folders/add", "Music")
 	v.post("/folders/add", "path=~/Music", "Home/Music")
 	p.until("second folder", func(st daemonStatus) bool { return len(st.Folders) == 2 && !st.Folders[1].Saved.IsZero() })
@@ -118,9 +112,9 @@ func TestPage(t *testing.T) {
 	v.post("/settings", "name=keep&value=month", "daily for a month")
 	v.post("/folders/remove", "folder=~/Music", "no longer backed up")
 	m.mkdir("second")
-	v.post("/targets/add", "folder="+m.path("second"), "The first backup to the new target starts now")
+	v.post("/targets/add", "folder="+m.Path("second"), "The first backup to the new target starts now")
 	p.until("second target", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
-	u, err := config.LoadUser(m.path("coffer.toml"))
+	u, err := config.LoadUser(m.Path("coffer.toml"))
 	if err != nil || len(u.Folders) != 1 || len(u.Targets) != 2 || len(u.Folders[0].Exclude) != 1 || len(u.Schedule) != 1 || u.Keep.Weekly != 0 {
 		t.Errorf("settings: %+v, %v", u, err)
 	}
@@ -131,14 +125,14 @@ func TestPage(t *testing.T) {
 // Another machine deletes the only backup. The next backup does not hide this.
 func TestDeletedBackups(t *testing.T) {
 	m := newMachine(t)
-	m.write("docs/letter", "dear")
+	m.Write("docs/letter", "dear")
 	p := m.start()
 	p.saved(time.Time{})
 	s, err := m.repo().Find(t.Context(), "latest", "")
 	must(t, err)
 	_, err = m.repo().Forget(t.Context(), backup.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
-	m.write("docs/letter", "dear Anna")
+	m.Write("docs/letter", "dear Anna")
 	p.until("the problem", func(st daemonStatus) bool { return len(st.Problems) > 0 && st.Problems[0].Kind == "deleted" })
 	p.visit("Somebody has deleted 1 backup").get("/", "coffer forget --undo")
 	p.stop()
@@ -149,20 +143,20 @@ func TestDeletedBackups(t *testing.T) {
 func TestUnpluggedNames(t *testing.T) {
 	m := newMachine(t)
 	m.mkdir("docs/Recipes/old")
-	m.write("docs/Recipes/cake.md", "butter")
-	m.write("docs/Recipes/old/bread.md", "flour")
+	m.Write("docs/Recipes/cake.md", "butter")
+	m.Write("docs/Recipes/old/bread.md", "flour")
 	p := m.start()
 	p.saved(time.Time{})
 	for _, change := range []func(){
-		func() { m.write("docs/Recipes/cake.md", "butter, sugar") },
-		func() { must(t, os.RemoveAll(m.path("docs/Recipes/old"))) },
+		func() { m.Write("docs/Recipes/cake.md", "butter, sugar") },
+		func() { must(t, os.RemoveAll(m.Path("docs/Recipes/old"))) },
 	} {
 		before := time.Now()
 		change()
 		p.saved(before)
 	}
 	p.stop()
-	must(t, os.Rename(m.path("upstream"), m.path("unplugged")))
+	must(t, os.Rename(m.Path("upstream"), m.Path("unplugged")))
 	p = m.start()
 	p.until("answer", func(daemonStatus) bool { return true })
 	v := p.visit("")
@@ -176,7 +170,7 @@ func TestUnpluggedNames(t *testing.T) {
 	}
 	v.get("/restore/download?path=~/docs/Recipes/cake.md", `This version is on "disk".`)
 	v.post("/restore", "path=~/docs/Recipes/cake.md", `This version is on "disk".`)
-	must(t, os.Rename(m.path("unplugged"), m.path("upstream")))
+	must(t, os.Rename(m.Path("unplugged"), m.Path("upstream")))
 	for end := time.Now().Add(time.Minute); !strings.Contains(v.get(cake, ""), "butter"); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the page does not show the file")
@@ -192,11 +186,11 @@ func TestSilentTarget(t *testing.T) {
 	must(t, err)
 	defer l.Close()
 	m := newMachine(t)
-	m.write("access", "anna")
-	m.config.Targets = append([]config.Target{{Name: "silent", URL: "http://" + l.Addr().String() + "/backups", AccessKeyFile: m.path("access"), SecretKeyFile: m.path("gateway.secret")}}, m.config.Targets...)
+	m.Write("access", "anna")
+	m.config.Targets = append([]config.Target{{Name: "silent", URL: "http://" + l.Addr().String() + "/backups", AccessKeyFile: m.Path("access"), SecretKeyFile: m.Path("gateway.secret")}}, m.config.Targets...)
 	m.config.Gateway = config.Gateway{}
 	m.writeConfig()
-	m.write("docs/cake.md", "butter")
+	m.Write("docs/cake.md", "butter")
 	p := m.start()
 	p.until("backup", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	v := p.visit("")
@@ -218,7 +212,7 @@ func TestRefusedKey(t *testing.T) {
 	m := newMachine(t)
 	m.config.Gateway = config.Gateway{}
 	m.writeConfig()
-	m.write("docs/letter", "Dear Anna")
+	m.Write("docs/letter", "Dear Anna")
 	p := m.start()
 	p.saved(time.Time{})
 	v := p.visit("Everything is backed up")
@@ -228,9 +222,9 @@ func TestRefusedKey(t *testing.T) {
 	}
 	p.until("backup", saved)
 	p.stop()
-	secrets, _ := filepath.Glob(m.path("secrets/refused-key-*.secret-key"))
+	secrets, _ := filepath.Glob(m.Path("secrets/refused-key-*.secret-key"))
 	must(t, os.WriteFile(secrets[0], []byte("revoked-by-the-owner"), 0o600))
-	m.write("docs/letter", "Dear Anna and Ben")
+	m.Write("docs/letter", "Dear Anna and Ben")
 	p = m.start()
 	p.until("failure", func(st daemonStatus) bool { return st.Targets[1].Backups[0].Failures > 0 })
 	v = p.visit("The access key is refused.")
@@ -239,11 +233,4 @@ func TestRefusedKey(t *testing.T) {
 	p.until("backup with the new key", saved)
 	v.get("/", "Everything is backed up")
 	p.stop()
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
 )
 
 // A stop ends the process before it returns, so the next service can start at once.
@@ -17,10 +16,10 @@ func TestStop(t *testing.T) {
 	for range 2 {
 		p := m.start()
 		p.logged("control socket")
-		testfiles.Must(t, p.Stop(t.Context()))
+		must(t, p.Stop(t.Context()))
 		defer func() {
-			if <-p.done; !p.cmd.ProcessState.Success() {
-				t.Errorf("%v\n%s", p.cmd.ProcessState, p.output())
+			if status := p.program.Wait(); status != 0 {
+				t.Errorf("exit status %d", status)
 			}
 		}()
 	}
@@ -42,10 +41,10 @@ func TestSupervise(t *testing.T) {
 		var told atomic.Int32
 		hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { told.Add(1) }))
 		m := newMachine(t)
-		m.write("hook", hook.URL)
-		m.config.Notify = config.Notify{Desktop: new(false), Webhook: config.NotifyWebhook{URLFile: m.path("hook")}}
+		m.Write("hook", hook.URL)
+		m.config.Notify = config.Notify{Desktop: new(false), Webhook: config.NotifyWebhook{URLFile: m.Path("hook")}}
 		m.writeConfig()
-		_ = supervise(t.Context(), m.path("coffer.toml"), 0, "sh", "-c", "cd; echo >&2; n=$(wc -l <state/service.log); "+c.script)
+		_ = supervise(t.Context(), m.Path("coffer.toml"), 0, "sh", "-c", "cd; echo >&2; n=$(wc -l <state/service.log); "+c.script)
 		hook.Close()
 		if log, _ := os.ReadFile(logFile(m.config)); len(log) != c.runs || int(told.Load()) != c.told {
 			t.Errorf("%s: %d starts and %d messages, want %d and %d", c.script, len(log), told.Load(), c.runs, c.told)
@@ -56,15 +55,15 @@ func TestSupervise(t *testing.T) {
 // TestAgent reads the file for macOS with another parser. Linux has no launchctl, so a script replaces it.
 func TestAgent(t *testing.T) {
 	m := newMachine(t)
-	testfiles.Must(t, os.WriteFile(m.path("launchctl"), []byte(`#!/bin/sh
+	must(t, os.WriteFile(m.Path("launchctl"), []byte(`#!/bin/sh
 [ $1 = bootstrap ] && python3 -c 'import plistlib, sys
 p = plistlib.load(sys.stdin.buffer); print(p["Label"], p["RunAtLoad"], *p["ProgramArguments"][1:])' <$3 >~/loaded`), 0o700))
-	t.Setenv("PATH", m.dir+":"+os.Getenv("PATH"))
-	testfiles.Must(t, addLogin(t.Context(), []string{"service", `<Ann & "Ben">`}))
-	if got, _ := os.ReadFile(m.path("loaded")); string(got) != `coffer True service <Ann & "Ben">`+"\n" {
+	t.Setenv("PATH", m.Home+":"+os.Getenv("PATH"))
+	must(t, addLogin(t.Context(), []string{"service", `<Ann & "Ben">`}))
+	if got, _ := os.ReadFile(m.Path("loaded")); string(got) != `coffer True service <Ann & "Ben">`+"\n" {
 		t.Errorf("launchd would read %q", got)
 	}
-	testfiles.Must(t, removeLogin(t.Context()))
+	must(t, removeLogin(t.Context()))
 	if _, err := os.Stat(agentFile()); err == nil {
 		t.Error("the agent still exists")
 	}

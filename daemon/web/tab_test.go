@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/testuser"
+
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 )
@@ -84,15 +86,14 @@ func eval[T any](b *tab, expression string) T {
 // asks again.
 func (b *tab) wait(expression string) {
 	b.t.Helper()
-	var last error
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(15 * time.Millisecond) {
+	testuser.Retry(b.t, expression, func() error {
 		ok, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if ok {
-			return
+			return nil
 		}
-		last = err
-	}
-	b.t.Fatalf("waiting for %s: %v; the page says:\n%s", expression, last, eval[string](b, "document.body.innerText"))
+		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
+		return fmt.Errorf("%v; the page says:\n%s", err, text)
+	})
 }
 
 // press clicks a button of a form, and waits for the page that it leads to.
