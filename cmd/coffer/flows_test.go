@@ -53,7 +53,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Types(lines[n%4+1])
-	s.Reads(`✗ Line \d has a typing mistake\.\r\n  Type it again\.`)
+	s.Reads(`✗ Line \d has a typing mistake\.\r\n  Compare it with the paper\.`)
 	s.Types(strings.ToLower(lines[n]))
 	s.Reads(`✓ Correct\. Keep the paper away from this machine\.`)
 	s.Ends(exitOK)

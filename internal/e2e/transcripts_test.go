@@ -81,7 +81,7 @@ Where to?`)
   Backup        USB disk  …  not plugged in`, "status")
 
 	service.Stop()
-	anna.Write("secrets/anna-backups.secret-key", "expired")
+	anna.Sh("echo expired >secrets/anna-backups-*.secret-key")
 	service = anna.Start("cofferd")
 	anna.shows(1, `! Nothing has reached "anna-backups" since today …: the access key is refused.
   Enter a new one: coffer target edit anna-backups
