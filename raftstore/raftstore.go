@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 )
 
 // Config describes a log and this member of its group. Fields are required unless their comment gives a default.
@@ -107,8 +108,11 @@ func (l *Log) startRaft() (err error) {
 	conf.SnapshotThreshold = 1 << 62 // never
 	conf.NoSnapshotRestoreOnStart = true
 	conf.NoLegacyTelemetry = true
-	output := zap.NewStdLog(l.c.Log.Named("raft")).Writer()
-	conf.Logger = hclog.New(&hclog.LoggerOptions{Output: output, Level: hclog.Warn, DisableTime: true})
+	lines := rate.NewLimiter(rate.Every(time.Hour), 20) // raft would report a dead member every second
+	conf.Logger = hclog.New(&hclog.LoggerOptions{
+		Output: zap.NewStdLog(l.c.Log.Named("raft")).Writer(), Level: hclog.Warn, DisableTime: true,
+		Exclude: func(hclog.Level, string, ...any) bool { return !lines.Allow() },
+	})
 
 	l.transport = newTransport(l, conf.LocalID)
 	if len(l.store.entries) == 0 { // all members begin with the same entry, which names them
@@ -170,11 +174,7 @@ func (c consumer) ApplyBatch(entries []*raft.Log) []any {
 		}
 	}
 	if len(commands) > 0 && c.l.Err() == nil {
-		if err := c.l.c.Apply(commands); err != nil {
-			c.l.cancel(fmt.Errorf("applying entry %d: %w", entries[0].Index, err))
-		} else {
-			c.l.applied(commands, entries[len(entries)-1].Index)
-		}
+		c.l.apply(commands, entries[len(entries)-1].Index)
 	}
 	return make([]any, len(entries))
 }

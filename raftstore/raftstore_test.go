@@ -348,15 +348,10 @@ func TestRepeatedCommand(t *testing.T) {
 func TestFailingDisk(t *testing.T) {
 	t.Parallel()
 	for want, spoil := range map[string]func(*Log){
-		"the log is full": func(l *Log) { l.store.size = MaxSize },
-		"no room":         func(l *Log) { l.c.Room = func() error { return errors.New("no room") } },
-		"already closed":  func(l *Log) { l.store.file.Close() },
-		"has not finished a write": func(l *Log) {
-			r, w, _ := os.Pipe()
-			go w.Write(make([]byte, 1<<20)) // nobody reads it
-			time.AfterFunc(hangTime+time.Second, func() { r.Close() })
-			l.store.file = w
-		},
+		"the log is full":          func(l *Log) { l.store.size = MaxSize },
+		"no room":                  func(l *Log) { l.c.Room = func() error { return errors.New("no room") } },
+		"already closed":           func(l *Log) { l.store.file.Close() },
+		"has not finished a write": func(l *Log) { <-l.Done() },
 	} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
@@ -395,9 +390,10 @@ func TestPowerCut(t *testing.T) {
 	m := g[0]
 	m.propose("first")
 	for i, rest := range []string{"\x00", "\x00\x00\x01\x00abcdef", "\xff\xff\xff\xffabcdef", strings.Repeat("\x00", 100)} {
+		s := m.log.Load().store
 		m.stop()
 		whole, err := os.ReadFile(m.c.Path)
-		if err := errors.Join(err, os.WriteFile(m.c.Path, append(whole, rest...), 0o600)); err != nil {
+		if err := errors.Join(err, os.WriteFile(m.c.Path, append(whole[:s.size], rest...), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		m.start()

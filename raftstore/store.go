@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -25,7 +26,8 @@ import (
 type store struct {
 	l    *Log
 	file *os.File // only raft's main loop writes
-	size int
+	size int      // of the changes in the file; zeros may follow
+	end  int      // size of the file
 
 	mu      sync.RWMutex
 	entries []*raft.Log // beginning with index 1
@@ -47,7 +49,7 @@ const (
 
 // openStore reads the file, and removes an interrupted write from its end.
 func openStore(l *Log) (*store, error) {
-	f, err := os.OpenFile(l.c.Path, os.O_RDWR|os.O_CREATE|os.O_APPEND|os.O_SYNC, 0o600)
+	f, err := os.OpenFile(l.c.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -72,10 +74,10 @@ func openStore(l *Log) (*store, error) {
 }
 
 func (s *store) room() error {
-	if s.size >= MaxSize {
-		return ErrFull
+	if err := s.l.c.Room(); err != nil || s.size < MaxSize {
+		return err
 	}
-	return s.l.c.Room()
+	return ErrFull
 }
 
 // write returns nil when the change is on the disk.
@@ -87,9 +89,14 @@ func (s *store) write(c *change) error {
 	hangs := time.AfterFunc(hangTime, func() { s.l.cancel(fmt.Errorf("the disk has not finished a write in %v", hangTime)) })
 	defer hangs.Stop()
 	body, err := cbor.Marshal(c)
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
+	b = append(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(body)), body...)
+	if s.size+len(b) > s.end { // grow ahead, because a sync is much faster if the size of the file stays the same
+		b = append(b, make([]byte, 256<<10)...)
+		s.end = s.size + len(b)
+	}
 	if err = errors.Join(err, s.room()); err == nil {
-		header := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
-		_, err = s.file.Write(append(binary.BigEndian.AppendUint32(header, crc32.ChecksumIEEE(body)), body...))
+		_, err = s.file.WriteAt(b, int64(s.size))
 	}
 	if err != nil {
 		s.l.cancel(err)
