@@ -125,7 +125,7 @@ func (a *app) printFriends(found []machine.Finding) {
 			mark = "✓"
 		}
 		a.printText("%s %s", mark, human.Sentence(f.Text))
-		for line := range strings.Lines(f.Fix) {
+		for line := range strings.Lines(strings.TrimSuffix(f.Fix, vault.SeeFriends)) {
 			a.printText("  %s", strings.TrimSpace(line))
 		}
 	}

@@ -141,7 +141,7 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 		f.set, err = v.Register(ctx, password, true)
 	}
 	if errors.As(err, &missing) {
-		err = hint(err, "Try later. To see what is wrong: coffer friends")
+		err = hint(err, "Try later. "+vault.SeeFriends)
 	}
 	if err != nil {
 		return way, err

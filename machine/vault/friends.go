@@ -64,6 +64,9 @@ type findings struct {
 	machine.Findings
 }
 
+// SeeFriends ends the advice of a finding, for every place but "coffer friends" itself.
+const SeeFriends = "To see what is wrong: coffer friends"
+
 var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
 // Protection says who protects the password, and who could guess it.
@@ -115,7 +118,7 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 	switch spare := p.Working - p.Needed; {
 	case p.Guesses == protocol.Budget, spare < 0 && waiting:
 	case spare < 0:
-		f.Fail("vault", fmt.Errorf("your password does not work now: it needs %s, and has %d", human.Count(p.Needed, "server"), p.Working), "The paper key needs no server. To see what is wrong: coffer friends")
+		f.Fail("vault", fmt.Errorf("your password does not work now: it needs %s, and has %d", human.Count(p.Needed, "server"), p.Working), "The paper key needs no server. "+SeeFriends)
 	case p.Needed < r.Threshold:
 		f.OK("vault", "your password works. coffer renews it for all friends as soon as their servers answer")
 	case len(r.Friends) == 1:
