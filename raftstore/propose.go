@@ -42,17 +42,19 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 			delete(l.waiting, key)
 		}
 	}()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-	select {
-	case <-p.applied:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-l.Done():
-		return l.Err()
+	for {
+		if l.raft.State() == raft.Leader { // other members give their commands to the leader in a [reply]
+			l.order(l.due())
+		}
+		select {
+		case <-p.applied:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-l.Done():
+			return l.Err()
+		case <-time.After(l.c.Heartbeat / 10): // this member may have won an election
+		}
 	}
 }
 
@@ -76,18 +78,6 @@ func (l *Log) apply(commands [][]byte, index uint64) {
 	}
 }
 
-// lead appends this member's proposals while it leads, until the log ends.
-func (l *Log) lead() {
-	for l.Err() == nil {
-		select {
-		case <-l.wake:
-		case <-time.After(l.c.Heartbeat / 30): // an election may end soon
-		}
-		for l.raft.State() == raft.Leader && l.order(l.due()) {
-		}
-	}
-}
-
 // due returns commands that the leader must get now, at most maxEntries.
 func (l *Log) due() (commands [][]byte) {
 	l.mu.Lock()
@@ -101,13 +91,11 @@ func (l *Log) due() (commands [][]byte) {
 	return commands
 }
 
-// order appends commands if this member leads, and reports whether there were any. Members learn the result when they
-// apply them.
-func (l *Log) order(commands [][]byte) bool {
+// order appends commands if this member leads. Members learn the result when they apply them.
+func (l *Log) order(commands [][]byte) {
 	for _, c := range commands {
 		if len(c) <= MaxCommand {
 			l.raft.Apply(c, 0)
 		}
 	}
-	return len(commands) > 0
 }

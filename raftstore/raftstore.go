@@ -70,7 +70,6 @@ type Log struct {
 
 	mu      sync.Mutex
 	waiting map[string]*proposal // by command
-	wake    chan struct{}        // tells lead that there is a new proposal
 
 	ctx    context.Context // done when the log ends; its cause says why
 	cancel context.CancelCauseFunc
@@ -83,7 +82,7 @@ func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToStr
 // [Log.ServeHTTP].
 func Start(c Config) (*Log, error) {
 	c.Heartbeat = cmp.Or(c.Heartbeat, 3*time.Second)
-	l := &Log{c: c, waiting: make(map[string]*proposal), wake: make(chan struct{}, 1), started: make(chan struct{})}
+	l := &Log{c: c, waiting: make(map[string]*proposal), started: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	var err error
 	if l.store, err = openStore(l); err != nil {
@@ -94,7 +93,6 @@ func Start(c Config) (*Log, error) {
 		return nil, fmt.Errorf("starting the log: %w", err)
 	}
 	close(l.started)
-	go l.lead()
 	return l, nil
 }
 
