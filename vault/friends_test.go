@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/testuser"
 	"coffer/internal/testvault"
 	"coffer/raftstore"
 	"coffer/vault/client"
@@ -275,15 +276,23 @@ func TestBlockedLog(t *testing.T) {
 	for _, s := range w.Servers {
 		s.Fault.Store(&block)
 	}
-	box := w.box(w.Servers[0], w.card)
-	g := protocol.NewGuess(protocol.CardKey(w.card.Code), box.Owner.BoxID(), box.State.Numbers.At(), element())
-	if err := w.ask(w.Servers[0], protocol.PathGuess, g, new(protocol.Evaluation)); !again(err) {
-		t.Errorf("a guess without a log, while the friends agree: %v", err)
+	answers := func(s *testvault.Server) bool {
+		box := w.box(s, w.card)
+		g := protocol.NewGuess(protocol.CardKey(w.card.Code), box.Owner.BoxID(), box.State.Numbers.At(), element())
+		return w.ask(s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil
+	}
+	if answers(w.Servers[0]) {
+		t.Error("a server answers without a log, while the friends agree")
 	}
 	w.remove("Cleo", w.Laptops[1])
 	w.opens(w.anna, w.card, "right")
 	if n := w.steal(w.card, 12, 1, w.Servers[0]); n != 10 {
 		t.Errorf("one server answers %d guesses", n)
+	}
+	w.Join(w.Laptops[1], w.NewServer().Line())
+	testuser.Eventually(t, "Ben's old server knows of the new one", func() bool { return w.Servers[1].Status().Owner == "" })
+	if answers(w.Servers[1]) {
+		t.Error("a server that was replaced gives a thief more guesses")
 	}
 }
 

@@ -74,7 +74,7 @@ type change struct {
 	box protocol.BoxID
 }
 
-// Open reads the ledger in the folder dir, or begins one there. It fails if the file is damaged, other than by an interrupted
+// Open reads the ledger in dir, or begins one there. It fails if the file is damaged, other than by an interrupted
 // write.
 func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l := &Ledger{

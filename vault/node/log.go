@@ -163,7 +163,8 @@ func (n *Node) count(ctx context.Context, entry []byte) error {
 			break
 		}
 	}
-	if v := n.vault.Load(); ctx.Err() == nil && v != nil && v.Disputed(n.c.Now()) {
+	// A server that was replaced or removed is no member. It may still have an old key, so it must count nothing.
+	if _, members := n.logID(); members != nil && ctx.Err() == nil && n.vault.Load().Disputed(n.c.Now()) {
 		return n.apply([][]byte{entry})
 	}
 	return nil
