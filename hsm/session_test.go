@@ -171,9 +171,12 @@ func TestWatch(t *testing.T) {
 	<-tok.turn
 
 	hang := make(chan struct{})
-	if err := tok.do(t.Context(), func(*session) error { <-hang; return nil }); !errors.Is(err, ErrUnavailable) {
+	longestCall = call
+	ctx, cancel = context.WithCancel(t.Context())
+	if err := tok.do(ctx, func(*session) error { cancel(); <-hang; return nil }); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("a call that hangs: %v", err)
 	}
+	longestCall = 20 * time.Millisecond
 	if watch, closing := tok.Watch(t.Context()), tok.Close(); watch == nil || closing == nil {
 		t.Errorf("while a call hangs: %v, %v", watch, closing)
 	}

@@ -266,11 +266,13 @@ func TestHostileMember(t *testing.T) {
 				Entries: []*raft.Log{{Index: index, Term: term, Type: kind, Data: data}},
 			}}
 		}
+		//lint:ignore SA1019 only the length of the message limits this field
+		long := &raft.AppendEntriesRequest{RPCHeader: header, Term: term, Leader: make([]byte, maxMessage)}
 		for what, q := range map[string]*message{
 			"the highest term":      {Append: &raft.AppendEntriesRequest{RPCHeader: header, Term: math.MaxUint64}},
 			"a vote in this term":   {Vote: &raft.RequestVoteRequest{RPCHeader: header, Term: math.MaxUint64, LastLogTerm: term}},
 			"another member's name": {Append: &raft.AppendEntriesRequest{RPCHeader: victim.header(), Term: term}},
-			"a long message":        {Append: &raft.AppendEntriesRequest{RPCHeader: header, Term: term, Leader: make([]byte, maxMessage)}},
+			"a long message":        {Append: long},
 			"an empty message":      {},
 			"a configuration":       entry(next, raft.LogConfiguration, configuration),
 			"a bad configuration":   entry(next, raft.LogConfiguration, []byte{0xff}),
