@@ -69,7 +69,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
-	problems := map[string]int{"late": 0, "failing": 0} // alerts need these labels before the first problem
+	problems := map[string]int{"late": 0, "failing": 0, "settings": 0} // alerts need these labels before the first problem
 	for _, p := range st.Problems {
 		problems[p.Kind]++
 	}

@@ -338,7 +338,7 @@ func TestMetrics(t *testing.T) {
 	for _, want := range []string{
 		`coffer_backup_runs_total{result="ok",target="disk"} 1`, `coffer_backup_last_success_timestamp_seconds{target="disk"}`,
 		`coffer_backup_uploaded_bytes_total`, `coffer_watch_directories 1`,
-		`coffer_build_info{`, `coffer_config_last_reload_success 1`, `coffer_backup_lag_seconds{target="disk"} 0`,
+		`coffer_build_info{`, `coffer_problems{kind="settings"} 0`, `coffer_backup_lag_seconds{target="disk"} 0`,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %s in the metrics", want)

@@ -38,7 +38,7 @@ groups:
           summary: "not all directories of {{ $labels.instance }} are watched: changes wait for the next scan"
           action: "sysctl fs.inotify.max_user_watches"
       - alert: CofferConfigRefused
-        expr: coffer_config_last_reload_success == 0
+        expr: coffer_problems{kind="settings"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -9,7 +9,7 @@ tests:
       - {series: 'coffer_backup_failures{target="usb"}', values: '0x1200'}
       - {series: coffer_paused, values: '0x1200'}
       - {series: coffer_watch_limit_reached, values: '0x1200'}
-      - {series: coffer_config_last_reload_success, values: '1x1200'}
+      - {series: 'coffer_problems{kind="settings"}', values: '0x1200'}
       - {series: coffer_s3_corrupt_objects_total, values: '0x1200'}
       - {series: coffer_vault_has_leader, values: '1x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+1x1200'}
@@ -33,7 +33,7 @@ tests:
       - {series: 'coffer_backup_failures{target="usb"}', values: '5x1200'}
       - {series: coffer_paused, values: '1x1200'}
       - {series: coffer_watch_limit_reached, values: '1x1200'}
-      - {series: coffer_config_last_reload_success, values: '0x1200'}
+      - {series: 'coffer_problems{kind="settings"}', values: '1x1200'}
       - {series: coffer_s3_corrupt_objects_total, values: '0+1x1200'}
       - {series: coffer_vault_has_leader, values: '0x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+100x1200'}
