@@ -20,6 +20,7 @@ type home struct {
 	pi, laptop *booted
 	user       *machine // on the laptop
 	disk       string
+	card string // as it was printed on the first day
 	screen     string // what "coffer friends" has printed last
 }
 
@@ -123,6 +124,7 @@ func (h *home) setUp(line, greeting string) {
 	if !strings.Contains(screen, greeting) {
 		h.t.Errorf("setup does not say %q", greeting)
 	}
+	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(screen)[1]
 	h.user.status("✓ Everything is backed up")
 }
 
@@ -197,7 +199,10 @@ func TestFamily(t *testing.T) {
 
 	chapter("Cleo leaves, and Dora comes")
 	dora := newHome(t, internet, "dora", "203.0.113.4")
-	dora.setUp(lastLine(anna.types("friends invite Dora")), "✓ Hello Dora.")
+	if line = lastLine(anna.types("friends invite Dora")); strings.Contains(line, "203.0.113.1,") {
+		t.Error("the line has the address that Anna has typed years ago")
+	}
+	dora.setUp(line, "✓ Hello Dora.")
 	dora.types("friends join", askLine, dora.newServer(), "Your server needs a line from Ben or Cleo, too.")
 	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
 	anna.sees("")
@@ -214,9 +219,11 @@ func TestFamily(t *testing.T) {
 	anna.recovers()
 	allSee("Anna, Ben and Dora", anna)
 
-	chapter("A fire takes Ben's laptop and server, while his disk is at work")
+	chapter("A fire takes Ben's laptop and server. He has the card of the first day, and calls Anna")
+	ben.user.Must("coffer", "pause")
+	ben.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
 	ben.loses(ben.pi)
-	ben.recovers()
+	ben.recovers("Card, or", ben.card, "does not answer", anna.address+" "+strings.Fields(ben.card)[1])
 	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 

@@ -162,7 +162,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 		case o.Unconnected:
 			f.Warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
 		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
-			f.Warn("vault", "coffer tries to change this once a day. If it lasts: "+call, "%s says that it has no part of your password", whose)
+			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
 	}
 }
@@ -192,9 +192,9 @@ func (f *findings) votes(r *client.Report) {
 	}
 	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
 	case lacks > 1:
-		f.OK("vault", "your server needs %d more lines, from %s. Type each one: coffer friends join", lacks, strings.Join(others, " or "))
+		f.OK("vault", "your server needs %d more lines, from %s. Type each one into \"coffer friends join\"", lacks, strings.Join(others, " or "))
 	case lacks == 1:
-		f.OK("vault", "your server needs a line from %s, too. Type it: coffer friends join", strings.Join(others, " or "))
+		f.OK("vault", "your server needs a line from %s, too. Type it into \"coffer friends join\"", strings.Join(others, " or "))
 	case len(r.Friends) == 1:
 		f.OK("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
 	default:

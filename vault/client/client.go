@@ -256,9 +256,13 @@ func (s *session) addresses() string {
 		if m.Key == protocol.Public(s.self()) && s.Public != "" {
 			m.Address = s.Public
 		}
-		if friends.Private(m.Address) {
+		switch {
+		case m.Address == "":
+		case friends.Private(m.Address):
 			private = append(private, m.Address)
-		} else if m.Address != "" {
+		case m.Address == s.Public && friends.Numeric(m.Address): // the router may have changed it since it was typed
+			private = slices.Insert(private, 0, m.Address)
+		default:
 			public = append(public, m.Address)
 		}
 	}

@@ -79,6 +79,9 @@ func Private(address string) bool {
 	return ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast()
 }
 
+// Numeric reports whether an address is an IP address, and not a name.
+func Numeric(address string) bool { return ipOf(address).IsValid() }
+
 // ipOf returns the zero address for a name.
 func ipOf(address string) netip.Addr {
 	host, _ := protocol.HostPort(address)
