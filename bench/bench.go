@@ -58,32 +58,39 @@ type Cost struct {
 func Run(m *testuser.Machine, name string, args ...string) (c Cost) {
 	cmd := m.Command(name, args...)
 	began, p := time.Now(), testuser.Background(m.T, cmd)
-	// getrusage(2) would return too high a peak, because the process begins as a copy of the benchmark.
-	for ; !p.Ended(); time.Sleep(2 * time.Millisecond) {
-		c.Peak = max(c.Peak, Used(p).Peak)
+	peak := make(chan float64, 1)
+	go func() { // getrusage(2) would return too much, because the process begins as a copy of the benchmark
+		var most float64
+		for ; !p.Ended(); time.Sleep(5 * time.Millisecond) {
+			most = max(most, field(p, "status", "VmHWM:", 0)/1024)
+		}
+		peak <- most
+	}()
+	if p.Wait() != 0 {
+		m.T.Fatalf("%s has failed", cmd)
 	}
-	if c.Wall = time.Since(began).Seconds(); p.Wait() != 0 {
-		m.T.Fatalf("%s: %s", cmd, p.Log())
-	}
+	c.Wall = time.Since(began).Seconds()
+	c.Peak = <-peak
 	c.CPU = (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
 	return c
 }
 
 // Used returns the processor time and memory of a process. They are zero after it has ended.
 func Used(p *testuser.Process) Cost {
-	// field returns the nth number after a text in one of the files that proc(5) describes.
-	field := func(file, after string, n int) (value float64) {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Cmd.Process.Pid, file))
-		if _, rest, ok := strings.Cut(string(text), after); ok {
-			value, _ = strconv.ParseFloat(strings.Fields(rest)[n], 64)
-		}
-		return value
-	}
 	const utime, stime, ticks = 11, 12, 100
 	return Cost{
-		CPU: (field("stat", ")", utime) + field("stat", ")", stime)) / ticks,
-		RSS: field("status", "VmRSS:", 0) / 1024, Peak: field("status", "VmHWM:", 0) / 1024,
+		CPU: (field(p, "stat", ")", utime) + field(p, "stat", ")", stime)) / ticks,
+		RSS: field(p, "status", "VmRSS:", 0) / 1024, Peak: field(p, "status", "VmHWM:", 0) / 1024,
 	}
+}
+
+// field returns the nth number after a text in one of the files that proc(5) describes.
+func field(p *testuser.Process, file, after string, n int) (value float64) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Cmd.Process.Pid, file))
+	if _, rest, ok := strings.Cut(string(text), after); ok {
+		value, _ = strconv.ParseFloat(strings.Fields(rest)[n], 64)
+	}
+	return value
 }
 
 // OwnCPU returns the processor time of this process in seconds.

@@ -114,7 +114,7 @@ func repetition(t *testing.T, workload string, rep int) {
 	}
 	step("unchanged", "backup")
 	step("restore", "restore")
-	source.Sh("find -type f | sort | sed -n '1~2p' | xargs -d '\\n' rm")
+	source.Sh("find -type f | sort | sed -n '2~2p' | xargs -d '\\n' rm")
 	for _, o := range tools {
 		o.run("backup")
 		o.run("forget")

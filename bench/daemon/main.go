@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
 	"coffer/bench"
 	"coffer/daemon"
 	"coffer/internal/testuser"

@@ -5,6 +5,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -20,7 +21,7 @@ type home struct {
 	pi, laptop *booted
 	user       *machine // on the laptop
 	disk       string
-	card string // as it was printed on the first day
+	card       string // as it was printed on the first day
 	screen     string // what "coffer friends" has printed last
 }
 
