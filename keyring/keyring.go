@@ -70,7 +70,7 @@ func Load(dir string) (*Ring, error) {
 	r := At(dir)
 	s, err := r.read()
 	if err == nil && len(s.Own) == 0 {
-		err = fmt.Errorf("%s: %w", dir, ErrNoStore)
+		err = upstream.Reword(ErrNoStore, "this machine has no key: it is not in "+dir)
 	}
 	return r, err
 }

@@ -133,13 +133,17 @@ func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal
 			}
 		}
 	}
-	do := []string{"This key does not open these backups."}
+	var days []string
 	for _, p := range all {
 		if !p.Created.IsZero() {
-			do = append(do, "Look for a paper key from "+p.Created.Local().Format("2 January 2006")+".")
+			days = append(days, p.Created.Local().Format("2 January 2006"))
 		}
 	}
-	return target, nil, upstream.WithHint(seal.ErrKey, strings.Join(slices.Compact(do), "\n"))
+	err = upstream.Reword(seal.ErrKey, "this key does not open these backups")
+	if days != nil {
+		err = upstream.WithHint(err, "Look for a paper key from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
+	}
+	return target, nil, err
 }
 
 // opens reports whether keys have written the profile of a repository, or one of its sealed objects.

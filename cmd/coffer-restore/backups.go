@@ -28,9 +28,6 @@ type saved struct {
 // cannot be read.
 func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (list []saved, err error) {
 	target, keys, err := keyring.Open(ctx, b, keys...)
-	if errors.Is(err, seal.ErrKey) {
-		return nil, errors.New(strings.TrimSuffix(strings.ReplaceAll(upstream.Hint(err), "\n", " "), "."))
-	}
 	for _, key := range keys {
 		k := key.Repository(target)
 		repo, e := backup.Open(backup.Config{Bucket: keyring.Repository(b, k.Store()), Keys: k})

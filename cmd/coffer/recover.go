@@ -214,8 +214,13 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 	if err == nil && f.password.got != nil { // this also saves the access keys of the other targets
 		noted, err = vault.TargetsOfNote(a.configFile, f.password.got.Note, places...)
 	}
-	if err == nil && !placeFirst {
+	if err != nil {
+		return nil, err
+	}
+	if !placeFirst {
 		_, err = a.chooseBackups(ctx, f, settings, append(places, noted...), keys...)
+	} else if _, err = a.lookAt(ctx, settings, keys); err != nil { // a wrong key must fail before the next question
+		err = fmt.Errorf("%s: %w", places[0].Name, err)
 	}
 	return keys, err
 }
@@ -403,6 +408,7 @@ func (a *app) trustOld(ctx context.Context, f *recoverFlags, last *backup.Snapsh
 // putBack restores all folders to their old places.
 func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) error {
 	if f.noFiles {
+		a.printText("✓ Your settings are back. To get files back: coffer restore PATH")
 		return nil
 	}
 	h, err := history.Open(ctx, m, history.From{})

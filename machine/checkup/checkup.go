@@ -22,6 +22,7 @@ import (
 	"coffer/machine/apps"
 	"coffer/machine/heirs"
 	"coffer/machine/vault"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -176,8 +177,11 @@ func Keys(m *machine.Machine) []machine.Finding {
 		case t.HasNewestKey():
 		case t.State().NoRoom:
 			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
+		case t.State().Using == seal.StoreID{}:
+			f.Warn("old key", "Connect it, and leave it there until its next backup is complete. Without the service: coffer backup",
+				"%q may still have the old key, because this machine has made no backup there yet", t.Name)
 		default:
-			f.Warn("old key", "Keep it connected until its first backup with the new key is complete. Without the service: coffer backup",
+			f.Warn("old key", "Connect it, and leave it there until its first backup with the new key is complete. Without the service: coffer backup",
 				"%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
