@@ -120,7 +120,7 @@ var statuses = []struct {
 	{machine.ErrOthersBackups, exitWrongKey, "Get them back with coffer recover, or choose another folder or bucket."},
 	{keyring.ErrNoStore, exitNoBackups, "Begin with coffer setup, or get your backups with coffer recover."},
 	{keyring.ErrVersion, exitFailed, "Install a newer coffer."},
-	{seal.ErrKey, exitWrongKey, "This key does not open these backups."},
+	{seal.ErrKey, exitWrongKey, "Use the paper key or password of these backups."},
 	{seal.ErrVersion, exitFailed, "Install a newer coffer."},
 	{seal.ErrCorrupt, exitDamaged, "coffer check --repair"},
 	{backup.ErrCorrupt, exitDamaged, "coffer check --repair"},
