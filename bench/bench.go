@@ -26,14 +26,20 @@ func Main(tmp string, run func(t *testing.T)) {
 	os.Setenv("TMPDIR", tmp)
 	testuser.Patience = time.Hour
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // Ctrl-C ends the other programs; then the test fails, and cleans up
-	testing.Main(regexp.MatchString, []testing.InternalTest{{Name: "Benchmark", F: run}}, nil, nil)
+	testing.Main(regexp.MatchString, []testing.InternalTest{{Name: "Benchmark", F: func(t *testing.T) {
+		if t.Run("run", run); missed != nil { // not earlier, because a failed test prints the logs of all programs
+			t.Errorf("beyond the limit: %s", missed)
+		}
+	}}}, nil, nil)
 }
 
+var missed []string
+
 // Want prints a result for scripts, and fails the benchmark if it is beyond its limit. sign is "<=" or ">=".
-func Want(t *testing.T, what string, value float64, sign string, limit float64) {
+func Want(what string, value float64, sign string, limit float64) {
 	fmt.Printf("ratio %s %.3f want %s %g\n", what, value, sign, limit)
 	if !(sign == "<=" && value <= limit || sign == ">=" && value >= limit) {
-		t.Fail()
+		missed = append(missed, what)
 	}
 }
 

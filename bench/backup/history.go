@@ -44,7 +44,7 @@ func history(t *testing.T) {
 		{"restore", "restore " + file + " --to out", "restore latest --include " + file + " --target out"},
 	} {
 		cold, warm := seconds("coffer", step.coffer, ".cache"), seconds("coffer", step.coffer)
-		bench.Want(t, "history/"+step.name+"/wall", cold/seconds(restic, step.restic, ".cache"), "<=", 0.5)
-		bench.Want(t, "history/"+step.name+"/warm-seconds", warm, "<=", 0.5)
+		bench.Want("history/"+step.name+"/wall", cold/seconds(restic, step.restic, ".cache"), "<=", 0.5)
+		bench.Want("history/"+step.name+"/warm-seconds", warm, "<=", 0.5)
 	}
 }

@@ -52,7 +52,7 @@ func main() {
 				t.Run(workload, func(t *testing.T) { repetition(t, workload, rep) })
 			}
 		}
-		report(t)
+		report()
 	})
 }
 
@@ -160,14 +160,14 @@ func sum(text, name string) (total float64) {
 }
 
 // report divides coffer's medians by restic's.
-func report(t *testing.T) {
+func report() {
 	for _, step := range slices.Sorted(maps.Keys(limits)) {
 		if samples["restic "+step+"/wall"] == nil {
 			continue
 		}
 		ratio := func(quantity string, limit float64) {
 			name := step + "/" + quantity
-			bench.Want(t, name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", limit)
+			bench.Want(name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", limit)
 		}
 		ratio("wall", limits[step])
 		ratio("requests", 1.5) // coffer asks whether each new pack was stored
@@ -176,8 +176,8 @@ func report(t *testing.T) {
 			ratio("sent", 1)
 			ratio("stored", 1)
 		case "big/insert":
-			bench.Want(t, step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
+			bench.Want(step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
 		}
 	}
-	bench.Want(t, "coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
+	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
 }

@@ -67,9 +67,9 @@ func run(t *testing.T) {
 		}
 	})
 	fmt.Printf("safe   after %.1f s, with a quiet time of 5 s; %.2f s of the processor for each file\n", samples["safe"], saving/float64(*saves))
-	bench.Want(t, "daemon-start-seconds", started, "<=", 10)
-	bench.Want(t, "daemon-idle-core", core, "<=", 0.01)
-	bench.Want(t, "daemon-idle-MiB", rss, "<=", 200)
-	bench.Want(t, "daemon-peak-MiB", bench.Used(service).Peak, "<=", 200)
-	bench.Want(t, "daemon-safe-p50-seconds", samples.Median("safe"), "<=", 10)
+	bench.Want("daemon-start-seconds", started, "<=", 10)
+	bench.Want("daemon-idle-core", core, "<=", 0.01)
+	bench.Want("daemon-idle-MiB", rss, "<=", 200)
+	bench.Want("daemon-peak-MiB", bench.Used(service).Peak, "<=", 200)
+	bench.Want("daemon-safe-p50-seconds", samples.Median("safe"), "<=", 10)
 }

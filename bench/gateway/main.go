@@ -63,25 +63,25 @@ func run(t *testing.T) {
 			samples.Add(o.name+" cpu", (used.CPU-before)/gib)
 			fmt.Printf("%-7s %-10s wall %6.2f s  cpu %6.2f s  rss %.0f MiB\n", o.name, w.name, wall, used.CPU-before, used.RSS)
 		}
-		bench.Want(t, w.name+"/speed-over-rclone", samples.Median("rclone")/samples.Median("coffer"), ">=", 2)
-		bench.Want(t, w.name+"/speed-over-rclone-ceiling", samples.Median("rclone")/samples.Median("minio"), ">=", 0)
-		bench.Want(t, w.name+"/speed-over-minio", samples.Median("minio")/samples.Median("coffer"), ">=", 0)
+		bench.Want(w.name+"/speed-over-rclone", samples.Median("rclone")/samples.Median("coffer"), ">=", 2)
+		bench.Want(w.name+"/speed-over-rclone-ceiling", samples.Median("rclone")/samples.Median("minio"), ">=", 0)
+		bench.Want(w.name+"/speed-over-minio", samples.Median("minio")/samples.Median("coffer"), ">=", 0)
 		if w.cpuPerGiB > 0 {
-			bench.Want(t, w.name+"/cpu-s-per-GiB", samples.Median("coffer cpu"), "<=", w.cpuPerGiB)
+			bench.Want(w.name+"/cpu-s-per-GiB", samples.Median("coffer cpu"), "<=", w.cpuPerGiB)
 		}
 		if w.method == "PUT" {
 			objects += w.count
 		}
 	}
-	bench.Want(t, "coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
-	bench.Want(t, "rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle, ">=", 0)
+	bench.Want("coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
+	bench.Want("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle, ">=", 0)
 
 	// Without its index, the gateway builds a new one before it answers.
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/gateway/index")
 	began := time.Now()
 	m.Start("cofferd").Until("a listing", func() bool { return coffer.request("GET", "bench?list-type=2", nil, "") == nil })
-	bench.Want(t, "rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects), ">=", 0)
+	bench.Want("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects), ">=", 0)
 }
 
 func startCoffer(m *testuser.Machine, server *testminio.Server) *target {

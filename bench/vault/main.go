@@ -39,9 +39,9 @@ func main() {
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
-		bench.Want(t, "recovery/ms-without-argon2", recovery, "<=", 100)
+		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
 		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
-		bench.Want(t, "guesses/per-s-of-two-cores", guesses, ">=", 1500)
+		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
 	})
 }
 
