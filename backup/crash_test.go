@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -169,10 +168,8 @@ func copyTimes(dst, src string) error {
 }
 
 const (
-	childEnv   = "COFFER_TEST_BACKUP_CHILD"
-	pruneEnv   = "COFFER_TEST_BACKUP_PRUNE"   // the child prunes too
-	folderEnv  = "COFFER_TEST_BACKUP_FOLDER"  // of the repository in the target
-	historyEnv = "COFFER_TEST_BACKUP_HISTORY" // the number of snapshots that the child makes instead of a backup
+	childEnv = "COFFER_TEST_BACKUP_CHILD"
+	pruneEnv = "COFFER_TEST_BACKUP_PRUNE" // the child prunes too
 )
 
 // TestMain also runs the process that TestKilled kills. That process backs up the folders in the environment.
@@ -204,12 +201,9 @@ func child(store, cache, src, key, id string) error {
 	if err != nil {
 		return err
 	}
-	r, err := Open(Config{Bucket: upstream.Sub(b, os.Getenv(folderEnv)), Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
+	r, err := Open(Config{Bucket: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
 	if err != nil {
 		return err
-	}
-	if n, err := strconv.Atoi(os.Getenv(historyEnv)); err == nil {
-		return makeHistory(context.Background(), r, n)
 	}
 	_, rep, err := r.Backup(context.Background(), BackupOptions{Source: "src", Path: src, Host: "host"})
 	fmt.Println(rep.Read)
