@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,10 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/testuser"
 )
 
 // killAtWrite runs cmd, and kills it when it is about to rename, link or delete a file for the nth time. It reports
@@ -64,12 +69,16 @@ func TestKillReplaceKey(t *testing.T) {
 		target, old, text := p.path("target"), p.home+".key", fmt.Sprint("write ", n)
 		p.saves("dear")
 		p.write("letter", text)
+		// The backup waits after it has chosen its key. Otherwise, it may do some writes of "key replace" itself.
+		gate := filepath.Join(t.TempDir(), "gate")
+		wait := fmt.Sprintf("mkdir %s || exit 0; while [ -e %[1]s ] && [ ! -e %[1]s/open ]; do sleep 0.05; done", gate)
 		backup := p.command("backup")
-		if err := backup.Start(); err != nil {
+		if err := errors.Join(config.Edit(p.open().File, func(u *config.User) { u.Folders[0].Before = wait }), backup.Start()); err != nil {
 			t.Fatal(err)
 		}
+		testuser.Eventually(t, "the backup", func() bool { return disk.Exists(gate) })
 		killed = killAtWrite(t, p.command("key", "replace", "--paper-key", next), n)
-		if err := backup.Wait(); err != nil {
+		if err := errors.Join(os.WriteFile(filepath.Join(gate, "open"), nil, 0o600), backup.Wait()); err != nil {
 			t.Fatalf("%s: the backup: %v", text, err)
 		}
 		p.recovers(text, target, old)
