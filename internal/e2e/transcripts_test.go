@@ -82,7 +82,7 @@ Where to?`)
 
 	service.Stop()
 	anna.Sh("echo expired >secrets/anna-backups-*.secret-key")
-	service = anna.Start("cofferd")
+	anna.Start("cofferd")
 	anna.shows(1, `! Nothing has reached "anna-backups" since today …: the access key is refused.
   Enter a new one: coffer target edit anna-backups
 
