@@ -205,7 +205,8 @@ func skip(r *http.Request, m *machine.Machine) error {
 			patterns = append(patterns, line)
 		}
 	}
-	for _, p := range ignore.Check(m.Settings.Folders[i].Path, patterns) {
+	if useless := ignore.Check(m.Settings.Folders[i].Path, patterns); len(useless) > 0 {
+		p := useless[0]
 		why := &problem{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), ""}
 		if p.Instead != "" {
 			why.Hint = fmt.Sprintf("Use %q.", p.Instead)

@@ -178,7 +178,7 @@ addEventListener("keydown", (e) => {
 const chooser = document.querySelector(".choose");
 if (chooser) {
   choosing(chooser);
-  sharpen();
+  addEventListener("load", sharpen); // otherwise, the browser waits for all sharp pictures before it calls the view loaded
 }
 const box = document.querySelector("[data-login]");
 if (box) {
