@@ -123,8 +123,8 @@ func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Sto
 
 func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
 
-// profiles returns both copies of the profile of a repository. They are not verified. In a copy that is lost, damaged or
-// unreadable, only Store is set.
+// profiles returns both copies of the profile of a repository. They are not verified. In a lost, damaged or
+// unreadable copy, only Store is set.
 func profiles(ctx context.Context, b upstream.Bucket, id seal.StoreID) (copies []Profile, err error) {
 	for _, name := range profileNames {
 		var p Profile
