@@ -24,7 +24,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// The exit statuses. 3, 10, 11, 12 and 130 have similar meanings in restic.
+// The exit statuses. 3, 10, 12 and 130 have similar meanings in restic.
 const (
 	exitOK          = 0
 	exitFailed      = 1
