@@ -10,9 +10,9 @@
 //	snapshots/NAME  one backup: time, machine, source, the id of the root directory
 //	removals/NAME   names of packs and snapshots that count as deleted
 //
-// This package makes and restores backups. Package snapshot lists, publishes and forgets them. Package browse reads their
-// files, package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md specifies the bytes,
-// and proves that no saved data is lost.
+// This package makes backups (create.go) and restores them. Package snapshot lists, publishes and forgets them. Package
+// browse reads their files, package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md
+// specifies the bytes, and proves that no saved data is lost.
 package backup
 
 import (
@@ -92,9 +92,10 @@ type Config struct {
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.
 type Repo struct {
-	*snapshot.Catalog
-	*browse.Browser
-	*maintenance.Maintainer
+	*snapshot.Catalog       // Snapshots, Find, Forget
+	*browse.Browser         // Stat, List, ReadFile, Diff, Search
+	*maintenance.Maintainer // Prune, Check, Repair
+
 	metrics *metrics
 }
 

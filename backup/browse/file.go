@@ -86,7 +86,7 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 	return data, err
 }
 
-// Child is an entry with its snapshot. "coffer mount" uses it because looking up a path for each request would be slow.
+// Child is an entry with its snapshot. It opens the entries below it without looking up their paths from the root.
 type Child struct {
 	Entry
 	r *Browser

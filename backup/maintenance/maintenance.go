@@ -1,7 +1,7 @@
 // Package maintenance prunes, checks and repairs a repository. Each of them begins with a survey, which compares the
 // index with the packs that exist.
 //
-// Only prune.go deletes objects. ../FORMAT.md lists its steps, and proves that no saved data is lost.
+// Only prune.go deletes objects. ../FORMAT.md lists the steps of a prune, and proves that no saved data is lost.
 package maintenance
 
 import (

@@ -95,7 +95,7 @@ type pruner struct {
 	rep   *PruneReport
 
 	removals map[pack.Name]*snapshot.Removal // removals that this pass read first
-	due      []pack.Name                     // what this pass may delete, sorted
+	due      []pack.Name                     // packs and snapshots that this pass may delete, sorted
 	snaps    *snapshot.Listing
 	used     slots              // the best place of each needed chunk
 	needed   []usage            // by number of the pack

@@ -52,7 +52,7 @@ func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	return shown(l.Counted), l.Problem()
 }
 
-// Rewind is like [Catalog.Snapshots], but ignores the snapshots that the storage received after t. It includes forgotten
+// Rewind is like [Catalog.Snapshots], but ignores snapshots that the storage received after t. It includes forgotten
 // backups that still exist, because a thief may have forgotten them. A zero t changes nothing.
 func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) {
 	if t.IsZero() {
@@ -256,8 +256,8 @@ func (c *Catalog) Find(ctx context.Context, id, source string) (*Snapshot, error
 	return found[0], nil
 }
 
-// Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones that
-// still exist. If some snapshots are missing or damaged, it returns the others and an error.
+// Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
+// that still exist. If some snapshots are missing or damaged, it returns the others and an error.
 func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {
 	l, gone, err := c.listAll(ctx)
 	if err != nil {

@@ -55,8 +55,8 @@ func (m *machineState) id() pack.Name {
 	return m.History
 }
 
-// Start returns the time of a backup: t, or now if t is zero. It sorts the backup after all others of this machine, whatever the
-// clock says.
+// Start returns the time of a backup: t, or now if t is zero. It sorts the backup after all others of this machine,
+// whatever the clock says.
 func (p *Publisher) Start(t time.Time) time.Time {
 	err := p.c.with(func(m *machineState) {
 		for _, s := range p.All {

@@ -148,8 +148,8 @@ func (x *Memory) saw(found []*Snapshot, missing []SeenObject, removed func(pack.
 	})
 }
 
-// Deleted returns the IDs of this machine's backups that another machine has deleted, and when this machine last noticed
-// that. It makes no request. [Catalog.Unforget] and [Memory.Accept] end this.
+// Deleted returns the IDs of this machine's backups that another machine has deleted, and when this machine last
+// noticed a deletion. It makes no request. [Catalog.Unforget] and [Memory.Accept] clear the list.
 func (x *Memory) Deleted() (ids []string, noticed time.Time) {
 	x.view(func(m *machineState) {
 		for _, o := range m.Seen {

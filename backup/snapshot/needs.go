@@ -98,7 +98,8 @@ func (u *Needs) file(ctx context.Context, e *tree.Entry) error {
 // ChunkSet is a set of chunks. The value is true for a part of a directory, and false for the content of a file.
 type ChunkSet map[chunk.ID]bool
 
-// Lacking returns the chunks that snapshots need and that no valid pack contains. See Needs for read and undecodable.
+// Lacking returns the chunks that snapshots need and that no valid pack contains. [Needs] explains read and
+// undecodable.
 func (c *Catalog) Lacking(ctx context.Context, read func(context.Context, chunk.ID) ([]byte, error), all ...*Snapshot) (
 	missing ChunkSet, undecodable []chunk.ID, err error) {
 	missing, seen := make(ChunkSet), make(map[chunk.ID]bool)

@@ -207,7 +207,7 @@ func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
 	return nil
 }
 
-// Recover gets chunks from fetch and stores them again. lost are the chunks that fetch could not find.
+// Recover gets chunks from fetch and stores them again. It returns the chunks that fetch could not find.
 func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch func(context.Context, chunk.ID, bool) ([]byte, error)) (lost []chunk.ID, err error) {
 	w := c.Store.NewWriter(ctx)
 	for id, node := range missing {

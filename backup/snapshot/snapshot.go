@@ -44,7 +44,7 @@ type Snapshot struct {
 	Users    map[uint32]string `json:"-"` // names of the owners, by number
 	Groups   map[uint32]string `json:"-"`
 
-	Name       pack.Name   `json:"-"` // ID
+	Name       pack.Name   `json:"-"` // the bytes of ID
 	First      pack.Name   `json:"-"` // name of the first version
 	Generation uint64      `json:"-"` // number of earlier versions
 	Beside     []chunk.ID  `json:"-"` // lists of the chunks of half-read files, which the tree does not contain

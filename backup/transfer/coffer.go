@@ -15,8 +15,8 @@ import (
 	"coffer/backup/tree"
 )
 
-// Coffer copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies forgotten
-// snapshots whose data is still there, for example after a theft. progress may be nil.
+// Coffer copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies
+// forgotten snapshots whose data is still there, for example after a theft. progress may be nil.
 func Coffer(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress)) (Report, error) {
 	copies, problem := from.Copies(ctx, forgotten) // after a problem, the readable snapshots are still copied
 	if err := from.Store.Refresh(ctx); err != nil {

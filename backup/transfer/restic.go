@@ -40,9 +40,9 @@ func (r resticBucket) List(ctx context.Context, folder string, fn func(string) e
 	return r.b.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
 }
 
-// Restic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes a
-// snapshot of its own, and source returns the name of its source. Restic skips snapshots that were imported before, even
-// if their tags have changed since. progress may be nil.
+// Restic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes
+// a snapshot of its own. source returns the name of the source for a path. Restic skips snapshots that were imported
+// before, even if their tags have changed since. progress may be nil.
 func Restic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, source func(path string) string, progress func(report.Progress)) (rep Report, err error) {
 	f := &fromRestic{from}
 	all, err := f.snapshots(ctx, source)

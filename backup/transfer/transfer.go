@@ -19,11 +19,11 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Report reports an import or a copy from another repository.
+// Report is the result of an import.
 type Report struct {
 	Snapshots []*snapshot.Snapshot `json:"snapshots"` // snapshots that were copied
 	Present   int                  `json:"present"`   // snapshots that an earlier run had copied
-	Partial   []string             `json:"partial"`   // IDs of those that lack files, which the earlier run could not read
+	Partial   []string             `json:"partial"`   // IDs of earlier copies that lack files, because that run could not read them
 	Files     int64                `json:"files"`     // files in the copied snapshots
 	Bytes     int64                `json:"bytes"`     // size of these files
 	Read      int64                `json:"read"`      // bytes of content that were read from the other repository
@@ -83,8 +83,8 @@ type content struct {
 	indirect bool
 }
 
-// bring imports the snapshots that are not here yet. They are sorted, oldest first. If it is interrupted, finished snapshots stay, and the next run
-// imports the others.
+// bring imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
+// snapshots stay, and the next run imports the others.
 func bring(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (Report, error) {
 	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
 	err := b.all(retry.Long(ctx), there)

@@ -95,7 +95,7 @@ func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, o
 	return result, err
 }
 
-// clean deletes the backups that no rule keeps, and frees their space.
+// clean deletes the backups that no rule keeps, and frees their space. The settings call this task "prune".
 func (k keeper) clean(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
 	forgotten, keep := 0, machine.Keep(k.Keep)
 	for _, folder := range k.Folders {

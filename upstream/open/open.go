@@ -1,4 +1,4 @@
-// Package open returns the bucket that the settings of a target describe.
+// Package open returns the storage that the settings of a target describe. [Later] has a case for each kind of storage.
 package open
 
 import (
