@@ -1,5 +1,7 @@
-// Package service watches folders and backs them up, shows the local page, and serves the S3 endpoint. It reads
-// coffer.toml, which "coffer setup" writes. "coffer service" runs it, and so does the link cofferd.
+// Package service joins three parts in one process: package daemon backs up, package web shows the page, and package
+// proxy is the S3 endpoint. Begin with service.go. Commands talk to the process with a [Client].
+//
+// It reads coffer.toml, which "coffer setup" writes. "coffer service" runs it, and so does the link cofferd.
 //
 //	cofferd [--config FILE]
 //	cofferd [--config FILE] --tell
