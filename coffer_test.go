@@ -76,7 +76,7 @@ var mayImport = map[string][]string{
 	"machine":             {".", "backup", "backup/ignore", "backup/snapshot", "backup/transfer", "keyring", "machine/apps", "machine/bucket", "seal", "upstream", "upstream/folder", "upstream/limit", "upstream/open", "upstream/s3"},
 	"machine/apps":        {"backup", "backup/ignore", "backup/osfs", "backup/tree"},
 	"machine/bucket":      {"backup", "backup/scan", "backup/tree", "upstream"},
-	"machine/checkup":     {"backup/snapshot", "machine", "machine/apps", "machine/heirs", "machine/vault", "upstream"},
+	"machine/checkup":     {"backup/snapshot", "machine", "machine/apps", "machine/heirs", "machine/vault", "seal", "upstream"},
 	"machine/heirs":       {"keyring", "machine", "upstream"},
 	"machine/history":     {"backup", "backup/ignore", "backup/osfs", "machine", "machine/apps", "machine/bucket", "seal", "upstream"},
 	"machine/setup":       {"backup", "backup/snapshot", "keyring", "machine", "machine/apps", "machine/history", "seal", "upstream"},
