@@ -20,7 +20,15 @@ import (
 // runRestic runs the real restic in .cache/bin, which "make tools" installs.
 func runRestic(t *testing.T, env []string, args ...string) {
 	t.Helper()
-	cmd := exec.Command("../.cache/bin/restic", append([]string{"-q"}, args...)...)
+	runResticIn(t, "", env, args...)
+}
+
+func runResticIn(t *testing.T, dir string, env []string, args ...string) {
+	t.Helper()
+	program, err := filepath.Abs("../.cache/bin/restic")
+	must(t, err)
+	cmd := exec.Command(program, append([]string{"-q"}, args...)...)
+	cmd.Dir = dir
 	cmd.Env = append(append(os.Environ(), "RESTIC_PASSWORD=secret", "RESTIC_CACHE_DIR="+t.TempDir()), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("restic %s: %v: %s", args, err, out)
@@ -116,6 +124,25 @@ func TestImportResticPaths(t *testing.T) {
 		if all, err := f.repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.Place()+"/"+all[0].Name != want {
 			t.Errorf("%s contains %v, want only %s; %v", s.Place(), all, want, err)
 		}
+	}
+}
+
+// "restic backup ." stores the content of a folder at the root. An entry with the name of this folder is not the folder.
+func TestImportResticCurrentFolder(t *testing.T) {
+	f := newFixture(t)
+	for _, name := range []string{"a/a/code", "a/notes", "b/b", "b/notes"} {
+		f.write(name, []byte(name))
+	}
+	repo := filepath.Join(t.TempDir(), "restic")
+	runRestic(t, nil, "-r", repo, "init")
+	for _, dir := range []string{"a", "b"} {
+		runResticIn(t, f.src+"/"+dir, nil, "-r", repo, "backup", ".")
+	}
+	files, err := restic.Folder(repo)
+	must(t, err)
+	rep, err := f.importRestic(files, "secret")
+	if err != nil || len(rep.Snapshots) != 2 || rep.Files != 4 {
+		t.Fatalf("%+v, %v; want 2 snapshots with 4 files", rep, err)
 	}
 }
 

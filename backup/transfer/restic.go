@@ -63,30 +63,51 @@ func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) 
 		return nil, err
 	}
 	for _, x := range all {
-		for _, path := range x.Paths {
-			s := &foreignSnapshot{Snapshot: snapshot.Snapshot{Time: x.Time, End: x.Time.UTC(), Host: x.Host, User: x.User, Path: path, Source: source(path),
-				Tags: slices.Compact(slices.Sorted(slices.Values(x.Tags))), Program: cmp.Or(x.Program, "restic"),
-				Origin: fmt.Sprintf("restic:%s:%q", cmp.Or(x.Original, &x.ID), path)}}
-			if s.top, s.Single, err = f.top(ctx, x, path); err != nil {
-				return nil, fmt.Errorf("snapshot %.8s: %w", x.ID, err)
-			}
-			out = append(out, s)
+		some, err := f.split(ctx, x, source)
+		if err != nil {
+			return nil, fmt.Errorf("snapshot %.8s: %w", x.ID, err)
 		}
+		out = append(out, some...)
 	}
 	return out, nil
 }
 
-// top returns the directory at a path of a snapshot. If the path is a single file, it returns the directory of this
-// file. If the snapshot does not contain the path, restic has saved it as ".", so it is the root.
-func (f *fromRestic) top(ctx context.Context, x *restic.Snapshot, path string) (top foreignEntry, single bool, err error) {
+// split returns a snapshot for each path of x. Together, they contain all files of x.
+func (f *fromRestic) split(ctx context.Context, x *restic.Snapshot, source func(string) string) (out []*foreignSnapshot, err error) {
 	root := foreignEntry{Entry: tree.Entry{Name: "root", Type: tree.Dir, Mode: 0o755, Mtime: timeOf(x.Time)}, key: x.Tree.String(), from: resticDir{id: x.Tree}}
+	var routes [][]string
+	relative, most := 0, 0 // the path whose route lacks the most parts
+	for i, path := range x.Paths {
+		s := &foreignSnapshot{top: root, Snapshot: snapshot.Snapshot{Time: x.Time, End: x.Time.UTC(), Host: x.Host, User: x.User, Path: path, Source: source(path),
+			Tags: slices.Compact(slices.Sorted(slices.Values(x.Tags))), Program: cmp.Or(x.Program, "restic"),
+			Origin: fmt.Sprintf("restic:%s:%q", cmp.Or(x.Original, &x.ID), path)}}
+		route, err := f.descend(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		if n := len(tree.Split(path)) - len(route); n > most {
+			relative, most = i, n
+		}
+		out, routes = append(out, s), append(routes, route)
+	}
+	// If files remain, restic has saved a path as ".", and its route only leads to an entry with the same name.
+	covered, err := f.covers(ctx, &root, routes)
+	if !covered && len(out) > 0 {
+		out[relative].top, out[relative].Single = root, false
+	}
+	return out, err
+}
+
+// descend moves s.top from the root to the directory at s.Path, or to the directory of a single file. It returns the
+// names that lead there. If the snapshot does not contain the path, restic has saved it as ".", so it is the root.
+func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []string, err error) {
 	// If the path was relative, restic stores the directory below the root with only the last parts of its path.
-	for parts := tree.Split(path); len(parts) > 0; parts = parts[1:] {
-		at, above, names := root, root, parts
+	for route = tree.Split(s.Path); len(route) > 0; route = route[1:] {
+		at, above, names := s.top, s.top, route
 		for len(names) > 0 && at.Type == tree.Dir {
 			entries, err := f.dir(ctx, &at)
 			if err != nil {
-				return root, false, err
+				return nil, err
 			}
 			i := slices.IndexFunc(entries, func(e foreignEntry) bool { return e.Name == names[0] })
 			if i < 0 {
@@ -97,14 +118,36 @@ func (f *fromRestic) top(ctx context.Context, x *restic.Snapshot, path string) (
 		if len(names) > 0 {
 			continue
 		}
-		if single = at.Type != tree.Dir; single {
+		if s.Single = at.Type != tree.Dir; s.Single {
 			above.key, above.from = above.key+at.Name, resticDir{above.from.(resticDir).id, at.Name}
 			at = above
 		}
 		at.Name = "root"
-		return at, single, nil
+		s.top = at
+		break
 	}
-	return root, false, nil
+	return route, nil
+}
+
+// covers reports whether everything in dir is at or below the end of a route.
+func (f *fromRestic) covers(ctx context.Context, dir *foreignEntry, routes [][]string) (bool, error) {
+	next := make(map[string][][]string)
+	for _, r := range routes {
+		if len(r) == 0 {
+			return true, nil
+		}
+		next[r[0]] = append(next[r[0]], r[1:])
+	}
+	entries, err := f.dir(ctx, dir)
+	for _, e := range entries {
+		if next[e.Name] == nil {
+			return false, nil
+		}
+		if covered, err := f.covers(ctx, &e, next[e.Name]); !covered {
+			return false, err
+		}
+	}
+	return err == nil, err
 }
 
 // resticDir is a directory of restic, or only one of its entries.
