@@ -61,7 +61,7 @@ func (d *download) Read(p []byte) (int, error) {
 		d.off, d.left = d.off+int64(n), d.left-int64(n)
 		if err != nil && d.left > 0 {
 			if err = d.resume(err); err != nil {
-				d.err = fmt.Errorf("reading %q: %w, %d bytes before the end: %w", d.info.Name, io.ErrUnexpectedEOF, d.left, err)
+				d.err = fmt.Errorf("reading %q: stopped %d bytes before the end: %w", d.info.Name, d.left, err)
 			}
 		}
 		if n > 0 || len(p) == 0 {
@@ -71,10 +71,11 @@ func (d *download) Read(p []byte) (int, error) {
 	return 0, cmp.Or(d.err, io.EOF)
 }
 
-// resume replaces the answer that has failed with cause.
+// resume replaces the answer that has failed with cause. A refusal or a cancellation does not become
+// [io.ErrUnexpectedEOF], because callers would take the object for damaged.
 func (d *download) resume(cause error) error {
 	if cause == io.EOF {
-		return errors.New("the object has become shorter")
+		return fmt.Errorf("the object has become shorter: %w", io.ErrUnexpectedEOF)
 	}
 	if d.off-d.from >= progress {
 		d.breaks = 0

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -73,5 +75,21 @@ func TestDoCancelled(t *testing.T) {
 	})
 	if !errors.Is(err, context.Canceled) || !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// Callers take io.ErrUnexpectedEOF for a truncated object, unless the storage is unavailable. A repair would remove it.
+func TestGetRefusedIsNotTruncated(t *testing.T) {
+	for _, tt := range []struct{ read, reopen error }{
+		{io.EOF, nil}, {context.Canceled, nil}, {upstream.ErrUnavailable, upstream.ErrDenied},
+	} {
+		var refusal error
+		r, _, _ := (&Policy{Retries: 1}).Get(t.Context(), 0, -1, func(_, _ int64) (io.ReadCloser, upstream.Info, error) {
+			defer func() { refusal = tt.reopen }()
+			return io.NopCloser(iotest.ErrReader(tt.read)), upstream.Info{Size: 1}, refusal
+		})
+		if _, err := io.ReadAll(r); err == nil || errors.Is(err, io.ErrUnexpectedEOF) != (tt.read == io.EOF) {
+			t.Errorf("%v: got %v", tt, err)
+		}
 	}
 }

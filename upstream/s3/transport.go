@@ -111,7 +111,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		ReadCloser: resp.Body, ctx: ctx, cancel: cancel, idle: idle, timeout: timeout,
 		room: maxAnswer, received: t.bytes.WithLabelValues("received"),
 	}
-	if req.Method == http.MethodGet && req.URL.RawQuery == "" { // an object
+	if req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2 { // an object
 		a.room = math.MaxInt64
 	}
 	resp.Body = body{a, t.limits.Download(ctx, a).Read}
