@@ -97,7 +97,7 @@ func Find(ctx context.Context, card Card) (*Recovery, error) {
 	if b == nil && errors.Is(all, ErrCard) {
 		return nil, ErrCard
 	} else if b == nil {
-		return nil, fmt.Errorf("%s does not answer. No try was counted. The address of any other server of the vault works, too: %w", card.Address, all)
+		return nil, fmt.Errorf("%s does not answer (%w). No try was counted. The address of any other server of the vault works, too", card.Address, all)
 	}
 	v, err := friends.New(protocol.SignedList{List: b.record().List}) // the owner has signed the record, and so this list
 	if err != nil {
