@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -31,7 +32,7 @@ func TestBackupStream(t *testing.T) {
 	if err != nil || rep.Added > 4<<10 || again.Parent == "" {
 		t.Errorf("the same data again: %d bytes added, parent %q, %v", rep.Added, again.Parent, err)
 	}
-	for _, broken := range []error{errors.New("the command failed"), io.ErrUnexpectedEOF} {
+	for _, broken := range []error{errors.New("the command failed"), io.ErrUnexpectedEOF, fmt.Errorf("connection closed: %w", io.EOF)} {
 		_, _, err = f.repo.BackupStream(t.Context(), BackupOptions{Source: "dump.sql", Host: "host"}, io.MultiReader(strings.NewReader("half"), iotest.ErrReader(broken)))
 		if !errors.Is(err, broken) {
 			t.Errorf("error %v, want that of the stream: %v", err, broken)

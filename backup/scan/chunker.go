@@ -43,7 +43,7 @@ func (c *chunker) add(src io.Reader, ids chunkIDs) (size int64, err error) {
 			at := copy(c.window, rest)
 			n, err := fill(src, c.window[at:])
 			rest, size = c.window[:at+n], size+int64(n)
-			if ended = errors.Is(err, io.EOF); err != nil && !ended {
+			if ended = err == io.EOF; err != nil && !ended { // an error that only wraps io.EOF is a failure
 				return size, err
 			}
 		}

@@ -2,7 +2,6 @@ package scan
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -70,7 +69,7 @@ func (n *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error
 	}
 	if extra, err := io.ReadFull(body, make([]byte, 1)); extra > 0 {
 		return fmt.Errorf("%q is longer than its size of %d bytes", e.Name, e.Size)
-	} else if !errors.Is(err, io.EOF) {
+	} else if err != io.EOF {
 		return err
 	}
 	return nil

@@ -197,7 +197,7 @@ type fileHandle struct {
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	n, err := h.f.ReadAt(ctx, dest, off)
-	if err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && err != io.EOF { // the error of a broken connection may wrap io.EOF
 		return nil, h.report.errno(err)
 	}
 	return fuse.ReadResultData(dest[:n]), 0
