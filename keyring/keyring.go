@@ -176,6 +176,12 @@ func (r *Ring) DropNext() error {
 // this machine, and ways say how the user can get the key back.
 func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 	return r.change(func(s *State) error {
+		if s.Own[0].Equal(key) { // a concurrent command got the same key from Next, and was faster
+			for _, way := range ways {
+				s.Profile = s.Profile.With(way).signed(key.Keys(s.Profile.Store))
+			}
+			return nil
+		}
 		if !slices.ContainsFunc(s.Next, key.Equal) {
 			return errors.New("another command has changed the keys meanwhile, so the new key opens nothing")
 		}

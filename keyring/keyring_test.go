@@ -32,6 +32,17 @@ func TestBegin(t *testing.T) {
 	}
 }
 
+// Two replacements at the same time get the same key. The slower one must not say that its paper opens nothing.
+func TestUseNextTwice(t *testing.T) {
+	r, k := At(t.TempDir()), testKey(t)
+	must(t, r.Begin(testProfile(t, k), k))
+	next, err := r.Next()
+	must(t, errors.Join(err, r.UseNext(next, "h", Method{Kind: MethodPassword}), r.UseNext(next, "h", Method{Kind: MethodPaper})))
+	if s := r.State(); len(s.Own) != 2 || !s.Profile.Has(MethodPassword) || !s.Profile.Has(MethodPaper) {
+		t.Errorf("%d keys, %+v", len(s.Own), s.Profile)
+	}
+}
+
 // A bad file is refused and never overwritten, but a running service keeps its key.
 func TestLoadRefuses(t *testing.T) {
 	k := testKey(t)
