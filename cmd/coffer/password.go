@@ -52,7 +52,7 @@ machine is lost, card and password get your backups back. The card is stored on 
 disks, so a disk and the password are enough. Ten wrong tries destroy the vault's key.`,
 		Example: `  coffer password
   coffer password --new-card    # if someone else has your card`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			switch {
 			case try:
 				return a.tryPassword(ctx, m, f.file)

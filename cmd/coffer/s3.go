@@ -33,7 +33,7 @@ target. If another machine uses it, "on" asks whether to take over its objects.
 
 With --containers, programs in Docker or Podman on this machine can use the endpoint, too. Other
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if containers {
 				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)))
 			}
@@ -59,7 +59,7 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 		Use: "add [NAME]", Short: "Create an access key for an S3 program", Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
 		Long: `Add creates an access key. "coffer s3 env" prints it with its secret.`,
 		Args: arguments(0, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if key.AccessKey = firstArg(args); readOnly {
 				key.Rights = "read"
 			}

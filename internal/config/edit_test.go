@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"coffer/configs"
+	"coffer/internal/durable"
 )
 
 func load(t *testing.T, file string) *User {
@@ -34,7 +35,7 @@ func TestEditKeepsValues(t *testing.T) {
 		configs.Example,
 		regexp.MustCompile(`(?m)^#([a-z_]+ = )`).ReplaceAllString(configs.Example, "$1"),
 		"\ufeffhost = 'x'\r\n[[target]]\r\nname = 'd'\r\npath = '~/b'\r\n",
-		"schedule = ['12:00']\nfolder = [{path = '/a', schedule = [], exclude_larger = '1234567'}]\nkeep.daily = 3" + minimal,
+		"schedule = ['12:00']\nfolder = [{path = '/a', schedule = [], exclude_larger = '1234567'}]\nkeep.within = '9999w'" + minimal,
 		minimal + "[[folder]]\npath = \"/m u\\\"s'ic\"\nbefore = '''\n[ -d /x ]\n'''\n[power]\nbattery = 0\nmetered = false\n" +
 			"[notify]\ndesktop = false\nremind = 'never'\nafter = '1h0m10s'\n[[limit]]\nupload = '1.5MB/s'\n",
 	} {
@@ -80,6 +81,22 @@ func TestEditRefuses(t *testing.T) {
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) || content(file) != text {
 			t.Errorf("got %v, want %q and no change:\n%s", err, want, content(file))
+		}
+	}
+}
+
+// After root has changed the settings of a user, this user can still change them.
+func TestEditAsRoot(t *testing.T) {
+	file := write(t, "# why\n"+minimal)
+	dir := filepath.Dir(file)
+	_ = os.Chown(dir, 1234, 1234) // only root can
+	if err := Edit(file, func(*User) {}); err != nil {
+		t.Fatal(err)
+	}
+	want, _ := durable.OtherOwner(dir)
+	for _, name := range []string{file, CommentsFile(file), filepath.Join(dir, ".coffer.lock")} {
+		if got, _ := durable.OtherOwner(name); got != want {
+			t.Errorf("%s belongs to user %d", name, got)
 		}
 	}
 }

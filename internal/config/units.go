@@ -33,7 +33,7 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	for suffix, unit := range map[string]time.Duration{"d": day, "w": week} {
 		if digits, ok := strings.CutSuffix(string(text), suffix); ok {
 			var n uint64
-			n, err = strconv.ParseUint(digits, 10, 16)
+			n, err = strconv.ParseUint(digits, 10, 32)
 			v = time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit
 		}
 	}

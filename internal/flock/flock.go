@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+
+	"coffer/internal/durable"
 )
 
 // ErrLocked means that another process has the lock.
@@ -12,17 +15,25 @@ var ErrLocked = errors.New("another process holds the lock")
 
 // Lock waits for the lock of the file at path, which it creates if necessary. Other processes can still read and write
 // the file.
-func Lock(path string) (unlock func(), err error) { return open(path, true) }
+func Lock(path string) (unlock func(), err error) { return open(path, true, false) }
 
 // TryLock is like [Lock], but does not wait. If another process has the lock, it returns [ErrLocked].
-func TryLock(path string) (unlock func(), err error) { return open(path, false) }
+func TryLock(path string) (unlock func(), err error) { return open(path, false, false) }
 
-func open(path string, wait bool) (unlock func(), err error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+// Share is like [Lock], but any number of its callers can have the lock together.
+func Share(path string) (unlock func(), err error) { return open(path, true, true) }
+
+func open(path string, wait, shared bool) (unlock func(), err error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	if errors.Is(err, os.ErrExist) { // it keeps its owner, because it may be a link to any file
+		f, err = os.OpenFile(path, os.O_RDWR, 0)
+	} else if uid, gid := durable.OtherOwner(filepath.Dir(path)); err == nil && uid != 0 {
+		_ = f.Chown(uid, gid) // otherwise, one command with sudo would lock the owner of the folder out for good
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err := lock(f, wait); err != nil {
+	if err := lock(f, wait, shared); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("locking %s: %w", path, err)
 	}

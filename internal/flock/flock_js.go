@@ -5,4 +5,4 @@ import (
 	"os"
 )
 
-func lock(*os.File, bool) error { return errors.ErrUnsupported }
+func lock(*os.File, bool, bool) error { return errors.ErrUnsupported }

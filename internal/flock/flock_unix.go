@@ -9,8 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func lock(f *os.File, wait bool) error {
+func lock(f *os.File, wait, shared bool) error {
 	how := unix.LOCK_EX
+	if shared {
+		how = unix.LOCK_SH
+	}
 	if !wait {
 		how |= unix.LOCK_NB
 	}
