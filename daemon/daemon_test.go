@@ -31,6 +31,14 @@ func init() { time.Local = time.UTC } // some texts contain times
 type quietStore struct {
 	gone      atomic.Bool // its folder is missing
 	inspected atomic.Int32
+	holds     atomic.Int64 // counts the beginnings and ends of commands
+}
+
+func (s *quietStore) Held() (bool, time.Time) {
+	if n := s.holds.Load(); n > 0 {
+		return n%2 == 1, time.Unix((n+1)/2, 0)
+	}
+	return false, time.Time{}
 }
 
 func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
@@ -415,6 +423,29 @@ func TestSecondEntry(t *testing.T) {
 		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		time.Sleep(time.Hour)
 		b.told.want(t, `news: Done. You can unplug "usb".`)
+	})
+}
+
+// TestHeldDisk: a disk is not safe to remove while a command uses it. Afterwards, it is flushed first.
+func TestHeldDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, bothTargets, testFolder("docs"))
+		time.Sleep(time.Minute)
+		b.usb.holds.Add(1)
+		b.disks.plug(usbDisk)
+		time.Sleep(time.Minute)
+		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		if st := b.Status().Targets[1]; st.SafeToRemove {
+			t.Errorf("during the command: %+v", st)
+		}
+		b.usb.holds.Add(1)
+		time.Sleep(time.Minute)
+		b.told.want(t, `news: Done. You can unplug "usb".`)
+		before := b.disks.flushed
+		b.usb.holds.Add(2) // a command that the service has not seen
+		if st := b.Status().Targets[1]; !st.SafeToRemove || b.disks.flushed != before+1 {
+			t.Errorf("after %d more flushes: %+v", b.disks.flushed-before, st)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"time"
 
 	"coffer/backup"
 	"coffer/daemon/upkeep"
@@ -45,6 +46,7 @@ type store interface {
 	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
 	NeedsNewBackups() bool
 	CheckPrograms() string
+	Held() (held bool, last time.Time)
 	Explain(error) error
 }
 

@@ -67,7 +67,7 @@ type TargetStatus struct {
 	Saved   time.Time `json:"saved,omitzero"`  // every folder has a backup here that is at least as new as this
 	Busy    bool      `json:"busy"`            // a backup or a task runs, or is about to start
 
-	// SafeToRemove means that the disk can be unplugged: the service does not write to it, everything that it wrote is
+	// SafeToRemove means that the disk can be unplugged: no part of coffer uses it, everything that coffer wrote is
 	// on the disk, and no backup or task is planned there within a minute.
 	SafeToRemove bool  `json:"safe_to_remove"`
 	Free         int64 `json:"free,omitempty"` // bytes on the disk
@@ -182,14 +182,14 @@ func (t *target) status() TargetStatus {
 		t.see(r)
 		s.Seen, s.Free, s.Size = r.Seen, r.Free, r.Size
 	})
-	soon := t.expectsWork()
+	soon, held := t.expectsWork(), t.held()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.Here, s.Busy = t.here, t.working > 0 || soon
 	if t.refused {
 		s.Mount = mountCommand(t.d.c.device(t.c.Disk))
 	}
-	s.SafeToRemove = t.c.Disk != "" && t.here && !s.Busy && t.flushed
+	s.SafeToRemove = t.c.Disk != "" && t.here && !s.Busy && !held && t.flushed
 	return s
 }
 

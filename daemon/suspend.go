@@ -50,6 +50,7 @@ func (d *Daemon) watchConditions() error {
 			if !t.isHere() {
 				t.look()
 			}
+			t.held() // after a command, the user may wait to be told that the disk can be unplugged
 		}
 		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit { // time.Since does not include sleep
 			d.log.Info("machine slept", zap.Duration("for", slept))

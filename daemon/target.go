@@ -52,6 +52,7 @@ type target struct {
 	told      bool      // the user was told to keep the disk plugged in
 	working   int       // number of backups and tasks that run or wait for their turn
 	flushed   bool      // the disk contains everything that was written
+	released  time.Time // identifies the last holder whose writes were flushed; see held
 
 	settled    time.Duration // on the clock; no task starts earlier
 	task       string        // the running task
@@ -306,7 +307,8 @@ func (t *target) use() (done func()) {
 			return
 		}
 		t.d.lookForDisks() // the free space has changed
-		complete := !came.IsZero() && t.savedSince(came) && !t.expectsWork()
+		held, _ := t.store().Held()
+		complete := !held && !came.IsZero() && t.savedSince(came) && !t.expectsWork()
 		t.mu.Lock()
 		t.flushed = t.working == 0 // otherwise, other work has begun
 		tell := t.flushed && complete && !t.came.IsZero()
@@ -318,6 +320,30 @@ func (t *target) use() (done func()) {
 			t.d.news(fmt.Sprintf("Done. You can unplug %q.", t.c.Name))
 		}
 	}
+}
+
+// held reports whether a command, the page or the S3 endpoint uses the disk. If one has ended since the last call, held
+// flushes the disk, and waits a moment for this.
+func (t *target) held() bool {
+	if t.c.Disk == "" || t.c.Of != "" {
+		return false
+	}
+	held, last := t.store().Held()
+	t.mu.Lock()
+	ended := !held && !last.Equal(t.released)
+	t.mu.Unlock()
+	if ended {
+		done, flushed := t.use(), make(chan struct{})
+		t.mu.Lock()
+		t.released = last // only now, or a concurrent call would find the disk safe to remove
+		t.mu.Unlock()
+		go func() { done(); close(flushed) }()
+		select {
+		case <-flushed:
+		case <-time.After(lookLimit):
+		}
+	}
+	return held
 }
 
 // savedSince returns whether every folder was saved at the target since then, also by its second entry.

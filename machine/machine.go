@@ -36,6 +36,7 @@ var ErrNoTarget = errors.New("there is no such target")
 type Options struct {
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil: there are no metrics
+	Service bool                  // false: the process holds each disk that it has used; see [Target.Hold]
 }
 
 // Machine is this computer as its settings describe it. It is safe for concurrent use.
@@ -48,6 +49,8 @@ type Machine struct {
 	targets []*Target
 	limits  *limit.Limits
 	metrics prometheus.Registerer
+	service bool
+	text    string // of File when Settings came into force
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns
@@ -75,12 +78,14 @@ func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Ma
 	if err := durable.MkdirAll(settings.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state folder: %w", err)
 	}
-	m := &Machine{File: file, Settings: settings, Ring: ring, limits: limit.NewLimits(), Log: o.Log, metrics: o.Metrics}
+	m := &Machine{File: file, Settings: settings, Ring: ring, Log: o.Log}
+	m.limits, m.metrics, m.service = limit.NewLimits(), o.Metrics, o.Service
 	return m, m.addTargets()
 }
 
 // addTargets opens the targets of the settings, and applies the bandwidth limits, also to transfers that are running.
 func (m *Machine) addTargets() error {
+	m.text = m.settingsText()
 	for _, c := range m.Settings.Targets {
 		t, err := m.newTarget(c)
 		if err != nil {

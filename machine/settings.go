@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+
+	"coffer/internal/config"
 )
 
 // SecretsFolder is next to the settings file. It contains a file for each secret that the settings need.
@@ -16,14 +18,28 @@ type SavedSettings struct {
 	Stores   map[string]string `json:"stores"`   // IDs of the targets, by name
 }
 
+// settingsText returns the text of the settings file. While the file is missing or has a mistake, it returns the text
+// that is in force, because a recovery would fail at the mistake.
+func (m *Machine) settingsText() string {
+	text, err := os.ReadFile(m.File)
+	u, mistake := config.ParseUser(string(text))
+	if mistake == nil {
+		_, mistake = u.Completed(filepath.Dir(m.File))
+	}
+	if err != nil || mistake != nil {
+		return m.text
+	}
+	return string(text)
+}
+
 // exportSettings returns the settings for a backup, with or without secrets. It returns nil if it cannot read them,
 // because a backup without settings is better than none.
 func (m *Machine) exportSettings(secrets bool) []byte {
-	text, err := os.ReadFile(m.File)
-	if err != nil {
+	text := m.settingsText()
+	if text == "" {
 		return nil
 	}
-	saved := SavedSettings{Settings: string(text), Secrets: make(map[string]string), Stores: make(map[string]string)}
+	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Stores: make(map[string]string)}
 	for _, t := range m.targets {
 		if id := t.State().ID; id != none {
 			saved.Stores[t.Name] = id.String()

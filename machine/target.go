@@ -123,6 +123,7 @@ func (t *Target) Update(change func(*State)) error {
 // id returns the id of the target. It sends requests only the first time. [keyring.ErrNoStore] means that the target
 // was never set up.
 func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
+	t.holdForCommand() // each use of the backups begins here
 	if id := t.State().ID; id != none {
 		return id, nil
 	}

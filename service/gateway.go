@@ -231,6 +231,7 @@ func (g *gateway) run(ctx context.Context) (err error) {
 
 // serve serves e until ctx is done. Then it waits for running requests.
 func (g *gateway) serve(ctx context.Context, e *endpoint) error {
+	defer e.target.Hold()() // a program may store an object at any time
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var parts errgroup.Group
 	parts.Go(func() error {

@@ -68,7 +68,7 @@ func open(file string) (*service, error) {
 		return nil, &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
 	}
 	log := telemetry.NewLogger(s.level)
-	if s.machine, err = machine.New(file, c, ring, machine.Options{Log: log, Metrics: s.metrics}); err != nil {
+	if s.machine, err = machine.New(file, c, ring, machine.Options{Log: log, Metrics: s.metrics, Service: true}); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}
 	s.systemd = telemetry.NewNotifier(log)

@@ -105,6 +105,7 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	v := all[0]
+	defer v.In.Target.Hold()()
 	if len(all) > 1 {
 		v.place = v.Up()
 	}

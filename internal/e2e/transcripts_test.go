@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"coffer/internal/testminio"
@@ -127,4 +128,34 @@ Where to?`)
 	anna.Write("gate", "")
 	s.Sees(`✓ … is backed up to "Backup": 0 files, 0 B. 0 files new or changed.`)
 	s.Ends(0)
+}
+
+// TestDiskInUse: a disk is not safe to remove while a command or the S3 endpoint uses it.
+func TestDiskInUse(t *testing.T) {
+	t.Parallel()
+	m, disk := newMachine(t), testuser.PlugIn(t, "Backup")
+	m.SetUp(disk.Path)
+	m.Sh("head -c 3M /dev/zero >src/big")
+	m.Start("cofferd")
+	m.Shows(0, "safe to remove", "coffer", "status")
+	m.Sh(`coffer restore src/big --to - | { head -c 1 >/dev/null; coffer status >during; cat >/dev/null; }`)
+	if got := m.Read("during"); !strings.Contains(got, "keep it plugged in") {
+		t.Errorf("during a restore:\n%s", got)
+	}
+	m.Shows(0, "safe to remove", "coffer", "status")
+	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	m.Shows(0, "keep it plugged in", "coffer", "status")
+	m.Must("coffer", "s3", "off")
+	m.Shows(0, "safe to remove", "coffer", "status")
+}
+
+// TestRootForUser: root must not leave files at a target, or secrets, that the user's service cannot read.
+func TestRootForUser(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.SetUp(m.Path("disk"))
+	m.Sh(`chown 1234 "$(dirname "$(find . -name backup.key)")"`)
+	for _, command := range []string{"backup", "s3 on", "s3 key add", "password"} {
+		m.Shows(1, "could not read what root writes", "coffer", strings.Fields(command)...)
+	}
 }

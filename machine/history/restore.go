@@ -73,6 +73,7 @@ func (h *History) Restore(ctx context.Context, o RestoreOptions) (Restored, erro
 		return Restored{}, err
 	}
 	h = v.In
+	defer h.Target.Hold()() // for the page
 	if o.To == "" {
 		for _, f := range m.Settings.Folders {
 			if f.Bucket != "" && (o.Path == f.Path || strings.HasPrefix(o.Path, f.Path+"/")) {
