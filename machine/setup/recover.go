@@ -284,11 +284,18 @@ func (r *Recovery) importSettings(raw []byte) (u *config.User, missing []config.
 		switch {
 		case i == same:
 			targets[0].Name = t.Name
+			was, _ := t.Location()
+			if at, _ := found.Location(); at == was { // otherwise, it is a copy, and may not support these settings
+				targets[0].Lock, targets[0].StorageClass = t.Lock, t.StorageClass
+			}
 		case t.AccessKeyFile != "" && !disk.Exists(filepath.Join(filepath.Dir(file), t.AccessKeyFile)):
 			missing = append(missing, t)
 		default:
 			targets = append(targets, t)
 		}
+	}
+	if g := &u.Gateway; g.Target == "" && len(u.Targets) > 0 && (g.Listen != "" || len(g.Keys) > 0) {
+		g.Target = u.Targets[0].Name // the default, which the new order would change
 	}
 	u.Targets = targets
 	return u, missing, err

@@ -31,6 +31,16 @@ func TestImportSecrets(t *testing.T) {
 	}
 }
 
+// The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
+func TestImportTargets(t *testing.T) {
+	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), settings: &config.User{Targets: []config.Target{{URL: "https://h/b"}}}}
+	u, _, err := r.importSettings([]byte(`{"settings": "gateway.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
+		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
+	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.Gateway.Target != "disk" {
+		t.Errorf("got %+v, %v", u, err)
+	}
+}
+
 // If the state folder cannot be read, for example because it belongs to root, the error says so.
 func TestUnreadableState(t *testing.T) {
 	dir := t.TempDir()
