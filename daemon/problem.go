@@ -52,12 +52,17 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 		}
 	}
 	for _, t := range st.Targets {
-		if p, ok := targetProblem(st, &t, now); ok {
+		p, behind := targetProblem(st, &t, now)
+		if behind {
 			add(p)
 		}
 		if x := t.damage(); x != nil {
 			add(Problem{Kind: "damage", Target: t.Name, General: "a check found damage",
 				Text: fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error), Hint: x.Hint})
+		} else if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" }); i >= 0 && !behind {
+			x := t.Tasks[i] // without its tasks, a target fills up, damage goes unnoticed, and object locks end
+			add(Problem{Kind: "task", Target: t.Name, Minor: true, After: quietTold, General: "a regular task fails",
+				Text: fmt.Sprintf("The task %q fails at %q: %s.", x.Name, t.Name, x.Error), Hint: cmp.Or(x.Hint, "Look for the cause: coffer check")})
 		}
 	}
 	for _, f := range st.Folders {

@@ -140,12 +140,15 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		e.Kind, e.Error = TaskStopped, context.Cause(ctx).Error()
 		log.Info("task stopped", zap.String("reason", e.Error))
 	default:
-		if soon := r.add(err); r.Found {
-			r.reached(task, round, false)
-		} else {
-			wait = soon
-		}
+		before := r.failed
+		soon := r.add(err)
 		r.LastRun, e.Kind, e.Error, e.Hint = now, TaskFailed, r.Error, r.Hint
+		if r.Found {
+			r.reached(task, round, false)
+		} else if wait = soon; before.Found { // a check that fails repairs nothing
+			before.Failures = r.Failures
+			r.failed = before
+		}
 		log.Warn("task failed", zap.Error(err), zap.String("hint", e.Hint))
 	}
 	if e.Kind != TaskStopped {

@@ -238,6 +238,8 @@ func TestTaskFailures(t *testing.T) {
 		if n := c.runs(); n < 30 || n > 90 { // after the first failures, one attempt each hour
 			t.Errorf("%d attempts", n)
 		}
+		time.Sleep(2 * 24 * time.Hour)
+		b.told.want(t, "problem: task:home")
 		c.mu.Lock()
 		c.fault = upkeep.Damage{Err: upstream.WithHint(errors.New("2 objects are damaged"), "coffer check --repair")}
 		c.mu.Unlock()
@@ -251,9 +253,16 @@ func TestTaskFailures(t *testing.T) {
 			t.Errorf("got %+v", st)
 		}
 		c.mu.Lock()
+		c.fault = errors.New("no route to host")
+		c.mu.Unlock()
+		time.Sleep(4 * 24 * time.Hour)
+		if st := b.Status().Targets[0].Tasks[0]; c.runs() == n || !st.found {
+			t.Errorf("a check that failed has hidden the damage: %+v", st)
+		}
+		c.mu.Lock()
 		c.fault = nil
 		c.mu.Unlock()
-		time.Sleep(7 * 24 * time.Hour) // long enough for one round, and too short for two
+		time.Sleep(2 * time.Hour)
 		if st := b.Status().Targets[0].Tasks[0]; st.Error != "" || st.Result != "round 0" {
 			t.Errorf("after it was repaired: %+v", st)
 		}
