@@ -60,10 +60,12 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 
 // apply handles committed commands, and ends their proposals. index is the last committed entry.
 func (l *Log) apply(commands [][]byte, index uint64) {
-	// Followers learn with the next entry that these are committed. If there is none, an empty one saves them the wait.
-	if l.raft.State() == raft.Leader && l.raft.LastIndex() == index {
-		go l.raft.Apply(nil, 0)
-	}
+	// Followers learn with the next entry that these are committed. If none comes soon, an empty one saves them the wait.
+	time.AfterFunc(10*time.Millisecond, func() {
+		if l.raft.State() == raft.Leader && l.raft.LastIndex() == index {
+			l.raft.Apply(nil, 0)
+		}
+	})
 	if err := l.c.Apply(commands); err != nil {
 		l.cancel(fmt.Errorf("applying entry %d: %w", index, err))
 		return
