@@ -3,10 +3,13 @@ package web
 import (
 	"crypto/rand"
 	"maps"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
+
+	"coffer/internal/serve"
 )
 
 const (
@@ -82,6 +85,15 @@ func (a *access) signedIn(r *http.Request) bool {
 	s.used = now
 	a.sessions[c.Value] = s
 	return true
+}
+
+// userOf returns the ID of the user who sent r, or "" if it is unknown.
+func userOf(r *http.Request) string {
+	server, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if !ok {
+		return ""
+	}
+	return serve.Owner(server.String(), r.RemoteAddr)
 }
 
 // logout ends the session of r.

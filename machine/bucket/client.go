@@ -7,9 +7,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"runtime"
+	"strconv"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -17,6 +20,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/secret"
+	"coffer/internal/serve"
 	"coffer/upstream"
 )
 
@@ -36,6 +40,8 @@ func connect(ctx context.Context, g config.Gateway, bucket string, write bool) (
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
 	if g.TLSCert != "" {
 		transport.TLSClientConfig = pinned(g.TLSCert)
+	} else if runtime.GOOS == "linux" {
+		transport.DialContext = dialOwn
 	}
 	for _, k := range g.Keys {
 		if write && k.Rights == "read" {
@@ -63,6 +69,30 @@ func connect(ctx context.Context, g config.Gateway, bucket string, write bool) (
 	}
 	err = fmt.Errorf("no access key of the S3 endpoint opens bucket %q", bucket)
 	return nil, upstream.WithHint(err, "coffer s3 key add --bucket "+bucket)
+}
+
+// dialOwn connects only to a program of this user. While the service is stopped, another user can open its port. He
+// must neither receive the objects of a restore, nor put his own into a backup.
+func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // minio-go tries again
+	defer cancel()
+	c, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	for wait := time.Millisecond; ctx.Err() == nil; wait = min(2*wait, time.Second) {
+		switch owner := serve.Owner(c.LocalAddr().String(), c.RemoteAddr().String()); owner {
+		case strconv.Itoa(os.Geteuid()):
+			return c, nil
+		case "": // not accepted yet
+			time.Sleep(wait)
+		default:
+			c.Close()
+			return nil, fmt.Errorf("the program at %s belongs to another user (ID %s)", address, owner)
+		}
+	}
+	c.Close()
+	return nil, fmt.Errorf("no program of yours answers at %s: %w", address, ctx.Err())
 }
 
 // pinned accepts only the certificates in a PEM file. The usual check would fail, because the certificate

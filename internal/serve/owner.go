@@ -1,0 +1,44 @@
+package serve
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+)
+
+// Owner returns the ID of the user at the remote end of a TCP connection within this machine, or "" if it is unknown.
+// Only Linux tells it, and only after the server has accepted the connection.
+func Owner(local, remote string) string {
+	here, err := netip.ParseAddrPort(local)
+	there, err2 := netip.ParseAddrPort(remote)
+	if err != nil || err2 != nil {
+		return ""
+	}
+	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} { // a socket for IPv6 also speaks IPv4
+		list, _ := os.ReadFile(file) // absent on other systems
+		from, to := kernelName(there, file), kernelName(here, file)
+		for line := range strings.Lines(string(list)) {
+			// A connection that is closed, or not yet accepted, has no inode. It may seem to belong to root.
+			const user, inode = 7, 9
+			if f := strings.Fields(line); len(f) > inode && f[1] == from && f[2] == to && f[inode] != "0" {
+				return f[user]
+			}
+		}
+	}
+	return ""
+}
+
+// kernelName formats an address like a file in /proc/net.
+func kernelName(a netip.AddrPort, file string) (text string) {
+	ip := net.IP(a.Addr().AsSlice())
+	if strings.HasSuffix(file, "6") {
+		ip = ip.To16()
+	}
+	for ; len(ip) > 0; ip = ip[4:] {
+		text += fmt.Sprintf("%08X", binary.NativeEndian.Uint32(ip))
+	}
+	return fmt.Sprintf("%s:%04X", text, a.Port())
+}
