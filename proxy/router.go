@@ -62,8 +62,9 @@ var routes = map[string]*operation{
 var subresource = map[string][]string{
 	onService: nil,
 	onBucket: {
-		"accelerate", "acl", "analytics", "cors", "delete", "encryption", "intelligent-tiering", "inventory", "lifecycle",
-		"location", "logging", "metadataConfiguration", "metadataTable", "metrics", "notification", "object-lock",
+		"abac", "accelerate", "acl", "analytics", "cors", "delete", "encryption", "intelligent-tiering", "inventory",
+		"lifecycle", "location", "logging", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
+		"metadataTable", "metrics", "notification", "object-lock",
 		"ownershipControls", "policy", "policyStatus", "publicAccessBlock", "replication", "requestPayment", "session",
 		"tagging", "uploads", "versioning", "versions", "website", "list-type",
 	},

@@ -75,6 +75,9 @@ var features = []struct {
 	{"X-Amz-Tagging", []string{"COPY", "REPLACE"}, "Tagging"}, // the values of X-Amz-Tagging-Directive
 	{"X-Amz-Object-Lock-", nil, "Object lock"},
 	{"X-Amz-Bucket-Object-Lock-Enabled", []string{"false", "False"}, "Object lock"},
+	{"X-Amz-Write-Offset-Bytes", nil, "Appending"},
+	{"X-Amz-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},
+	{"X-Amz-Source-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},
 }
 
 // CheckFeatures returns NotImplemented if a header asks for a feature that the gateway does not have. To ignore such a
