@@ -29,6 +29,7 @@ const (
 	searchBytes   = 8 << 20   // the preview of a RAW photo begins in this first part
 	originalBytes = 64 << 20  // the largest picture that the browser gets as it is
 	decodeBytes   = 400 << 20 // memory for all pictures that are decoded at the same time
+	maxScans      = 64        // of a JPEG; real ones have about 10
 
 	keptTiles = 1000 // of about 30 kB
 	tileLife  = 10 * time.Minute
@@ -50,7 +51,7 @@ func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	v, size := all[0], r.FormValue("size")
-	key := tileKey{v.whole(), v.Entry.Size, v.Entry.ModTime.UnixNano()}
+	key := tileKey{v.Backup.ID, v.Inside}
 	picture := w.tiles.get(key)
 	if picture == nil || size == "large" {
 		f, kind, err := v.open(r.Context())
@@ -98,7 +99,7 @@ func shrink(ctx context.Context, f *io.SectionReader, size string) ([]byte, erro
 		return nil, err
 	}
 	defer decoding.Release(memory)
-	whole, _, err := image.Decode(impatient{ctx, io.MultiReader(bytes.NewReader(head[at:]), f)})
+	whole, _, err := image.Decode(&impatient{ctx: ctx, r: io.MultiReader(bytes.NewReader(head[at:]), f)})
 	if err != nil {
 		return nil, err
 	}
@@ -144,17 +145,29 @@ func memoryFor(b []byte) int64 {
 	return pixels * perPixel
 }
 
-// impatient is a reader that fails when ctx is done, so that decoding stops when the user scrolls on.
+// impatient is a reader that fails when ctx is done, so that decoding stops when the user scrolls on. It also
+// fails after maxScans: a scan of 50 bytes can make the decoder visit all pixels, so a small file could take minutes.
 type impatient struct {
-	ctx context.Context
-	r   io.Reader
+	ctx   context.Context
+	r     io.Reader
+	last  uint32 // the last four bytes
+	scans int
 }
 
-func (r impatient) Read(p []byte) (int, error) {
+func (r *impatient) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil {
 		return 0, err
 	}
-	return r.r.Read(p)
+	n, err := r.r.Read(p)
+	for _, b := range p[:n] {
+		if r.last = r.last<<8 | uint32(b); r.last&^7 == 0xffda0008 { // the marker, and a length from 8 to 15
+			r.scans++
+		}
+	}
+	if r.scans > maxScans {
+		return 0, errNoPicture
+	}
+	return n, err
 }
 
 // turns contains the matrix that makes a picture upright, for each EXIF orientation.
@@ -202,11 +215,8 @@ type tiles struct {
 	all map[tileKey][]byte
 }
 
-// tileKey identifies a version of a file.
-type tileKey struct {
-	path           string
-	size, modified int64
-}
+// tileKey identifies a version of a file. Its size and time would not do, because a spoiled file may keep them.
+type tileKey struct{ backup, path string }
 
 func (t *tiles) get(k tileKey) []byte {
 	t.mu.Lock()
