@@ -14,6 +14,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -104,6 +105,12 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	for _, v := range all {
+		isLog := func(o version) bool { return o.Path == v.Path+"-wal" || o.Path == v.Path+"-journal" }
+		if err := v.Whole(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
+			return &problem{http.StatusConflict, human.Sentence(err.Error()), ""}
+		}
+	}
 	v := all[0]
 	defer v.In.Target.Hold()()
 	if len(all) > 1 {
@@ -111,9 +118,6 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	}
 	if len(all) > 1 || v.Entry.Type != "file" {
 		return w.send(rw, v.Name()+".zip", "application/zip", func() error { return writeZip(ctx, rw, all) })
-	}
-	if err := v.Whole(ctx); err != nil {
-		return &problem{http.StatusConflict, human.Sentence(err.Error()), ""}
 	}
 	f, _, err := v.open(ctx)
 	if err != nil {

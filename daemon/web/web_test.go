@@ -257,6 +257,21 @@ func TestDownload(t *testing.T) {
 	}
 }
 
+// A download does not separate a database from the log that contains its last changes.
+func TestDownloadDatabase(t *testing.T) {
+	s := emptySite(t)
+	for name, content := range map[string]string{"db": "pages", "db-wal": "\x37\x7f\x06\x82", "other": ""} {
+		s.write(name, content)
+	}
+	s.backUp(time.Now())
+	for second, want := range map[string]int{"db-wal": http.StatusOK, "other": http.StatusConflict} {
+		resp, _ := s.post(t, s.client(t), "/restore/download", url.Values{"pick": {"?path=~/db", "?path=~/" + second}})
+		if resp.StatusCode != want {
+			t.Errorf("with %s: %s", second, resp.Status)
+		}
+	}
+}
+
 // TestSameMinute: the page shows seconds if several versions are from the same minute.
 func TestSameMinute(t *testing.T) {
 	s := newSite(t)
