@@ -231,6 +231,17 @@ func (m *member) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
 }
 
+// A stranger knows the id of the log, and claims to lead it.
+func TestStranger(t *testing.T) {
+	t.Parallel()
+	victim, stranger := startGroup(t, 1, nil)[0], newGroup(t, 1, nil)[0]
+	stranger.c.Members, stranger.c.Address = append(stranger.c.Members, victim.c.Members...), victim.c.Address
+	stranger.start()
+	if stranger.attack(victim, &message{Append: &raft.AppendEntriesRequest{RPCHeader: stranger.header(), Term: 1000}}) {
+		t.Error("a member follows a stranger")
+	}
+}
+
 // The first entry names the members. A hostile member cannot replace it before the first election.
 func TestHostileBeginning(t *testing.T) {
 	t.Parallel()
@@ -434,4 +445,37 @@ func TestLeaderWithoutPort(t *testing.T) {
 	defer leader.log.Swap(nil).Close()
 	others[0].propose("first")
 	others.agree("first")
+}
+
+// A hostile member begins many long messages, and ends none. They must not fill the memory, or stop other members.
+func TestManyMessages(t *testing.T) {
+	t.Parallel()
+	g := startGroup(t, 3, nil)
+	victim := g[0].log.Load()
+	body, sender := io.Pipe()
+	defer sender.Close()
+	refused := make(chan bool, 100)
+	for range cap(refused) {
+		r := httptest.NewRequest(http.MethodPost, "https://a"+victim.transport.path, body)
+		r.TLS.PeerCertificates = []*x509.Certificate{g[1].c.Certificate.Leaf}
+		go func() {
+			victim.ServeHTTP(httptest.NewRecorder(), r)
+			refused <- true
+		}()
+	}
+	g[1].stop()
+	eventually(t, "most messages are refused", func() bool { return len(refused) > 80 })
+	g[0].propose("first")
+}
+
+// A server tries every few seconds to start its log. A full one must not be read into memory each time.
+func TestFullLogIsNotRead(t *testing.T) {
+	t.Parallel()
+	c := newGroup(t, 1, nil)[0].c
+	if err := errors.Join(os.WriteFile(c.Path, nil, 0o600), os.Truncate(c.Path, MaxSize)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Start(c); !errors.Is(err, ErrFull) {
+		t.Errorf("got %v, want %v", err, ErrFull)
+	}
 }

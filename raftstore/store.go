@@ -49,6 +49,9 @@ const (
 
 // openStore reads the file, and removes an interrupted write from its end.
 func openStore(l *Log) (*store, error) {
+	if info, err := os.Stat(l.c.Path); err == nil && info.Size() >= MaxSize { // reading it would need much memory
+		return nil, ErrFull
+	}
 	f, err := os.OpenFile(l.c.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
 	if err != nil {
 		return nil, err

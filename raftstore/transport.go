@@ -22,6 +22,7 @@ const Path = "/v1/raft/"
 const (
 	callTime   = 5 * time.Second
 	maxMessage = maxEntries * (MaxCommand + 1024)
+	maxCalls   = 8 // at once, from one member to another; raft needs about five
 )
 
 // decoder limits arrays, because many empty entries would need much memory.
@@ -39,7 +40,8 @@ type transport struct {
 
 // peer is another member.
 type peer struct {
-	key [32]byte
+	key   [32]byte
+	calls chan struct{} // a slot for each of its requests, so that it cannot fill the memory
 	*http.Transport
 }
 
@@ -59,9 +61,9 @@ func newTransport(l *Log, self raft.ServerID) *transport {
 				return nil
 			},
 		}
-		t.peers[memberID(key)] = peer{key, &http.Transport{
+		t.peers[memberID(key)] = peer{key, make(chan struct{}, maxCalls), &http.Transport{
 			TLSClientConfig: config, TLSHandshakeTimeout: callTime, DisableCompression: true,
-			MaxIdleConnsPerHost: 4, MaxConnsPerHost: 8, IdleConnTimeout: time.Minute,
+			MaxIdleConnsPerHost: 4, MaxConnsPerHost: maxCalls, IdleConnTimeout: time.Minute,
 		}}
 	}
 	return t
@@ -87,8 +89,15 @@ func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (t *transport) answer(r *http.Request) (*reply, error) {
 	sender := shown(r.TLS)
-	if _, member := t.peers[sender]; !member || r.URL.Path != t.path {
+	p, member := t.peers[sender]
+	if !member || r.URL.Path != t.path {
 		return nil, errors.New("the member has another log")
+	}
+	select {
+	case p.calls <- struct{}{}:
+		defer func() { <-p.calls }()
+	default:
+		return nil, errors.New("too many messages at once")
 	}
 	var m message
 	if err := decoder.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&m); err != nil {
