@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 
@@ -20,22 +21,25 @@ import (
 //	4       4     CRC-32C of all that follows
 //	8       8     synced: size of the file when the write of this line began; all bytes before were synced
 //	16      8     settled: [Ledger.Settle] has handled all lines before this place
-//	24            payload
+//	24      8     mark: random, and the same in all lines. No client knows it, so no payload can look like a line
+//	32            payload
 type file struct {
 	f       *os.File
 	size    int64  // on the disk
 	pending []byte // appended, not written yet
 	settled int64
+	mark    uint64
 	err     error // error of the first failed write; then the file is not used any more
 }
 
 type header struct {
 	size, sum       uint32
 	synced, settled int64
+	mark            uint64
 }
 
 const (
-	headerSize = 24
+	headerSize = 32
 	maxPayload = 1 << 20
 )
 
@@ -50,7 +54,7 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 	if err != nil {
 		return nil, err
 	}
-	l := &file{f: f}
+	l := &file{f: f, mark: rand.Uint64()}
 	if err := l.load(replay); err != nil {
 		f.Close()
 		return nil, err
@@ -72,7 +76,7 @@ func (l *file) load(replay func(at int64, h header, payload []byte) error) error
 		if err != nil {
 			return fmt.Errorf("%s at byte %d: %w", l.f.Name(), l.size, err)
 		}
-		l.settled = h.settled
+		l.settled, l.mark = h.settled, h.mark
 		l.size += headerSize + int64(h.size)
 	}
 }
@@ -106,7 +110,7 @@ func (l *file) cut() error {
 	}
 	for i := 1; i+headerSize <= len(rest); i++ {
 		h := parseHeader(rest[i:])
-		possible := h.synced <= l.size+int64(i) // otherwise, this is the content of a record that looks like a line
+		possible := h.mark == l.mark || l.size == 0 // without the first line, the mark is unknown
 		if h.synced > l.size && possible && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
 			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.f.Name(), l.size)
 		}
@@ -116,7 +120,7 @@ func (l *file) cut() error {
 
 func parseHeader(b []byte) header {
 	n := binary.BigEndian
-	return header{n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:]))}
+	return header{n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:])), n.Uint64(b[24:])}
 }
 
 // fits reports whether line is whole and has the header h.
@@ -134,6 +138,7 @@ func (l *file) append(payload []byte) {
 	b = n.AppendUint32(b, 0)
 	b = n.AppendUint64(b, uint64(l.size))
 	b = n.AppendUint64(b, uint64(l.settled))
+	b = n.AppendUint64(b, l.mark)
 	b = append(b, payload...)
 	n.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
 	l.pending = b

@@ -485,7 +485,7 @@ func TestKeyOfAnotherHSM(t *testing.T) {
 func TestHiddenLine(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	part := o.record(6, s.register(o, 5))
-	r, f := must(part.Record()), &file{size: 1 << 60}
+	r, f := must(part.Record()), &file{size: s.log.size + 1}
 	f.append([]byte{0})
 	copy(r.Envelope, f.pending)
 	s.put(o, o.part(protocol.KindRecord, 6, protocol.Encode(r)))
