@@ -1,9 +1,11 @@
 package vault_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -294,6 +296,32 @@ func TestBlockedLog(t *testing.T) {
 	if answers(w.Servers[1]) {
 		t.Error("a server that was replaced gives a thief more guesses")
 	}
+}
+
+// Cleo blocks the log, and lets hundreds of guesses wait for it. The server must still hear the others, or they could
+// neither vote against her nor recover.
+func TestWaitingGuesses(t *testing.T) {
+	w := newWorld(t, 3)
+	w.Servers[1].Stop()
+	w.Servers[2].Stop()
+	s, box := w.Servers[0], w.box(w.Servers[0], w.card)
+	g := protocol.Encode(protocol.NewGuess(protocol.CardKey(w.card.Code), box.Owner.BoxID(), box.State.Numbers.At(), element()))
+	flood := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+		s.Fault.Store(nil)
+		for range 600 {
+			go h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), r.Method, protocol.PathGuess, bytes.NewReader(g)))
+			time.Sleep(time.Millisecond)
+		}
+		h.ServeHTTP(out, r)
+	}
+	s.Fault.Store(&flood)
+	w.eventually("the flood ends", func() error {
+		err := w.ask(s, protocol.PathNews, &protocol.Tell{}, new(protocol.News))
+		if refused(err, protocol.Busy) {
+			t.Fatal(err)
+		}
+		return err
+	})
 }
 
 // A vault has many pages of news. A machine that knows them all reads only the first one, and still learns of a change.

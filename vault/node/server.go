@@ -139,7 +139,9 @@ func (n *Node) guess(r *http.Request, g *protocol.Guess) (*protocol.Evaluation, 
 			return nil, err
 		}
 		p.Guesses = []protocol.Guess{*g}
-		if err := n.count(r.Context(), protocol.Encode(p)); err != nil {
+		<-n.busy // a friend who blocks the log could fill all slots with guesses that wait, and keep out the votes
+		err = n.count(r.Context(), protocol.Encode(p))
+		if n.busy <- struct{}{}; err != nil {
 			return nil, err
 		}
 	}
