@@ -44,7 +44,7 @@ test: need-test tools check-fast ## all tests, with short searches
 	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
 
 # the tests in internal/e2e that the tag exhaustive adds or extends
-SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestDatabaseServers/MariaDB
+SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
