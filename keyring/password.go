@@ -1,11 +1,8 @@
 package keyring
 
 import (
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
 	"unicode/utf8"
 
 	"coffer/internal/zxcvbn"
@@ -22,18 +19,6 @@ const (
 	// zxcvbn takes 0.2 s for 100 random characters, and 30 s for 500.
 	maxScored = 100
 )
-
-// SixWords returns a random password with 72 bits, which is safe even if nothing limits the guesses.
-func SixWords() string {
-	words := zxcvbn.Common(1 << 12)
-	var six []string
-	for range 6 {
-		var b [2]byte
-		rand.Read(b[:])
-		six = append(six, words[int(binary.BigEndian.Uint16(b[:]))%len(words)])
-	}
-	return strings.Join(six, " ")
-}
 
 // ErrWeak means that a password is too easy to guess.
 var ErrWeak = errors.New("the password is too easy to guess")

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/zxcvbn"
 	"time"
 )
 
@@ -39,9 +38,3 @@ func TestCheckPasswordIsQuick(t *testing.T) {
 }
 
 const goodPassword = "correct-horse-and-a-stapler"
-
-func TestSixWords(t *testing.T) {
-	if a, b := SixWords(), SixWords(); a == b || len(strings.Fields(a)) != 6 || len(zxcvbn.Common(1<<12)) != 1<<12 {
-		t.Errorf("%q, %q", a, b)
-	}
-}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sethvargo/go-diceware/diceware"
 	"github.com/spf13/cobra"
 
 	"coffer/internal/config"
@@ -119,7 +120,8 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 		return way, err
 	}
 	if f.joined != nil && f.joined.Threshold == 1 && f.file == "" && a.interactive() {
-		a.printText("  So use these six words: %s", keyring.SixWords())
+		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
+		a.printText("  So use these six words: %s", strings.Join(diceware.MustGenerate(6), " "))
 	}
 	password, err := a.newPassword(ctx, f.file, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {

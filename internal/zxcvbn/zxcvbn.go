@@ -46,17 +46,6 @@ func Score(password string, personal []string) (score int) {
 //go:embed words.txt
 var words string
 
-// Common returns the n most common English words that have four to eight letters.
-func Common(n int) (all []string) {
-	english, _, _ := strings.Cut(words, "\n")
-	for word := range strings.FieldsSeq(english) {
-		if len(all) < n && len(word) >= 4 && len(word) <= 8 && strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") == "" {
-			all = append(all, word)
-		}
-	}
-	return all
-}
-
 // ranks returns the place of each word in its list, from 1.
 var ranks = sync.OnceValue(func() map[string]int {
 	all := make(map[string]int)
