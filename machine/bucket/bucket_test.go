@@ -20,6 +20,9 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/backup"
+	"coffer/backup/chunk"
+	"coffer/backup/scan"
+	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/proxy"
 	"coffer/proxy/sign"
@@ -86,7 +89,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	restore := func(bucket string, s *backup.Snapshot, want int) {
 		t.Helper()
-		if n, err := Restore(ctx, g, bucket, repo, s); err != nil || n != int64(want) {
+		if n, failed, err := Restore(ctx, g, bucket, repo, s); err != nil || len(failed) > 0 || n != int64(want) {
 			t.Fatalf("%s: restored %d objects, want %d; %v", bucket, n, want, err)
 		}
 	}
@@ -119,6 +122,20 @@ func TestRoundTrip(t *testing.T) {
 	restore("photos", second, len(want))
 	if lost := must(p.Check(ctx, true, false)); len(lost) != len(want) || lost[0].Bucket != "restored" {
 		t.Errorf("still lost: %v", lost)
+	}
+}
+
+// A restore names the objects that a backup lacks or has lost, and continues with the others.
+func TestRestoreContinues(t *testing.T) {
+	ctx := t.Context()
+	_, g := endpoint(t, must(folder.Create(t.TempDir())))
+	repo := must(backup.Open(backup.Config{Bucket: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewStoreID())}))
+	s, in := &backup.Snapshot{Path: "/photos", Root: tree.Entry{Type: tree.Dir}}, scan.NewIntake(ctx, repo.Store)
+	in.Fail(in.Dir(&s.Root, []tree.Entry{{Name: "lost", Type: tree.File, Size: 1, Content: []chunk.ID{{1}}},
+		{Name: "never", Type: tree.File, Flags: tree.Missing}, {Name: "sound", Type: tree.File}}))
+	must(0, in.Finish())
+	if n, failed, err := Restore(ctx, g, "photos", repo, s); err != nil || n != 1 || len(failed) != 2 || failed[0].Path != "/photos/lost" {
+		t.Errorf("restored %d objects, and not %v; %v", n, failed, err)
 	}
 }
 

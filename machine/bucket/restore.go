@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -22,24 +23,27 @@ const (
 )
 
 // Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces only objects that
-// are lost. It returns the number of objects that it has written.
-func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, err error) {
+// are lost. It returns the number of objects that it has written, and the objects that the backup lacks or has
+// only in damaged form.
+func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, failed []backup.FileError, err error) {
 	c, err := connect(ctx, g, name, true)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	if !c.exists {
 		if err := c.MakeBucket(ctx, name, minio.MakeBucketOptions{}); err != nil {
-			return 0, fmt.Errorf("creating bucket %q: %w", name, err)
+			return 0, nil, fmt.Errorf("creating bucket %q: %w", name, err)
 		}
 	}
 	err = repo.Walk(ctx, s, "", func(file string, e backup.Entry) error {
-		if e.Dir() || e.Missing {
+		if e.Dir() && !e.Missing {
 			return nil
 		}
 		file = strings.TrimPrefix(path.Clean(file), "/")
 		written, err := c.restore(ctx, repo, s, file, e)
-		if err != nil {
+		if errors.Is(err, backup.ErrNeverSaved) || errors.Is(err, backup.ErrCorrupt) || errors.Is(err, backup.ErrNotExist) {
+			failed = append(failed, backup.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
+		} else if err != nil {
 			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
 		}
 		if written {
@@ -47,11 +51,14 @@ func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Re
 		}
 		return nil
 	})
-	return n, err
+	return n, failed, err
 }
 
 // restore writes the object of one file, unless the bucket has it.
 func (c *client) restore(ctx context.Context, repo *backup.Repo, s *backup.Snapshot, file string, e backup.Entry) (written bool, err error) {
+	if e.Missing {
+		return false, backup.ErrNeverSaved
+	}
 	key, ok := keyOf(file)
 	if !ok || e.Type != "file" {
 		return false, fs.ErrInvalid
