@@ -1151,7 +1151,7 @@ func TestMount(t *testing.T) {
 	defer s.Interrupts()
 	testuser.Shell(t, dir, `diff -r --no-dereference latest/files `+p.path("files")+`
 		test latest/files/a -ef latest/files/hard
-		test "$(cat ./~/*/files/soft | xargs)" = "one two two"`)
+		test "$(cat ./~/*/files/soft | sort | xargs)" = "one two two"`)
 }
 
 // If an import could not read a file, the next import says so again, and how to repeat it.
