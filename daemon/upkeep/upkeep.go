@@ -6,7 +6,6 @@
 package upkeep
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,7 +89,9 @@ func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, o
 		} else if others != nil {
 			_, e = others(ctx, r.Repo, round)
 		}
-		err = cmp.Or(err, e)
+		if err == nil || errors.As(e, new(Damage)) { // a failure in one repository must not hide damage in another
+			err = e
+		}
 	}
 	return result, err
 }

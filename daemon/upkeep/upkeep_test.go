@@ -1,9 +1,11 @@
 package upkeep
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -274,5 +276,15 @@ func TestRehearseSingleFile(t *testing.T) {
 	h.backup("laptop", time.Now())
 	if got, err := h.run("rehearse", 0); err != nil || !strings.Contains(got, "1 of 1 file") {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestFailureHidesNoDamage(t *testing.T) {
+	fail := func(err error) step {
+		return func(context.Context, *backup.Repo, int) (string, error) { return "", err }
+	}
+	_, err := visit(t.Context(), []*machine.Repository{{InUse: true}, {}}, 0, fail(io.EOF), fail(Damage{io.EOF}))
+	if !errors.As(err, new(Damage)) {
+		t.Errorf("got %v, want damage", err)
 	}
 }
