@@ -673,7 +673,7 @@ func TestFailures(t *testing.T) {
 		}, testFolder("docs"))
 		time.Sleep(50 * time.Minute)
 		b.told.want(t)
-		wantHeadline(t, b, "ok", `Everything is backed up, 50 minutes ago, but "usb" has nothing from this machine yet.`)
+		wantHeadline(t, b, "ok", `Everything is backed up, 50 minutes ago; "usb" waits for its first backup from this machine.`)
 		time.Sleep(23 * time.Hour)
 		b.told.want(t, "problem: failing:usb")
 		wantHeadline(t, b, "problem", `Nothing has reached "usb": no route to host.`)

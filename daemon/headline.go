@@ -104,7 +104,10 @@ func restingHeadline(st *Status, now time.Time) Headline {
 		h.Detail += ", except " + human.Count(unreadable, "file") + " that cannot be read"
 	}
 	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
-		h.Detail += fmt.Sprintf(", but %q has nothing from this machine yet", st.Targets[i].Name)
+		t := &st.Targets[i] // after a recovery, it has the backups of the old machine, so do not call it empty
+		if h.Detail += fmt.Sprintf("; %q waits for its first backup from this machine", t.Name); !t.Here {
+			h.Hint = t.hint()
+		}
 	}
 	return h
 }

@@ -96,7 +96,7 @@ func (m *Machine) apart(c *config.Target) error {
 		_, in := config.Within(other, dir)
 		_, around := config.Within(dir, other)
 		if c.URL != "" && c.URL == t.URL || dir != "" && other != "" && (in || around) {
-			return fmt.Errorf("%s is already the target %q", (&Target{Target: *c}).Address(), t.Name)
+			return upstream.WithHint(fmt.Errorf("this place is already the target %q", t.Name), "Choose another one: coffer target add")
 		}
 	}
 	return nil

@@ -240,6 +240,18 @@ func HasBackups(path string) bool {
 	return disk.Exists(file) || disk.Exists(file+"=") || len(repositories) > 0
 }
 
+// FullHint is the remedy for a full target. It may have no backups to delete.
+const FullHint = "If it is too small, use a larger one: coffer target add. Otherwise, free space: coffer forget --now"
+
+// Unplugged reports whether the target is a disk that is not mounted.
+func (t *Target) Unplugged() bool {
+	if t.Disk == "" {
+		return false
+	}
+	_, err := disk.Find(t.Disk)
+	return err != nil
+}
+
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is
 // [disk.ErrAway].
 func (t *Target) Explain(err error) error {
@@ -249,11 +261,9 @@ func (t *Target) Explain(err error) error {
 	case errors.Is(err, upstream.ErrDenied):
 		return upstream.WithHint(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
 	case errors.Is(err, upstream.ErrFull):
-		return upstream.WithHint(err, "Free space there: coffer forget --now")
-	case errors.Is(err, upstream.ErrUnavailable) && t.Disk != "":
-		if _, missing := disk.Find(t.Disk); missing != nil {
-			return disk.ErrAway
-		}
+		return upstream.WithHint(err, FullHint)
+	case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
+		return disk.ErrAway
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
 		return upstream.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
 	}

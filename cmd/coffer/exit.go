@@ -129,8 +129,8 @@ var statuses = []struct {
 	{backup.ErrVersion, exitFailed, "Install a newer coffer."},
 	{upstream.ErrDamaged, exitDamaged, "coffer check --repair"},
 	{disk.ErrAway, exitTemporary, "Plug the disk in, and try again."},
-	{upstream.ErrUnavailable, exitTemporary, "Your backups are safe. Plug the disk in, or check the network."},
-	{upstream.ErrFull, exitFailed, "Free some space there: coffer forget --now"},
+	{upstream.ErrUnavailable, exitTemporary, "Check the network and the address, or plug the disk in. Then try again."},
+	{upstream.ErrFull, exitFailed, machine.FullHint},
 }
 
 // explain returns the exit status of err and its remedy.

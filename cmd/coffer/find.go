@@ -97,6 +97,9 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 		answer = append(answer, version{Path: path, Time: v.Time, Size: v.Entry.Size})
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Size(v.Entry.Size))
 	}
+	if len(versions) > 1 && f.Host == "" && a.interactive() {
+		defer a.note("  To get an older version back: coffer restore %s --at %q", shellPath(path), shown[1])
+	}
 	return errors.Join(a.answer(answer), t.Flush())
 }
 

@@ -40,7 +40,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	number := s.Reads(`(\d)  Backup +disk +\d+ MB free`)[1]
 	s.Reads(`a bucket \(S3\)\r\n  \d  an SSH server or NAS\r\n  \d  a cloud drive \(rclone\)\r\n  \d  a folder\r\n> `)
 	s.Types(number)
-	s.Reads(`Line from a friend, or from your own server \(Enter: none\): `)
+	s.Reads(`Line from a friend, or from your own server \(Enter: paper key\): `)
 	s.Types("")
 	s.Reads(`Press Enter to open the paper key for printing, or w to show it for writing down: `)
 	s.Types("w")
@@ -99,6 +99,19 @@ func TestDiskAndPaperKey(t *testing.T) {
 			t.Errorf("%v without the disk: %s", args, got)
 		}
 	}
+	other.says(`Nothing is deleted from "Backup", because it is not plugged in.`, exitTemporary, "forget", "--old-key", "--yes")
+}
+
+// The target with the newest backup may have few backups. The others must not seem lost.
+func TestHistoryNamesFullerTarget(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	p.saves("hello")
+	p.addSecond()
+	p.run(exitOK, "target", "remove", "target")
+	p.saves("goodbye")
+	p.run(exitOK, "target", "add", p.path("target"))
+	p.says(`There are more on "target": coffer history --target target`, exitOK, "history")
 }
 
 // ready sets a person up without questions.

@@ -10,10 +10,12 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/history"
+	"coffer/upstream"
 )
 
 type forgetFlags struct {
@@ -87,7 +89,9 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		switch {
 		case errors.Is(err, backup.ErrNoSnapshot):
 			unknown, without = err, append(without, t.Name)
-		case err != nil: // a disk that is not plugged in does not stop the others
+		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
+			failed = errors.Join(failed, upstream.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it is not plugged in", t.Name)))
+		case err != nil: // one target does not stop the others
 			failed = errors.Join(failed, err)
 		default:
 			all = append(all, result)

@@ -63,6 +63,11 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	for _, s := range h.Doubtful {
 		a.note("! A backup of %s from %s has an older key, and is left out. If it is yours: coffer restore %s --at %.8s", s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID)
 	}
+	for _, name := range h.Fuller() {
+		if !a.json {
+			a.note("  These backups are on %q. There are more on %q: coffer history --target %s", h.Target.Name, name, human.ShellWord(name))
+		}
+	}
 	for _, name := range h.Hosts {
 		if f.Host == "" && strings.HasPrefix(name, h.Host+" ") { // another machine, or this one before it lost its state folder
 			a.note("  There are more backups of %s: coffer history --from %s", h.Host, human.ShellWord(name))

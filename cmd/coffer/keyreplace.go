@@ -146,7 +146,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
 	for _, t := range m.Targets() {
 		if err := t.SyncKey(ctx); errors.Is(err, upstream.ErrUnavailable) {
-			a.printText("○ %q does not answer. Until its next backup, only the old key opens it.", t.Name)
+			a.printText("○ %q %s. Until its next backup, only the old key opens it.", t.Name, silence(t))
 		} else if err != nil {
 			a.printError(err)
 		}
@@ -180,7 +180,7 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 			a.printText("! %s opens everything. Move it off this machine.", f.paperKey)
 		}
 	case asks && (before.Has(keyring.MethodPaper) || len(ways) == 0):
-		a.printText("Keep no file or photo of the new paper on this machine: for now, the old key opens its backups.")
+		a.printText("Keep no file or photo of the new paper on this machine. It could end up in a backup with the old key.")
 		err = a.givePaperKey(ctx, m.Settings, next)
 	default:
 		return ways, nil
@@ -232,9 +232,14 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		return r, err
 	}
 	count := human.Count(len(old.Replaced), "backup")
+	if f.from.Host != "" {
+		count += fmt.Sprintf(" of %q", f.from.Host)
+	}
 	switch {
+	case len(old.Replaced)+len(old.Only)+old.Named == 0 && f.from.Host == "":
+		a.printText("%q has no backups with an old key.", t.Name)
 	case len(old.Replaced) == 0:
-		a.printText("%q has no backups with an old key that newer ones replace.", t.Name)
+		a.printText("Nothing is deleted from %q.", t.Name)
 	case f.dryRun:
 		a.printText("%s with an old key would be deleted from %q.", count, t.Name)
 	default:
@@ -260,7 +265,8 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 			a.printText("○ Kept: %s of %q, because %q does not have the new key yet.", human.Count(n, "backup"), host, t.Name)
 			continue
 		}
-		a.printText("○ Kept: %s of %q that no backup with the new key replaces.\n  To delete them: coffer forget --old-key --from %s", human.Count(n, "backup"), host, human.ShellWord(host))
+		a.printText("○ Kept on %q: %s of %q, which has not saved these folders with the new key.", t.Name, human.Count(n, "backup"), host)
+		a.printText("  If that machine is gone, and you have its files back: coffer forget --old-key --from %s", human.ShellWord(host))
 	}
 	if r.Kept += old.Named; old.Named > 0 {
 		a.printText("○ Kept: %s that you have given a name.", human.Count(old.Named, "backup"))

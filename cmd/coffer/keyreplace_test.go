@@ -108,7 +108,7 @@ func TestReplaceKey(t *testing.T) {
 
 	other.says("Your backups have a new key since today", exitOK, "backup")
 	p.run(exitUsage, "forget", "--old-key")
-	p.sees(`✓ … deleted from "target". …`+"\n○ Kept: … that no backup with the new key replaces.\nTo delete them: …\n○ Kept: 1 backup that you have given a name.", "forget", "--old-key", "--yes")
+	p.sees(`✓ … deleted from "target". …`+"\n○ Kept on … with the new key.\nIf that machine is gone, …\n○ Kept: 1 backup that you have given a name.", "forget", "--old-key", "--yes")
 	other.says("has the new key, too", exitOK, "recover", "--paper-key", next)
 	other.says(`"target, new key"`, exitOK, "backup")
 	other.says("has this key already", exitFailed, "recover", "--paper-key", old)

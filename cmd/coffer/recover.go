@@ -17,6 +17,7 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -92,6 +93,15 @@ func (a *app) recover(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	r, err := setup.OpenRecovery(ctx, a.configFile, settings, keys, stolen)
+	for errors.Is(err, history.ErrNoBackups) && !stolen.IsZero() && f.asks && f.rewind == "" { // the user need not type the key again
+		a.printError(err)
+		if stolen, err = a.askTheft(ctx); err == nil && stolen.IsZero() { // an empty line must not let the thief's backups in
+			return hint(errors.New("nothing was recovered"), "To begin again: coffer recover")
+		}
+		if err == nil {
+			r, err = setup.OpenRecovery(ctx, a.configFile, settings, keys, stolen)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -240,10 +250,23 @@ func (a *app) findPlaces(ctx context.Context, f *recoverFlags) ([]config.Target,
 			return nil, cmp.Or(err, hint(fmt.Errorf("%s must belong to you first", folder), "Type this, then coffer recover again: "+takeOver(folder)))
 		}
 	}
-	if len(disks) == 0 {
-		a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
+	if len(disks) > 0 {
+		return disks, nil
 	}
-	return disks, nil
+	unmounted, _ := disk.Unmounted(ctx) // without udisks, coffer finds only mounted disks
+	for _, d := range unmounted {
+		yours, err := a.yes(ctx, fmt.Sprintf("The disk %q is not mounted. Look for your backups there?", d.Label))
+		if err == nil && yours {
+			_, err = setup.Mount(ctx, d.UUID)
+		}
+		if err != nil {
+			return nil, err
+		} else if yours {
+			return a.findPlaces(ctx, f)
+		}
+	}
+	a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
+	return nil, nil
 }
 
 // chooseBackups finds the first place with backups, and makes it the target in the settings. If there are keys, they
@@ -417,7 +440,7 @@ func (a *app) putBack(ctx context.Context, m *machine.Machine, f *recoverFlags) 
 	}
 	a.noteSilent(h)
 	if len(h.Silent) > 0 { // also the settings may be old
-		a.note("  When it answers, look for files and folders that are missing here: coffer history")
+		a.note("  Connect it later, and look for files and folders that are missing here: coffer history")
 	}
 	files, bytes, last := h.Newest()
 	if f.asks {

@@ -127,8 +127,17 @@ func (a *app) restore(ctx context.Context, m *machine.Machine, paths []string, f
 // noteSilent names the targets that did not answer.
 func (a *app) noteSilent(h *history.History) {
 	for _, name := range h.Silent {
-		a.note("! %q did not answer. It may have a newer backup.", name)
+		t, _ := h.Target.Machine.Target(name)
+		a.note("! %q %s. It may have a newer backup.", name, silence(t))
 	}
+}
+
+// silence says why a target cannot be reached. t may be nil.
+func silence(t *machine.Target) string {
+	if t != nil && t.Unplugged() {
+		return "is not plugged in"
+	}
+	return "did not answer"
 }
 
 // matching returns the paths in the backups that match a path with "*" in the file name. The shell replaces a "*" only

@@ -167,7 +167,7 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) e
 	case err != nil: // the setup itself is complete
 		a.warn([]machine.Finding{{Text: err.Error(), Fix: cmp.Or(upstream.Hint(err), "Try again: coffer service start")}})
 	default:
-		a.printText("%s", runsByItself())
+		a.printText("%s\n  The first backup begins now. To see when it is complete: coffer status", runsByItself())
 	}
 	if runtime.GOOS == "darwin" { // this process has the permissions of the terminal, so it cannot test those of the service
 		program, _ := os.Executable()
@@ -187,7 +187,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	f.password.fresh = true // an earlier setup may have left another vault
 	if !byPassword && f.paperKey == "" && !f.yes && a.interactive() {
 		a.note("\nIf this machine is lost, a key on paper opens your backups. So does a password, if servers count its tries.")
-		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: none)", true); err != nil {
+		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: paper key)", true); err != nil {
 			return nil, err
 		}
 		byPassword = f.password.joined != nil

@@ -56,7 +56,11 @@ func (a *app) targetList(_ context.Context, m *machine.Machine, _ []string) erro
 	w := a.table()
 	for _, t := range m.Targets() {
 		list = append(list, targetOf(t))
-		fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, t.Kind(), human.Printable(t.Address()))
+		where := t.Address()
+		if t.Disk != "" {
+			where = fmt.Sprintf("in its folder %q", where)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, t.Kind(), human.Printable(where))
 	}
 	return errors.Join(a.answer(list), w.Flush())
 }

@@ -51,6 +51,8 @@ func TestStolenLaptop(t *testing.T) {
 	p.run(exitNoBackups, append(args, "--rewind", "last week")...)
 	x := p.types(args...)
 	x.Reads("Was the old machine stolen")
+	x.Types("2020-01-01 12:00")
+	x.Reads("no backups that were stored by(?s:.*)Was the old machine stolen")
 	x.Types("yesterday")
 	x.Reads("Until what time")
 	x.Types("18:00")

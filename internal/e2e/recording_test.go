@@ -45,7 +45,7 @@ func TestRecording(t *testing.T) {
 		return s.Text()
 	}
 	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",
-		"(Enter: none):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "[Y/n]", "n")
+		"(Enter: paper key):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "[Y/n]", "n")
 	_, card, _ := strings.Cut(said, "Your card:")
 	card, _, _ = strings.Cut(card, "\n")
 	screen.WriteString("\n")

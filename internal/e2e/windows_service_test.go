@@ -47,7 +47,7 @@ func TestWindowsService(t *testing.T) {
 	answer := func(question, line string) { t.Helper(); window.Reads(`(?s)` + question); window.Types(line) }
 	answer(`computer.*>`, "1")
 	answer(`1  Backup +disk.*>`, "1")
-	answer(`Enter: none`, "")
+	answer(`Enter: paper key`, "")
 	answer(`writing down:`, "w")
 	var paper []string
 	for range 4 {

@@ -173,16 +173,18 @@ func Keys(m *machine.Machine) []machine.Finding {
 			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
 	}
 	for _, t := range m.Targets() {
+		do := "It gets the new key with its next complete backup. If none is running: coffer backup"
+		if t.Unplugged() {
+			do = `Plug it in, and leave it there until coffer status says "safe to remove".`
+		}
 		switch {
 		case t.HasNewestKey():
 		case t.State().NoRoom:
 			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
 		case t.State().Using == seal.StoreID{}:
-			f.Warn("old key", "Connect it, and leave it there until its next backup is complete. Without the service: coffer backup",
-				"%q may still have the old key, because this machine has made no backup there yet", t.Name)
+			f.Warn("old key", do, "%q may still have the old key, because this machine has made no backup there yet", t.Name)
 		default:
-			f.Warn("old key", "Connect it, and leave it there until its first backup with the new key is complete. Without the service: coffer backup",
-				"%q still has the old key, which also opens its new backups", t.Name)
+			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
 	return append(f.Findings, heirs.Reminders(m, time.Now())...)

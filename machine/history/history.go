@@ -117,6 +117,16 @@ func Open(ctx context.Context, m *machine.Machine, f From) (*History, error) {
 	return newest, nil
 }
 
+// Fuller returns the names of the other targets that have more backups of the machine than h.Target.
+func (h *History) Fuller() (names []string) {
+	for _, other := range h.all {
+		if len(other.Backups) > len(h.Backups) {
+			names = append(names, other.Target.Name)
+		}
+	}
+	return names
+}
+
 // histories asks all targets at the same time. For each, it returns the backups or an error.
 func histories(ctx context.Context, targets []*machine.Target, f From) ([]*History, []error) {
 	ctx, cancel := context.WithCancel(ctx)

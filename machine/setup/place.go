@@ -144,17 +144,22 @@ func Disks(ctx context.Context) ([]disk.Disk, error) {
 	return append(all, unmounted...), err
 }
 
+// Mount mounts a disk of [Disks], unless it is mounted.
+func Mount(ctx context.Context, uuid string) (disk.Disk, error) {
+	if d, err := disk.Find(uuid); !errors.Is(err, disk.ErrAway) {
+		return d, err
+	}
+	if err := disk.Mount(ctx, uuid); err != nil {
+		const why = "coffer needs polkit to mount disks, and a login at this machine. Mount it yourself: sudo mount UUID=%s /mnt"
+		return disk.Disk{}, upstream.WithHint(err, fmt.Sprintf(why, human.ShellWord(uuid)))
+	}
+	return disk.Find(uuid)
+}
+
 // NewDiskTarget makes the settings of a target on a disk of [Disks]. It mounts the disk if
 // necessary.
 func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
-	d, err := disk.Find(uuid)
-	if errors.Is(err, disk.ErrAway) {
-		if err := disk.Mount(ctx, uuid); err != nil {
-			const why = "coffer needs polkit to mount disks, and a login at this machine. Mount it yourself: sudo mount UUID=%s /mnt"
-			return config.Target{}, upstream.WithHint(err, fmt.Sprintf(why, human.ShellWord(uuid)))
-		}
-		d, err = disk.Find(uuid)
-	}
+	d, err := Mount(ctx, uuid)
 	if err != nil {
 		return config.Target{}, err
 	}
