@@ -43,7 +43,7 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 	}
 	question := "Card, or " + paper + ": "
 	if d.Card != nil {
-		question = "Enter to use your password, or " + paper + ": "
+		question = "Press Enter to use your password. Or type " + paper + ": "
 	}
 	for prompt := question; ; {
 		line, err := d.Ask(prompt)

@@ -124,7 +124,7 @@ func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
 	step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
 	step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
 	write("B", size, 7, "If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
-	step(4, "Open the disk%s. Double-click the file “recover” or “recover.html”. A page appears, and guides you. "+
+	step(4, "Open the disk%s. Double-click the file “recover” or “recover.html”. A page appears, and guides you. If not, open “READ ME”. "+
 		"You cannot break anything, and someone you trust may help you.", folder)
 	step(5, "The page asks for the nine numbers of two sheets. These are yours:")
 	for i := range SheetNumbers {

@@ -40,12 +40,12 @@ func TestTyping(t *testing.T) {
 	}
 	start := func() *testuser.Terminal {
 		s := testuser.New(t).Types("coffer-restore", "-from", disk)
-		s.Reads("Enter to use your password, or line 1 of your paper key: ")
+		s.Reads("Press Enter to use your password. Or type line 1 of your paper key: ")
 		return s
 	}
 	s := start()
 	s.Types("correct horse")
-	s.Reads("✗ .*\r\nEnter to use your password")
+	s.Reads("✗ .*\r\nPress Enter to use your password")
 	s.Types("")
 	s.Reads("127.0.0.1:1 does not answer")
 	s = start()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 
 	"coffer/backup"
 	"coffer/backup/restic"
@@ -200,6 +201,10 @@ func (a *app) explainSettings(err error) error {
 		if names := usersWithBackups(); a.configFile == config.SystemFile && len(names) > 0 {
 			err = upstream.Reword(keyring.ErrNoStore, "the backups of this machine belong to "+human.And(names)+", not to root")
 			return hint(err, "Type the command as that user, without sudo. Or: sudo -Hu "+human.ShellWord(names[0])+" coffer ...")
+		}
+		if _, err := os.Stat(config.SystemFile); errors.Is(err, fs.ErrPermission) && a.configFile == config.UsualFile() {
+			err = upstream.Reword(keyring.ErrNoStore, "the backups of this machine belong to root")
+			return hint(err, "Type the command with sudo. For backups of your own: coffer setup")
 		}
 		return upstream.Reword(keyring.ErrNoStore, "this machine is not set up: there is no "+config.FolderName(a.configFile))
 	case is[*config.Error](err):

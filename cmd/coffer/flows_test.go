@@ -79,6 +79,8 @@ func TestDiskAndPaperKey(t *testing.T) {
 	s.Reads(`Was the old machine stolen\?`)
 	s.Types("")
 	s.Reads(`Put \d+ files \(.+\) back, last saved today \d\d:\d\d\? \[Y/n\] `)
+	s.Types("ja")
+	s.Reads(`Type y for yes(?s:.*)\[Y/n\] `)
 	s.Types("")
 	s.Reads(`✓ Your files are back\.`)
 	s.Reads(`~/Replaced contains 1 file that differed\.`)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/user"
 	"slices"
@@ -89,7 +90,9 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	}
 	a.printFriends(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
-	fmt.Fprintln(t)
+	if table {
+		a.printText("")
+	}
 	for _, f := range r.Friends {
 		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
 		state := "✓"
@@ -184,6 +187,8 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 	}
 	j, err := v.Join(ctx, line, firstName(), fresh)
 	switch {
+	case is[*net.OpError](err):
+		return nil, hint(err, "Is the server on? If it is in another home, that router must forward TCP port "+linePort(line)+" to it.\nThen type the same line again.")
 	case err != nil:
 		return nil, err
 	case j.Replaced:
@@ -197,7 +202,17 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
 	}
+	if j.Own && (!j.Listed || len(j.Friends) > 1) {
+		a.printText("○ Your friends must reach this server. In your router, forward TCP port %s to it.", linePort(line))
+	}
 	return j, nil
+}
+
+// linePort returns the port of the first address in a line.
+func linePort(line client.Card) string {
+	first, _, _ := strings.Cut(line.Address, ",")
+	address, _ := protocol.HostPort(first)
+	return portOf(address)
 }
 
 // firstName returns the first name of the user, or else the name of the account.
@@ -223,6 +238,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 		if !a.interactive() {
 			return "", nil
 		}
+		a.note("First, forward TCP port %s in your router to your server. Tailscale or IPv6 also works.", protocol.DefaultPort)
 		return a.ask(ctx, "How do friends reach your server? A name, or your router's public address: ")
 	})
 	if err != nil {
@@ -231,7 +247,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	if i.Replaces {
 		a.printText("! %s is a friend already. With lines from most friends, whoever uses them takes this place.", i.Name)
 	}
-	a.printText("If one person looks after two of the servers, or two servers are in one home, then one person or one burglar is enough.")
+	a.printText("Each server needs its own home and owner. Whoever has most of the servers can try passwords without a limit.")
 	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
 	return a.answer(invited{i.Name, i.Line.String(), i.End.UTC()})
 }

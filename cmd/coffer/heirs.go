@@ -113,7 +113,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	a.printText("✓ The sheets are ready. Give each person one sheet, and destroy any earlier ones.")
 	a.printText("  Try it once: plug the disk into another computer, and open recover.html there.")
 	if letter != "" {
-		a.printText("  They need more than photos. Answer the questions in %s", config.FolderName(letter))
+		a.printText("  Your family needs more than photos. Answer the questions in %s", config.FolderName(letter))
 	}
 	return a.heirsChanged(ctx, m)
 }

@@ -17,6 +17,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
@@ -52,8 +53,11 @@ func placeForKey(settings *config.User, file string) (string, error) {
 			dir = filepath.Join(here, dir)
 		}
 	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = upstream.Reword(err, "the folder "+filepath.Dir(file)+" does not exist")
+	}
 	if err != nil {
-		return "", fmt.Errorf("writing the paper key: %w", err)
+		return "", err
 	}
 	real := filepath.Join(dir, name)
 	if folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file))); folder != "" {

@@ -121,7 +121,7 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	}
 	if f.joined != nil && f.joined.Threshold == 1 && f.file == "" && a.interactive() {
 		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
-		a.printText("  So use these six words: %s", strings.Join(diceware.MustGenerate(6), " "))
+		a.printText("  As your password, use these six words, which nobody can guess: %s", strings.Join(diceware.MustGenerate(6), " "))
 	}
 	password, err := a.newPassword(ctx, f.file, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {

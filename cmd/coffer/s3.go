@@ -108,6 +108,9 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	g := &m.Settings.Gateway
 	g.Listen = next.Gateway.Listen
 	a.note("✓ The S3 endpoint is on, at %s.", g.URL())
+	if t, err := m.Gateway(); err == nil {
+		a.note("  It stores objects only at %q, and needs this target all the time.", t.Name)
+	}
 	if g.Everywhere() {
 		a.note("  In containers, it is %s. Docker needs: --add-host host.docker.internal:host-gateway",
 			strings.Replace(g.URL(), "127.0.0.1", "host.docker.internal", 1))
@@ -283,8 +286,15 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.Gateway
 			return err
 		}
 	}
-	a.printText("%s", k.AccessKey)
-	a.note(`  Give it to S3 programs: eval "$(coffer s3 env --key %s)"`, k.AccessKey)
+	label, sudo := "", ""
+	if isTerminal(a.out) { // a script reads only the key
+		label = "✓ New access key: "
+	}
+	if os.Getenv("SUDO_USER") != "" && a.configFile == config.SystemFile {
+		sudo = "sudo "
+	}
+	a.printText("%s%s", label, k.AccessKey)
+	a.note(`  Give it to S3 programs: eval "$(%scoffer s3 env --key %s)"`, sudo, k.AccessKey)
 	return errors.Join(a.answer(s3KeyAdded{k.AccessKey, k.SecretFile}), a.applied(ctx, m.Settings))
 }
 

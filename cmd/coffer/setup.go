@@ -121,6 +121,9 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 			return 0, err
 		}
 		settings.Folders = append(settings.Folders, folder)
+		if folder.Path == "/" {
+			a.note("Measuring the whole machine. This can take some minutes.")
+		}
 		bytes, err := setup.Measure(ctx, folder)
 		if err != nil {
 			return 0, err

@@ -181,6 +181,12 @@ func TestOwnServer(t *testing.T) {
 	c.coffer(exitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.coffer(exitUsage, "password", "--password-file", c.write("password", vaultPassword))
 	line := s.Line().String()
+	closed := c.write("line", "127.0.0.1:1 "+strings.Fields(line)[1])
+	var said bytes.Buffer
+	run([]string{"password", "--vault", closed}, &app{in: os.Stdin, out: &said, err: &said})
+	if !strings.Contains(said.String(), "must forward TCP port 1 ") {
+		t.Errorf("for a closed port, coffer says %s", &said)
+	}
 	c.coffer(exitOK, "password", "--vault", c.write("line", line), "--password-file", c.write("password", vaultPassword))
 	if ways := c.coffer(exitOK, "key"); !strings.Contains(ways, "password") {
 		t.Errorf("coffer key prints %s", ways)

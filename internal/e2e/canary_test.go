@@ -113,7 +113,7 @@ func canaryTour(t *testing.T, up storage) {
 	}
 	if target == stored { // a disk and the password are enough on any computer
 		s := other.Types("coffer-restore", "-from", target)
-		s.Sees("Enter to use your password, or line 1 of your paper key: ")
+		s.Sees("Press Enter to use your password. Or type line 1 of your paper key: ")
 		s.Types("")
 		s.Sees("Password (10 tries left): ")
 		s.Types(wrong)

@@ -150,8 +150,11 @@ func Mount(ctx context.Context, uuid string) (disk.Disk, error) {
 		return d, err
 	}
 	if err := disk.Mount(ctx, uuid); err != nil {
-		const why = "coffer needs polkit to mount disks, and a login at this machine. Mount it yourself: sudo mount UUID=%s /mnt"
-		return disk.Disk{}, upstream.WithHint(err, fmt.Sprintf(why, human.ShellWord(uuid)))
+		advice := "Mount it yourself: sudo mount UUID=" + human.ShellWord(uuid) + " /mnt"
+		if strings.Contains(err.Error(), "uthoriz") { // "Not authorized", or "Error checking authorization"
+			advice = "coffer needs polkit to mount disks, and a login at this machine. " + advice
+		}
+		return disk.Disk{}, upstream.WithHint(err, advice)
 	}
 	return disk.Find(uuid)
 }

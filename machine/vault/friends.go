@@ -100,7 +100,7 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 		}
 		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
 	case p.NewCard:
-		f.Warn("vault", "Print it: coffer password --card", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
+		f.Warn("vault", "Your password stays the same. Print the card: coffer password --card", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
 	case p.Guesses > 0:
 		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}
@@ -145,8 +145,11 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			if days := int(silent / (24 * time.Hour)); days > 0 {
 				text = whose + " has been silent for " + human.Count(days, "day")
 			}
-			if p != nil && p.Working == p.Needed {
+			if p != nil && p.Working == p.Needed && p.Needed >= r.Threshold { // otherwise, the password is older than this server
 				text += ". Until it is back, no other server may fail"
+			}
+			if o.Address == "" && !mine { // this machine has never reached it
+				call += " Does the router there forward TCP port " + protocol.DefaultPort + " to the server?"
 			}
 			f.Warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
 		case o.Full:

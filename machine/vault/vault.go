@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/machine"
@@ -76,7 +77,7 @@ func OldCards(m *machine.Machine, card client.Card) []machine.Finding {
 	f := &findings{Machine: m}
 	for _, t := range m.Targets() {
 		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
-			f.Warn("vault", "Plug it in.", "%q still has the old card", t.Name)
+			f.Warn("vault", "Plug it in. If it is lost: coffer target remove "+human.ShellWord(t.Name), "%q still has the old card", t.Name)
 		}
 	}
 	return f.Findings
