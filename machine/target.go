@@ -241,7 +241,7 @@ func HasBackups(path string) bool {
 }
 
 // FullHint is the remedy for a full target. It may have no backups to delete.
-const FullHint = "If it is too small, use a larger one: coffer target add. Otherwise, free space: coffer forget --now"
+const FullHint = "Add a larger one with coffer target add, or free space there: coffer forget --now"
 
 // Unplugged reports whether the target is a disk that is not mounted.
 func (t *Target) Unplugged() bool {
