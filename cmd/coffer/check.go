@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/upstream"
@@ -71,6 +72,9 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 			a.note("! %s", human.Sentence(err.Error()))
 		}
 		repos, err := t.Writable(ctx)
+		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
+			err = upstream.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it is not plugged in", t.Name))
+		}
 		if err != nil {
 			all, failed = append(all, checked{Target: t.Name, Error: err.Error()}), errors.Join(failed, err)
 		}

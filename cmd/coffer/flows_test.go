@@ -102,6 +102,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 		}
 	}
 	other.says(`Nothing is deleted from "Backup", because it is not plugged in.`, exitTemporary, "forget", "--old-key", "--yes")
+	other.says(`"Backup" is not checked, because it is not plugged in.`, exitTemporary, "check")
 }
 
 // The target with the newest backup may have few backups. The others must not seem lost.
