@@ -50,7 +50,7 @@ SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite
 test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
 	go vet -tags exhaustive ./...
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
-	go test -tags exhaustive -count=1 -timeout 40m ./backup ./proxy ./vault/...
+	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./proxy ./vault/...
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
 
 # the files of a newly installed Debian, in which a test installs coffer's packages
@@ -166,7 +166,8 @@ chaos-backup: ROUNDS ?= 10000
 chaos-backup: KILLS ?= 200
 chaos-backup: DURATION ?= 10m
 chaos-backup: tools ## machines that back up, prune, delete and forge in random order, wrong clocks, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
-	go test -count=1 -timeout 0 -v -run 'TestWorlds|TestUnreliableUpstream|TestHostileMachine' ./backup -args -worlds=$(ROUNDS) -worlds-seed=$(SEED) -rounds=400 -rounds-seed=$(SEED)
+	go test -count=1 -timeout 0 -v -run TestWorlds ./backup/maintenance -args -worlds=$(ROUNDS) -worlds-seed=$(SEED)
+	go test -count=1 -timeout 0 -v -run 'TestUnreliableUpstream|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./internal/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
 .PHONY: chaos-gateway
