@@ -28,7 +28,7 @@ type home struct {
 // newNetwork returns a machine with the bridge "lan".
 func newNetwork(t *testing.T) *testuser.Machine {
 	m := testuser.Network(t)
-	m.Sh("ip link add lan up type bridge")
+	m.Sh("ip link add lan up address 02:00:00:00:00:01 type bridge") // otherwise, its address changes with its cables
 	return m
 }
 
@@ -86,6 +86,9 @@ func (h *home) newLaptop() {
 // newServer replaces the server with an empty one, and returns its line.
 func (h *home) newServer() string {
 	h.pi = h.replace(h.pi, "coffer-vault", "20")
+	for _, m := range []*testuser.Machine{h.router, h.laptop.Machine} {
+		m.Sh("ip neigh flush all") // they may have just given up on this address
+	}
 	out := h.pi.Must("coffer-vault", "up")
 	fmt.Fprintf(h.t.Output(), "%s-pi$ sudo coffer-vault up\n%s\n", h.name, out)
 	return lastLine(out)

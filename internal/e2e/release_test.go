@@ -31,7 +31,7 @@ func TestRelease(t *testing.T) {
 	must(t, err)
 	script.Dir = dir
 	script.Env = append(os.Environ(), "TOP="+top, "ROOT="+root, "ARCH="+runtime.GOARCH, "SYSTEMS=linux/"+runtime.GOARCH, "RESTORE=linux/amd64", "FORMATS=deb", `INSIDE=
-		apt-get install -y /coffer.deb
+		apt-get install -y --no-install-recommends /coffer.deb
 		mkdir /srv/data /disk
 		echo first >/srv/data/letter
 		coffer setup --yes --folder /srv/data --target /disk --paper-key /root/paper.key
