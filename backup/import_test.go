@@ -123,7 +123,8 @@ func TestImportResticPaths(t *testing.T) {
 	}
 }
 
-// "restic backup ." stores the content of a folder at the root. An entry with the name of this folder is not the folder.
+// "restic backup ." stores the content of a folder at the root. An entry with the name of this folder is not the
+// folder.
 func TestImportResticCurrentFolder(t *testing.T) {
 	f := newFixture(t)
 	for _, name := range []string{"a/a/code", "a/notes", "b/b", "b/notes"} {

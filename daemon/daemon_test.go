@@ -471,7 +471,8 @@ func TestDiskBeforeBackup(t *testing.T) {
 	})
 }
 
-// TestTaskBeforeUnplugging: a check that is due follows the backup at once. Until it ends, the disk is not safe to remove.
+// TestTaskBeforeUnplugging: a check that is due follows the backup at once. Until it ends, the disk is not safe to
+// remove.
 func TestTaskBeforeUnplugging(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		check := new(counted)

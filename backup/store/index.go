@@ -18,7 +18,8 @@ import (
 	"coffer/upstream"
 )
 
-// Fetchers is how many small objects are fetched at the same time. Tests that need a fixed order of requests set it to 1.
+// Fetchers is how many small objects are fetched at the same time. Tests that need a fixed order of requests set
+// it to 1.
 var Fetchers = 8
 
 // List calls fn for each object of a folder of the repository. It logs and skips objects

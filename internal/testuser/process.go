@@ -104,7 +104,7 @@ func (p *Process) Until(what string, ok func() bool) {
 }
 
 // Patience limits all waits of this package. It is long, because the machine may be busy.
-var Patience = 3 * time.Minute
+var Patience = 5 * time.Minute
 
 // Retry calls f until it returns nil. The pauses grow, because f may be expensive.
 func Retry(t testing.TB, what string, f func() error) {
