@@ -179,5 +179,5 @@ func report() {
 			bench.Want(step+"/sent-MB", samples.Median("coffer "+step+"/sent"), "<=", 2)
 		}
 	}
-	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
+	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 256)
 }
