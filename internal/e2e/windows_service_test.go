@@ -103,7 +103,7 @@ func TestWindowsService(t *testing.T) {
 
 	w.shows(0, "Everything is backed up", "status")
 	page := w.openPage()
-	page("/", "safe to remove", "Eject")
+	page("/", "keep it plugged in", "safe to remove") // the S3 endpoint uses the disk
 	page("/restore?find=new.txt", "Home/Post/2025/new.txt", "never saved")
 	page("/restore/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 
