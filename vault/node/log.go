@@ -188,7 +188,11 @@ func (n *Node) apply(entries [][]byte) error {
 func (n *Node) passOn(p *protocol.Puts) {
 	if l := n.log.Load(); l != nil && len(p.Parts) > 0 {
 		entry := protocol.Encode(&protocol.Puts{Owner: p.Owner, Parts: p.Parts})
-		n.passing.TryGo(func() error { return l.Propose(context.Background(), entry) })
+		n.passing.TryGo(func() error {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // Propose repeats the entry until then
+			defer cancel()
+			return l.Propose(ctx, entry)
+		})
 	}
 }
 
