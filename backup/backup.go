@@ -71,7 +71,6 @@ var (
 	ErrBadSnapshot = snapshot.ErrBadSnapshot
 	ErrRollback    = snapshot.ErrRollback
 	ErrUnconfirmed = snapshot.ErrUnconfirmed
-	ErrNoUndo      = restore.ErrNoUndo
 	ErrNoPath      = browse.ErrNoPath
 	ErrUnmounted   = scan.ErrUnmounted
 	ErrStopped     = scan.ErrStopped
@@ -128,9 +127,3 @@ func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Repo
 	r.metrics.restored.Add(float64(rep.Bytes))
 	return rep, err
 }
-
-// UndoRestore reverses the restore that wrote record. See [restore.Undo].
-func UndoRestore(record string) (Report, error) { return restore.Undo(record) }
-
-// OldestFirst compares snapshots. See [snapshot.OldestFirst].
-func OldestFirst(a, b *Snapshot) int { return snapshot.OldestFirst(a, b) }

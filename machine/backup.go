@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/ignore"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/apps"
@@ -110,8 +111,8 @@ func overtaken(ctx context.Context, r *Repository, older []*Repository, folder s
 	if len(old) == 0 {
 		return false
 	}
-	last := slices.MaxFunc(old, backup.OldestFirst)
-	return !slices.ContainsFunc(own(r), func(s *backup.Snapshot) bool { return !s.Incomplete && backup.OldestFirst(s, last) > 0 })
+	last := slices.MaxFunc(old, snapshot.OldestFirst)
+	return !slices.ContainsFunc(own(r), func(s *backup.Snapshot) bool { return !s.Incomplete && snapshot.OldestFirst(s, last) > 0 })
 }
 
 // ifFull shortens the error of a backup if the target is full. It does not matter which object found no room.

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -239,7 +240,7 @@ func newer(a, b *backup.Snapshot) bool {
 	if a.Incomplete != b.Incomplete {
 		return b.Incomplete
 	}
-	return backup.OldestFirst(a, b) > 0
+	return snapshot.OldestFirst(a, b) > 0
 }
 
 // until removes the backups from h that are newer than the one whose ID begins with id.

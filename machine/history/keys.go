@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/machine"
 )
 
@@ -51,7 +52,7 @@ func Gather(t *machine.Target, repos []*machine.Repository, list func(*backup.Re
 		}
 		return elsewhere
 	})
-	slices.SortFunc(h.Backups, backup.OldestFirst)
+	slices.SortFunc(h.Backups, snapshot.OldestFirst)
 	if len(h.Backups) == 0 && h.Problem != nil {
 		return nil, h.Problem
 	}
@@ -71,7 +72,7 @@ func (h *History) Own() (all []*backup.Snapshot) {
 	for _, r := range h.Repos {
 		all = append(all, r.Own(slices.DeleteFunc(slices.Clone(h.Backups), func(s *backup.Snapshot) bool { return h.in[s] != r }))...)
 	}
-	slices.SortFunc(all, backup.OldestFirst)
+	slices.SortFunc(all, snapshot.OldestFirst)
 	return all
 }
 
@@ -92,7 +93,7 @@ func setAside(rivals func(a, b string) bool, all ...*History) (doubtful []*backu
 	for _, h := range all {
 		for _, s := range h.Backups {
 			f, age := of(h, s), h.in[s].Age
-			if other := last[f]; !s.Incomplete && (other == nil || age < ages[f] || age == ages[f] && backup.OldestFirst(s, other) > 0) {
+			if other := last[f]; !s.Incomplete && (other == nil || age < ages[f] || age == ages[f] && snapshot.OldestFirst(s, other) > 0) {
 				last[f], ages[f] = s, age
 			}
 		}
@@ -102,7 +103,7 @@ func setAside(rivals func(a, b string) bool, all ...*History) (doubtful []*backu
 			r, own := h.in[s], of(h, s)
 			renewed := last[own] != nil && ages[own] < r.Age
 			for f, other := range last {
-				if r.ID != h.using && r.Age > ages[f] && backup.OldestFirst(s, other) > 0 && (f == own || !renewed && rivals(f.path, own.path)) {
+				if r.ID != h.using && r.Age > ages[f] && snapshot.OldestFirst(s, other) > 0 && (f == own || !renewed && rivals(f.path, own.path)) {
 					doubtful = append(doubtful, s)
 					return true
 				}
@@ -110,7 +111,7 @@ func setAside(rivals func(a, b string) bool, all ...*History) (doubtful []*backu
 			return false
 		})
 	}
-	slices.SortFunc(doubtful, backup.OldestFirst)
+	slices.SortFunc(doubtful, snapshot.OldestFirst)
 	return doubtful
 }
 
@@ -179,5 +180,5 @@ func Last(all []*History) (last, doubtful *backup.Snapshot) {
 	for _, h := range copies {
 		rest = append(rest, h.Backups...)
 	}
-	return slices.MaxFunc(rest, backup.OldestFirst), doubtful
+	return slices.MaxFunc(rest, snapshot.OldestFirst), doubtful
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/upstream"
 )
@@ -65,6 +66,6 @@ func merge(all, others []Version) []Version {
 			all[i] = v
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Version) int { return backup.OldestFirst(b.Backup, a.Backup) })
+	slices.SortStableFunc(all, func(a, b Version) int { return snapshot.OldestFirst(b.Backup, a.Backup) })
 	return all
 }

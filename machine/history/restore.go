@@ -15,6 +15,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/ignore"
 	"coffer/backup/osfs"
+	"coffer/backup/restore"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/apps"
@@ -23,7 +24,7 @@ import (
 )
 
 // ErrNoRestore means that there is no restore to undo.
-var ErrNoRestore = backup.ErrNoUndo
+var ErrNoRestore = restore.ErrNoUndo
 
 // ErrNoPlace means that a path from another system cannot exist on this one. An example is /srv on Windows.
 var ErrNoPlace = errors.New("it was backed up on another system, and has no place on this one")
@@ -136,7 +137,7 @@ func spare(m *machine.Machine, r *backup.RestoreOptions, top string) {
 // Undo reverses the last restore. It returns the files that have their old content again, and the files that it did not
 // touch, for example because they have changed since the restore.
 func Undo(m *machine.Machine) (back []string, stay []backup.FileError, err error) {
-	r, err := backup.UndoRestore(undoFile(m))
+	r, err := restore.Undo(undoFile(m))
 	for _, moved := range r.Replaced {
 		back = append(back, moved.To)
 	}

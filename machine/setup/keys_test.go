@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/exhaustive"
@@ -215,7 +216,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	if w.on[name] = true; lost == w.thief && m.Settings.Keep.Daily == 666 {
 		w.Fatal("the new machine has the settings of the thief")
 	}
-	if backup.OldestFirst(v.Backup, want.Snapshot) < 0 {
+	if snapshot.OldestFirst(v.Backup, want.Snapshot) < 0 {
 		w.Fatalf("the last backup of %s is hidden", lost)
 	}
 }
