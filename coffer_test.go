@@ -82,7 +82,7 @@ var mayImport = map[string][]string{
 	"machine/setup":       {"backup", "backup/snapshot", "keyring", "machine", "machine/apps", "machine/history", "seal", "upstream"},
 	"machine/vault":       {"keyring", "machine", "upstream", "vault/client", "vault/protocol"},
 	"configs":             {},
-	"cmd/coffer":          {".", "backup", "backup/ignore", "backup/maintenance", "backup/restic", "backup/transfer", "configs", "daemon", "keyring", "machine", "machine/apps", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
+	"cmd/coffer":          {".", "backup", "backup/ignore", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "keyring", "machine", "machine/apps", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
 	"service":             {".", "backup/osfs", "daemon", "daemon/notify", "daemon/power", "daemon/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/vault", "proxy", "proxy/objects", "proxy/sign", "seal", "upstream", "upstream/retry"},
 	"cmd/coffer-vault":    {".", "hsm", "vault/friends", "vault/node", "vault/protocol"},

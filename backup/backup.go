@@ -47,6 +47,7 @@ type (
 	Rename     = report.Rename
 	Move       = report.Move
 	Busy       = report.Busy
+	Gap        = report.Gap
 
 	Snapshot      = snapshot.Snapshot
 	Keep          = snapshot.Keep

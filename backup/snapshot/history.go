@@ -17,7 +17,7 @@ import (
 // pastline is an earlier history, which a machine continues.
 type pastline struct {
 	ID     pack.Name `cbor:"1,keyasint"`
-	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.order] do not belong to the machine
+	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.Order] do not belong to the machine
 	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the storage received later
 }
 
@@ -60,8 +60,8 @@ func (m *machineState) id() pack.Name {
 func (p *Publisher) Start(t time.Time) time.Time {
 	err := p.c.with(func(m *machineState) {
 		for _, s := range p.All {
-			if s.order().After(m.Last) && m.owns(s) {
-				m.Last = s.order()
+			if s.Order().After(m.Last) && m.owns(s) {
+				m.Last = s.Order()
 			}
 		}
 		if t.IsZero() {
@@ -111,7 +111,7 @@ func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.ea
 // in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
 func (s *Snapshot) in(history pack.Name, earlier []pastline, trusted bool) bool {
 	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p pastline) bool {
-		return s.history == p.ID && !s.order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
+		return s.history == p.ID && !s.Order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
 	})
 }
 
@@ -123,7 +123,7 @@ func (s *Snapshot) storedBy(t time.Time) bool {
 // Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
 // targets. If stolen is not zero, it leaves out those that a storage received later. dir is [Memory.Dir].
 func Continue(dir string, last *Snapshot, stolen time.Time) error {
-	until := last.order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
+	until := last.Order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
 	earlier := append(slices.Clone(last.earlier), pastline{ID: last.history, Until: until})
 	for i := range earlier {
 		if earlier[i].Stolen.IsZero() {

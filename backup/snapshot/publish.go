@@ -40,7 +40,7 @@ type Publisher struct {
 	earlier    []pastline
 	unrecorded bool          // see [Snapshot]
 	foreign    bool          // do not record that this machine wrote the next snapshot
-	later      time.Duration // for the next snapshot; see [Snapshot.order]
+	later      time.Duration // for the next snapshot; see [Snapshot.Order]
 }
 
 // Begin reads the removals, the snapshots and the index.
