@@ -219,6 +219,28 @@ func TestUnchangedIsNotRead(t *testing.T) {
 	}
 }
 
+// Changed settings make one new snapshot, although no file has changed.
+func TestChangedSettingsAreSaved(t *testing.T) {
+	f := newFixture(t)
+	f.write("text", []byte("the same"))
+	f.settle()
+
+	for _, step := range []struct {
+		settings  string
+		snapshots int
+	}{{"one target", 1}, {"one target", 1}, {"two targets", 2}, {"two targets", 2}, {"", 2}} {
+		f.backup(func(o *BackupOptions) {
+			o.Settings = []byte(step.settings)
+			o.SkipUnchanged = true
+		})
+		all, err := f.repo.Snapshots(t.Context())
+		must(t, err)
+		if len(all) != step.snapshots {
+			t.Fatalf("with the settings %q, there are %d snapshots, want %d", step.settings, len(all), step.snapshots)
+		}
+	}
+}
+
 // A failed run leaves packs without an index object. If the next run of the same process relies on these packs, it must
 // write the index object.
 func TestFailedRunSameProcess(t *testing.T) {
