@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"coffer/internal/env"
 )
 
 // clock returns the time since the first start of the service. It includes sleep and restarts, and does not jump when a
@@ -20,6 +22,11 @@ type clockReading struct {
 }
 
 func readClocks() clockReading {
+	if e, simulated := env.As[Env](); simulated {
+		boot, up := e.Boot()
+		return clockReading{Wall: time.Now().Round(0), Boot: boot, Up: up}
+	}
+
 	return clockReading{Wall: time.Now().Round(0), Boot: bootID(), Up: uptime()}
 }
 

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"os"
+	"time"
 
 	"coffer/daemon/notify"
 	"coffer/daemon/power"
@@ -37,6 +38,14 @@ type system struct {
 	hold       func(context.Context, config.Power) string
 	shell      func(ctx context.Context, user, line string) error
 	tell       func(*notify.Notifier, context.Context, *config.User, notify.Notice)
+}
+
+// Env replaces the kernel's clock and inotify. See package env.
+type Env interface {
+	// Boot returns the ID of the last start of the machine, and the time since then.
+	Boot() (id string, uptime time.Duration)
+	// WatchFolder calls changed with each path in folder that changes, until ctx is done.
+	WatchFolder(ctx context.Context, folder string, changed func(path string))
 }
 
 var realSystem = system{

@@ -19,6 +19,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/env"
 )
 
 // eventBuffer is the number of events that wait in the process. More wait in the kernel, up to
@@ -52,6 +53,13 @@ func newWatcher(f *folder) *watcher {
 
 // sync adds missing watches. It is called before each scan.
 func (w *watcher) sync() {
+	if _, simulated := env.As[Env](); simulated {
+		w.f.mu.Lock()
+		defer w.f.mu.Unlock()
+		w.f.watch = WatchStatus{Mode: "watching"}
+		return
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.lost.Swap(false) {
@@ -192,6 +200,11 @@ func (w *watcher) report(err error) {
 
 // run handles events until ctx is done.
 func (w *watcher) run(ctx context.Context) {
+	if e, simulated := env.As[Env](); simulated {
+		e.WatchFolder(ctx, w.f.c.Path, func(path string) { w.f.changed(path, written) })
+		return
+	}
+
 	defer func() {
 		w.mu.Lock()
 		w.close()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coffer/daemon"
+	"coffer/internal/env"
 )
 
 // ports opens the ports of this process. If another program uses a port, ports reports a problem to the user, and tries
@@ -79,6 +80,11 @@ func (p *ports) problems() []daemon.Problem {
 
 func on(address string) func(context.Context) ([]net.Listener, error) {
 	return func(ctx context.Context) ([]net.Listener, error) {
+		if e, simulated := env.As[Env](); simulated {
+			l, err := e.Listen(address)
+			return []net.Listener{l}, err
+		}
+
 		var lc net.ListenConfig
 		l, err := lc.Listen(ctx, "tcp", address)
 		return []net.Listener{l}, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,6 +22,7 @@ import (
 	"coffer/daemon/power"
 	"coffer/daemon/web"
 	"coffer/internal/config"
+	"coffer/internal/env"
 	"coffer/internal/flock"
 	"coffer/internal/serve"
 	"coffer/internal/telemetry"
@@ -52,6 +54,22 @@ type service struct {
 	vault   []machine.Finding
 }
 
+// Env replaces the control socket, the port of the metrics, and the log. It has no systemd. See package env.
+type Env interface {
+	Listen(address string) (net.Listener, error)
+	Dial(ctx context.Context, address string) (net.Conn, error)
+	Logger() *zap.Logger
+}
+
+// Run runs the service with the settings in file until ctx is done. Unlike [Main], it handles no signals.
+func Run(ctx context.Context, file string) error {
+	s, err := open(file)
+	if err != nil {
+		return err
+	}
+	return s.run(ctx, nil)
+}
+
 // open reads the settings in file and the key.
 func open(file string) (*service, error) {
 	state := stateOf(file) // before reading, so that a later change is noticed
@@ -68,6 +86,9 @@ func open(file string) (*service, error) {
 		return nil, &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
 	}
 	log := telemetry.NewLogger(s.level)
+	if e, simulated := env.As[Env](); simulated {
+		log = e.Logger()
+	}
 	if s.machine, err = machine.New(file, c, ring, machine.Options{Log: log, Metrics: s.metrics, Service: true}); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}

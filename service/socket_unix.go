@@ -11,10 +11,16 @@ import (
 	"path/filepath"
 	"runtime"
 	"syscall"
+
+	"coffer/internal/env"
 )
 
 // listenAt opens the control socket at path.
 func listenAt(path string) (net.Listener, error) {
+	if e, simulated := env.As[Env](); simulated {
+		return e.Listen(path)
+	}
+
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == os.ModeSocket {
 		_ = os.Remove(path) // left by a killed service; if this fails, Listen reports it
 	}
@@ -45,12 +51,20 @@ func withShortName[T any](path string, use func(short string) (T, error)) (resul
 
 // dial connects to the socket at path.
 func dial(ctx context.Context, path string) (net.Conn, error) {
+	if e, simulated := env.As[Env](); simulated {
+		return e.Dial(ctx, path)
+	}
+
 	return withShortName(path, func(short string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", short) })
 }
 
 // peer returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
 // because some file systems ignore them.
 func peer(c net.Conn) (uid uint32, err error) {
+	if _, simulated := env.As[Env](); simulated {
+		return uint32(os.Geteuid()), nil
+	}
+
 	u, ok := c.(*net.UnixConn)
 	if !ok {
 		return 0, errors.New("not a unix socket")

@@ -13,6 +13,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/env"
 	"coffer/internal/human"
 	"coffer/upstream"
 )
@@ -112,6 +113,10 @@ func Command(verb string) string {
 }
 
 func hasSystemd() bool {
+	if _, simulated := env.As[Env](); simulated {
+		return false
+	}
+
 	_, err := os.Stat("/run/systemd/system")
 	return err == nil
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/internal/env"
 )
 
 // handle is an open directory. On Windows, it has another type.
@@ -107,7 +108,17 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
+// Env adds mount points and slow files to the real file system. See package env.
+type Env interface {
+	IsMountPoint(inode uint64) bool
+	Opening(name string) // is called before a file is opened for reading
+}
+
 func (d *Dir) mountPoint(fd int, name string, st *unix.Stat_t) bool {
+	if e, simulated := env.As[Env](); simulated {
+		return e.IsMountPoint(uint64(st.Ino))
+	}
+
 	up := d.dev
 	if name == "" {
 		var parent unix.Stat_t

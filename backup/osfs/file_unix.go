@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/internal/env"
 )
 
 // File is an open regular file.
@@ -21,6 +22,10 @@ func InUse(error) bool { return false }
 // File opens a file for reading. It does not wait if the file is a FIFO. It does not change the access
 // time, if the system allows that.
 func (d *Dir) File(name string) (*File, error) {
+	if e, simulated := env.As[Env](); simulated {
+		e.Opening(name)
+	}
+
 	const flags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 	dir, err := d.acquire()
 	if err != nil {

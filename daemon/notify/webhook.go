@@ -11,12 +11,26 @@ import (
 	"net/url"
 
 	"coffer/internal/config"
+	"coffer/internal/env"
 	"coffer/internal/secret"
 )
 
 // client follows no redirects, because the message is only for the configured address.
 var client = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+}
+
+// Env receives pings and webhooks instead of the network. See package env.
+type Env interface {
+	http.RoundTripper
+}
+
+// send sends a request to its address.
+func send(req *http.Request) (*http.Response, error) {
+	if e, simulated := env.As[Env](); simulated {
+		return e.RoundTrip(req)
+	}
+	return client.Do(req)
 }
 
 func sendWebhook(ctx context.Context, c *config.Notify, m Message) error {
@@ -42,7 +56,7 @@ func post(ctx context.Context, file string, body []byte) error {
 		return &refused{fmt.Errorf("the address in %s is not valid", file)}
 	}
 	req.Header = http.Header{"User-Agent": {"coffer"}, "Content-Type": {"application/json"}}
-	resp, err := client.Do(req)
+	resp, err := send(req)
 	if err != nil {
 		return fmt.Errorf("the address in %s does not answer: %w", file, errors.Unwrap(err)) // err contains the secret address
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"coffer/internal/calendar"
+	"coffer/internal/env"
 )
 
 // User is the content of coffer.toml.
@@ -138,8 +139,7 @@ func (u *User) complete(d *document) {
 	d.path("cache_dir", &u.CacheDir)
 	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))
 	d.path("control", &u.Control)
-	host, _ := os.Hostname()
-	u.Host = cmp.Or(u.Host, host, "localhost")
+	u.Host = cmp.Or(u.Host, hostname(), "localhost")
 	names := make(map[string]bool)
 	for i := range u.Targets {
 		u.Targets[i].complete(d, fmt.Sprintf("target[%d].", i), names)
@@ -222,4 +222,22 @@ func (u *User) completeGateway(d document) {
 		}
 	}
 	g.fault = d.err
+}
+
+// Env replaces the name of the computer. See package env.
+type Env interface {
+	Hostname() string
+}
+
+// hostname returns the name of the computer, or "" if it is unknown.
+func hostname() string {
+	if e, simulated := env.As[Env](); simulated {
+		return e.Hostname()
+	}
+
+	name, err := os.Hostname()
+	if err != nil {
+		return ""
+	}
+	return name
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/env"
 )
 
 // Room returns how many bytes the caller may write to the disk at path, and the size of the disk.
@@ -18,6 +20,10 @@ func Room(path string) (free, size int64, err error) {
 
 // Flush writes all data to the disk at path that is still in memory.
 func Flush(path string) error {
+	if _, simulated := env.As[Env](); simulated {
+		return nil
+	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		return err

@@ -6,11 +6,18 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/internal/env"
 )
 
 // Watch calls fn once, and again whenever a disk is mounted, unmounted, plugged in or unplugged, until ctx is done. The
 // kernel reports these changes, so Watch needs no processor time while nothing happens.
 func Watch(ctx context.Context, fn func()) error {
+	if e, simulated := env.As[Env](); simulated {
+		e.WatchDisks(ctx, fn)
+		return nil
+	}
+
 	// Not os.Open: the runtime would poll the file too, and consume the changes.
 	table, err := unix.Open(mountTable, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
