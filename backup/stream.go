@@ -28,8 +28,8 @@ func (e *ShrunkError) Error() string {
 }
 
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
-// part of o.Source. It only uses Source, Host, Tags, Time, Settings and AllowUnmounted of o. If body
-// returns an error, there is no snapshot, because the content may be incomplete.
+// part of o.Source. It only uses Source, Host, Tags, Time, Settings, Sources and AllowUnmounted of o. If
+// body returns an error, there is no snapshot, because the content may be incomplete.
 func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*Snapshot, Report, error) {
 	name := path.Base(o.Source)
 	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") || len(name) > 255 {

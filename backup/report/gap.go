@@ -9,3 +9,16 @@ type Gap struct {
 
 // Damage is the kind of a [Gap] that damaged or missing objects at a target have caused.
 const Damage = "damage"
+
+// Distinct returns gaps without repetitions, in their order. Several targets or folders may have the same gap.
+func Distinct(gaps []Gap) []Gap {
+	var kept []Gap
+	seen := make(map[Gap]bool)
+	for _, g := range gaps {
+		if !seen[g] {
+			kept = append(kept, g)
+		}
+		seen[g] = true
+	}
+	return kept
+}

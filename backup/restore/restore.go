@@ -56,6 +56,9 @@ type Options struct {
 
 	// Spare reports whether backups leave out a path of the snapshot, so that Exact must not touch it. It may be nil.
 	Spare func(path string, dir bool, size int64) bool
+
+	// Skip reports whether to leave out a path of the snapshot, like Exclude. It may be nil.
+	Skip func(path string, dir bool) bool
 }
 
 // restorer is the state of one restore.
@@ -301,7 +304,8 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		}
 		c := &entries[i]
 		childRel, name := tree.Join(rel, c.Name), names[i]
-		if x.rules.Match(childRel, c.Type == tree.Dir) {
+		dir := c.Type == tree.Dir
+		if x.rules.Match(childRel, dir) || x.o.Skip != nil && x.o.Skip(childRel, dir) {
 			continue
 		}
 		if name != c.Name {

@@ -93,6 +93,7 @@ type Listing struct {
 	Damaged   []BadObject             // snapshots that cannot be decrypted or parsed
 	Missing   []SeenObject            // snapshots that this machine has seen, and that are gone
 	stored    map[pack.Name]time.Time // when the storage received each listed snapshot
+	unread    []unread                // describes Damaged and Missing
 	unchecked error                   // not nil: a removal cannot be read, so it is unknown which snapshots count
 }
 
@@ -112,7 +113,10 @@ func (l *Listing) Problem() error {
 	if len(l.Damaged) > 0 {
 		err = also(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
 	}
-	return err
+	if err == nil || l.unchecked != nil {
+		return err
+	}
+	return &listingError{error: err, unread: l.unread}
 }
 
 // also joins two errors. The second may be nil.
@@ -146,6 +150,14 @@ func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	if err := c.findMissing(ctx, l); err != nil {
 		return nil, err
 	}
+	c.view(func(m *machineState) {
+		for _, o := range l.Damaged {
+			l.unread = append(l.unread, m.describe(o.Name, l.Counted))
+		}
+		for _, o := range l.Missing {
+			l.unread = append(l.unread, m.describe(o.Name, l.Counted))
+		}
+	})
 	c.saw(l.Counted, l.Missing, c.Store.Removed)
 	return l, nil
 }

@@ -16,7 +16,7 @@ type outcome struct {
 }
 
 func outcomeOf(gaps []backup.Gap) outcome {
-	return outcome{OK: len(gaps) == 0, Gaps: distinct(gaps)}
+	return outcome{OK: len(gaps) == 0, Gaps: report.Distinct(gaps)}
 }
 
 // gapsError means that a result has gaps. The command has already printed them.
@@ -43,7 +43,7 @@ func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
 	if partly != "" {
 		a.printText("%s", partly)
 	}
-	gaps = distinct(gaps)
+	gaps = report.Distinct(gaps)
 	list(a, gaps, func(g backup.Gap) {
 		a.note("! %s", g.Text)
 		for line := range strings.Lines(g.Hint) {
@@ -59,17 +59,4 @@ func onlyGaps(err error) bool {
 		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool { return !onlyGaps(e) })
 	}
 	return errors.As(err, new(*gapsError))
-}
-
-// distinct returns gaps without repetitions, in their order. Several targets or folders may have the same gap.
-func distinct(gaps []backup.Gap) []backup.Gap {
-	var kept []backup.Gap
-	seen := make(map[backup.Gap]bool)
-	for _, g := range gaps {
-		if !seen[g] {
-			kept = append(kept, g)
-		}
-		seen[g] = true
-	}
-	return kept
 }

@@ -216,13 +216,4 @@ func (a *app) printGone(path string, changes []history.Changed, f *fromFlags) {
 }
 
 // shellPath quotes a path so that it can be pasted into a shell.
-func shellPath(path string) string {
-	var b strings.Builder
-	for i, r := range config.FolderName(path) {
-		if strings.ContainsRune(" \t\n\\'\"`$&|;<>()[]{}*?!#", r) || r == '~' && i > 0 {
-			b.WriteByte('\\')
-		}
-		b.WriteRune(r)
-	}
-	return human.Printable(b.String())
-}
+func shellPath(path string) string { return human.ShellPath(config.FolderName(path)) }

@@ -420,7 +420,7 @@ func TestRecoverFromOldTarget(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 	move(second, old.path("away"))
-	if got := newPerson(t).run(exitOK, args...); !strings.Contains(got, `! "second" did not answer. It may have a newer backup.`) {
+	if got := newPerson(t).run(exitIncomplete, args...); !strings.Contains(got, `! "second" does not answer, and may have newer files.`) {
 		t.Errorf("no warning that a newer backup may exist: %s", got)
 	}
 }
@@ -500,7 +500,7 @@ func TestRecoverWithoutNewestTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newPerson(t)
-	if got := p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key"); !strings.Contains(got, "missing here: coffer history\n") {
+	if got := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key"); !strings.Contains(got, `"second" does not answer`) {
 		t.Errorf("got %s", got)
 	}
 	if err := os.Rename(old.path("away"), old.path("second")); err != nil {
@@ -837,7 +837,7 @@ func TestTwoTargets(t *testing.T) {
 	if err := os.RemoveAll(p.path("target")); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.run(exitOK, "restore", p.path("letter"), "--to", "-"); got != "! \"target\" did not answer. It may have a newer backup.\ndear" {
+	if got := p.run(exitOK, "restore", p.path("letter"), "--to", "-"); got != "dear" {
 		t.Errorf("printed %q", got)
 	}
 	p.run(exitUsage, "target", "remove", "third")
@@ -849,7 +849,7 @@ func TestTwoTargets(t *testing.T) {
 }
 
 // The first target missed the last backup, so its version of the file is not the newest one. Then
-// a backup at the second target is damaged, which must not hide the others.
+// an older backup at the second target is damaged, which must not hide the others, and is no gap.
 func TestRestoreFromNewestTarget(t *testing.T) {
 	p := ready(t)
 	p.write("letter", "old")
@@ -873,7 +873,7 @@ func TestRestoreFromNewestTarget(t *testing.T) {
 	if err := errors.Join(os.WriteFile(first[0], []byte("damaged"), 0o600), os.RemoveAll(p.path(".cache"))); err != nil {
 		t.Fatal(err)
 	}
-	if got := p.run(exitDamaged, "restore", p.path("letter"), "--to", p.path("out")); !strings.Contains(got, "There may have been a newer backup") {
+	if got := p.run(exitOK, "restore", p.path("letter"), "--to", p.path("out")); !strings.Contains(got, "✓") {
 		t.Errorf("printed %q", got)
 	}
 	if got, err := os.ReadFile(p.path("out/letter")); err != nil || string(got) != "new" {

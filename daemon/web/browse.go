@@ -259,7 +259,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if b.Away != nil || v.Entry.Type != "file" {
 		return view, nil
 	}
-	f, kind, err := version{p, v}.open(r.Context())
+	f, kind, err := version{place: p, Version: v}.open(r.Context())
 	if err != nil {
 		return page{}, err
 	}

@@ -102,6 +102,7 @@ func (w *Web) history(ctx context.Context, form url.Values) (p place, h *history
 type version struct {
 	place
 	history.Version
+	history *history.History // with the backups of all targets
 }
 
 // picked returns the versions that the fields "pick" name, each with a [place.Link]. Without such fields, it returns
@@ -130,7 +131,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		if why := away(v.In); why != nil {
 			return nil, why
 		}
-		all = append(all, version{p, v})
+		all = append(all, version{place: p, Version: v, history: h})
 	}
 	return all, nil
 }

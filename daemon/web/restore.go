@@ -54,7 +54,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	b := restoredView{Folder: all[0].Up().Then(time.Time{})}
 	for i, v := range all {
 		o.Path, o.At, o.More = v.whole(), v.At, i < len(all)-1
-		got, err := v.In.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
+		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
 		if err != nil && len(all) == 1 {
 			return page{}, err
 		} else if err != nil {

@@ -101,6 +101,18 @@ func MissingFolder(target, path string) string {
 	return "Connect the disk or share of " + path + ". If the folder was deleted: coffer target remove " + ShellWord(target)
 }
 
+// ShellPath escapes a path so that it can be pasted into a shell, which still expands a "~" at its beginning.
+func ShellPath(path string) string {
+	var b strings.Builder
+	for i, r := range path {
+		if strings.ContainsRune(" \t\n\\'\"`$&|;<>()[]{}*?!#", r) || r == '~' && i > 0 {
+			b.WriteByte('\\')
+		}
+		b.WriteRune(r)
+	}
+	return Printable(b.String())
+}
+
 // ShellWord quotes s for a shell if necessary.
 func ShellWord(s string) string {
 	if s != "" && strings.IndexFunc(s, func(c rune) bool {

@@ -9,16 +9,21 @@ import (
 	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/machine"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
 // remember fills the gaps in found: it reads the backups at targets that did not answer from the cache of this machine.
-func remember(ctx context.Context, targets []*machine.Target, host string, found []*History, errs []error) {
+func remember(ctx context.Context, targets []*machine.Target, f From, found []*History, errs []error) {
 	for i, t := range targets {
 		if found[i] != nil || !errors.Is(errs[i], upstream.ErrUnavailable) && !errors.Is(errs[i], context.DeadlineExceeded) {
 			continue
 		}
-		if h, err := remembered(ctx, t, host); err == nil {
+		h, err := remembered(ctx, t, f.Host)
+		if err == nil && f.Until != "" {
+			err = h.until(f.Until)
+		}
+		if err == nil {
 			found[i], errs[i] = h, nil
 		}
 	}
@@ -36,6 +41,56 @@ func remembered(ctx context.Context, t *machine.Target, host string) (*History, 
 	}
 	h.Away = true
 	return h.selected(host)
+}
+
+// offlineTarget is a target that does not answer.
+type offlineTarget struct {
+	name   string
+	listed bool           // this machine has listed its backups before
+	repos  []*backup.Repo // they read only the cache
+}
+
+// recallOffline sets h.offline and h.cached, so that a restore can say whether these targets have newer files.
+func (h *History) recallOffline(ctx context.Context) {
+	for _, t := range h.Target.Machine.Targets() {
+		silent := slices.Contains(h.Silent, t.Name)
+		away := slices.ContainsFunc(h.all, func(in *History) bool { return in.Target == t && in.Away })
+		if silent || away {
+			h.offline = append(h.offline, describeOffline(t))
+		}
+		if !silent {
+			continue
+		}
+
+		// If the cache lacks backups that this machine has made, Uncached reports them.
+		in, err := remembered(ctx, t, h.from.Host)
+		if err == nil {
+			h.cached = append(h.cached, in)
+		}
+	}
+
+	// A cached backup may be doubtful, too. The copies keep the cache from changing the backups of the other targets.
+	judged := slices.Clone(h.cached)
+	for _, in := range h.all {
+		judged = append(judged, &History{Backups: slices.Clone(in.Backups), in: in.in, using: in.using})
+	}
+	setAside(overlap, judged...)
+}
+
+// describeOffline returns what this machine remembers about t. If the cache cannot be opened, t counts as never listed.
+func describeOffline(t *machine.Target) offlineTarget {
+	offline := offlineTarget{name: t.Name}
+	repos, err := t.Cached()
+	if err != nil {
+		return offline
+	}
+
+	offline.listed = t.State().Using != seal.StoreID{}
+	for _, r := range repos {
+		offline.repos = append(offline.repos, r.Repo)
+		offline.listed = offline.listed || r.SawAny()
+	}
+	return offline
 }
 
 // forgot reports whether a read from the cache failed with err because the cache lacks the folder.

@@ -1,0 +1,205 @@
+package choose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/browse"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/store"
+	"coffer/internal/human"
+)
+
+// The kinds of gaps. Damaged objects cause a gap of the kind [report.Damage].
+const (
+	Unfinished = "unfinished"  // the first backup of a source did not finish
+	NoBackup   = "no backup"   // a source has no backup
+	NeverSaved = "never saved" // a backup could not read a file
+	Newer      = "newer"       // a later backup has newer files
+	Offline    = "offline"     // a target that does not answer may have newer files
+	NotRead    = "not read"    // a request for a backup has failed
+)
+
+// Gap is a reason why a plan may lack files, or have old ones. It has no hint, because hints depend on the program.
+type Gap struct {
+	report.Gap
+	Path  string // of the part that has newer files in Other
+	Other Backup // for the kinds Newer and Offline: the later backup
+}
+
+func newGap(kind, format string, args ...any) Gap {
+	return Gap{Gap: report.Gap{Kind: kind, Text: fmt.Sprintf(format, args...)}}
+}
+
+func neverSaved(path string) Gap {
+	return newGap(NeverSaved, "A later backup could not read %s, so this version may be old.", path)
+}
+
+// Unsaved returns the gap for a source without a backup.
+func Unsaved(source string) Gap {
+	return newGap(NoBackup, "%s has no backup of its own here, so files may be missing.", source)
+}
+
+// Silent returns the gap for a target that does not answer, if its files are unknown.
+func Silent(target string) Gap {
+	return newGap(Offline, "%q does not answer, and may have newer files.", target)
+}
+
+// Unreadable returns the gap for a backup whose directories cannot be read.
+func Unreadable(b Backup, err error) Gap {
+	if b.Offline != "" {
+		return Silent(b.Offline)
+	}
+
+	kind := NotRead
+	if store.IsLost(err) {
+		kind = report.Damage
+	}
+	return newGap(kind, "The backup of %s from %s cannot be read: %v.", b.Source, human.When(b.Time, time.Now()), err)
+}
+
+// unfinished reports whether b is a checkpoint that continues no complete backup, and therefore lacks old files, too.
+func (c *chooser) unfinished(b Backup) bool {
+	return b.Incomplete && !slices.ContainsFunc(c.all, func(earlier Backup) bool {
+		return !earlier.Incomplete && earlier.Source == b.Source && b.after(earlier) && b.continues(earlier)
+	})
+}
+
+// noteUnfinished adds a gap if a folder comes from an unfinished first backup. A checkpoint has only whole files.
+func (c *chooser) noteUnfinished(p Part) {
+	if p.Entry.Dir() && c.unfinished(p.Backup) {
+		c.gaps = append(c.gaps, newGap(Unfinished, "The first backup of %s did not finish, so files are missing.", p.Backup.Source))
+	}
+}
+
+// noteUnsaved adds a gap for each source in the folder top that has no usable backup.
+func (c *chooser) noteUnsaved(top Part) {
+	if !top.Entry.Dir() {
+		return
+	}
+
+	for _, source := range unsaved(c.all[0], c.present) {
+		path := source
+		if c.Place != nil {
+			path = c.Place(source)
+		}
+		if Within(top.Path, path) {
+			c.gaps = append(c.gaps, Unsaved(source))
+		}
+	}
+}
+
+// Missing returns the sources that the newest of backups lists, and that have no backup.
+func Missing(backups []Backup) []string {
+	if len(backups) == 0 {
+		return nil
+	}
+	return unsaved(newestFirst(backups, time.Time{})[0], backups)
+}
+
+func unsaved(newest Backup, backups []Backup) []string {
+	return slices.DeleteFunc(slices.Clone(newest.Sources), func(source string) bool {
+		return slices.ContainsFunc(backups, func(b Backup) bool { return b.Source == source })
+	})
+}
+
+// noteNewer adds a gap for each later backup that has newer files than p. Such a backup is a checkpoint, is offline, or
+// belongs to an outer source.
+func (c *chooser) noteNewer(ctx context.Context, p Part) {
+	type series struct {
+		source string
+		repo   Lookup
+	}
+	compared := make(map[series]bool)
+	finished := make(map[string]bool)
+	for _, b := range c.all {
+		if !b.after(p.Backup) {
+			break
+		}
+		if finished[b.Source] || compared[series{b.Source, b.Repo}] {
+			continue
+		}
+
+		files, err := c.countNewer(ctx, p, b)
+		if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+			continue
+		}
+
+		// b replaces the earlier backups in its repository. If it is complete, it replaces those elsewhere, too.
+		compared[series{b.Source, b.Repo}] = true
+		finished[b.Source] = !b.Incomplete
+		switch {
+		case err != nil:
+			c.gaps = append(c.gaps, Unreadable(b, err))
+		case files > 0:
+			c.gaps = append(c.gaps, newer(p, b, files))
+		}
+	}
+}
+
+func newer(p Part, later Backup, files int) Gap {
+	where := ""
+	if later.Offline != "" {
+		where = fmt.Sprintf(" on %q", later.Offline)
+	}
+	g := newGap(Newer, "A later backup%s has newer versions of %s.", where, human.Count(files, "file"))
+	g.Path = p.Path
+	g.Other = later
+	return g
+}
+
+// coarseTime is how far a file system may round the time of a change down. FAT has the coarsest times.
+const coarseTime = 2 * time.Second
+
+// countNewer counts the files of p that a later backup has with a change after the backup of p began.
+func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, err error) {
+	later, err := look(ctx, b, p.Path)
+	if err != nil {
+		return 0, err
+	}
+
+	began := p.Backup.Time.Add(-coarseTime)
+	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e browse.Entry) error {
+		if e.Type != "file" || e.Missing || !e.ModTime.After(began) {
+			return nil
+		}
+
+		path := filepath.Join(b.Top, name)
+		if p.givenByInner(path) || c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, e.Size) {
+			return nil
+		}
+
+		chosen, err := look(ctx, p.Backup, path)
+		switch {
+		case errors.Is(err, browse.ErrNoPath), errors.Is(err, restore.ErrNeverSaved):
+			files++
+		case err != nil:
+			return err
+		case !sameFile(chosen.Entry, e):
+			files++
+		}
+		return nil
+	})
+	return files, err
+}
+
+// givenByInner reports whether path belongs to a part inside p.
+func (p Part) givenByInner(path string) bool {
+	name, _ := p.Backup.Inside(path)
+	for inner := range p.inner {
+		if strings.HasPrefix(name+"/", inner+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+func sameFile(a, b browse.Entry) bool {
+	return a.Type == b.Type && a.Size == b.Size && a.ModTime.Equal(b.ModTime)
+}
