@@ -86,5 +86,8 @@ func (d *Daemon) Activity() []Event {
 	return all
 }
 
-// Note adds an event of another part of the program, such as a restore.
-func (d *Daemon) Note(e Event) { d.events.publish(e) }
+// Note adds an event of another part of the program, such as a restore. The event may have begun or ended a problem.
+func (d *Daemon) Note(e Event) {
+	d.events.publish(e)
+	d.recheck.send()
+}

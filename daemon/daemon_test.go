@@ -142,6 +142,7 @@ type bench struct {
 	home, usb *fakeRepo
 	disks     *fakeDisks
 	told      *told
+	pings     *told
 	setup     *setup
 	stop      func()
 }
@@ -188,6 +189,15 @@ func (n *told) tell(_ *notify.Notifier, _ context.Context, _ *config.User, x not
 	n.all = append(n.all, strings.TrimSpace(line))
 }
 
+func (n *told) ping(_ *notify.Notifier, _ context.Context, f config.Folder, failed bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if failed {
+		f.Name += "/fail"
+	}
+	n.all = append(n.all, f.Name)
+}
+
 // want compares the notices since the last call.
 func (n *told) want(t *testing.T, want ...string) {
 	t.Helper()
@@ -226,10 +236,11 @@ func alone(state string) *setup {
 func begin(t *testing.T, state string, change func(bench, *setup), folders ...folderPlan) bench {
 	t.Helper()
 	repo := func() *fakeRepo { return &fakeRepo{takes: make(map[string]time.Duration)} }
-	b := bench{home: repo(), usb: repo(), disks: &fakeDisks{}, told: &told{}}
+	b := bench{home: repo(), usb: repo(), disks: &fakeDisks{}, told: &told{}, pings: &told{}}
 	c := alone(state)
 	c.plan = plan{folders: folders, targets: []targetPlan{{Name: "home", Kind: "folder"}}, stores: map[string]store{"home": b.home, "usb": b.usb}}
 	b.setup, c.tell = c, b.told.tell
+	c.ping = b.pings.ping
 	start := time.Now()
 	c.system.clocks = func() clockReading { return clockReading{time.Now().Round(0), "boot", time.Since(start)} }
 	c.system.disks = b.disks.list
@@ -674,7 +685,7 @@ func TestFailures(t *testing.T) {
 		}, testFolder("docs"))
 		time.Sleep(50 * time.Minute)
 		b.told.want(t)
-		wantHeadline(t, b, "ok", `Everything is backed up, 50 minutes ago; "usb" waits for its first backup from this machine.`)
+		wantHeadline(t, b, "waiting", `docs is waiting for "usb".`)
 		time.Sleep(23 * time.Hour)
 		b.told.want(t, "problem: failing:usb")
 		wantHeadline(t, b, "problem", `Nothing has reached "usb": no route to host.`)
@@ -996,7 +1007,7 @@ func TestReload(t *testing.T) {
 // Without folders, the headline recommends "coffer add". The service has settings already, so "coffer setup" would
 // fail.
 func TestNoFolders(t *testing.T) {
-	if h := headline(new(Status), time.Now()); h.State != "empty" || !strings.Contains(h.Hint, "coffer add") {
+	if h := Verdict(new(Status)); h.State != "empty" || !strings.Contains(h.Hint, "coffer add") {
 		t.Errorf("got %+v", h)
 	}
 }

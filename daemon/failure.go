@@ -7,7 +7,9 @@ import (
 	"syscall"
 	"time"
 
+	"coffer/backup"
 	"coffer/daemon/upkeep"
+	"coffer/machine/apps"
 	"coffer/upstream"
 )
 
@@ -22,7 +24,7 @@ type failed struct {
 	Failures int    `json:"failures,omitempty"`
 	Error    string `json:"error,omitempty"` // of the last failure, as the fields below
 	Hint     string `json:"hint,omitempty"`
-	Cause    string `json:"cause,omitempty"` // "access", "full", "read-only", or "" for any other cause
+	Cause    string `json:"cause,omitempty"` // "access", "full", "read-only", "dump", or "" for any other cause
 	Found    bool   `json:"found,omitempty"` // it was a [upkeep.Damage]
 }
 
@@ -36,6 +38,8 @@ func (f *failed) add(err error) time.Duration {
 		f.Cause = "full"
 	case errors.Is(err, syscall.EROFS):
 		f.Cause = "read-only"
+	case errors.Is(err, apps.ErrNoOutput), errors.As(err, new(*backup.ShrunkError)):
+		f.Cause = "dump"
 	}
 	return jitter(min(firstRetry<<min(f.Failures-1, 10), lastRetry), 4)
 }

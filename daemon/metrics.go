@@ -68,6 +68,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(name, help string, labels prometheus.Labels, v float64) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
+	gauge("verdict", "0 if everything is backed up, 1 while backups are pending, 2 if something needs attention.", nil, float64(st.Headline.Level()))
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
 	problems := map[string]int{"late": 0, "failing": 0, "settings": 0} // alerts need these labels before the first problem
 	for _, p := range st.Problems {

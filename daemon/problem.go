@@ -34,20 +34,24 @@ const (
 type known struct {
 	Problem    Problem       `json:"problem"`
 	Since      time.Duration `json:"since"`
-	NotifiedAt time.Duration `json:"told,omitzero"` // when the user was last told
-	Gone       time.Duration `json:"gone,omitzero"` // when the problem was first absent
+	NotifiedAt time.Duration `json:"told,omitzero"`  // when the user was last told
+	Gone       time.Duration `json:"gone,omitzero"`  // when the problem was first absent
+	Once       bool          `json:"once,omitempty"` // of Problem, whose JSON lacks this field
 }
 
 // problems returns what is wrong in st, the most important first. Since is not set.
 func (d *Daemon) problems(st *Status, now time.Time) []Problem {
-	var major, minor []Problem
+	var urgent, major, minor []Problem
 	add := func(p Problem) {
 		if p.ID = cmp.Or(p.ID, p.Kind); p.Folder+p.Target != "" {
 			p.ID += ":" + p.Folder + p.Target
 		}
-		if p.Minor {
+		switch {
+		case p.Minor:
 			minor = append(minor, p)
-		} else {
+		case p.Urgent:
+			urgent = append(urgent, p)
+		default:
 			major = append(major, p)
 		}
 	}
@@ -80,7 +84,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	for _, p := range d.c.Problems() {
 		add(p)
 	}
-	return append(major, minor...)
+	return slices.Concat(urgent, major, minor)
 }
 
 // targetProblem reports a target that gets no backups.
@@ -104,7 +108,9 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 		return p, true
 	}
 	for _, b := range t.Backups {
-		if b.Failures == 0 || t.works() && b.cause != "full" { // a small folder may still fit on a full disk
+		// A small folder may still fit on a full disk.
+		faultOfFolder := b.cause == "dump" || (t.works() && b.cause != "full")
+		if b.Failures == 0 || faultOfFolder {
 			continue
 		}
 		p.Kind, p.Cause, p.Hint, p.After = "failing", b.cause, b.Hint, failingTold
@@ -167,23 +173,38 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 	}
 	for _, t := range st.Targets {
 		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool { return b.Folder == f.Name && b.Failures > 0 && b.cause != "full" })
-		if i < 0 || !t.works() || !t.Here {
+		if i < 0 {
 			continue
 		}
+
+		// Unplugging a disk does not mend a dump that has failed there.
 		b := t.Backups[i]
+		_, savedElsewhere := savedAt(st, f.Name, now)
+		dumpFailed := b.cause == "dump" && (t.Here || !savedElsewhere)
+		failsAlone := t.Here && t.works()
+		if !dumpFailed && !failsAlone {
+			continue
+		}
+
 		text := fmt.Sprintf("%s is not backed up: %s.", f.Name, b.Error)
 		if !f.Saved.IsZero() {
 			text = fmt.Sprintf("%s has not been backed up since %s: %s.", f.Name, human.When(f.Saved, now), b.Error)
 		}
-		all = append(all, Problem{Kind: "failing", Folder: f.Name, Text: text, General: "a folder is not backed up", Hint: b.Hint, Cause: b.cause, After: failingTold})
+		p := Problem{Kind: "failing", Folder: f.Name, Text: text, General: "a folder is not backed up", Hint: b.Hint, Cause: b.cause}
+		if dumpFailed {
+			p.Hint = cmp.Or(b.Hint, "Try it again: coffer backup "+human.ShellWord(f.Name))
+		} else {
+			p.After = failingTold
+		}
+		all = append(all, p)
 		break
 	}
 	if f.fault != "" {
 		all = append(all, Problem{Kind: "command", Folder: f.Name, General: "the command after a backup failed",
-			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.after})
+			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.settings.After})
 	}
 	if f.Unreadable > 0 {
-		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, Minor: true, General: "files cannot be read",
+		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, General: "files cannot be read",
 			Text: fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), f.Name), Hint: "List them: coffer backup " + human.ShellWord(f.Name)})
 	}
 	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyTold {
@@ -223,22 +244,30 @@ func unwatched(folders []FolderStatus) []Problem {
 		Text: fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error), Hint: w.Hint}}
 }
 
-// watchProblems tells the user of problems that begin, last and end.
+// watchProblems tells the user of problems that begin, last and end, and pings the monitors. It looks each minute, and
+// after each backup.
 func (d *Daemon) watchProblems() error {
+	tick := time.NewTicker(problemCheck)
+	defer tick.Stop()
+
+	pinged := make(map[string]ping)
 	for {
 		select {
 		case <-d.ctx.Done():
 			return nil
-		case <-time.After(problemCheck):
-			d.lookForProblems()
+		case <-tick.C:
+		case <-d.recheck:
 		}
+
+		st := d.Status()
+		d.tellProblems(&st)
+		d.pingMonitors(&st, pinged)
 	}
 }
 
-// lookForProblems tells the user which problems have begun, ended or lasted since the last call.
-func (d *Daemon) lookForProblems() {
-	st := d.Status()
-	news, changed := d.state.note(d.problems(&st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
+// tellProblems tells the user which problems have begun, ended or lasted since the last call.
+func (d *Daemon) tellProblems(st *Status) {
+	news, changed := d.state.note(d.problems(st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
 	if changed || d.state.failed() != nil {
 		d.state.save()
 	}
@@ -275,12 +304,14 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 		}
 		p.Since = k.Problem.Since
 		k.Problem, k.Gone = p, 0
+		k.Once = p.Once
 		told := k.NotifiedAt != 0
+		due := p.Urgent || now-k.Since >= max(p.After, after)
 		switch {
-		case !told && now-k.Since >= max(p.After, after):
+		case !told && due:
 			news[notify.Began] = append(news[notify.Began], p)
 			k.NotifiedAt = now
-		case told && remind > 0 && now-k.NotifiedAt >= max(p.After, p.Rarely, remind):
+		case told && !p.Once && remind > 0 && now-k.NotifiedAt >= max(p.After, p.Rarely, remind):
 			news[notify.Reminder] = append(news[notify.Reminder], p)
 			k.NotifiedAt = now
 		}
@@ -295,7 +326,7 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 		}
 		if now-k.Gone < after { // it may come back
 			all[id] = k
-		} else {
+		} else if !k.Once {
 			news[notify.Solved] = append(news[notify.Solved], k.Problem)
 		}
 	}

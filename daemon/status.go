@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon/notify"
+	"coffer/internal/config"
 	"coffer/internal/human"
 )
 
@@ -30,6 +31,8 @@ type Status struct {
 	Seq      uint64    `json:"seq"`                // of the newest event
 	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint; package service sets it
 	Notified []string  `json:"notified"`           // channels for messages about problems, such as "mail"
+
+	now time.Time // the moment that the status describes
 }
 
 // FolderStatus is the state of a folder.
@@ -43,9 +46,9 @@ type FolderStatus struct {
 	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
-	busy  backup.Busy
-	after string // the command after a backup
-	fault string // why this command failed
+	busy     backup.Busy
+	settings config.Folder
+	fault    string // why this command failed
 }
 
 // WatchStatus says how well a folder is watched. All folders are also scanned regularly.
@@ -111,6 +114,7 @@ func (d *Daemon) Status() Status {
 		Version: d.version, PID: os.Getpid(), Started: d.started, Host: d.Machine().Settings.Host,
 		Paused: pause > 0, Seq: d.events.last(),
 		Folders: []FolderStatus{}, Targets: []TargetStatus{}, Notified: notify.Channels(d.Machine().Settings), Hold: d.held.Load().(string),
+		now: now,
 	}
 	if st.Paused && pause != untilResumed {
 		st.PausedUntil = now.Add(pause)
@@ -141,7 +145,7 @@ func (d *Daemon) Status() Status {
 		st.Folders = append(st.Folders, f.status(parts.jobs))
 	}
 	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.clock())
-	st.Headline = headline(&st, now)
+	st.Headline = Verdict(&st)
 	return st
 }
 
@@ -161,7 +165,7 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 }
 
 func (f *folder) status(jobs []*job) FolderStatus {
-	s := FolderStatus{Name: f.c.Name, Path: f.c.Path, Missing: f.missing(), after: f.c.After}
+	s := FolderStatus{Name: f.c.Name, Path: f.c.Path, Missing: f.missing(), settings: f.c.Folder}
 	f.mu.Lock()
 	s.Watch, s.fault = f.watch, f.fault
 	f.mu.Unlock()

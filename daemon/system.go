@@ -38,6 +38,7 @@ type system struct {
 	hold       func(context.Context, config.Power) string
 	shell      func(ctx context.Context, user, line string) error
 	tell       func(*notify.Notifier, context.Context, *config.User, notify.Notice)
+	ping       func(n *notify.Notifier, ctx context.Context, f config.Folder, failed bool)
 }
 
 // Env replaces the kernel's clock and inotify. See package env.
@@ -51,6 +52,7 @@ type Env interface {
 var realSystem = system{
 	plan: planFor, clocks: readClocks, hold: power.Hold, shell: apps.RunShell, tell: (*notify.Notifier).Tell,
 	disks: disk.List, watchDisks: disk.Watch, flush: disk.Flush, device: disk.Device, mount: disk.Mount, missing: missing,
+	ping: (*notify.Notifier).Ping,
 }
 
 // missing reports whether path does not exist. It does not ask a network disk, which may hang.

@@ -264,6 +264,8 @@ func (t *Target) Explain(err error) error {
 		return upstream.WithHint(err, FullHint)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
 		return disk.ErrAway
+	case errors.Is(err, backup.ErrUnconfirmed):
+		return upstream.WithHint(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
 		return upstream.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
 	}

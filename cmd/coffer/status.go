@@ -40,7 +40,7 @@ type status struct {
 }
 
 func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
-	s := status{OK: true}
+	var s status
 	for _, t := range m.Targets() {
 		s.Targets = append(s.Targets, targetOf(t))
 	}
@@ -59,12 +59,14 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		s.Findings = append(checkup.Keys(m), checkup.SameDisks(m)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
-	s.headline()
-	for _, t := range m.Targets() {
-		if deleted := checkup.Deleted(t); s.Service == nil && len(deleted) > 0 { // otherwise, it is one of the service's problems
-			s.OK, s.Findings = false, append(s.Findings, deleted...)
+	// A running service has these findings among its problems.
+	if s.Service == nil {
+		for _, t := range m.Targets() {
+			s.Findings = append(s.Findings, checkup.Deleted(t)...)
 		}
 	}
+	s.judge()
+
 	if a.json {
 		err = a.printJSON(s)
 	} else {
@@ -76,14 +78,30 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	return err
 }
 
-// headline sets OK and Text to what the service reports.
-func (s *status) headline() {
+// judge sets OK and Text to the verdict. Only this command can find that the service does not run, or that a check of
+// --full fails. It adds these problems to those of the service.
+func (s *status) judge() {
+	var problems []daemon.Problem
 	if s.Service == nil {
-		s.OK, s.Text = false, "! The service does not run, so new changes are not backed up. Earlier backups are safe.\n  Start it: "+service.Command("enable --now")
-		return
+		problems = append(problems, daemon.Problem{
+			Text: "The service does not run, so new changes are not backed up. Earlier backups are safe.",
+			Hint: "Start it: " + service.Command("enable --now"),
+		})
 	}
-	h := s.Service.Headline
-	s.OK = h.State != "problem"
+	failed := slices.ContainsFunc(s.Findings, func(f machine.Finding) bool { return f.State == "failed" })
+	if failed {
+		problems = append(problems, daemon.Problem{Text: "A check has failed.", Hint: "The list below says what to do."})
+	}
+
+	var h daemon.Headline
+	if s.Service != nil {
+		h = s.Service.Headline
+	}
+	if len(problems) > 0 && h.Level() != daemon.Bad {
+		h = daemon.Verdict(&daemon.Status{Problems: problems})
+	}
+
+	s.OK = h.Level() != daemon.Bad
 	s.Text = h.Sign() + " " + h.String()
 	if h.Hint != "" {
 		s.Text += "\n  " + human.Line(h.Hint)

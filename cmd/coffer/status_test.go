@@ -18,7 +18,7 @@ func TestStatusProblems(t *testing.T) {
 	st.Folders = []daemon.FolderStatus{{Name: "A\n✓ Fine"}}
 	st.Problems = append(st.Problems, daemon.Problem{Minor: true, Text: "A\n✓ Fine", Hint: "A\n✓ Fine"})
 	s := status{Service: st, Findings: []machine.Finding{{State: "warning", Text: "the key is not replaced everywhere"}}}
-	s.headline()
+	s.judge()
 	a := &app{out: &out}
 	if err := a.printStatus(nil, s); err != nil {
 		t.Fatal(err)
@@ -29,6 +29,29 @@ func TestStatusProblems(t *testing.T) {
 	for _, p := range st.Problems[:3] {
 		if strings.Count(out.String(), p.Text) != 1 {
 			t.Errorf("%q is not there once:\n%s", p.Text, &out)
+		}
+	}
+}
+
+// What only the command can find ends the tick of the service, too. A warning does not.
+func TestStatusVerdict(t *testing.T) {
+	good := &daemon.Status{Headline: daemon.Headline{State: "ok", Text: "Everything is backed up"}}
+	pending := &daemon.Status{Headline: daemon.Headline{State: "waiting", Text: "A backup starts in a moment"}}
+	for _, c := range []struct {
+		status status
+		sign   string
+		ok     bool
+	}{
+		{status{Service: good}, "✓", true},
+		{status{Service: good, Findings: []machine.Finding{{State: "warning"}}}, "✓", true},
+		{status{Service: pending}, "○", true},
+		{status{Service: good, Findings: []machine.Finding{{State: "failed"}}}, "!", false},
+		{status{}, "!", false},
+	} {
+		s := c.status
+		s.judge()
+		if !strings.HasPrefix(s.Text, c.sign) || s.OK != c.ok {
+			t.Errorf("got %q and ok %v, want %s and %v", s.Text, s.OK, c.sign, c.ok)
 		}
 	}
 }

@@ -3,6 +3,12 @@
 groups:
   - name: coffer
     rules:
+      - alert: CofferNeedsAttention
+        expr: coffer_verdict == 2
+        labels: {severity: critical}
+        annotations:
+          summary: "the backups of {{ $labels.instance }} need attention"
+          action: "coffer status"
       - alert: CofferBackupLate
         expr: coffer_problems{kind=~"late|failing"} > 0
         for: 15m

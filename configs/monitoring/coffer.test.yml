@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '0x1200'}
       - {series: 'coffer_backup_failures{target="usb"}', values: '0x1200'}
+      - {series: coffer_verdict, values: '1x1200'}
       - {series: coffer_paused, values: '0x1200'}
       - {series: coffer_watch_limit_reached, values: '0x1200'}
       - {series: 'coffer_problems{kind="settings"}', values: '0x1200'}
@@ -16,6 +17,7 @@ tests:
       - {series: 'up{job="coffer"}', values: '1x1200'}
       - {series: 'up{job="coffer-vault"}', values: '1x1200'}
     alert_rule_test: &silent
+      - {eval_time: 90h, alertname: CofferNeedsAttention}
       - {eval_time: 90h, alertname: CofferBackupLate}
       - {eval_time: 90h, alertname: CofferBackupFailing}
       - {eval_time: 90h, alertname: CofferPaused}
@@ -31,6 +33,7 @@ tests:
     input_series:
       - {series: 'coffer_problems{kind="late"}', values: '1x1200'}
       - {series: 'coffer_backup_failures{target="usb"}', values: '5x1200'}
+      - {series: coffer_verdict, values: '2x1200'}
       - {series: coffer_paused, values: '1x1200'}
       - {series: coffer_watch_limit_reached, values: '1x1200'}
       - {series: 'coffer_problems{kind="settings"}', values: '1x1200'}

@@ -41,11 +41,13 @@ type Problem struct {
 	Text    string    `json:"text"`            // what happened
 	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
 	Hint    string    `json:"hint,omitempty"`  // what to do
-	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "missing", "key", or "" for any other cause
-	Minor   bool      `json:"minor"`           // backups continue
+	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "missing", "key", or "" for any other cause
+	Minor   bool      `json:"minor"`           // no file is missing, so the verdict can be good
 
 	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
 	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
+	Urgent bool          `json:"-"` // the problem comes first, and the user is told at once, whatever the settings say
+	Once   bool          `json:"-"` // the user gets one message: no reminders, and none when the problem ends
 }
 
 // Change says what happened to problems.
@@ -159,12 +161,19 @@ type Notifier struct {
 
 	mu     sync.Mutex
 	last   map[string]chan struct{} // by channel; closed when its last message is sent or given up
-	pinged map[string]time.Time     // by folder
+	pinged map[string]sentPing      // by folder
+}
+
+// sentPing is the last ping of a folder.
+type sentPing struct {
+	at     time.Time
+	failed bool
+	cancel context.CancelFunc // stops its retries
 }
 
 // New returns a Notifier that logs the messages that it gives up.
 func New(log *zap.Logger) *Notifier {
-	return &Notifier{log: log, last: make(map[string]chan struct{}), pinged: make(map[string]time.Time)}
+	return &Notifier{log: log, last: make(map[string]chan struct{}), pinged: make(map[string]sentPing)}
 }
 
 // Tell sends a notice to every channel. Each channel gets the notices in order.
@@ -191,19 +200,33 @@ func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
 	}
 }
 
-// Ping tells the dead man's switch of a folder, if it has one, that the folder was saved.
-func (n *Notifier) Ping(ctx context.Context, f config.Folder) {
+// Ping tells the dead man's switch of a folder, if it has one, that the folder is saved. If failed is set, it calls the
+// address with "/fail" appended instead. It drops a ping that repeats one of the last five minutes.
+func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if f.PingFile == "" || time.Since(n.pinged[f.Name]) < pingPause {
+
+	last, pinged := n.pinged[f.Name]
+	repeats := pinged && last.failed == failed && time.Since(last.at) < pingPause
+	if f.PingFile == "" || repeats {
 		return
 	}
-	n.pinged[f.Name] = time.Now()
+
+	// A retry of the last ping must not arrive after this one.
+	if pinged {
+		last.cancel()
+	}
+	life, cancel := context.WithTimeout(ctx, pingLife)
+	n.pinged[f.Name] = sentPing{at: time.Now(), failed: failed, cancel: cancel}
+
+	suffix := ""
+	if failed {
+		suffix = "fail"
+	}
 	go func() {
-		life, cancel := context.WithTimeout(ctx, pingLife)
 		defer cancel()
-		err := persist(life, retries, func(ctx context.Context) error { return post(ctx, f.PingFile, nil) })
-		if err != nil && ctx.Err() == nil {
+		err := persist(life, retries, func(ctx context.Context) error { return post(ctx, f.PingFile, suffix, nil) })
+		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("ping given up", zap.String("folder", f.Name), zap.Error(err))
 		}
 	}()

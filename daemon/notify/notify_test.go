@@ -167,11 +167,25 @@ func TestRefused(t *testing.T) {
 func TestPing(t *testing.T) {
 	url, got := server(t, 503, 503, 200)
 	n, _ := begin(t)
-	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/"+canary)})
-	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/again")})
+	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/"+canary)}, false)
+	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/again")}, false)
 	for range 3 {
 		if r := receive(t, got); r.path != "/"+canary || len(r.body) > 0 {
 			t.Errorf("got %s %q", r.path, r.body)
+		}
+	}
+}
+
+// A change of the verdict is sent at once, also right after another ping.
+func TestPingFail(t *testing.T) {
+	url, got := server(t, 200, 200, 200)
+	n, _ := begin(t)
+	docs := config.Folder{Name: "docs", PingFile: secretFile(t, url+"/check?create=1")}
+
+	for _, want := range []string{"/check", "/check/fail", "/check"} {
+		n.Ping(t.Context(), docs, want == "/check/fail")
+		if r := receive(t, got); r.path != want {
+			t.Errorf("got %s, want %s", r.path, want)
 		}
 	}
 }

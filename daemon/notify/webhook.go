@@ -38,11 +38,11 @@ func sendWebhook(ctx context.Context, c *config.Notify, m Message) error {
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
 	}
-	return post(ctx, c.Webhook.URLFile, body)
+	return post(ctx, c.Webhook.URLFile, "", body)
 }
 
-// post sends JSON, or an empty body, to the address in a file.
-func post(ctx context.Context, file string, body []byte) error {
+// post sends JSON, or an empty body, to the address in a file. It appends suffix to the path, unless suffix is empty.
+func post(ctx context.Context, file, suffix string, body []byte) error {
 	address, err := secret.Read(file)
 	if err != nil {
 		return fmt.Errorf("reading the address: %w", err)
@@ -51,6 +51,10 @@ func post(ctx context.Context, file string, body []byte) error {
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return &refused{fmt.Errorf("%s holds no http:// or https:// address", file)}
 	}
+	if suffix != "" {
+		u = u.JoinPath(suffix)
+	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
 	if err != nil {
 		return &refused{fmt.Errorf("the address in %s is not valid", file)}

@@ -250,7 +250,7 @@ func state(name string, now time.Time) daemon.Status {
 	case "access":
 		bucket.Backups[0].Failures, bucket.Saved = 3, ago(74*time.Hour)
 		p := daemon.Problem{ID: "failing:anna-backups", Target: "anna-backups", Text: `Nothing has reached "anna-backups" since Thursday 18:40: the access key is refused.`, Hint: "Enter a new one: coffer target edit anna-backups", Cause: "access"}
-		st.Problems = []daemon.Problem{p, {Kind: "unreadable", Minor: true, Text: "3 files in ~ cannot be read.", Hint: "List them: coffer backup '~'"}}
+		st.Problems = []daemon.Problem{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: "List them: coffer backup '~'"}}
 		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 	case "full", "missing":
 		p := daemon.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this machine.", Cause: name}

@@ -125,7 +125,7 @@ func failureFile(u *config.User, f config.Folder) string {
 func NoteDump(u *config.User, f config.Folder, err error) {
 	if file := failureFile(u, f); err == nil {
 		_ = os.Remove(file)
-	} else if errors.Is(err, errNoOutput) && !disk.Exists(file) {
+	} else if errors.Is(err, ErrNoOutput) && !disk.Exists(file) {
 		_ = os.WriteFile(file, nil, 0o600)
 	}
 }

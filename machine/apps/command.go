@@ -34,8 +34,8 @@ func RunShell(ctx context.Context, username, line string) error {
 	return nil
 }
 
-// errNoOutput means that the command whose output is backed up has failed.
-var errNoOutput = errors.New("nothing was saved")
+// ErrNoOutput means that the command whose output is backed up has failed.
+var ErrNoOutput = errors.New("nothing was saved")
 
 // ReadOutput runs the command whose output is backed up as f, for at most an hour, and calls read with the output. The
 // output ends with an error unless the command succeeds and its output looks complete, so a bad dump is never saved.
@@ -50,7 +50,7 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 		var printed Output
 		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
 		if err = cmp.Or(err, printed.Err()); err != nil {
-			err = fmt.Errorf("%w, because %s failed: %w", errNoOutput, f.Command[0], err)
+			err = fmt.Errorf("%w, because %s failed: %w", ErrNoOutput, f.Command[0], err)
 		}
 		in.CloseWithError(err)
 	})

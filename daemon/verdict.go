@@ -29,28 +29,68 @@ func (h Headline) Sign() string {
 	return map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "empty": "○"}[h.State]
 }
 
+// Level says how safe the files are. Its number is the value of the metric coffer_verdict.
+type Level int
+
+// The levels of a [Headline].
+const (
+	Good    Level = iota // nothing is missing
+	Pending              // changes are due, or a target has failed for less than an hour
+	Bad                  // the user must act
+)
+
+// Level returns the level that belongs to the sign of the headline.
+func (h Headline) Level() Level {
+	switch h.State {
+	case "ok":
+		return Good
+	case "problem":
+		return Bad
+	}
+	return Pending
+}
+
 // shortTurn is how long a backup runs before the headline mentions it, unless a person asked for the backup.
 const shortTurn = 5 * time.Second
 
-func headline(st *Status, now time.Time) Headline {
-	switch {
-	case len(st.Folders) == 0 || len(st.Targets) == 0:
-		return Headline{State: "empty", Text: "Nothing is backed up yet", Hint: "Choose a folder: coffer add PATH"}
+// Verdict judges the backups of a machine, and depends on nothing but st. The command, its exit status and JSON, the
+// page, the metrics and the pings all follow from the result.
+func Verdict(st *Status) Headline {
+	for _, p := range st.Problems {
+		if !p.Minor {
+			return Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
+		}
 	}
-	if len(st.Problems) > 0 && !st.Problems[0].Minor {
-		return Headline{State: "problem", Text: strings.TrimSuffix(st.Problems[0].Text, "."), Hint: st.Problems[0].Hint}
+	if len(st.Folders) == 0 || len(st.Targets) == 0 {
+		return Headline{State: "empty", Text: "Nothing is backed up yet", Hint: "Choose a folder: coffer add PATH"}
 	}
 	if st.Paused {
 		h := Headline{State: "paused", Text: "Paused", Hint: "Resume: coffer pause off"}
 		if !st.PausedUntil.IsZero() {
-			h.Text = "Paused until " + human.Until(st.PausedUntil, now)
+			h.Text = "Paused until " + human.Until(st.PausedUntil, st.now)
 		}
 		return h
 	}
-	if h, busy := busyHeadline(st, now); busy {
+	if h, busy := busyHeadline(st, st.now); busy {
 		return h
 	}
-	return restingHeadline(st, now)
+	return restingHeadline(st, st.now)
+}
+
+// only returns the status without the backups and problems of other folders.
+func (st Status) only(f FolderStatus) *Status {
+	st.Folders = []FolderStatus{f}
+	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p Problem) bool {
+		return p.Folder != "" && p.Folder != f.Name
+	})
+
+	st.Targets = slices.Clone(st.Targets)
+	for i, t := range st.Targets {
+		st.Targets[i].Backups = slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool {
+			return b.Folder != f.Name
+		})
+	}
+	return &st
 }
 
 // busyHeadline describes the running backup with the most time left.
@@ -85,10 +125,10 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 	return h, left
 }
 
-// restingHeadline describes a service that is not backing up. A folder counts as backed up if one target has it.
+// restingHeadline describes a service that is not backing up. Everything is backed up if each folder is up to date at
+// one target, and no target fails.
 func restingHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
-	unreadable := 0
 	for _, f := range st.Folders {
 		at, ok := savedAt(st, f.Name, now)
 		if !ok {
@@ -97,12 +137,12 @@ func restingHeadline(st *Status, now time.Time) Headline {
 		if oldest.IsZero() || at.Before(oldest) {
 			oldest = at
 		}
-		unreadable += f.Unreadable
 	}
+	if h, failing := failingHeadline(st); failing {
+		return h
+	}
+
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}
-	if unreadable > 0 {
-		h.Detail += ", except " + human.Count(unreadable, "file") + " that cannot be read"
-	}
 	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
 		t := &st.Targets[i] // after a recovery, it has the backups of the old machine, so do not call it empty
 		if h.Detail += fmt.Sprintf("; %q waits for its first backup from this machine", t.Name); !t.Here {
@@ -110,6 +150,22 @@ func restingHeadline(st *Status, now time.Time) Headline {
 		}
 	}
 	return h
+}
+
+// failingHeadline describes the first target that fails. An unplugged disk does not fail.
+func failingHeadline(st *Status) (h Headline, failing bool) {
+	for _, t := range st.Targets {
+		if t.missing() {
+			return Headline{State: "waiting", Text: fmt.Sprintf("The folder of %q is missing", t.Name), Hint: t.hint()}, true
+		}
+		for _, b := range t.Backups {
+			if t.Here && b.Failures > 0 {
+				text := fmt.Sprintf("%s is waiting for %q", b.Folder, t.Name)
+				return Headline{State: "waiting", Text: text, Hint: "The last backup failed: " + b.Error}, true
+			}
+		}
+	}
+	return h, false
 }
 
 // savedAt returns the time of the folder's newest backup at a target where the folder is up to date. ok is false if

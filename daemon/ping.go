@@ -1,0 +1,40 @@
+package daemon
+
+import "time"
+
+// ping is what the monitor of a folder was told last.
+type ping struct {
+	level Level
+	saved time.Time // of the newest backup of the folder
+}
+
+// pingMonitors sends each folder's own verdict to its monitor, if the verdict or the newest backup is not yet in
+// pinged. A pending verdict is not sent, so the monitor raises its alarm if that verdict lasts.
+func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
+	for _, f := range st.Folders {
+		own := st.only(f)
+		next := ping{level: Verdict(own).Level(), saved: f.Saved}
+
+		// The fastest target must not speak for another one that is about to fail.
+		undecided := next.level == Pending || (next.level == Good && own.backsUp())
+		if undecided || next == pinged[f.Name] {
+			continue
+		}
+
+		pinged[f.Name] = next
+		d.c.ping(d.people, d.ctx, f.settings, next.level == Bad)
+	}
+}
+
+// backsUp reports whether a backup runs or is about to begin.
+func (st *Status) backsUp() bool {
+	for _, t := range st.Targets {
+		for _, b := range t.Backups {
+			due := !b.Next.IsZero() && !b.Next.After(st.now)
+			if b.State == "running" || due {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,170 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/machine/apps"
+)
+
+// wantLevel checks the level of the headline and of the metric.
+func wantLevel(t *testing.T, b bench, want Level) {
+	t.Helper()
+	synctest.Wait()
+	if h := b.Status().Headline; h.Level() != want {
+		t.Errorf("%s %v has level %d, want %d", h.Sign(), h, h.Level(), want)
+	}
+
+	families, err := b.setup.Metrics.(*prometheus.Registry).Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	metric := -1.0
+	for _, f := range families {
+		if f.GetName() == "verdict" {
+			metric = f.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	if metric != float64(want) {
+		t.Errorf("the metric is %v, want %d", metric, want)
+	}
+}
+
+// backUp backs up folders, or all folders, and waits for the end.
+func (b bench) backUp(t *testing.T, folders ...string) []Event {
+	t.Helper()
+	last, err := b.Backup(t.Context(), BackupRequest{Folders: folders}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return last
+}
+
+func nightly(name string) folderPlan {
+	f := testFolder(name)
+	f.Schedule = []string{"03:00"}
+	return f
+}
+
+// One of two targets fails, and takes longer to fail than the other one takes to succeed. The monitor first hears
+// nothing, and after an hour hears of the failure.
+func TestOneTargetFails(t *testing.T) {
+	for name, spoil := range map[string]func(*fakeRepo){
+		"error":   func(r *fakeRepo) { r.set(func() { r.fault = errors.New("no route to host") }) },
+		"missing": func(r *fakeRepo) { r.gone.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, state string, _ time.Time) {
+				b := begin(t, state, func(b bench, c *setup) {
+					c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "folder"})
+					b.usb.takes["docs"] = 3 * time.Second
+				}, testFolder("docs"))
+				time.Sleep(10 * time.Minute)
+				wantLevel(t, b, Good)
+				b.pings.want(t, "docs")
+
+				spoil(b.usb)
+				b.change("/docs/a")
+				time.Sleep(30 * time.Minute)
+				wantLevel(t, b, Pending)
+				b.pings.want(t)
+
+				time.Sleep(32 * time.Minute)
+				wantLevel(t, b, Bad)
+				if got := b.pings.all; len(got) == 0 || got[0] != "docs/fail" {
+					t.Errorf("pings after an hour: %q", got)
+				}
+			})
+		})
+	}
+}
+
+// A failed dump is bad at once, and is tried again before the next night. The monitor of another folder is not told.
+func TestFailedDump(t *testing.T) {
+	for _, fault := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(backup.Snapshot)}} {
+		inBubble(t, func(t *testing.T, state string, _ time.Time) {
+			b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = 2 * time.Second }, nightly("db"), nightly("docs"))
+			time.Sleep(10 * time.Minute)
+			b.pings.want(t, "db", "docs")
+
+			b.home.set(func() { b.home.fault = fault })
+			b.backUp(t, "db")
+			wantLevel(t, b, Bad)
+			b.pings.want(t, "db/fail")
+
+			b.home.set(func() { b.home.fault = nil })
+			b.backUp(t, "docs")
+			b.pings.want(t, "docs")
+
+			time.Sleep(2 * firstRetry)
+			wantLevel(t, b, Good)
+			b.pings.want(t, "db")
+		})
+	}
+}
+
+// If a dump is the only folder, its failure is still not blamed on the target.
+func TestOnlyDumpFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(b bench, _ *setup) { b.home.fault = apps.ErrNoOutput }, nightly("db"))
+		time.Sleep(2 * time.Second)
+		wantHeadline(t, b, "problem", "db is not backed up: nothing was saved.")
+
+		time.Sleep(2 * time.Hour)
+		b.told.want(t, "problem: failing:db")
+	})
+}
+
+func TestUnreadableFilesGetNoTick(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = make([]backup.FileError, 2) }, testFolder("docs"))
+		time.Sleep(2 * time.Second)
+		wantHeadline(t, b, "problem", "2 files in docs cannot be read.")
+		b.pings.want(t, "docs/fail")
+	})
+}
+
+// An urgent problem is told right after the backup that has found it, and comes before all other problems.
+func TestUrgentProblem(t *testing.T) {
+	for once, later := range map[bool][]string{
+		true:  nil,
+		false: {"reminder: loss:docs", "solved: loss:docs"},
+	} {
+		inBubble(t, func(t *testing.T, state string, _ time.Time) {
+			var open atomic.Bool
+			b := begin(t, state, func(_ bench, c *setup) {
+				c.Machine.Settings.Notify.After = config.Duration(10 * time.Minute)
+				c.Problems = func() []Problem {
+					if !open.Load() {
+						return nil
+					}
+					return []Problem{
+						{Kind: "other", Text: "Something else.", Cause: "other", After: never},
+						{Kind: "loss", Folder: "docs", Text: "Files are gone.", Urgent: true, Once: once},
+					}
+				}
+			}, testFolder("docs"))
+			time.Sleep(10 * time.Second)
+			b.pings.want(t, "docs")
+
+			open.Store(true)
+			b.backUp(t)
+			b.told.want(t, "problem: loss:docs")
+			b.pings.want(t, "docs/fail")
+			wantHeadline(t, b, "problem", "Files are gone.")
+
+			time.Sleep(4 * 24 * time.Hour)
+			open.Store(false)
+			time.Sleep(time.Hour)
+			b.told.want(t, later...)
+		})
+	}
+}
