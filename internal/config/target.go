@@ -24,6 +24,18 @@ type Target struct {
 	IAM           bool   `toml:"iam,omitempty"`             // bucket: get access keys from this EC2 machine, container or pod
 
 	Lock Lock `toml:"lock,omitzero"` // bucket: object lock
+
+	// No settings file contains these fields. They are for a machine that is not set up.
+	Keys     *AccessKeys `toml:"-" json:"-"` // bucket: used instead of the files
+	ReadOnly bool        `toml:"-" json:"-"` // the storage refuses all changes
+}
+
+// AccessKeys are the access key of a bucket and its secret.
+type AccessKeys struct{ Access, Secret string }
+
+// SameAddress reports whether t and other name the same folder, bucket or server.
+func (t *Target) SameAddress(other Target) bool {
+	return t.URL == other.URL && t.Disk == other.Disk && t.Path == other.Path
 }
 
 // The kinds of [Location].

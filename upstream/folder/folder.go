@@ -57,12 +57,12 @@ func Create(dir string) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating folder %s: %w", dir, folderError(err))
 	}
-	return open(dir, true)
+	return open(dir, creating)
 }
 
 // Open opens the bucket in the folder dir. If there is none, for example because its
 // disk is not mounted, it creates nothing and returns [fs.ErrNotExist].
-func Open(dir string) (*Bucket, error) { return open(dir, false) }
+func Open(dir string) (*Bucket, error) { return open(dir, writing) }
 
 // notMounted is the error for a folder that is not a bucket. It contains the path.
 type notMounted string
@@ -73,7 +73,16 @@ func (dir notMounted) Error() string {
 
 func (notMounted) Is(target error) bool { return target == fs.ErrNotExist }
 
-func open(dir string, create bool) (*Bucket, error) {
+// mode says what opening a folder may change.
+type mode int
+
+const (
+	writing  mode = iota // completes a copy of a bucket, and removes what interrupted writers left behind
+	creating             // also makes a bucket of a new folder
+	reading              // changes nothing
+)
+
+func open(dir string, m mode) (*Bucket, error) {
 	root, err := os.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notMounted(dir)
@@ -83,9 +92,9 @@ func open(dir string, create bool) (*Bucket, error) {
 	}
 	f := &Bucket{dir: dir, root: root}
 	f.dirs = dirs{root: root, known: make(map[string]bool)}
-	if err := f.prepare(create); err != nil {
+	if err := f.prepare(m); err != nil {
 		_ = f.Close() // nothing was written through it
-		if errors.Is(err, fs.ErrNotExist) && !create {
+		if errors.Is(err, fs.ErrNotExist) && m != creating {
 			return nil, notMounted(dir)
 		}
 		return nil, fmt.Errorf("opening folder %s: %w", dir, folderError(err))
@@ -93,10 +102,11 @@ func open(dir string, create bool) (*Bucket, error) {
 	return f, nil
 }
 
-// prepare checks the marker, the file that makes a folder a bucket. If it is missing, and create is set or the folder
+// prepare checks the marker, the file that makes a folder a bucket. If it is missing, and m is creating or the folder
 // is a copy without hidden files, prepare creates the folders of a bucket and then the marker. It also removes what
 // interrupted writers left behind.
-func (f *Bucket) prepare(create bool) error {
+func (f *Bucket) prepare(m mode) error {
+	create := m == creating
 	mark, err := f.root.ReadFile(layout.Marker)
 	isNew := errors.Is(err, fs.ErrNotExist) && (create || f.alive() == nil)
 	if err != nil && !isNew {
@@ -105,6 +115,10 @@ func (f *Bucket) prepare(create bool) error {
 	if !isNew && string(mark) != layout.Version {
 		return fmt.Errorf("this version does not know the layout %.40q", mark)
 	}
+	if m == reading {
+		return nil
+	}
+
 	canRead := func(err error) bool { return isOne(err, readOnly) || !create && errors.Is(err, fs.ErrPermission) }
 	for _, sub := range []string{layout.Tmp, partsFolder} {
 		err := f.root.MkdirAll(sub, 0o700)

@@ -19,6 +19,7 @@ const idleAfter = time.Second
 // mounted, every call returns [upstream.ErrUnavailable] and creates nothing.
 type Later struct {
 	find func() (string, error) // where the folder is now
+	mode mode
 
 	mu    sync.Mutex
 	b     *Bucket // nil while closed
@@ -29,6 +30,9 @@ type Later struct {
 // NewLater returns a folder that can move, for example with its disk. Each time the folder is
 // opened, find returns its path.
 func NewLater(find func() (string, error)) *Later { return &Later{find: find} }
+
+// NewReader is like [NewLater], but opening the folder creates and removes no files. The caller must only read.
+func NewReader(find func() (string, error)) *Later { return &Later{find: find, mode: reading} }
 
 // Open checks that the folder contains a bucket.
 func (l *Later) Open(context.Context) error {
@@ -55,7 +59,7 @@ func (l *Later) acquire() (*Bucket, error) {
 	if l.b == nil {
 		dir, err := l.find()
 		if err == nil {
-			l.b, err = Open(dir)
+			l.b, err = open(dir, l.mode)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)

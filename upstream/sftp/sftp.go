@@ -45,6 +45,8 @@ type Config struct {
 	// would have two folders of this name, and show the files of only one. If Folders is empty, Put creates the folders
 	// that it needs.
 	Folders []string
+
+	ReadOnly bool // the caller only reads, so a copy without hidden files does not get them
 }
 
 // Bucket is an [upstream.Bucket] in a folder of an SFTP server. It stores no metadata. SFTP has no conditional
@@ -139,7 +141,7 @@ func (b *Bucket) path(name string) string { return path.Join(cmp.Or(b.c.Path, ".
 func (b *Bucket) mounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = s.stat(ctx, b.path(layout.Profile)); err == nil {
+		if err = s.stat(ctx, b.path(layout.Profile)); err == nil && !b.c.ReadOnly {
 			_ = b.mark(ctx, s) // if this fails, the copy can still be read
 		}
 	}
