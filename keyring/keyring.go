@@ -65,6 +65,13 @@ func At(dir string) *Ring {
 	return r
 }
 
+// InMemory returns a ring that has no file, and cannot change. p describes the first key, which is the newest.
+func InMemory(p Profile, keys ...seal.Key) *Ring {
+	r := new(Ring)
+	r.last.Store(&State{Own: keys, Profile: p})
+	return r
+}
+
 // Load returns the ring in the state folder dir. The error is [ErrNoStore] if the machine has no key.
 func Load(dir string) (*Ring, error) {
 	r := At(dir)
@@ -77,6 +84,10 @@ func Load(dir string) (*Ring, error) {
 
 // read returns the state in the file. If there is no file, or after an error, it returns the last known state.
 func (r *Ring) read() (s State, err error) {
+	if r.file == "" {
+		return *r.last.Load(), nil
+	}
+
 	raw, err := os.ReadFile(r.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return *r.last.Load(), nil
@@ -110,6 +121,10 @@ func (r *Ring) Profile() Profile { return r.State().Profile }
 
 // change lets fn change the state, and saves it unless fn fails. Other processes wait meanwhile.
 func (r *Ring) change(fn func(*State) error) error {
+	if r.file == "" {
+		return errors.New("changing the keys: they are only in memory")
+	}
+
 	if err := durable.MkdirAll(filepath.Dir(r.file), 0o700); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -45,12 +46,19 @@ type Machine struct {
 	Settings *config.User
 	Ring     *keyring.Ring // one key opens all targets
 	Log      *zap.Logger
+	Visit    *Visit // nil, unless this computer is not set up, and only reads the backups of another one
 
 	targets []*Target
 	limits  *limit.Limits
 	metrics prometheus.Registerer
 	service bool
 	text    string // of File when Settings came into force
+}
+
+// Visit describes how a computer that is not set up reads the backups of another one.
+type Visit struct {
+	Stolen time.Time    // if not zero, backups that were stored later are ignored
+	Gaps   []backup.Gap // why newer backups may exist that the targets of the settings do not show
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns

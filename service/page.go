@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"coffer/daemon/web"
 	"coffer/internal/serve"
+	"coffer/machine"
 	"coffer/machine/history"
 )
 
@@ -40,12 +42,32 @@ func (s *service) servePage(ctx context.Context) error {
 	log := m.Log.Named("web")
 	page := web.New(web.Config{Service: s, Port: all[0].Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: log})
 	s.page.Store(page)
-	servers, ctx := errgroup.WithContext(ctx) // if one server fails, both end
+	return servePageOn(ctx, page, all, log)
+}
+
+// servePageOn serves page on all listeners until ctx is done, or until one of them fails.
+func servePageOn(ctx context.Context, page *web.Web, all []net.Listener, log *zap.Logger) error {
+	servers, ctx := errgroup.WithContext(ctx)
 	for _, l := range all {
 		log.Info("local page", zap.Stringer("listen", l.Addr()))
 		servers.Go(func() error { return serve.Server{Handler: page, Drain: pageDrain}.Run(ctx, l) })
 	}
 	return servers.Wait()
+}
+
+// ServeVisit serves the page of a [machine.Visit] on a free port, without a service, until ctx is done. It first calls
+// show with a link that logs the user in.
+func ServeVisit(ctx context.Context, m *machine.Machine, show func(url string) error) error {
+	all, err := onLoopback("127.0.0.1:0")(ctx)
+	if err != nil {
+		return fmt.Errorf("opening a port for the page: %w", err)
+	}
+
+	page := web.New(web.Config{Service: web.Visit(m), Port: all[0].Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: m.Log})
+	serving, ctx := errgroup.WithContext(ctx)
+	serving.Go(func() error { return servePageOn(ctx, page, all, m.Log) })
+	serving.Go(func() error { return show(page.NewLoginURL()) })
+	return serving.Wait()
 }
 
 // login returns a link that logs the user in.

@@ -86,6 +86,7 @@ type restoreView struct {
 	Machines []string // this machine is the first; nil: there are no backups yet
 	Headline daemon.Headline
 	Found    []history.Found
+	Visit    bool // the page has no settings
 
 	Crumbs         []place
 	Time           time.Time // of the backup
@@ -102,6 +103,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 		return page{}, err
 	}
 	b := &restoreView{place: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
+	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {
 		b.Day = p.At.In(calendar.Zone()).Format(time.DateOnly)

@@ -121,7 +121,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 	t, err := template.Must(frame.Clone()).ParseFS(files, "templates/"+p.Name+".html")
 	if err == nil {
 		done := messages[r.URL.Query().Get("done")]
-		err = t.Execute(&b, map[string]any{"Page": p, "Sections": sections, "URL": r.URL, "Done": done, "Host": w.c.Machine().Settings.Host})
+		err = t.Execute(&b, map[string]any{"Page": p, "Sections": w.sections(), "URL": r.URL, "Done": done, "Host": w.c.Machine().Settings.Host})
 	}
 	if err != nil {
 		w.log.Error("web: template", zap.String("view", p.Name), zap.Error(err))

@@ -87,7 +87,7 @@ func (w *Web) NewLoginURL() string {
 
 func (w *Web) routes() http.Handler {
 	inner := http.NewServeMux()
-	for pattern, fn := range map[string]handler{
+	routes := map[string]handler{
 		"GET /{$}":              w.show(w.overview),
 		"POST /backup":          w.do(w.backUp, "/"),
 		"POST /pause":           w.do(w.pause, "/"),
@@ -117,7 +117,8 @@ func (w *Web) routes() http.Handler {
 		"GET /events":           w.events,
 		"POST /logout":          w.logout,
 		"/":                     func(http.ResponseWriter, *http.Request) error { return errNoPage },
-	} {
+	}
+	for pattern, fn := range w.offered(routes) {
 		inner.HandleFunc(pattern, func(rw http.ResponseWriter, r *http.Request) {
 			if err := r.ParseForm(); err != nil {
 				w.fail(rw, r, &problem{http.StatusBadRequest, human.Sentence(err.Error()), ""})

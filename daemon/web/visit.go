@@ -1,0 +1,89 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/daemon"
+	"coffer/daemon/notify"
+	"coffer/machine"
+	"coffer/machine/history"
+)
+
+// Visit returns the [Service] for a machine that is not set up, and only reads backups: see [machine.Visit]. Its page
+// has only the views for browsing and restoring.
+func Visit(m *machine.Machine) Service {
+	return &visit{m: m, opened: make(map[string]*history.History)}
+}
+
+// visit runs no backups, so it has no status and no events.
+type visit struct {
+	m *machine.Machine
+
+	mu     sync.Mutex
+	opened map[string]*history.History // by host; a visit has no cache, so each listing is slow
+}
+
+var errVisit = errors.New("this machine is not set up, and only reads backups")
+
+func (v *visit) History(ctx context.Context, host string) (*history.History, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if h := v.opened[host]; h != nil {
+		return h, nil
+	}
+
+	h, err := history.Open(ctx, v.m, history.From{Host: host})
+	if err != nil {
+		return nil, v.m.Targets()[0].Explain(err)
+	}
+	v.opened[host] = h
+	return h, nil
+}
+
+func (v *visit) Machine() *machine.Machine                   { return v.m }
+func (*visit) Status() daemon.Status                         { return daemon.Status{} }
+func (*visit) Activity() []daemon.Event                      { return nil }
+func (*visit) Subscribe(context.Context) <-chan daemon.Event { return nil }
+func (*visit) Note(daemon.Event)                             {}
+func (*visit) Pause(time.Duration)                           {}
+func (*visit) Resume()                                       {}
+func (*visit) Eject(context.Context, string) error           { return errVisit }
+func (*visit) ReloadSettings() daemon.Configured             { return daemon.Configured{Error: errVisit.Error()} }
+func (*visit) TestNotify(context.Context) []notify.Delivery  { return nil }
+
+func (*visit) Backup(context.Context, daemon.BackupRequest, func(daemon.Event)) ([]daemon.Event, error) {
+	return nil, fmt.Errorf("backing up: %w", errVisit)
+}
+
+// visiting reports whether the page belongs to a [Visit].
+func (w *Web) visiting() bool { return w.c.Machine().Visit != nil }
+
+// offered returns the routes that the page has. For a visit, these are the views below /restore and their helpers.
+func (w *Web) offered(routes map[string]handler) map[string]handler {
+	if !w.visiting() {
+		return routes
+	}
+
+	maps.DeleteFunc(routes, func(pattern string, _ handler) bool {
+		path := pattern[strings.IndexByte(pattern, '/'):]
+		return !strings.HasPrefix(path, "/restore") && !slices.Contains([]string{"/", "/events", "/logout"}, path)
+	})
+	routes["GET /{$}"] = w.do(func(*http.Request) error { return nil }, "/restore")
+	return routes
+}
+
+// sections returns the entries of the navigation.
+func (w *Web) sections() []section {
+	if !w.visiting() {
+		return sections
+	}
+	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool { return s.Paths[0] != "/restore" })
+}
