@@ -78,14 +78,18 @@ type Note struct {
 // maxOlder limits the keys in a note, which has about 2,000 bytes.
 const maxOlder = 8
 
-// UpdateNote adds missing targets and older keys to the vault's note. It replaces an existing target only if replace
-// returns true, because another machine may have stored better access keys.
-func UpdateNote(ctx context.Context, v *client.Client, targets []NoteTarget, replace func(old NoteTarget) bool) error {
+// UpdateNote adds missing targets and older keys to the vault's note. It removes the addresses in own that targets
+// lacks. It replaces an existing target only if replace returns true, because another machine may have stored better
+// access keys.
+func UpdateNote(ctx context.Context, v *client.Client, own, targets []NoteTarget, replace func(old NoteTarget) bool) error {
 	return v.UpdateNote(ctx, func(old []byte) ([]byte, error) {
 		n, err := ParseNote(old)
 		if err != nil {
 			return nil, err
 		}
+		n.Targets = slices.DeleteFunc(n.Targets, func(t NoteTarget) bool {
+			return slices.ContainsFunc(own, t.same) && !slices.ContainsFunc(targets, t.same)
+		})
 		for _, t := range targets {
 			if i := slices.IndexFunc(n.Targets, t.same); i < 0 {
 				n.Targets = append(n.Targets, t)

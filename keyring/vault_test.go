@@ -18,7 +18,7 @@ func TestNote(t *testing.T) {
 	worse := bucket
 	worse.SecretKey = "from an old machine"
 	never := func(NoteTarget) bool { return false }
-	err := errors.Join(UpdateNote(t.Context(), c, []NoteTarget{bucket}, never), UpdateNote(t.Context(), c, []NoteTarget{worse, disk}, never))
+	err := errors.Join(UpdateNote(t.Context(), c, nil, []NoteTarget{bucket}, never), UpdateNote(t.Context(), c, nil, []NoteTarget{worse, disk}, never))
 	err = errors.Join(err, c.UpdateNote(t.Context(), func(note []byte) ([]byte, error) {
 		all, err := ParseNote(note)
 		if !slices.Equal(all.Targets, []NoteTarget{bucket, disk}) {

@@ -31,9 +31,12 @@ files that have disappeared. Exit status 3 means that a listed file was never sa
 You can paste a path after "coffer restore", and a time, in quotes, after --at.`,
 		Example: "  coffer find cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n  coffer find ~/Recipes --at yesterday",
 		Args:    arguments(1, 1),
-		RunE:    a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.find(ctx, m, args[0], &f) }),
+		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.find(ctx, m, args[0], &f)
+		})),
 	}
 	f.add(cmd)
+	f.addVisit(cmd)
 	return cmd
 }
 

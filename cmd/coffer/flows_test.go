@@ -65,7 +65,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	other := newPerson(t)
 	other.write("Recipes/cake.md", "margarine")
 	s = other.types("recover")
-	s.Reads(`✓ Found backups of ".+" on "Backup"\.`)
+	s.Reads(`Found backups of ".+" on "Backup"\.`)
 	s.Reads(`Card, or line 1 of your paper key: `)
 	s.Types(lines[1])
 	s.Reads(`Line 2: `)
@@ -500,7 +500,7 @@ func TestRecoverWithoutNewestTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := newPerson(t)
-	if got := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key"); !strings.Contains(got, `"second" does not answer`) {
+	if got := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key"); !strings.Contains(got, "missing here: coffer history\n") {
 		t.Errorf("got %s", got)
 	}
 	if err := os.Rename(old.path("away"), old.path("second")); err != nil {

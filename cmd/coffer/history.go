@@ -22,11 +22,12 @@ func (a *app) historyCommand() *cobra.Command {
 		Long:    "History lists the backups, newest first. For a PATH, it lists what changed there.",
 		Example: "  coffer history\n  coffer history ~/Recipes",
 		Args:    arguments(0, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.showHistory(ctx, m, firstArg(args), &f)
-		}),
+		})),
 	}
 	f.addFrom(cmd)
+	f.addVisit(cmd)
 	return cmd
 }
 

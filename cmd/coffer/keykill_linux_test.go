@@ -81,16 +81,28 @@ func TestKillReplaceKey(t *testing.T) {
 		if err := errors.Join(os.WriteFile(filepath.Join(gate, "open"), nil, 0o600), backup.Wait()); err != nil {
 			t.Fatalf("%s: the backup: %v", text, err)
 		}
-		p.recovers(text, target, old)
+
+		// If the new key was announced before the kill, the recovery with the old one has a gap.
+		status := exitOK
+		if notes, err := filepath.Glob(filepath.Join(target, "repo/*/newer/*")); err != nil || len(notes) > 0 {
+			status = exitIncomplete
+		}
+		p.recoversWith(status, text, target, old)
 		if _, err := os.Stat(next); err != nil { // the key in use is always on paper
 			p.run(exitOK, "key", "try", "--paper-key", old)
 		}
 		p.run(exitOK, "key", "replace", "--paper-key", next)
-		p.recovers(text, target, next)
+
+		// The recovery with the new key has a gap, unless the backup has already used this key.
+		status = exitIncomplete
+		if saved, err := os.ReadDir(filepath.Join(target, "repo", p.open().Ring.Profile().Store.String(), "snapshots")); err == nil && len(saved) > 0 {
+			status = exitOK
+		}
+		p.recoversWith(status, text, target, next)
 		p.run(exitOK, "backup")
 		p.saves("only the new key")
 		p.recovers("only the new key", target, next)
-		p.recovers(text, target, old)
+		p.recoversWith(exitIncomplete, text, target, old)
 		if !killed && n < 8 {
 			t.Errorf("only %d writes were found", n-1)
 		}

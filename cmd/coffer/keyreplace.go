@@ -199,7 +199,7 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	case f.rewind != "":
 		return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
-	case f.paperKey == "" && f.password.card == "" && f.password.file == "" && !m.Ring.State().Outdated():
+	case !f.hasKey() && !m.Ring.State().Outdated():
 		return hint(errors.New("this machine is set up, and has its key"),
 			"To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
 	}

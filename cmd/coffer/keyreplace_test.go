@@ -24,9 +24,16 @@ import (
 // recovers checks that a new machine restores the file "letter", and returns this machine.
 func (p *person) recovers(want, target, paperKey string) *person {
 	p.t.Helper()
+	return p.recoversWith(exitOK, want, target, paperKey)
+}
+
+// recoversWith is like [person.recovers], for another exit status. A key that is older or newer than the last backup is
+// a gap.
+func (p *person) recoversWith(status int, want, target, paperKey string) *person {
+	p.t.Helper()
 	n := newPerson(p.t)
 	n.env = p.env
-	n.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", paperKey)
+	n.run(status, "recover", "--yes", "--target", target, "--paper-key", paperKey)
 	if got, err := os.ReadFile(n.path("letter")); err != nil || string(got) != want {
 		p.t.Errorf("recovered %q, %v, want %q", got, err, want)
 	}
@@ -104,7 +111,7 @@ func TestReplaceKey(t *testing.T) {
 
 	heir := p.recovers("goodbye", target, next)
 	heir.run(exitOK, "restore", heir.path("photo"))
-	newPerson(t).says("This key was replaced today", exitOK, "recover", "--yes", "--no-files", "--target", target, "--paper-key", old)
+	newPerson(t).says("This key was replaced today", exitIncomplete, "recover", "--yes", "--no-files", "--target", target, "--paper-key", old)
 
 	other.says("Your backups have a new key since today", exitOK, "backup")
 	p.run(exitUsage, "forget", "--old-key")
@@ -128,7 +135,7 @@ func TestLostWithNewKey(t *testing.T) {
 	if _, _, e := m.Targets()[0].BackupWithNewKey(t.Context(), small, m.BackupOptions(small)); err != nil || e != nil {
 		t.Fatal(err, e)
 	}
-	n := p.recovers("last minute", p.path("target"), p.home+".key")
+	n := p.recoversWith(exitIncomplete, "last minute", p.path("target"), p.home+".key")
 	if found, _ := filepath.Glob(n.path(".config/coffer/secrets/*")); len(found) > 0 {
 		t.Errorf("the old key opens %s", found)
 	}
@@ -145,12 +152,12 @@ func TestTwoNewestBackups(t *testing.T) {
 	p.saves("dear")
 	next := p.replacesKey()
 	p.saves("mine")
-	thief := p.recovers("mine", p.path("target"), p.home+".key")
+	thief := p.recoversWith(exitIncomplete, "mine", p.path("target"), p.home+".key")
 	testuser.Shell(t, p.home, "cp .local/state/coffer/history "+thief.path(".local/state/coffer"))
 	thief.saves("forged")
 	p.says("has an older key, and is left out", exitOK, "history")
 	p.sees("mine", "restore", p.path("letter"), "--to", "-")
-	p.recovers("mine", p.path("target"), next)
+	p.recoversWith(exitIncomplete, "mine", p.path("target"), next)
 
 	n := newPerson(t)
 	x := n.types("recover", "--target", p.path("target"), "--paper-key", next)
@@ -181,7 +188,7 @@ func TestOnlyOldKeyLeft(t *testing.T) {
 	x.Types("")
 	x.Reads("--rewind")
 	x.Ends(exitFailed)
-	n.says("has an older key than yours", exitOK, append(args, "--yes")...)
+	n.says("has an older key than yours", exitIncomplete, append(args, "--yes")...)
 }
 
 // A disk with room for one copy keeps the old key. Backups continue, and the new key opens them.
@@ -199,7 +206,7 @@ func TestReplaceKeyOnSmallDisk(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.run(exitOK, "check", "--json")), &checks); err != nil || len(checks) != 2 || checks[0].Report.Packs+checks[0].Report.Unused > 0 {
 		t.Errorf("the new key uses space: %+v, %v", checks, err)
 	}
-	p.recovers("hello", disk, next)
+	p.recoversWith(exitIncomplete, "hello", disk, next)
 }
 
 // A new key works on a bucket, and on a cloud drive, where folders must exist before the first write.
@@ -214,7 +221,7 @@ func TestReplaceKeyRemotely(t *testing.T) {
 		next := p.replacesKey()
 		p.saves("hello")
 		p.saves("goodbye")
-		p.recovers("hello", target, old)
+		p.recoversWith(exitIncomplete, "hello", target, old)
 		p.run(exitOK, "forget", "--old-key", "--yes", "--now")
 		p.recovers("goodbye", target, next)
 	}
@@ -256,7 +263,7 @@ func TestOldBackupsStayLocked(t *testing.T) {
 	if kept < len(all) || len(all) < 5 {
 		t.Errorf("%d of %d old objects are locked", kept, len(all))
 	}
-	p.recovers("hello", server.Endpoint+"/locked", old)
+	p.recoversWith(exitIncomplete, "hello", server.Endpoint+"/locked", old)
 	p.says("2 backups deleted", exitOK, "forget", "--old-key", "--yes", "--now")
 	p.recovers("hello", server.Endpoint+"/locked", next)
 }

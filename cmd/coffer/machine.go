@@ -94,7 +94,8 @@ func with(open func() (*machine.Machine, error), do command) func(*cobra.Command
 // fromFlags are the flags that select backups.
 type fromFlags struct {
 	history.From
-	at string
+	at    string
+	visit recoverFlags // for a machine that is not set up
 }
 
 func (f *fromFlags) add(cmd *cobra.Command) {
@@ -141,6 +142,9 @@ func (f *fromFlags) until() (time.Time, error) {
 func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*history.History, error) {
 	if otherOwner(m.Settings.StateDir) != "" {
 		m.Settings.CacheDir = "" // root's files in the cache would stop the owner's backups
+	}
+	if m.Visit != nil {
+		f.Wait = 0 // a visit has no cache that could replace a slow target
 	}
 	h, err := history.Open(ctx, m, f.From)
 	if errors.Is(err, disk.ErrAway) {

@@ -1,11 +1,16 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
+
+	"coffer/machine"
 )
 
 func (a *app) mountCommand() *cobra.Command {
-	return &cobra.Command{
+	var f fromFlags
+	cmd := &cobra.Command{
 		Use:   "mount DIR",
 		Short: "Show all backups as folders",
 		Long: `Mount shows every backup below DIR as FOLDER/TIME, and the newest one as FOLDER/latest. It
@@ -14,6 +19,11 @@ newer backups, mount again. Mount needs /dev/fuse and, unless you are root, the 
 		Example:           "  coffer mount ~/backups",
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
-		RunE:              a.on(a.mount),
+		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.mount(ctx, m, absolute(args[0]), &f)
+		})),
 	}
+	f.addFrom(cmd)
+	f.addVisit(cmd)
+	return cmd
 }

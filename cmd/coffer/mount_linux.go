@@ -16,12 +16,11 @@ import (
 	"coffer/machine/history"
 )
 
-func (a *app) mount(ctx context.Context, m *machine.Machine, args []string) error {
-	dir := absolute(args[0])
+func (a *app) mount(ctx context.Context, m *machine.Machine, dir string, f *fromFlags) error {
 	if err := prepareMount(dir); err != nil {
 		return err
 	}
-	h, err := a.history(ctx, m, &fromFlags{})
+	h, err := a.history(ctx, m, f)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,6 @@ import (
 	"coffer/machine"
 )
 
-func (a *app) mount(context.Context, *machine.Machine, []string) error {
+func (a *app) mount(context.Context, *machine.Machine, string, *fromFlags) error {
 	return hint(errors.New("showing backups as folders is only possible on Linux"), "coffer find NAME, then coffer restore PATH --to DIR")
 }

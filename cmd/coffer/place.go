@@ -156,14 +156,22 @@ func (a *app) askKeys(ctx context.Context, t *config.Target) error {
 }
 
 func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret string) error {
-	err := machine.UseAccessKeys(ctx, a.configFile, t, access, secret)
+	var err error
+	if a.visiting {
+		t.Keys = &config.AccessKeys{Access: access, Secret: secret}
+		_, err = setup.Look(ctx, *t)
+	} else {
+		err = machine.UseAccessKeys(ctx, a.configFile, t, access, secret)
+	}
 	if errors.Is(err, upstream.ErrDenied) {
 		return hint(upstream.ErrDenied, "Check the access key and the secret key.")
 	}
 	if err != nil {
 		return hint(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), "Check the address and the access key.")
 	}
-	a.printText("✓ coffer can write, read and delete there.")
+	if !a.visiting {
+		a.printText("coffer can write, read and delete there.")
+	}
 	return nil
 }
 

@@ -19,7 +19,7 @@ type app struct {
 
 	configFile string // --config
 	json       bool   // --json
-
+	visiting   bool   // this machine is not set up, and the command must change neither it nor a target
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks, buckets and SSH servers.

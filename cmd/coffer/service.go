@@ -25,7 +25,7 @@ func (a *app) serviceCommand() *cobra.Command {
 				return hint(err, startService())
 			}
 			if err == nil {
-				a.printText("%s", runsByItself())
+				a.printText("✓ %s", runsByItself())
 			}
 			return err
 		}),
@@ -49,11 +49,11 @@ func (a *app) startService(ctx context.Context, m *machine.Machine) error {
 func runsByItself() string {
 	switch runtime.GOOS {
 	case "windows":
-		return "✓ coffer now runs by itself, whenever you are logged in."
+		return "coffer now runs by itself, whenever you are logged in."
 	case "darwin":
-		return "✓ coffer now runs by itself, whenever you are logged in. It looks for changes every hour."
+		return "coffer now runs by itself, whenever you are logged in. It looks for changes every hour."
 	}
-	return "✓ coffer now runs by itself, even after a restart."
+	return "coffer now runs by itself, even after a restart."
 }
 
 const fullDiskAccess = `! macOS hides some of your files from coffer. To back them up, too:

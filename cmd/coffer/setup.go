@@ -142,41 +142,58 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 	return size, nil
 }
 
-// begin starts the service. Without a service, it tells the user how to start backups.
+// begin starts the service, and concludes the setup.
 func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
+	answer, ready, err := a.start(ctx, m, f)
+	if err != nil {
 		return err
 	}
-	err := a.startService(ctx, m)
-	if a.json {
-		answer := setUp{Settings: a.configFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
-		switch {
-		case f.set != nil:
-			answer.Card = f.set.Card.String()
-		case f.renewed != nil:
-			answer.Card = f.renewed.String()
-		}
-		for _, f := range m.Settings.Folders {
-			answer.Folders = append(answer.Folders, f.Name)
-		}
-		for _, t := range m.Targets() {
-			answer.Targets = append(answer.Targets, t.Name)
-		}
-		return a.printJSON(answer)
+	if ready != "" {
+		err = a.conclude(ready, "", nil)
 	}
+	a.noteFullDiskAccess()
+	return errors.Join(err, a.answer(answer))
+}
+
+// start starts the service. ready says how backups begin. It is empty if the service has failed, which start has then
+// reported.
+func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (answer setUp, ready string, err error) {
+	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
+		return answer, "", err
+	}
+
+	err = a.startService(ctx, m)
 	switch {
 	case errors.Is(err, service.ErrNoSystemd):
-		a.printText("✓ Ready. This machine has no systemd, so start the service yourself: %s", service.Command("start"))
+		ready = "Ready. This machine has no systemd, so start the service yourself: " + service.Command("start")
 	case err != nil: // the setup itself is complete
 		a.warn([]machine.Finding{{Text: err.Error(), Fix: cmp.Or(upstream.Hint(err), "Try again: coffer service start")}})
 	default:
-		a.printText("%s\n  The first backup begins now. To see when it is complete: coffer status", runsByItself())
+		ready = runsByItself() + "\n  The first backup begins now. To see when it is complete: coffer status"
 	}
+
+	answer = setUp{Settings: a.configFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
+	switch {
+	case f.set != nil:
+		answer.Card = f.set.Card.String()
+	case f.renewed != nil:
+		answer.Card = f.renewed.String()
+	}
+	for _, f := range m.Settings.Folders {
+		answer.Folders = append(answer.Folders, f.Name)
+	}
+	for _, t := range m.Targets() {
+		answer.Targets = append(answer.Targets, t.Name)
+	}
+	return answer, ready, nil
+}
+
+// noteFullDiskAccess tells the user of a Mac how to let the service read all files.
+func (a *app) noteFullDiskAccess() {
 	if runtime.GOOS == "darwin" { // this process has the permissions of the terminal, so it cannot test those of the service
 		program, _ := os.Executable()
 		a.printText(fullDiskAccess, program)
 	}
-	return nil
 }
 
 // chooseWayIn asks whether a paper key or a password should open the backups, and creates it.

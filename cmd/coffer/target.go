@@ -12,7 +12,9 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/vault"
 )
 
 func (a *app) targetCommand() *cobra.Command {
@@ -162,5 +164,30 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 		return err
 	}
 	a.printText("✓ Nothing is backed up to %q any more. The backups there stay.", t.Name)
-	return a.applied(ctx, m.Settings)
+	return errors.Join(a.applied(ctx, m.Settings), a.dropFromNote(ctx, t))
+}
+
+// noteTimeout is how long "target remove" waits for the vault.
+const noteTimeout = 20 * time.Second
+
+// dropFromNote removes t, which has left the settings, from the vault's note. Otherwise, a recovery would look there.
+func (a *app) dropFromNote(ctx context.Context, t *machine.Target) error {
+	m, err := a.open()
+	if err != nil {
+		return err
+	}
+	if !vault.Client(m).Joined() || !m.Ring.Profile().Has(keyring.MethodPassword) {
+		return nil
+	}
+
+	// Another machine with the same key may have added it to the note.
+	if err := vault.Claim(m, []config.Target{t.Target}); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	defer cancel()
+	if err := vault.KeepNote(ctx, m); err != nil {
+		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s", t.Name, human.Sentence(err.Error()))
+	}
+	return nil
 }

@@ -164,7 +164,7 @@ func TestRecoverWithMistakes(t *testing.T) {
 		s.Reads("Folder: ")
 		s.Types(folder)
 	}
-	s.Reads("✓ Found backups")
+	s.Reads("Found backups")
 	s.Reads("press Enter: ")
 	s.Types("")
 	s.Reads(`\[Y/n\] `)
@@ -203,6 +203,7 @@ func TestOwnServer(t *testing.T) {
 }
 
 // The new card also opens a disk that was in a drawer while the key was replaced. The old card still does, too.
+// Both recoveries have a gap, because no backup has the new key.
 func TestNewCardOpensOldDisk(t *testing.T) {
 	v, disk, drawer, c := testvault.New(t, 3), t.TempDir(), t.TempDir(), newComputer(t)
 	c.setUp(v, disk)
@@ -215,10 +216,10 @@ func TestNewCardOpensOldDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := newComputer(t)
-	found.coffer(exitOK, "recover", "--yes", "--target", drawer, "--card", found.write("card", answer.Card), "--password-file", found.write("password", password))
+	found.coffer(exitIncomplete, "recover", "--yes", "--target", drawer, "--card", found.write("card", answer.Card), "--password-file", found.write("password", password))
 	found.hasCake()
 	found = newComputer(t)
-	found.coffer(exitOK, "recover", "--yes", "--target", drawer, "--password-file", found.write("password", vaultPassword))
+	found.coffer(exitIncomplete, "recover", "--yes", "--target", drawer, "--password-file", found.write("password", vaultPassword))
 	found.hasCake()
 }
 

@@ -22,27 +22,49 @@ type pageLink struct {
 
 func (a *app) webCommand() *cobra.Command {
 	var print bool
+	var f fromFlags
 	cmd := &cobra.Command{
 		Use:   "web",
 		Short: "Open the page",
 		Long: `Web prints a link to the page and opens it in a browser. The link works once, within five
 minutes. Through a tunnel, use the port of the link on both sides: ssh -L 9921:127.0.0.1:9921.
 If your browser does not find coffer.localhost, write 127.0.0.1 instead.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.web(ctx, m, print) }),
+		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			if f.Target != "" || f.Host != "" {
+				return hint(usagef("--target and --from are for a machine that is not set up"), "The page shows all targets and machines: coffer web")
+			}
+			return a.web(ctx, m, print)
+		})),
 	}
+	f.addFrom(cmd)
+	f.addVisit(cmd)
+	cmd.Long += "\nWeb then serves the page itself, for browsing and restoring, until you press Ctrl-C."
 	cmd.Flags().BoolVar(&print, "print", false, "only print the link")
 	return cmd
 }
 
 func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
+	if m.Visit != nil {
+		return service.ServeVisit(ctx, m, func(url string) error {
+			a.note("The page works until you press Ctrl-C here.")
+			return a.showLink(ctx, m, url, print)
+		})
+	}
+
 	url, err := service.NewClient(m.Settings.Control).LoginURL(ctx)
 	if err != nil {
 		return err
 	}
+	return a.showLink(ctx, m, url, print)
+}
+
+// showLink prints the link to the page, and opens it in a browser unless print is set.
+func (a *app) showLink(ctx context.Context, m *machine.Machine, url string, print bool) error {
 	a.printText("%s", url)
 	if !print && !a.json && isTerminal(a.out) {
 		// The URL is a secret, and all users can see the arguments of a process, so the browser opens a file that redirects.
 		text := `<!doctype html><meta charset="utf-8"><meta http-equiv="refresh" content="0; url=` + html.EscapeString(url) + `"><title>coffer</title>`
+		var err error
 		if service.AtLogin { // these systems have no folder in memory, but the link is soon worthless
 			err = showFile(ctx, filepath.Join(m.Settings.StateDir, "login.html"), []byte(text))
 		} else {

@@ -51,7 +51,7 @@ Where to?`)
 	s.Sees(`✗ The access key is refused.
   Check the access key and the secret key.`)
 	s.Answers("Access key: ", s3.Access, "Secret key: ", s3.Secret)
-	s.Sees("✓ coffer can write, read and delete there.")
+	s.Sees("coffer can write, read and delete there.")
 	s.Ends(0)
 
 	anna.shows(1, `! The service does not run, so new changes are not backed up. Earlier backups are safe.

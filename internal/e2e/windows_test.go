@@ -187,7 +187,7 @@ func TestWindows(t *testing.T) {
 	}
 
 	out, code := windows.run("recover", "--yes", "--target", windows.path(disk), "--paper-key", windows.path(linux.Path("key")))
-	if code != 0 {
+	if code != 3 { // one folder has no place on Windows
 		t.Fatalf("recover: exit status %d\n%s", code, out)
 	}
 	if !strings.Contains(out, "coffer restore "+outside+" --to DIR") {

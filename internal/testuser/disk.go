@@ -42,6 +42,12 @@ func (m *Machine) Loop(size, mkfs string) string {
 func PlugIn(t testing.TB, label string) *Disk {
 	t.Helper()
 	LockDisks(t)
+	return PlugInAnother(t, label)
+}
+
+// PlugInAnother is like [PlugIn], for a test that has called PlugIn or [LockDisks].
+func PlugInAnother(t testing.TB, label string) *Disk {
+	t.Helper()
 	at, err := os.MkdirTemp("/media", "coffer-test-")
 	must(t, err)
 	d := &Disk{Path: filepath.Join(at, label), m: New(t)}

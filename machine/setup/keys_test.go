@@ -207,7 +207,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	}
 	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.ID, nil }
 	r.TrustOld = func(*backup.Snapshot) error { return nil }
-	m, _, err := r.Replace(ctx, r.Machines[i])
+	m, err := r.Replace(ctx, r.Machines[i])
 	w.must(errors.Join(err, r.Finish()))
 	h, err := history.Open(ctx, m, history.From{})
 	w.must(err)

@@ -18,9 +18,9 @@ func TestImportSecrets(t *testing.T) {
 	if err := machine.SaveSecret(file, "secrets/typed", "typed"); err != nil {
 		t.Fatal(err)
 	}
-	r := &Recovery{file: file, settings: &config.User{Targets: []config.Target{{Name: "disk"}}}, secrets: make(map[string]bool)}
+	r := &Recovery{file: file, places: []*place{{Target: config.Target{Name: "disk"}}}, secrets: make(map[string]bool)}
 	for _, value := range []string{"old", "new"} {
-		if _, _, err := r.importSettings([]byte(`{"secrets": {"typed": "` + value + `", "saved": "` + value + `"}}`)); err != nil {
+		if _, err := r.importSettings([]byte(`{"secrets": {"typed": "` + value + `", "saved": "` + value + `"}}`)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -33,8 +33,8 @@ func TestImportSecrets(t *testing.T) {
 
 // The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
 func TestImportTargets(t *testing.T) {
-	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), settings: &config.User{Targets: []config.Target{{URL: "https://h/b"}}}}
-	u, _, err := r.importSettings([]byte(`{"settings": "gateway.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
+	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), places: []*place{{Target: config.Target{URL: "https://h/b"}}}}
+	u, err := r.importSettings([]byte(`{"settings": "gateway.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
 	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.Gateway.Target != "disk" {
 		t.Errorf("got %+v, %v", u, err)

@@ -7,16 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
-	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/upstream"
@@ -28,31 +23,19 @@ func Client(m *machine.Machine) *client.Client {
 	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
-// KeepCard stores the card on each connected disk, unless the settings forbid it. It also updates the vault's note, a
-// list of the targets. With this note, a new machine needs only card and password to find the targets.
+// KeepCard stores the card on each connected disk, unless the settings forbid it. It also calls [KeepNote].
 func KeepCard(ctx context.Context, m *machine.Machine, card client.Card) error {
 	return keepCard(ctx, m, card, 0)
 }
 
 // keepCard does not wake a disk that had the card less than trust ago.
 func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust time.Duration) (failed error) {
-	v := Client(m)
-	var targets []keyring.NoteTarget
 	for _, t := range m.Targets() {
 		if err := saveCard(ctx, t, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
-		n, err := noteTarget(t.Target)
-		failed = errors.Join(failed, err)
-		targets = append(targets, n)
 	}
-	if m.Ring.State().Ending() { // a thief with this key can read its note
-		return failed
-	}
-	return errors.Join(failed, keyring.UpdateNote(ctx, v, targets, func(old keyring.NoteTarget) bool {
-		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
-		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
-	}))
+	return errors.Join(failed, KeepNote(ctx, m))
 }
 
 func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
@@ -81,39 +64,6 @@ func OldCards(m *machine.Machine, card client.Card) []machine.Finding {
 		}
 	}
 	return f.Findings
-}
-
-func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
-	n = keyring.NoteTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
-	if t.AccessKeyFile != "" {
-		if n.AccessKey, err = secret.Read(t.AccessKeyFile); err == nil {
-			n.SecretKey, err = secret.Read(t.SecretKeyFile)
-		}
-	}
-	return n, err
-}
-
-// rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
-var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
-
-// TargetsOfNote returns the targets in content, the note from the vault. It writes their access keys next to the
-// settings in file. It leaves out the targets in working, because their access keys may be newer.
-//
-// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
-// write elsewhere or run a command.
-func TargetsOfNote(file string, content []byte, working ...config.Target) (targets []config.Target, err error) {
-	all, err := keyring.ParseNote(content)
-	for _, n := range all.Targets {
-		if !filepath.IsLocal(n.Name) || rcloneOptions.MatchString(n.URL) || slices.ContainsFunc(working, func(t config.Target) bool { return t.Name == n.Name }) {
-			continue
-		}
-		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
-		if n.AccessKey != "" {
-			err = errors.Join(err, machine.SaveAccessKeys(file, &t, n.AccessKey, n.SecretKey))
-		}
-		targets = append(targets, t)
-	}
-	return targets, err
 }
 
 // Card returns the card, and stores it on connected disks. The hourly check stores it on the others. If renew is set,

@@ -1,0 +1,277 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+	"coffer/internal/testvault"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/vault"
+)
+
+// hide makes a folder unreachable until show is called.
+func hide(t *testing.T, dir string) (show func()) {
+	t.Helper()
+	testfiles.Must(t, os.Rename(dir, dir+".away"))
+	return func() { testfiles.Must(t, os.Rename(dir+".away", dir)) }
+}
+
+// backdate makes all files in dir look as if they were stored three days ago.
+func backdate(t *testing.T, dir string) {
+	t.Helper()
+	stored := time.Now().AddDate(0, 0, -3)
+	testfiles.Must(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Chtimes(path, stored, stored))
+	}))
+}
+
+// newFolder returns an empty folder with this name.
+func newFolder(t *testing.T, name string) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), name)
+	testfiles.Must(t, os.Mkdir(dir, 0o700))
+	return dir
+}
+
+// recovers recovers with a card and the usual password, and checks the kinds of the gaps.
+func (c *computer) recovers(card string, gaps []string, flags ...string) recovered {
+	c.t.Helper()
+	status := exitOK
+	if len(gaps) > 0 {
+		status = exitIncomplete
+	}
+	args := []string{"recover", "--json", "--card", c.write("card", card), "--password-file", c.write("password", vaultPassword)}
+	out := c.coffer(status, append(args, flags...)...)
+
+	var answer recovered
+	testfiles.Must(c.t, json.Unmarshal([]byte(out), &answer))
+	var kinds []string
+	for _, g := range answer.Gaps {
+		kinds = append(kinds, g.Kind)
+	}
+	if answer.OK != (status == exitOK) || !slices.Equal(kinds, gaps) {
+		c.t.Errorf("want the gaps %q, got %s", gaps, out)
+	}
+	return answer
+}
+
+// failsToRecover checks that a recovery from the first target of old prints a text, and no tick.
+func failsToRecover(old *person, want string, status int, flags ...string) {
+	old.t.Helper()
+	args := append([]string{"recover", "--yes", "--target", old.path("target"), "--paper-key", old.home + ".key"}, flags...)
+	got := newPerson(old.t).run(status, args...)
+	if !strings.Contains(got, want) || strings.Contains(got, "✓") {
+		old.t.Errorf("coffer recover %s prints\n%swant %q, and no tick", strings.Join(flags, " "), got, want)
+	}
+}
+
+// The first disk has been in a drawer since the second one was added, so its settings do not name the second one.
+func TestRecoverFromNewestDisk(t *testing.T) {
+	drawer, daily := testuser.PlugIn(t, "Drawer"), testuser.PlugInAnother(t, "Newer")
+	old, key := newPerson(t), filepath.Join(t.TempDir(), "key")
+	old.run(exitOK, "setup", "--yes", "--target", drawer.Path, "--paper-key", key)
+	old.saves("january")
+	show := hide(t, filepath.Join(drawer.Path, "coffer"))
+	old.run(exitOK, "target", "add", daily.Path)
+	old.write("letter", "june")
+	old.run(exitTemporary, "backup")
+	show()
+
+	p := newPerson(t)
+	p.says("✓ Your files are back.", exitOK, "recover", "--yes", "--paper-key", key)
+	if got := p.Read("letter"); got != "june" {
+		t.Errorf("the letter is that of %s", got)
+	}
+	p.sees("Newer disk …\nDrawer disk …", "target")
+}
+
+// A target that was added or removed is in the next backup, although no file has changed.
+func TestRecoverChangedSettings(t *testing.T) {
+	old, key := newPerson(t), filepath.Join(t.TempDir(), "key")
+	old.write("files/letter", "dear")
+	first, second := newFolder(t, "first"), newFolder(t, "second")
+	old.run(exitOK, "setup", "--yes", "--target", first, "--paper-key", key)
+	old.run(exitOK, "add", old.path("files"))
+	old.run(exitOK, "remove", old.home)
+	old.run(exitOK, "backup")
+	old.run(exitOK, "target", "add", second)
+	for range 3 {
+		old.run(exitOK, "backup")
+	}
+	if ids := old.backupIDs("first"); len(ids) != 2 {
+		t.Errorf("there are %d backups, want one for each version of the settings", len(ids))
+	}
+
+	p := newPerson(t)
+	p.run(exitOK, "recover", "--yes", "--target", first, "--paper-key", key)
+	p.says(second, exitOK, "target")
+}
+
+// A removed target leaves the vault's note. Until then, a recovery opens it, but prefers the newer backups.
+func TestRemovedTarget(t *testing.T) {
+	v, old := testvault.New(t, 1), newComputer(t)
+	first, second, third := newFolder(t, "first"), newFolder(t, "second"), newFolder(t, "third")
+	card := old.setUp(v, first)
+
+	// The settings at the first target never name the second one.
+	old.coffer(exitOK, "target", "add", second)
+	old.coffer(exitOK, "friends")
+	v.Servers[0].Stop()
+	old.coffer(exitOK, "target", "remove", "first")
+	v.Servers[0].Start()
+	old.write("Recipes/cake.md", "cream")
+	old.coffer(exitOK, "backup")
+
+	found := newComputer(t)
+	if got := found.recovers(card, nil).Targets; !slices.Equal(got, []string{"second"}) {
+		t.Errorf("the new machine backs up to %q", got)
+	}
+	if got, err := os.ReadFile(filepath.Join(found.home, "Recipes/cake.md")); err != nil || string(got) != "cream" {
+		t.Errorf("got %q, %v", got, err)
+	}
+
+	// While the note names the missing target, it may have newer backups. The next check removes it.
+	hide(t, first)
+	newComputer(t).recovers(card, []string{"offline"})
+	old.coffer(exitOK, "friends")
+	newComputer(t).recovers(card, nil)
+
+	// If the vault answers, no check is necessary.
+	old.coffer(exitOK, "target", "add", third)
+	old.coffer(exitOK, "target", "remove", "second")
+	old.coffer(exitOK, "backup")
+	hide(t, second)
+	newComputer(t).recovers(card, nil)
+}
+
+// Two machines with one key share the note. Each removes only its own targets.
+func TestNoteKeepsTargetsOfOthers(t *testing.T) {
+	v, old, other := testvault.New(t, 1), newComputer(t), newComputer(t)
+	card := old.setUp(v, t.TempDir())
+	other.recovers(card, nil)
+	own := newFolder(t, "own")
+	other.coffer(exitOK, "target", "add", own)
+	other.coffer(exitOK, "friends")
+	old.coffer(exitOK, "friends")
+
+	hide(t, own)
+	newComputer(t).recovers(card, []string{"offline"})
+}
+
+// A thief has the old key and one target. His later backups there must not win over the other target.
+func TestRecoverPrefersNewestKey(t *testing.T) {
+	v, old := testvault.New(t, 1), newComputer(t)
+	stolen, kept := newFolder(t, "stolen"), newFolder(t, "kept")
+	old.setUp(v, stolen)
+	thief := newComputer(t)
+	testfiles.Must(t, os.CopyFS(thief.home, os.DirFS(old.home)))
+	testuser.Shell(t, thief.home, "chmod -R go= .")
+
+	old.coffer(exitOK, "target", "add", kept)
+	show := hide(t, stolen)
+	const password = "violet-umbrella-forty-two"
+	var replaced keyReplaced
+	out := old.coffer(exitOK, "key", "replace", "--json", "--password-file", old.write("password", password))
+	testfiles.Must(t, json.Unmarshal([]byte(out), &replaced))
+	old.coffer(exitTemporary, "backup")
+	show()
+	thief.write("Recipes/cake.md", "poison")
+	thief.coffer(exitOK, "backup")
+
+	found := newComputer(t)
+	answer := found.recovers(replaced.Card, []string{"older key"}, "--password-file", found.write("new", password))
+	found.hasCake()
+	if !slices.Contains(answer.Targets, "kept") {
+		t.Errorf("the settings are the thief's: they name %q", answer.Targets)
+	}
+}
+
+// A thief adds his own storage to the vault's note. It claims that his backup is older than the theft.
+func TestRecoverIgnoresAddressOfThief(t *testing.T) {
+	v, old := testvault.New(t, 1), newComputer(t)
+	disk, his := newFolder(t, "disk"), newFolder(t, "his")
+	card := old.setUp(v, disk)
+	backdate(t, disk)
+
+	old.coffer(exitOK, "target", "add", his)
+	old.write("Recipes/cake.md", "poison")
+	old.coffer(exitOK, "backup")
+	backdate(t, his)
+	m, err := machine.Open(filepath.Join(old.home, ".config/coffer/coffer.toml"), machine.Options{})
+	testfiles.Must(t, err)
+	share := []keyring.NoteTarget{{Name: "his", Path: "/" + his}}
+	testfiles.Must(t, keyring.UpdateNote(t.Context(), vault.Client(m), nil, share, nil))
+
+	found := newComputer(t)
+	found.recovers(card, []string{"unconfirmed address"}, "--rewind", "yesterday")
+	found.hasCake()
+}
+
+func TestRecoverDamagedSnapshot(t *testing.T) {
+	old := ready(t)
+	old.saves("january")
+	old.saves("june")
+	testuser.Shell(t, old.home, "printf XXXX | dd of=$(echo target/repo/*/snapshots/"+old.backupIDs("target")[0]+"*) bs=1 seek=200 conv=notrunc")
+
+	failsToRecover(old, "a newer backup", exitDamaged)
+	failsToRecover(old, "a newer backup", exitDamaged, "--no-files")
+}
+
+// The machine is lost before its first backup is complete.
+func TestRecoverUnfinishedBackup(t *testing.T) {
+	old := ready(t)
+	old.write("letter", "dear")
+	m := old.open()
+	ctx, target, folder := t.Context(), m.Targets()[0], m.Settings.Folders[0]
+	complete, _, err := target.Backup(ctx, folder, m.BackupOptions(folder))
+	testfiles.Must(t, err)
+
+	// An interrupted backup leaves a checkpoint like this one, but its timing would depend on luck.
+	repo, err := target.Open(ctx)
+	testfiles.Must(t, err)
+	publisher, err := repo.Begin(ctx)
+	testfiles.Must(t, err)
+	checkpoint := &backup.Snapshot{
+		Time: publisher.Start(time.Time{}), End: time.Now(), Incomplete: true,
+		Host: complete.Host, Source: complete.Source, Path: complete.Path, Root: complete.Root, Settings: complete.Settings,
+	}
+	testfiles.Must(t, publisher.Save(ctx, checkpoint))
+	old.run(exitOK, "forget", complete.ID)
+
+	failsToRecover(old, "did not finish", exitIncomplete)
+}
+
+func TestRecoverSourcesWithoutBackup(t *testing.T) {
+	old, folder := ready(t), newFolder(t, "photos")
+	old.run(exitOK, "add", folder)
+	old.Append(".config/coffer/coffer.toml", "\n[[folder]]\npath = '/dumps/shop.sql'\ncommand = ['false']\n")
+	old.run(exitOK, "backup", old.home)
+
+	failsToRecover(old, "! "+folder+" is not back", exitIncomplete)
+	failsToRecover(old, "! /dumps/shop.sql is not back", exitIncomplete)
+}
+
+func TestRecoverWithoutFiles(t *testing.T) {
+	old := ready(t)
+	old.addSecond()
+	old.saves("dear")
+	args := []string{"recover", "--yes", "--no-files", "--target", old.path("target"), "--paper-key", old.home + ".key"}
+	got := newPerson(t).run(exitOK, args...)
+	if !strings.Contains(got, "✓ Your settings are back.") || !strings.Contains(got, "coffer restore --lost") || strings.Count(got, "✓") != 1 {
+		t.Errorf("got %s", got)
+	}
+
+	hide(t, old.path("second"))
+	failsToRecover(old, `! "second" does not answer, and may have newer backups.`, exitIncomplete, "--no-files")
+}

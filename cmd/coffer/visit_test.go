@@ -1,0 +1,214 @@
+package main
+
+import (
+	"io"
+	"io/fs"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testminio"
+	"coffer/internal/testuser"
+	"coffer/internal/testvault"
+	"coffer/keyring"
+)
+
+// newVisitor returns a person whose temporary files are in the home folder, so that a test sees them.
+func newVisitor(t *testing.T) *person {
+	p := newPerson(t)
+	testfiles.Must(t, os.Mkdir(p.path("tmp"), 0o700))
+	p.env = []string{"TMPDIR=" + p.path("tmp")}
+	return p
+}
+
+// containsOnly checks that dir contains exactly these files and folders, in the order of their names.
+func containsOnly(t *testing.T, dir string, want ...string) {
+	t.Helper()
+	var got []string
+	testfiles.Must(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, _ fs.DirEntry, err error) error {
+		got = append(got, path)
+		return err
+	}))
+	if !slices.Equal(got[1:], want) {
+		t.Errorf("the machine has %q, want %q", got[1:], want)
+	}
+}
+
+// A visit reads all targets, and changes neither them nor the machine.
+func TestVisit(t *testing.T) {
+	old := ready(t)
+	old.addSecond()
+	old.saves("january")
+	show := hide(t, old.path("target"))
+	old.write("letter", "june")
+	old.run(exitTemporary, "backup")
+	show()
+
+	// Each other command would complete this copy, which lacks the hidden files.
+	testfiles.Must(t, os.RemoveAll(old.path("target/.coffer")))
+	before := testfiles.Describe(t, old.home)
+
+	p, flags := newVisitor(t), []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
+	p.says("~/letter  2 versions", exitOK, append(flags, "find", "letter")...)
+	p.says("files", exitOK, append(flags, "history")...)
+	p.says("✓ letter is back", exitOK, append(flags, "restore", p.path("letter"))...)
+	out, err := p.command(append(flags, "restore", p.path("letter"), "--to", "-")...).Output()
+	if err != nil || string(out) != "june" || p.Read("letter") != "june" {
+		t.Errorf("restore prints %q, %v, and writes %q", out, err, p.Read("letter"))
+	}
+	containsOnly(t, p.home, "letter", "tmp")
+	testfiles.Same(t, testfiles.Describe(t, old.home), before)
+
+	p.run(exitOK, append(flags, "recover", "--yes")...)
+	p.says("for a machine that is not set up", exitUsage, append(flags, "find", "letter")...)
+}
+
+func TestVisitNeedsKey(t *testing.T) {
+	p := newVisitor(t)
+	for _, args := range [][]string{{"restore", "letter"}, {"find", "letter"}, {"history"}, {"web"}, {"mount", "dir"}} {
+		got := p.run(exitNoBackups, args...)
+		if !strings.Contains(got, "--paper-key FILE") || !strings.Contains(got, "coffer recover") {
+			t.Errorf("coffer %s prints %s", args[0], got)
+		}
+	}
+	containsOnly(t, p.home, "tmp")
+}
+
+// A visit finds the disk, and asks for the key. Afterwards, the machine can get backups of its own.
+func TestVisitAsks(t *testing.T) {
+	disk, old, key := testuser.PlugIn(t, "Backup"), newPerson(t), filepath.Join(t.TempDir(), "key")
+	old.run(exitOK, "setup", "--yes", "--target", disk.Path, "--paper-key", key)
+	old.saves("dear")
+	paper := keyring.Paper(old.open().Ring.Key())
+
+	p := newVisitor(t)
+	s := p.types("find", "letter")
+	s.Reads(`only reads your backups(?s:.*)Found backups of ".+" on "Backup"`)
+	s.Answers("paper key: ", paper[0], "Line 2: ", paper[1], "Line 3: ", paper[2], "Line 4: ", paper[3], "press Enter: ", "")
+	s.Reads("~/letter +1 version")
+	s.Ends(exitOK)
+	containsOnly(t, p.home, "tmp")
+	p.run(exitOK, "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
+}
+
+// The access keys come from the vault's note, from the settings in the backup, or from the user. None of them stays.
+func TestVisitBuckets(t *testing.T) {
+	minio, v, old := testminio.Start(t), testvault.New(t, 1), newComputer(t)
+	old.env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}
+	card := old.setUp(v, minio.Endpoint+"/first")
+	old.coffer(exitOK, "target", "add", minio.Endpoint+"/second")
+	old.coffer(exitOK, "backup")
+
+	c := newComputer(t)
+	flags := []string{"--card", old.write("card", card), "--password-file", old.write("password", vaultPassword)}
+	c.coffer(exitOK, append(flags, "restore", filepath.Join(c.home, "Recipes"))...)
+	c.hasCake()
+	if got := old.coffer(exitOK, "friends"); strings.Contains(got, "!") {
+		t.Errorf("the old machine has noticed the visit: %s", got)
+	}
+
+	c.env = old.env
+	c.coffer(exitOK, append(flags, "find", "cake", "--target", minio.Endpoint+"/second")...)
+	containsOnly(t, c.home, "Recipes", "Recipes/cake.md")
+}
+
+// After a theft, a visit ignores the thief's backups, and reads those that he has deleted. It does not bring them back.
+func TestVisitAfterTheft(t *testing.T) {
+	old := ready(t)
+	old.saves("dear")
+	backdate(t, old.path("target"))
+	old.run(exitOK, append([]string{"forget"}, old.backupIDs("target")...)...)
+	old.saves("forged")
+	before := testfiles.Describe(t, old.path("target"))
+
+	p := newVisitor(t)
+	p.run(exitOK, "restore", p.path("letter"), "--target", old.path("target"), "--paper-key", old.home+".key", "--rewind", "yesterday")
+	if got := p.Read("letter"); got != "dear" {
+		t.Errorf("the letter is %q", got)
+	}
+	testfiles.Same(t, testfiles.Describe(t, old.path("target")), before)
+}
+
+// An old paper key does not open the latest backups, so a visit gets no tick.
+func TestVisitWithReplacedKey(t *testing.T) {
+	old := ready(t)
+	old.saves("january")
+	old.replacesKey()
+	old.saves("june")
+
+	p := newVisitor(t)
+	for _, command := range []string{"restore", "find", "history"} {
+		got := p.run(exitIncomplete, command, p.path("letter"), "--target", old.path("target"), "--paper-key", old.home+".key")
+		if strings.Count(got, "! This key was replaced today") != 1 || strings.Contains(got, "✓") {
+			t.Errorf("coffer %s prints %s", command, got)
+		}
+	}
+}
+
+func TestVisitMount(t *testing.T) {
+	old, p, dir := ready(t), newVisitor(t), t.TempDir()
+	old.saves("dear")
+	s := p.types("mount", dir, "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Answers("press Enter: ", "")
+	s.Reads("Ctrl-C unmounts them")
+	got, err := os.ReadFile(filepath.Join(dir, "latest/letter"))
+	s.Interrupts()
+	s.Ends(exitOK)
+	if err != nil || string(got) != "dear" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	containsOnly(t, p.home, "tmp")
+}
+
+// The page of a visit browses and restores. It has no other views, and the key is in no file while it runs.
+func TestVisitPage(t *testing.T) {
+	old, p := ready(t), newVisitor(t)
+	old.saves("dear")
+	s := p.types("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Answers("press Enter: ", "")
+	link := s.Reads(`http://coffer\.localhost:(\d+)/login#(\w+)\r\n`)
+
+	jar, err := cookiejar.New(nil)
+	testfiles.Must(t, err)
+	browser := &http.Client{Jar: jar}
+	request := func(method, path string, status int) string {
+		t.Helper()
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://127.0.0.1:"+link[1]+path, nil)
+		testfiles.Must(t, err)
+		answer, err := browser.Do(r)
+		testfiles.Must(t, err)
+		defer answer.Body.Close()
+		body, err := io.ReadAll(answer.Body)
+		if err != nil || answer.StatusCode != status {
+			t.Fatalf("%s %s: status %d, %v\n%s", method, path, answer.StatusCode, err, body)
+		}
+		return string(body)
+	}
+
+	request("GET", "/restore", http.StatusUnauthorized)
+	answer, err := browser.PostForm("http://127.0.0.1:"+link[1]+"/login", url.Values{"token": {link[2]}})
+	testfiles.Must(t, err)
+	testfiles.Must(t, answer.Body.Close())
+	if got := request("GET", "/", http.StatusOK); !strings.Contains(got, "All folders") || strings.Contains(got, "/settings") {
+		t.Errorf("the first view is %s", got)
+	}
+	request("POST", "/restore?path=~/letter", http.StatusOK)
+	if got := p.Read("letter"); got != "dear" {
+		t.Errorf("the letter is %q", got)
+	}
+	request("GET", "/settings", http.StatusNotFound)
+	request("POST", "/targets/add", http.StatusNotFound)
+	request("POST", "/backup", http.StatusNotFound)
+	line := keyring.Paper(old.open().Ring.Key())[0]
+	testuser.Shell(t, p.home, "! grep -r "+line+" .")
+
+	s.Interrupts()
+	s.Ends(exitOK)
+	containsOnly(t, p.home, "letter", "tmp")
+}

@@ -1,0 +1,237 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/report"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/upstream/open"
+)
+
+// answerTime is how long a recovery waits for the first answer of a place, unless it is the first place.
+const answerTime = 30 * time.Second
+
+// place is an address at which a recovery looks for backups.
+type place struct {
+	config.Target
+
+	err     error // why its backups cannot be read
+	bucket  open.Storage
+	profile keyring.Profile // of its newest key; not verified
+	id      seal.StoreID
+	all     *history.History // the backups of all machines
+}
+
+// openPlaces lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
+func (r *Recovery) openPlaces(ctx context.Context) []*place {
+	var places []*place
+	var connecting sync.WaitGroup
+	for i, t := range r.settings.Targets {
+		p := &place{Target: t}
+		places = append(places, p)
+		connecting.Go(func() { p.err = p.connect(ctx, r.file, i > 0) })
+	}
+	connecting.Wait()
+
+	// A disk from a drawer may have only an older key, to which only a later place leads.
+	for _, p := range places {
+		if p.err == nil {
+			p.err = r.unlock(ctx, p)
+		}
+	}
+	for _, p := range places {
+		if errors.Is(p.err, seal.ErrKey) {
+			p.err = r.unlock(ctx, p)
+		}
+	}
+
+	for _, p := range places {
+		if p.err != nil {
+			p.err = fmt.Errorf("%s: %w", p.Name, p.err)
+		} else {
+			p.all, p.err = r.gather(ctx, p)
+		}
+		if p.bucket != nil {
+			_ = p.bucket.Close() // nothing was written through it
+		}
+	}
+	return places
+}
+
+// connect opens the storage of p for reading. file is the future settings file. If hurry is set, it waits only for
+// answerTime.
+func (p *place) connect(ctx context.Context, file string, hurry bool) error {
+	// The files of the access key have relative paths.
+	whole, err := (&config.User{Targets: []config.Target{p.Target}}).Completed(filepath.Dir(file))
+	if err != nil {
+		return err
+	}
+	t := whole.Targets[0]
+	t.ReadOnly = true
+
+	if hurry {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, answerTime)
+		defer cancel()
+	}
+	if p.bucket, err = machine.OpenStorage(ctx, t); err != nil {
+		return err
+	}
+	public, err := keyring.Look(ctx, p.bucket)
+	p.profile = public.Profile
+	return err
+}
+
+// unlock finds the id of p, and what p says about older and newer keys.
+func (r *Recovery) unlock(ctx context.Context, p *place) error {
+	id, keys, err := keyring.Open(ctx, p.bucket, r.keys...)
+	if err != nil {
+		return err
+	}
+	p.id = id
+	r.keys = keys
+
+	newer, err := keyring.FindNewer(ctx, p.bucket, keys[0].Repository(id))
+	if newer.Since.After(r.newer.Since) {
+		r.newer = newer
+	}
+	return err
+}
+
+// gather lists the backups at p, with all keys.
+func (r *Recovery) gather(ctx context.Context, p *place) (*history.History, error) {
+	repos, err := repositories(p.bucket, p.Name, p.id, r.keys)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", p.Name, err)
+	}
+	return history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*backup.Snapshot, error) {
+		return repo.Rewind(ctx, r.stolen)
+	})
+}
+
+// repositories opens a repository for each key at the target b, which has this name and id.
+func repositories(b open.Storage, name string, id seal.StoreID, keys []seal.Key) (all []*machine.Repository, err error) {
+	for age, key := range keys {
+		keys := key.Repository(id)
+		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, &machine.Repository{Repo: repo, Name: name, ID: keys.Store(), Age: age})
+	}
+	return all, nil
+}
+
+// OpenBackups opens the repositories that a key opens at a target that is not set up on this machine, the newest first.
+func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine.Repository, error) {
+	b, err := machine.OpenStorage(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	id, keys, err := keyring.Open(ctx, b, key)
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return repositories(b, t.Name, id, keys)
+}
+
+// Opened returns the places whose backups were listed.
+func (r *Recovery) Opened() (all []config.Target) {
+	for _, p := range r.places {
+		all = append(all, p.Target)
+	}
+	return all
+}
+
+// has reports whether s is at p.
+func (p *place) has(s *backup.Snapshot) bool {
+	return slices.ContainsFunc(p.all.Backups, func(other *backup.Snapshot) bool { return other.ID == s.ID })
+}
+
+// is reports whether p is the target t of the settings in a backup. id is that of t, or "" if the backup lacks it.
+func (p *place) is(t config.Target, id string) bool {
+	if id != "" {
+		return id == p.id.String()
+	}
+	return t.SameAddress(p.Target) || (t.URL == p.URL && t.Name == p.Name)
+}
+
+// as returns the settings of t with the address and the access key of p.
+func (p *place) as(t config.Target) config.Target {
+	found := p.Target
+	found.Name = t.Name
+
+	// At another address, it is a copy, and may not support these settings.
+	was, _ := t.Location()
+	at, _ := found.Location()
+	if at == was {
+		found.Lock = t.Lock
+		found.StorageClass = t.StorageClass
+	}
+	return found
+}
+
+// placeGaps returns the gaps for a newer key, and for the places that could not be read. m has the settings of last.
+func (r *Recovery) placeGaps(m *machine.Machine, last *backup.Snapshot) (gaps []backup.Gap) {
+	useNewKey := "The paper key from that day also opens the later backups."
+	if !r.visit {
+		useNewKey += " Enter it, and then restore again: coffer recover --paper-key -"
+	}
+	if n := r.newer; !n.Since.IsZero() {
+		text := fmt.Sprintf("This key was replaced %s, on %q.", human.When(n.Since, time.Now()), n.Host)
+		gaps = append(gaps, backup.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
+	}
+
+	for _, p := range r.failed {
+		switch {
+		case slices.ContainsFunc(r.Named, p.SameAddress):
+			// The settings name it, so it was found elsewhere, or it is in r.Unread or r.Gaps.
+		case errors.Is(p.err, keyring.ErrNoStore):
+			// It answers, and has no backups.
+		case !errors.Is(p.err, seal.ErrKey):
+			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))
+		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
+			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host, human.When(p.profile.Created, time.Now()))
+			gaps = append(gaps, backup.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
+		}
+	}
+	return gaps
+}
+
+// HowToOpen says how to get the backups of t, which the machine does not have as a target.
+func (r *Recovery) HowToOpen(t config.Target) string {
+	address := "PLACE"
+	if t.URL != "" {
+		address = human.ShellWord(t.URL)
+	}
+	if r.visit {
+		return "To read it, connect it, and add --target " + address
+	}
+	return "Connect it, and add it: coffer target add " + address
+}
+
+// unread returns the gap for a target whose backups could not all be listed because of err.
+func unread(name string, err error, hint string) backup.Gap {
+	gap := backup.Gap{Kind: choose.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
+	switch {
+	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
+		gap.Text = fmt.Sprintf("%q does not answer, and may have newer backups.", name)
+	case !machine.Unreadable(err):
+		gap.Kind = report.Damage
+	}
+	return gap
+}

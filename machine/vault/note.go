@@ -1,0 +1,149 @@
+package vault
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"coffer/internal/config"
+	"coffer/internal/durable"
+	"coffer/internal/secret"
+	"coffer/keyring"
+	"coffer/machine"
+)
+
+// ownFile is in the state folder. It lists the addresses in the vault's note that belong to this machine. Other
+// machines with the same key share the note, so a machine removes only its own addresses.
+const ownFile = "noted-targets.json"
+
+// KeepNote adds the targets of m to the vault's note, and removes those that have left its settings. With this note, a
+// new machine needs only card and password to find the targets. After an error, the next call completes the work.
+func KeepNote(ctx context.Context, m *machine.Machine) error {
+	// A thief with this key can read its note.
+	if m.Ring.State().Ending() {
+		return nil
+	}
+
+	var targets []keyring.NoteTarget
+	var unreadable error
+	for _, t := range m.Settings.Targets {
+		noted, err := noteTarget(t)
+		if err != nil {
+			unreadable = errors.Join(unreadable, fmt.Errorf("reading the access key of %q: %w", t.Name, err))
+		}
+		targets = append(targets, noted)
+	}
+
+	// The addresses are recorded first, because the vault may store the note although its answer is lost.
+	own, err := claim(m, m.Settings.Targets)
+	if err != nil {
+		return errors.Join(unreadable, err)
+	}
+
+	refused := func(old keyring.NoteTarget) bool {
+		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
+		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
+	}
+	if err := keyring.UpdateNote(ctx, Client(m), own, targets, refused); err != nil {
+		return errors.Join(unreadable, err)
+	}
+
+	present := addresses(m.Settings.Targets)
+	if len(own) == len(present) {
+		return unreadable
+	}
+	return errors.Join(unreadable, saveOwn(m, present))
+}
+
+// Claim records that targets belong or belonged to m. [KeepNote] removes them from the note if the settings lack them.
+func Claim(m *machine.Machine, targets []config.Target) error {
+	_, err := claim(m, targets)
+	return err
+}
+
+// claim is like [Claim], and returns all addresses that belong to m.
+func claim(m *machine.Machine, targets []config.Target) ([]keyring.NoteTarget, error) {
+	file := filepath.Join(m.Settings.StateDir, ownFile)
+	var own []keyring.NoteTarget
+	raw, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(raw, &own)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("reading %s: %w", file, err)
+	}
+
+	known := len(own)
+	for _, address := range addresses(targets) {
+		if !slices.Contains(own, address) {
+			own = append(own, address)
+		}
+	}
+	if len(own) == known {
+		return own, nil
+	}
+	return own, saveOwn(m, own)
+}
+
+func saveOwn(m *machine.Machine, own []keyring.NoteTarget) error {
+	raw, err := json.Marshal(own)
+	if err != nil {
+		return fmt.Errorf("encoding the addresses of the targets: %w", err)
+	}
+	return durable.WriteFile(filepath.Join(m.Settings.StateDir, ownFile), raw, 0o600)
+}
+
+// addresses returns the targets without their names and access keys.
+func addresses(targets []config.Target) (all []keyring.NoteTarget) {
+	for _, t := range targets {
+		all = append(all, keyring.NoteTarget{Disk: t.Disk, Path: t.Path, URL: t.URL})
+	}
+	return all
+}
+
+func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
+	n = keyring.NoteTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
+	if t.AccessKeyFile == "" {
+		return n, nil
+	}
+	if n.AccessKey, err = secret.Read(t.AccessKeyFile); err != nil {
+		return n, err
+	}
+	n.SecretKey, err = secret.Read(t.SecretKeyFile)
+	return n, err
+}
+
+// rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
+var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
+
+// TargetsOfNote returns the targets in content, the note from the vault. Their access keys are only in memory. It
+// leaves out the addresses of the targets in working, because their access keys may be newer.
+//
+// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
+// write elsewhere or run a command.
+func TargetsOfNote(content []byte, working ...config.Target) ([]config.Target, error) {
+	note, err := keyring.ParseNote(content)
+	if err != nil {
+		return nil, err
+	}
+
+	var targets []config.Target
+	for _, n := range note.Targets {
+		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
+		hostile := !filepath.IsLocal(n.Name) || rcloneOptions.MatchString(n.URL)
+		if hostile || slices.ContainsFunc(working, t.SameAddress) {
+			continue
+		}
+		if n.AccessKey != "" {
+			t.Keys = &config.AccessKeys{Access: n.AccessKey, Secret: n.SecretKey}
+		}
+		targets = append(targets, t)
+	}
+	return targets, nil
+}
