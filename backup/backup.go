@@ -92,7 +92,7 @@ type Config struct {
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.
 type Repo struct {
-	*snapshot.Catalog       // Snapshots, Find, Forget
+	*snapshot.Catalog       // Snapshots, Forget
 	*browse.Browser         // Stat, List, ReadFile, Diff, Search
 	*maintenance.Maintainer // Prune, Check, Repair
 

@@ -130,7 +130,7 @@ func TestBackupAndRead(t *testing.T) {
 		if lose {
 			f.loseCache()
 		}
-		s, err := f.repo.Find(t.Context(), s.ID[:8], "src")
+		s, err := withID(t.Context(), f.repo, s.ID[:8])
 		if err != nil {
 			t.Fatal(err)
 		}

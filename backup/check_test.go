@@ -44,7 +44,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 		f.age(25 * time.Hour)
 		f.prune()
 	}
-	s, err := f.repo.Find(t.Context(), "latest", old.Source)
+	s, err := latest(t.Context(), f.repo, old.Source)
 	must(t, err)
 	root, _ := f.repo.Store.Lookup(s.Root.Subtree)
 	harmed := 0

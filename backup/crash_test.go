@@ -315,7 +315,7 @@ func TestCheckpoints(t *testing.T) {
 		read += rep.Read
 		f.conf.Bucket = mem
 		r := f.reopen()
-		s, err := r.Find(t.Context(), "latest", "")
+		s, err := latest(t.Context(), r, "")
 		if err != nil || !s.Incomplete {
 			t.Fatalf("no checkpoint: %+v, %v", s, err)
 		}

@@ -225,7 +225,7 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	}
 	newest := ""
 	for id := range known {
-		s, err := r.Find(t.Context(), id, "")
+		s, err := withID(t.Context(), r, id)
 		if err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
@@ -234,7 +234,7 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	if newest == "" {
 		return
 	}
-	s, err := r.Find(t.Context(), newest, "")
+	s, err := withID(t.Context(), r, newest)
 	must(t, err)
 	to := filepath.Join(t.TempDir(), "out")
 	got, err := r.Restore(t.Context(), s, RestoreOptions{To: to})

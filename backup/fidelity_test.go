@@ -23,7 +23,7 @@ import (
 // list returns the paths in the newest snapshot.
 func (f *fixture) list() []string {
 	f.tb.Helper()
-	s, err := f.repo.Find(context.Background(), "latest", "")
+	s, err := latest(context.Background(), f.repo, "")
 	must(f.tb, err)
 	var out []string
 	must(f.tb, f.repo.Walk(context.Background(), s, "", func(p string, e Entry) error {

@@ -171,7 +171,7 @@ func TestRepairLostList(t *testing.T) {
 	if err != nil || len(rep.GivenUp) != 2 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	last, err := f.repo.Find(t.Context(), "latest", "")
+	last, err := latest(t.Context(), f.repo, "")
 	must(t, err)
 	if got := readAll(t, f.repo, last, "small", 0, -1); string(got) != "small" {
 		t.Errorf("%q", got)
@@ -278,7 +278,7 @@ func TestHistories(t *testing.T) {
 	}
 	_, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
 	must(t, err)
-	if _, err := f.repo.Find(t.Context(), second.ID, ""); err != nil {
+	if _, err := withID(t.Context(), f.repo, second.ID); err != nil {
 		t.Errorf("the clone removed the newest backup of the original: %v", err)
 	}
 	if fourth, _ := f.backup(); fourth.History != first.History {

@@ -32,7 +32,7 @@ func same(tb testing.TB, got, want string) {
 
 func (f *fixture) restore(opts ...func(*RestoreOptions)) (string, Report) {
 	f.tb.Helper()
-	s, err := f.repo.Find(context.Background(), "latest", "")
+	s, err := latest(context.Background(), f.repo, "")
 	if err != nil {
 		f.tb.Fatal(err)
 	}
@@ -178,7 +178,7 @@ func TestRestorePaths(t *testing.T) {
 	if got, err := os.Stat(out); err != nil || got.Mode() != saved.Mode() || !got.ModTime().Equal(saved.ModTime()) {
 		t.Errorf("the copy of a folder: %v, %v", got, err)
 	}
-	s, _ := f.repo.Find(t.Context(), "latest", "")
+	s, _ := latest(t.Context(), f.repo, "")
 	_, err = f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Paths: []string{"none"}})
 	if !errors.Is(err, ErrNotExist) {
 		t.Errorf("a path that is not there: %v", err)
@@ -212,7 +212,7 @@ func TestRestoreIntoSetgid(t *testing.T) {
 		must(t, os.Chown(to, 0, 12345))
 	}
 	must(t, os.Chmod(to, 0o755|fs.ModeSetgid))
-	s, err := f.repo.Find(t.Context(), "latest", "")
+	s, err := latest(t.Context(), f.repo, "")
 	must(t, err)
 	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: to})
 	must(t, err)
@@ -236,7 +236,7 @@ func TestPlaceOfNamesake(t *testing.T) {
 	f := newFixture(t)
 	f.write(f.src, nil)
 	s, _ := f.backup()
-	s, err := f.repo.Find(t.Context(), s.ID, "")
+	s, err := withID(t.Context(), f.repo, s.ID)
 	must(t, err)
 	if at := s.Place(); at != f.src {
 		t.Errorf("%s was at %s", f.src, at)

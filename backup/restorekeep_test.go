@@ -87,7 +87,7 @@ func (f *fixture) interruptible() (*outage, *Snapshot) {
 	o := &outage{Memory: f.bucket.(*testbucket.Memory)}
 	f.conf.Bucket = o
 	f.reopen()
-	s, err := f.repo.Find(f.tb.Context(), "latest", "")
+	s, err := latest(f.tb.Context(), f.repo, "")
 	must(f.tb, err)
 	return o, s
 }

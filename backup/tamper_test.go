@@ -118,7 +118,7 @@ func (f *fixture) harmed(name, what string) {
 	if err != nil || !named && !taken && !unknown {
 		f.tb.Errorf("%s %s: check found %+v %v, %v", name, what, rep.Problems, rep.Rollbacks, err)
 	}
-	s, err := r.Find(context.Background(), "latest", "")
+	s, err := latest(context.Background(), r, "")
 	if err != nil {
 		if !strings.Contains(err.Error(), name) && !(taken && errors.Is(err, ErrRollback)) {
 			f.tb.Errorf("%s %s: finding: %v", name, what, err)

@@ -89,7 +89,7 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 // readLatest returns the content of a file in the newest backup of a folder, or why there is none.
 func readLatest(t *testing.T, r *backup.Repo, folder, name string) string {
 	t.Helper()
-	s, err := r.Find(t.Context(), "latest", folder)
+	s, err := latest(t.Context(), r, folder)
 	if err != nil {
 		return err.Error()
 	}

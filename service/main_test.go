@@ -202,7 +202,7 @@ func (p *process) saved(since time.Time) daemon.Status {
 func (m *computer) restored(source string) {
 	m.t.Helper()
 	r := m.repo()
-	s, err := r.Find(m.t.Context(), "latest", config.FolderName(m.Path(source)))
+	s, err := latest(m.t.Context(), r, config.FolderName(m.Path(source)))
 	must(m.t, err)
 	to := filepath.Join(m.t.TempDir(), "out") // must not exist, because an existing folder would keep its attributes
 	if _, err := r.Restore(m.t.Context(), s, backup.RestoreOptions{To: to, Verify: true}); err != nil {
@@ -302,7 +302,7 @@ func TestHome(t *testing.T) {
 		t.Errorf("the service backs up without a change: %+v, %v", again.Targets[0].Backups[0], err)
 	}
 	r := m.repo()
-	snapshot, err := r.Find(t.Context(), "latest", config.FolderName(s.Path))
+	snapshot, err := latest(t.Context(), r, config.FolderName(s.Path))
 	must(t, err)
 	found := false
 	err = r.Walk(t.Context(), snapshot, "/", func(path string, _ backup.Entry) error {
@@ -448,7 +448,7 @@ func TestCommands(t *testing.T) {
 		t.Errorf("the commands ran as %q", got)
 	}
 	r := m.repo()
-	s, err := r.Find(t.Context(), "latest", "/dumps/shop.sql")
+	s, err := latest(t.Context(), r, "/dumps/shop.sql")
 	must(t, err)
 	to := t.TempDir()
 	if _, err := r.Restore(t.Context(), s, backup.RestoreOptions{To: to}); err != nil {

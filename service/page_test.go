@@ -128,7 +128,7 @@ func TestDeletedBackups(t *testing.T) {
 	m.Write("docs/letter", "dear")
 	p := m.start()
 	p.saved(time.Time{})
-	s, err := m.repo().Find(t.Context(), "latest", "")
+	s, err := latest(t.Context(), m.repo(), "")
 	must(t, err)
 	_, err = m.repo().Forget(t.Context(), backup.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)

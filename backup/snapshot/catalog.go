@@ -244,30 +244,6 @@ func (c *Catalog) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) 
 	return s, nil
 }
 
-// Find returns the snapshot whose ID begins with id. If id is "latest" or empty, it returns the newest complete
-// snapshot of a source, or of any source if source is empty. If snapshots are missing, a newer one may have existed.
-// Then Find also returns an ErrRollback.
-func (c *Catalog) Find(ctx context.Context, id, source string) (*Snapshot, error) {
-	all, err := c.Snapshots(ctx)
-	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return source != "" && s.Source != source })
-	if (id == "latest" || id == "") && len(all) > 0 {
-		if !errors.Is(err, ErrRollback) {
-			err = nil
-		}
-		for _, s := range slices.Backward(all) {
-			if !s.Incomplete {
-				return s, err
-			}
-		}
-		return all[len(all)-1], err
-	}
-	found, none := byID(all, id)
-	if none != nil {
-		return nil, cmp.Or(err, none)
-	}
-	return found[0], nil
-}
-
 // Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
 // that still exist. If some snapshots are missing or damaged, it returns the others and an error.
 func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {

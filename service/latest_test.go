@@ -1,0 +1,28 @@
+package service
+
+import (
+	"context"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+)
+
+// latest returns the present backup of a source, or of the last saved source if source is empty.
+func latest(ctx context.Context, r *backup.Repo, source string) (*backup.Snapshot, error) {
+	all, err := r.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var backups []choose.Backup
+	for _, s := range all {
+		backups = append(backups, choose.Backup{Snapshot: s})
+	}
+	for _, b := range choose.Present(backups, time.Time{}) {
+		if source == "" || b.Source == source {
+			return b.Snapshot, nil
+		}
+	}
+	return nil, backup.ErrNoSnapshot
+}
