@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"coffer/backup/browse"
@@ -171,7 +170,9 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 		}
 
 		path := filepath.Join(b.Top, name)
-		if p.givenByInner(path) || c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, e.Size) {
+		inChosen, _ := p.Backup.Inside(path)
+		leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, e.Size)
+		if leftOut || p.Yields(inChosen, true) {
 			return nil
 		}
 
@@ -187,17 +188,6 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 		return nil
 	})
 	return files, err
-}
-
-// givenByInner reports whether path belongs to a part inside p.
-func (p Part) givenByInner(path string) bool {
-	name, _ := p.Backup.Inside(path)
-	for inner := range p.inner {
-		if strings.HasPrefix(name+"/", inner+"/") {
-			return true
-		}
-	}
-	return false
 }
 
 func sameFile(a, b browse.Entry) bool {

@@ -42,3 +42,50 @@ func FuzzSnapshot(f *testing.F) {
 		}
 	})
 }
+
+// Key 34 is an array of texts, as FORMAT.md says.
+func TestSourcesEncoding(t *testing.T) {
+	s := &Snapshot{Root: tree.Entry{Name: "root", Type: tree.Dir}, Sources: []string{"/a", "~"}}
+	raw, err := s.encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "\x18\x22\x82\x62/a\x61~"; !bytes.HasSuffix(raw, []byte(want)) {
+		t.Errorf("%x does not end with %x", raw, want)
+	}
+
+	got, err := decodeSnapshot(pack.Name{1}, raw)
+	if err != nil || !got.Lists("~") || got.Lists("/b") {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestMayHide(t *testing.T) {
+	name := pack.Name{1}
+	chosen := &Snapshot{Source: "s", Time: time.Unix(100, 0)}
+	child := func(source string, second int64) []*Snapshot {
+		return []*Snapshot{{Source: source, Parent: name.String(), Time: time.Unix(second, 0)}}
+	}
+	tests := []struct {
+		name     string
+		seen     []SeenObject
+		ahead    time.Duration
+		readable []*Snapshot
+		want     bool
+	}{
+		{name: "unknown", want: true},
+		{name: "seen earlier", seen: []SeenObject{{Name: name, Time: 90}}},
+		{name: "seen later", seen: []SeenObject{{Name: name, Time: 110}}, want: true},
+		{name: "seen after the clock was set back", seen: []SeenObject{{Name: name, Time: 90}}, ahead: time.Minute, want: true},
+		{name: "parent of the chosen backup", readable: child("s", 100)},
+		{name: "parent of a later backup", readable: child("s", 110), want: true},
+		{name: "parent in another source", readable: child("other", 110)},
+	}
+	for _, test := range tests {
+		m := machineState{Ahead: test.ahead, repoState: &repoState{Seen: test.seen}}
+		err := &listingError{error: ErrBadSnapshot, unread: []unread{m.describe(name, test.readable)}}
+		if got := MayHide(errors.Join(err), chosen); got != test.want {
+			t.Errorf("%s: got %v", test.name, got)
+		}
+	}
+}

@@ -5,43 +5,150 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/choose"
 	"coffer/backup/osfs"
+	"coffer/backup/report"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
 )
 
-// saved is the newest backup of one folder.
+// saved is the present backup of one folder.
 type saved struct {
 	*backup.Snapshot
 	repo    *backup.Repo
 	machine string // Host; perhaps with a number, see separate
+
+	all  []choose.Backup // of its machine in repo
+	part choose.Part
 }
 
-// openBackups returns the newest backups that keys open on the disk b. If there are any, the error names others that
-// cannot be read.
-func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (list []saved, err error) {
-	target, keys, err := keyring.Open(ctx, b, keys...)
+// unfinished reports whether the folder has no complete backup in the repository.
+func (s saved) unfinished() bool {
+	return !slices.ContainsFunc(s.all, func(b choose.Backup) bool { return b.Source == s.Source && !b.Incomplete })
+}
+
+// contents is what a disk can give.
+type contents struct {
+	saved []saved
+	gaps  []choose.Gap
+}
+
+// openBackups chooses the backups that keys open on the disk b. It returns an error only if there are none.
+func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (contents, error) {
+	var list []saved
+	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
 		k := key.Repository(target)
-		repo, e := backup.Open(backup.Config{Bucket: keyring.Repository(b, k.Store()), Keys: k})
-		if e != nil {
-			return nil, e
+		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, k.Store()), Keys: k})
+		if err != nil {
+			return contents{}, err
 		}
-		all, e := repo.Snapshots(ctx)
-		list, err = addNewest(list, repo, all), errors.Join(err, e)
+
+		all, err := repo.Snapshots(ctx)
+		problem = errors.Join(problem, err)
+		list = addOlderKey(list, present(repo, all))
 	}
-	if len(list) == 0 && err == nil {
-		err = errors.New("there are no backups yet")
+	if len(list) == 0 {
+		return contents{}, cmp.Or(problem, errors.New("there are no backups yet"))
 	}
+
 	separate(list)
-	return list, err
+	c := plan(ctx, list)
+	if problem != nil {
+		text := fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem)
+		c.gaps = append(c.gaps, choose.Gap{Gap: backup.Gap{Kind: report.Damage, Text: text}})
+	}
+	if len(c.saved) == 0 {
+		return contents{}, errors.New(strings.Join(c.texts(), " "))
+	}
+	return c, nil
+}
+
+// present returns the present backup of each folder of each machine in repo. all is sorted, oldest first.
+func present(repo *backup.Repo, all []*backup.Snapshot) []saved {
+	var machines [][]choose.Backup
+	for _, s := range slices.Backward(all) {
+		i := slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Host == s.Host && own[0].Continues(s) })
+		if i < 0 {
+			i = len(machines)
+			machines = append(machines, nil)
+		}
+		machines[i] = append(machines[i], choose.Backup{Snapshot: s, Top: top(s), Repo: repo})
+	}
+
+	var list []saved
+	for _, own := range slices.Backward(machines) {
+		for _, b := range slices.Backward(choose.Present(own, time.Time{})) {
+			list = append(list, saved{Snapshot: b.Snapshot, repo: repo, machine: b.Host, all: own})
+		}
+	}
+	return list
+}
+
+// top returns the path of the top directory of s. The output of a command has this path only in the name of its source.
+func top(s *backup.Snapshot) string {
+	if s.Single && s.Place() == "/" {
+		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
+	}
+	return filepath.FromSlash(s.Place())
+}
+
+// plan chooses the files of each backup in list, so that a folder inside another one comes from its own backup. It
+// leaves out a folder if the backup of a folder around it has replaced its backups.
+func plan(ctx context.Context, list []saved) contents {
+	var c contents
+	hosts := make(map[string][]choose.Backup)
+	for _, s := range list {
+		hosts[s.Host] = append(hosts[s.Host], choose.Backup{Snapshot: s.Snapshot})
+
+		// A backup with a newer key may have replaced some sources in this repository.
+		own := slices.DeleteFunc(slices.Clone(s.all), func(b choose.Backup) bool {
+			return !slices.ContainsFunc(list, func(o saved) bool { return o.repo == s.repo && o.Source == b.Source })
+		})
+		b := choose.Backup{Snapshot: s.Snapshot, Top: top(s.Snapshot), Repo: s.repo}
+		chosen, err := choose.Choose(ctx, own, choose.Request{Path: b.Covers()})
+		if err != nil {
+			c.gaps = append(c.gaps, choose.Unreadable(b, err))
+			continue
+		}
+		if chosen.Parts[0].Backup.Source != s.Source {
+			continue
+		}
+
+		s.part = chosen.Parts[0]
+		s.Snapshot = s.part.Backup.Snapshot
+		c.saved = append(c.saved, s)
+
+		// A source may have its backups with another key, so the loop below looks at all keys.
+		c.gaps = append(c.gaps, slices.DeleteFunc(chosen.Gaps, func(g choose.Gap) bool { return g.Kind == choose.NoBackup })...)
+	}
+
+	for _, host := range slices.Sorted(maps.Keys(hosts)) {
+		for _, source := range choose.Missing(hosts[host]) {
+			c.gaps = append(c.gaps, choose.Unsaved(source))
+		}
+	}
+	return c
+}
+
+// texts returns the text of each gap, without repetitions.
+func (c contents) texts() []string {
+	var all []string
+	for _, g := range c.gaps {
+		if !slices.Contains(all, g.Text) {
+			all = append(all, g.Text)
+		}
+	}
+	return all
 }
 
 // separate numbers the machines of backups that must not be restored into the same folder: two backups of one folder,
@@ -63,25 +170,28 @@ func separate(list []saved) {
 	}
 }
 
-// addNewest adds the last complete backup of each folder of each machine in repo to list, which contains those with
-// newer keys. If there is no complete one, it adds the last incomplete one.
+// addOlderKey adds the present backups with one key to list, which contains those with newer keys.
 //
 // A backup with an older key never replaces a complete one with a newer key, because a thief may have forged it. If it
 // is much later, the list gets both, because the owner may have continued with the older key.
-func addNewest(list []saved, repo *backup.Repo, all []*backup.Snapshot) []saved {
-	for _, s := range all { // oldest first
-		same := func(o saved) bool {
-			return o.Host == s.Host && o.Source == s.Source && (s.Continues(o.Snapshot) || o.repo != repo && o.Continues(s))
+func addOlderKey(list, older []saved) []saved {
+	for _, s := range older {
+		sameFolder := func(o saved) bool {
+			sameMachine := o.Host == s.Host && (s.Continues(o.Snapshot) || o.Continues(s.Snapshot))
+			return sameMachine && o.Source == s.Source && o.repo != s.repo
 		}
-		i := slices.IndexFunc(list, func(o saved) bool { return same(o) && (o.repo == repo || o.Incomplete) })
-		switch {
-		case slices.ContainsFunc(list, func(o saved) bool {
-			return same(o) && o.repo != repo && (s.Incomplete || !o.Incomplete && s.Time.Sub(o.Time) < 24*time.Hour)
-		}):
-		case i < 0:
-			list = append(list, saved{s, repo, s.Host})
-		case !s.Incomplete || list[i].Incomplete:
-			list[i] = saved{s, repo, s.Host}
+		replaced := slices.ContainsFunc(list, func(o saved) bool {
+			return sameFolder(o) && (s.unfinished() || !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour)
+		})
+		if replaced {
+			continue
+		}
+
+		unfinished := slices.IndexFunc(list, func(o saved) bool { return sameFolder(o) && o.unfinished() })
+		if unfinished >= 0 {
+			list[unfinished] = s
+		} else {
+			list = append(list, s)
 		}
 	}
 	return list

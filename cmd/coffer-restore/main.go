@@ -13,12 +13,14 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/term"
 
 	"coffer/backup"
+	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -77,11 +79,8 @@ func (r *restorer) run(ctx context.Context) error {
 		return err
 	}
 	all, err := openBackups(ctx, bucket, keys...)
-	if len(all) == 0 {
-		return err
-	}
 	if err != nil {
-		say("! Some backups cannot be read: %v", err)
+		return err
 	}
 	return r.restore(ctx, all, flag.Arg(0))
 }
@@ -100,7 +99,7 @@ func (r *restorer) keys(ctx context.Context, public keyring.Public, file string)
 }
 
 // restore writes each backup to TO/MACHINE/PATH.
-func (r *restorer) restore(ctx context.Context, all []saved, to string) (err error) {
+func (r *restorer) restore(ctx context.Context, all contents, to string) (err error) {
 	if to == "" {
 		home, err := os.UserHomeDir()
 		if err != nil {
@@ -117,10 +116,14 @@ func (r *restorer) restore(ctx context.Context, all []saved, to string) (err err
 		return err
 	}
 	failed := 0
-	for _, s := range all {
+	for _, s := range all.saved {
 		place, host := s.Place(), s.machine
 		say("%s on %s, saved %s: %s, %s", s.Source, host, human.When(s.Time, time.Now()), human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
-		report, err := s.repo.Restore(ctx, s.Snapshot, backup.RestoreOptions{To: filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)), Progress: r.progress()})
+		report, err := s.repo.Restore(ctx, s.Snapshot, backup.RestoreOptions{
+			To:       filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)),
+			Skip:     s.part.Yields,
+			Progress: r.progress(),
+		})
 		if r.asks {
 			fmt.Printf("\r%*s\r", progressWidth, "") // erase the progress
 		}
@@ -136,10 +139,46 @@ func (r *restorer) restore(ctx context.Context, all []saved, to string) (err err
 		}
 		failed += len(report.Failed)
 	}
+
+	for _, text := range all.texts() {
+		say("! %s", text)
+	}
+	if err := restoreNewer(ctx, all, to); err != nil {
+		return err
+	}
 	if failed > 0 {
 		return fmt.Errorf("%s could not be restored; the others are in %s", human.Count(failed, "file"), to)
 	}
+	if len(all.gaps) > 0 {
+		return upstream.WithHint(fmt.Errorf("your files are in %s, but some may be missing or old", to), "If there is another disk, try that one, too.")
+	}
 	say("✓ Your files are in %s.", to)
+	return nil
+}
+
+// restoreNewer writes each folder that has newer files in another backup once more, into a separate folder. Heirs have
+// no other way to choose a backup.
+func restoreNewer(ctx context.Context, all contents, to string) error {
+	for _, s := range all.saved {
+		i := slices.IndexFunc(all.gaps, func(g choose.Gap) bool {
+			return g.Kind == choose.Newer && g.Path == s.part.Path && slices.Contains(s.all, g.Other)
+		})
+		if i < 0 {
+			continue
+		}
+
+		later := all.gaps[i].Other
+		name, _ := later.Inside(s.part.Path) // the gap comes from this path
+		dir := filepath.Join(to, "Newer files", osfs.FitPath(s.machine), osfs.FitPath(s.Place()))
+		report, err := s.repo.Restore(ctx, later.Snapshot, backup.RestoreOptions{To: dir, Paths: []string{name}, Strip: true})
+		if err != nil {
+			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
+		}
+		for _, f := range report.Failed {
+			say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
+		}
+		say("  The newer files of %s are in %s.", s.Source, dir)
+	}
 	return nil
 }
 

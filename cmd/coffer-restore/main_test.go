@@ -167,9 +167,9 @@ func TestOlderKeys(t *testing.T) {
 		}
 		return all
 	}
-	for want, days := range map[string][2][]int{"old 2 ": {nil, {1, 2, -3}}, "old 3 ": {{-4}, {1, 3}}, "new 4 ": {{4, -5}, {1, 4}}, "new 2 old 9 ": {{2}, {1, 8, 9}}} {
+	for want, days := range map[string][2][]int{"old 5 ": {nil, {1, 2, -5}}, "old 3 ": {{-4}, {1, 3}}, "new 5 ": {{4, -5}, {1, 4}}, "new 2 old 9 ": {{2}, {1, 8, 9}}} {
 		got := ""
-		for _, s := range addNewest(addNewest(nil, newer, at(days[0]...)), new(backup.Repo), at(days[1]...)) {
+		for _, s := range addOlderKey(present(newer, at(days[0]...)), present(new(backup.Repo), at(days[1]...))) {
 			got += map[bool]string{true: "new", false: "old"}[s.repo == newer] + s.Time.Format(" 2 ")
 		}
 		if got != want {
@@ -182,13 +182,56 @@ func TestOlderKeys(t *testing.T) {
 func TestSeparate(t *testing.T) {
 	newer, older := new(backup.Repo), new(backup.Repo)
 	of := func(repo *backup.Repo, source, path string) saved {
-		return saved{&backup.Snapshot{Host: "pc", Source: source, Path: path}, repo, "pc"}
+		return saved{Snapshot: &backup.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo, machine: "pc"}
 	}
 	list := []saved{of(newer, "home", "/home"), of(newer, "dump", "/home/app"), of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
 	separate(list)
 	for i, want := range []string{"pc", "pc", "pc 2", "pc"} {
 		if list[i].machine != want {
 			t.Errorf("%s is restored as %q, want %q", list[i].Source, list[i].machine, want)
+		}
+	}
+}
+
+// The outer folder has a newer version of a file than the inner one. A third folder has no backup.
+func TestNestedFolders(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk, outer, to := t.TempDir(), t.TempDir(), t.TempDir()
+	inner := filepath.Join(outer, "work")
+	b, err := folder.Create(disk)
+	must(err)
+	defer b.Close()
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
+	must(err)
+
+	save := func(path, thesis string) {
+		must(os.MkdirAll(inner, 0o700))
+		must(os.WriteFile(filepath.Join(inner, "thesis"), []byte(thesis), 0o600))
+		_, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: "vm", Sources: []string{outer, inner, "/srv"}})
+		must(err)
+	}
+	save(inner, "january")
+	save(outer, "june")
+
+	paper := filepath.Join(t.TempDir(), "key")
+	must(os.WriteFile(paper, []byte(keyring.PaperText(key)), 0o600))
+	out, _, status := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
+	for _, want := range []string{"! A later backup has newer versions of 1 file.", "! /srv has no backup"} {
+		if !strings.Contains(out, want) || strings.Contains(out, "✓") || status == 0 {
+			t.Errorf("status %d, want %q and no tick in\n%s", status, want, out)
+		}
+	}
+	for dir, want := range map[string]string{"vm": "january", "Newer files/vm": "june"} {
+		got, err := os.ReadFile(filepath.Join(to, dir, inner, "thesis"))
+		if err != nil || string(got) != want {
+			t.Errorf("%s: got %q, %v, want %q", dir, got, err, want)
 		}
 	}
 }

@@ -105,13 +105,14 @@ func (p *page) open(key seal.Key, failed error) (any, error) {
 	for _, t := range p.targets {
 		all, err := openBackups(p.ctx, t, key)
 		var tops []entry
-		for _, s := range all {
+		for _, s := range all.saved {
 			e := p.add(s.repo.Top(s.Snapshot))
 			e.Name, e.Size, e.Time, e.Machine = path.Base(s.Place()), s.Stats.Bytes, s.Time.UnixMilli(), s.machine
 			tops = append(tops, e)
 		}
-		if failed = err; tops != nil {
-			return toJSON(map[string]any{"tops": tops, "damaged": err != nil, "letter": []string{keyring.LetterFolder, keyring.LetterFile}, "unanswered": keyring.Letter})
+		failed = err
+		if tops != nil {
+			return toJSON(map[string]any{"tops": tops, "gaps": all.texts(), "letter": []string{keyring.LetterFolder, keyring.LetterFile}, "unanswered": keyring.Letter})
 		}
 	}
 	return nil, failed

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -23,10 +24,11 @@ func (a *app) findCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find WORD | PATH",
 		Short: "Find a file in all backups, or list its versions",
-		Long: `Find lists all files whose name contains WORD, also deleted files. Case does not matter. A WORD
-with * must match the whole name: '*.md' finds the names that end with .md. For a PATH, find
-lists the versions of the file. For a folder, it lists the contents, the last changes, and the
-files that have disappeared. Exit status 3 means that a listed file was never saved.
+		Long: `Find lists the files at all targets whose name contains WORD, also deleted files. Case does not
+matter. A WORD with * must match the whole name: '*.md' finds the names that end with .md. For
+a PATH, find lists the versions of the file. For a folder, it lists the contents, the last
+changes, and the files that have disappeared. Exit status 3 means that a listed file was never
+saved, and 16 that damaged backups could not be searched.
 
 You can paste a path after "coffer restore", and a time, in quotes, after --at.`,
 		Example: "  coffer find cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n  coffer find ~/Recipes --at yesterday",
@@ -71,10 +73,31 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 		}
 		a.note("  These files are on %q, %s.", h.Target.Name, state)
 	}
-	if !strings.ContainsRune(what, '/') && what != "~" && what != "." {
-		return a.findWord(ctx, h, what, until)
+	for _, name := range h.Offline() {
+		if name != h.Target.Name {
+			a.note("  %q does not answer, and may have more.", name)
+		}
 	}
-	path := h.Resolve(ctx, absolute(what))
+
+	isPath := strings.ContainsRune(what, '/') || what == "~" || what == "."
+	if isPath {
+		err = a.findPath(ctx, h, h.Resolve(ctx, absolute(what)), until, f)
+	} else {
+		err = a.findWord(ctx, h, what, until)
+	}
+	return errors.Join(err, a.reportGaps(h.Unlisted()))
+}
+
+// reportGaps concludes a command whose output is data. Without gaps, it prints nothing.
+func (a *app) reportGaps(gaps []backup.Gap) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	return a.conclude("", "", gaps)
+}
+
+// findPath lists the contents of a folder, or the versions of a file.
+func (a *app) findPath(ctx context.Context, h *history.History, path string, until time.Time, f *fromFlags) error {
 	v, err := h.At(ctx, path, until)
 	if err != nil {
 		return explainNotThen(ctx, h, path, until, err)
@@ -82,9 +105,9 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 	if v.Entry.Dir() {
 		return a.listFolder(ctx, path, v, until, f)
 	}
-	versions, err := h.Versions(ctx, path)
-	if err != nil {
-		return err
+	versions, unread := h.Versions(ctx, path)
+	if len(versions) == 0 {
+		return unread
 	}
 	if !until.IsZero() {
 		versions = slices.DeleteFunc(versions, func(v history.Version) bool { return v.Time.After(until) })
@@ -103,16 +126,16 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 	if len(versions) > 1 && f.Host == "" && a.interactive() {
 		defer a.note("  To get an older version back: coffer restore %s --at %q", shellPath(path), shown[1])
 	}
-	return errors.Join(a.answer(answer), t.Flush())
+	return errors.Join(a.answer(answer), t.Flush(), unread)
 }
 
 func (a *app) findWord(ctx context.Context, h *history.History, word string, until time.Time) error {
 	all, err := h.Search(ctx, word, until)
-	if err != nil {
+	if err != nil && len(all) == 0 {
 		return err
 	}
 	if slices.ContainsFunc(all, func(f history.Found) bool { return f.Versions == 0 }) {
-		err = errIncomplete
+		err = cmp.Or(err, errIncomplete)
 	}
 	if a.json {
 		return errors.Join(a.printJSON(all), err)

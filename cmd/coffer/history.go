@@ -36,14 +36,12 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	if err != nil {
 		return err
 	}
-	list := h.Summary
-	if path != "" {
-		path = h.Resolve(ctx, absolute(path))
-		list = func(ctx context.Context) ([]history.Changed, error) { return h.Changes(ctx, path, time.Time{}) }
-	}
-	all, err := list(ctx)
-	if err == nil && len(all) == 0 { // perhaps there is a typing mistake in the path
-		_, err = h.At(ctx, absolute(path), time.Time{})
+
+	var all []history.Changed
+	if path == "" {
+		all, err = h.Summary(ctx)
+	} else {
+		all, err = changesAt(ctx, h, h.Resolve(ctx, absolute(path)))
 	}
 	if err != nil {
 		return explainNotThen(ctx, h, absolute(path), time.Time{}, err)
@@ -75,6 +73,15 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		}
 	}
 	return err
+}
+
+// changesAt lists the changes of a path at the target from which a restore would take it.
+func changesAt(ctx context.Context, h *history.History, path string) ([]history.Changed, error) {
+	v, err := h.At(ctx, path, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	return v.In.Changes(ctx, path, time.Time{})
 }
 
 // moments formats the times of backups.

@@ -159,8 +159,8 @@ func explainNotThen(ctx context.Context, h *history.History, path string, until 
 	if !errors.Is(err, history.ErrNotBackedUp) {
 		return err
 	}
-	all, verr := h.Versions(ctx, path)
-	if verr != nil {
+	all, _ := h.Versions(ctx, path) // they only explain err
+	if len(all) == 0 {
 		return hint(err, "Look for its name: coffer find "+shellPath(filepath.Base(path)))
 	}
 	if first := all[len(all)-1].Time; first.After(until) {

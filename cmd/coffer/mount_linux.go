@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"coffer/backup"
+	"coffer/backup/choose"
 	"coffer/machine"
 	"coffer/machine/history"
 )
@@ -24,7 +27,7 @@ func (a *app) mount(ctx context.Context, m *machine.Machine, dir string, f *from
 	if err != nil {
 		return err
 	}
-	server, err := a.serveFUSE(ctx, h.Target, dir)
+	server, err := a.serveFUSE(ctx, h, dir)
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
@@ -67,15 +70,53 @@ func prepareMount(dir string) error {
 	return nil
 }
 
-// serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
-func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fuse.Server, error) {
-	h, err := history.All(ctx, t, time.Time{})
+// mountedBackup is a backup that a mount shows.
+type mountedBackup struct {
+	*backup.Snapshot
+	repo   *machine.Repository
+	latest bool // it is the present backup of its source
+}
+
+// mountedBackups returns the backups of all machines at the target of own, oldest first. It adds the present backups of
+// this machine that are at other targets.
+func (a *app) mountedBackups(ctx context.Context, own *history.History) ([]mountedBackup, error) {
+	h, err := history.All(ctx, own.Target, time.Time{})
 	if err != nil {
 		return nil, err
 	}
 	if h.Problem != nil {
 		a.printError(h.Problem) // show the backups that can be read
 	}
+
+	var there []choose.Backup
+	for _, s := range h.Backups {
+		there = append(there, choose.Backup{Snapshot: s, Repo: h.Repo(s)})
+	}
+	latest := make(map[string]string) // IDs, by source; this machine wins if several have the source
+	for _, b := range slices.Concat(choose.Present(there, time.Time{}), own.Present(time.Time{})) {
+		latest[b.Source] = b.ID
+	}
+
+	var all []mountedBackup
+	for _, s := range h.Backups {
+		all = append(all, mountedBackup{Snapshot: s, repo: h.Repo(s), latest: latest[s.Source] == s.ID})
+	}
+	for _, b := range own.Present(time.Time{}) {
+		if !slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == b.ID }) {
+			all = append(all, mountedBackup{Snapshot: b.Snapshot, repo: own.Repository(b.Snapshot), latest: true})
+		}
+	}
+	slices.SortFunc(all, func(a, b mountedBackup) int { return a.Order().Compare(b.Order()) })
+	return all, nil
+}
+
+// serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
+func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (*fuse.Server, error) {
+	backups, err := a.mountedBackups(ctx, own)
+	if err != nil {
+		return nil, err
+	}
+
 	root, forever := new(folderNode), 24*time.Hour // backups never change
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
@@ -85,8 +126,8 @@ func (a *app) serveFUSE(ctx context.Context, t *machine.Target, dir string) (*fu
 		},
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
-			for _, s := range h.Backups {
-				root.addBackup(ctx, s, &entryNode{report: a.printError, e: h.Repo(s).Top(s), snapshot: s.ID})
+			for _, b := range backups {
+				root.addBackup(ctx, b.Snapshot, &entryNode{report: a.printError, e: b.repo.Top(b.Snapshot), snapshot: b.ID}, b.latest)
 			}
 		},
 	}

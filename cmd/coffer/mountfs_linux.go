@@ -41,8 +41,9 @@ func (n *folderNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrO
 	return 0
 }
 
-// addBackup adds the top folder of s as SOURCE/TIME to the mounted folder, and makes it the latest backup.
-func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *entryNode) {
+// addBackup adds the top folder of s as SOURCE/TIME to the mounted folder. If latest is set, the links with
+// that name lead to it.
+func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *entryNode, latest bool) {
 	put := func(in *fs.Inode, name string, node fs.InodeEmbedder, mode uint32) {
 		in.AddChild(name, in.NewPersistentInode(ctx, node, fs.StableAttr{Mode: mode}), true)
 	}
@@ -58,6 +59,10 @@ func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *ent
 		at += "-" + s.ID[:8]
 	}
 	put(folder, at, top, syscall.S_IFDIR)
+	if !latest {
+		return
+	}
+
 	for in, to := range map[*fs.Inode]string{folder: at, &n.Inode: source + "/" + at} {
 		link := &fs.MemSymlink{Attr: fuse.Attr{Mode: 0o777, Nlink: 1, Size: uint64(len(to))}, Data: []byte(to)}
 		put(in, latestName, link, syscall.S_IFLNK)

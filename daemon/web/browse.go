@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +56,15 @@ func (i item) Kind() string {
 	return "file"
 }
 
+// Pick returns the value that chooses the item for a restore. For a file, it names the version that the view shows. For a
+// folder, it keeps the time of the view, because the folders inside it may have later backups of their own.
+func (i item) Pick() string {
+	if i.Entry.Dir() {
+		return i.Link("")
+	}
+	return i.Then(i.Saved).Link("")
+}
+
 // listing contains items in the order of the view: folders and documents in rows, then photos and films in a grid.
 type listing struct{ Folders, Files, Tiles []item }
 
@@ -86,7 +94,8 @@ type restoreView struct {
 	Machines []string // this machine is the first; nil: there are no backups yet
 	Headline daemon.Headline
 	Found    []history.Found
-	Visit    bool // the page has no settings
+	Visit    bool  // the page has no settings
+	Unread   error // why Found may lack files
 
 	Crumbs         []place
 	Time           time.Time // of the backup
@@ -120,6 +129,12 @@ func (w *Web) restore(r *http.Request) (page, error) {
 	case b.Word != "":
 		b.Found, err = h.Search(r.Context(), b.Word, p.At)
 		b.Found = b.Found[:min(len(b.Found), maxFound)]
+
+		// One damaged target must not hide the files at the others.
+		if len(b.Found) > 0 {
+			b.Unread = err
+			err = nil
+		}
 	case p.Path == "":
 		b.listTop(h)
 	default:
@@ -131,17 +146,12 @@ func (w *Web) restore(r *http.Request) (page, error) {
 
 // listTop lists the folders that have backups.
 func (b *restoreView) listTop(h *history.History) {
-	seen := make(map[string]bool)
-	for _, s := range slices.Backward(h.Backups) {
-		if seen[s.Source] || !b.At.IsZero() && s.Time.After(b.At) {
-			continue
-		}
-		seen[s.Source] = true
+	for _, s := range h.Present(b.At) {
 		e := backup.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
 		if s.File() != "" {
 			e.Type = "file"
 		}
-		b.Items.add(item{place: b.To(filepath.Join(h.Top(s), s.File())), Entry: e, Saved: s.Time})
+		b.Items.add(item{place: b.To(s.Covers()), Entry: e, Saved: s.Time})
 	}
 }
 
@@ -226,6 +236,7 @@ type fileView struct {
 	Previous, Next *item    // in the folder
 	Number, Of     int      // position in the folder
 	Away           *problem
+	Unread         error // why Versions may lack those at one target
 	Image          bool
 	Text           string
 }
@@ -238,10 +249,10 @@ func (w *Web) file(r *http.Request) (page, error) {
 		return page{}, err
 	}
 	all, err := h.Versions(r.Context(), p.whole())
-	if err != nil {
+	if len(all) == 0 {
 		return page{}, err
 	}
-	b := &fileView{Versions: all, Local: local(p.whole(), all)}
+	b := &fileView{Versions: all, Local: local(p.whole(), all), Unread: err}
 	var times []time.Time
 	for _, v := range all {
 		times = append(times, v.Time)

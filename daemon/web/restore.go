@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -34,7 +35,7 @@ type restoredView struct {
 	Folder place // to return to
 	Text   string
 	Kept   string // the folder with the files that were replaced
-	Failed []backup.FileError
+	Gaps   []backup.Gap
 	Undo   bool
 }
 
@@ -52,23 +53,33 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 		}
 	}
 	b := restoredView{Folder: all[0].Up().Then(time.Time{})}
+	failed := 0
 	for i, v := range all {
 		o.Path, o.At, o.More = v.whole(), v.At, i < len(all)-1
 		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
 		if err != nil && len(all) == 1 {
 			return page{}, err
 		} else if err != nil {
-			got.Failed = append(got.Failed, backup.FileError{Path: v.Path, Err: err.Error()})
+			failed++
+			got.Gaps = append(got.Gaps, history.FailedGaps([]backup.FileError{{Path: v.Path, Err: err.Error()}})...)
 		}
 		if len(got.Replaced) > 0 {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
 		}
-		b.Failed, b.Undo = append(b.Failed, got.Failed...), b.Undo || err == nil && !got.Unchanged()
+		failed += len(got.Failed)
+		b.Gaps = append(b.Gaps, got.Gaps...)
+		b.Undo = b.Undo || err == nil && !got.Unchanged()
 	}
+	b.Gaps = report.Distinct(b.Gaps)
+
 	what, as := all[0].Name()+" is", human.When(all[0].Time, time.Now())
 	switch many := len(all) > 1; {
-	case len(b.Failed) > 0:
-		b.Text = human.Count(len(b.Failed), "file") + " could not be restored"
+	case failed > 0:
+		b.Text = human.Count(failed, "file") + " could not be restored"
+	case len(b.Gaps) > 0 && many:
+		b.Text = human.Count(len(all), "item") + " are restored, but files may be missing or old"
+	case len(b.Gaps) > 0:
+		b.Text = fmt.Sprintf("%s as it was %s, but files may be missing or old", what, as)
 	case many && o.To != "":
 		b.Text = fmt.Sprintf("%s are in %s", human.Count(len(all), "item"), config.FolderName(o.To))
 	case many:
@@ -117,7 +128,11 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 		v.place = v.Up()
 	}
 	if len(all) > 1 || v.Entry.Type != "file" {
-		return w.send(rw, v.Name()+".zip", "application/zip", func() error { return writeZip(ctx, rw, all) })
+		archive, err := planZip(ctx, all)
+		if err != nil {
+			return err
+		}
+		return w.send(rw, v.Name()+".zip", "application/zip", func() error { return archive.write(ctx, rw) })
 	}
 	f, _, err := v.open(ctx)
 	if err != nil {
@@ -144,12 +159,69 @@ func (w *Web) send(rw http.ResponseWriter, name, kind string, write func() error
 	return nil
 }
 
-// writeZip writes an archive while it reads the files.
-func writeZip(ctx context.Context, out io.Writer, all []version) error {
+// zipPlan says what an archive will contain.
+type zipPlan struct {
+	parts []zipPart
+	gaps  []backup.Gap
+}
+
+// zipPart is a part of a restore, and its name in an archive.
+type zipPart struct {
+	history.Part
+	name string
+}
+
+// gapsFile is the file in an archive that says why other files may be missing or old.
+const gapsFile = "Files may be missing.txt"
+
+// planZip chooses the same backups as a restore.
+func planZip(ctx context.Context, all []version) (zipPlan, error) {
+	var archive zipPlan
+	for _, v := range all {
+		plan, err := v.history.Plan(ctx, history.RestoreOptions{Path: v.whole(), At: v.At})
+		if err != nil {
+			return zipPlan{}, err
+		}
+
+		archive.gaps = append(archive.gaps, plan.Gaps...)
+		for _, p := range plan.Parts {
+			rel, err := filepath.Rel(v.whole(), p.Path)
+			if err != nil {
+				return zipPlan{}, fmt.Errorf("naming a folder in the archive: %w", err)
+			}
+			archive.parts = append(archive.parts, zipPart{Part: p, name: path.Join(".", v.Name(), filepath.ToSlash(rel))})
+		}
+	}
+	return archive, nil
+}
+
+// write writes the archive while it reads the files.
+func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	z := zip.NewWriter(out)
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
-	for _, v := range all {
-		if err := v.Repo().Walk(ctx, v.Backup, v.Inside, func(p string, e backup.Entry) error { return v.zip(ctx, z, p, e) }); err != nil {
+	for _, p := range a.parts {
+		defer p.In.Target.Hold()()
+		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e backup.Entry) error {
+			if p.Yields(name, e.Dir()) {
+				return nil
+			}
+			return p.zip(ctx, z, name, e)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if len(a.gaps) == 0 {
+		return z.Close()
+	}
+
+	note, err := z.CreateHeader(&zip.FileHeader{Name: gapsFile, Modified: time.Now()})
+	if err != nil {
+		return err
+	}
+	for _, g := range report.Distinct(a.gaps) {
+		_, err = fmt.Fprintln(note, strings.TrimSpace(g.Text+" "+g.Hint))
+		if err != nil {
 			return err
 		}
 	}
@@ -157,11 +229,11 @@ func writeZip(ctx context.Context, out io.Writer, all []version) error {
 }
 
 // zip adds the entry at the path p, at or below v, to an archive. A symlink becomes a file that contains its target.
-func (v version) zip(ctx context.Context, z *zip.Writer, p string, e backup.Entry) error {
+func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e backup.Entry) error {
 	if e.Missing || e.Type != "file" && e.Type != "symlink" && !e.Dir() {
 		return nil
 	}
-	name := path.Join(".", v.Name(), strings.TrimPrefix(p, v.Inside))
+	name := path.Join(v.name, strings.TrimPrefix(p, v.Inside))
 	h := &zip.FileHeader{Name: strings.ReplaceAll(strings.ToValidUTF8(name, "\uFFFD"), `\`, "_"), Modified: e.ModTime}
 	if e.Dir() {
 		h.Name += "/"

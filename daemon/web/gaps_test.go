@@ -1,0 +1,58 @@
+package web
+
+import (
+	"archive/zip"
+	"io/fs"
+	"net/url"
+	"strings"
+	"testing"
+
+	"coffer/internal/config"
+)
+
+// nestedSite has a folder inside the home folder, whose own backup is older than that of the home folder.
+func nestedSite(t *testing.T) *site {
+	t.Helper()
+	s := emptySite(t)
+	m := s.Machine()
+	inner := config.Folder{Name: "~/work", Path: s.home("work")}
+	save := func(f config.Folder) {
+		o := m.BackupOptions(f)
+		o.Sources = []string{"~", inner.Name}
+		if _, _, err := m.Targets()[0].Backup(t.Context(), f, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	s.write("work/thesis", "january")
+	save(inner)
+	s.write("work/thesis", "june")
+	save(m.Settings.Folders[0])
+	return s
+}
+
+const newerGap = "A later backup has newer versions of 1 file."
+
+func TestRestoreShowsGaps(t *testing.T) {
+	s := nestedSite(t)
+	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/work"}})
+	if !strings.Contains(body, newerGap+" Get them: coffer restore ~/work --at ") || !strings.Contains(body, `class="hero" data-state="problem"`) {
+		t.Error(body)
+	}
+}
+
+func TestDownloadHasInnerFolderAndGaps(t *testing.T) {
+	s := nestedSite(t)
+	_, body := s.get(t, s.client(t), "/restore/download?path=~")
+	archive, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for name, want := range map[string]string{place{Path: "~"}.Name() + "/work/thesis": "january", gapsFile: newerGap} {
+		got, err := fs.ReadFile(archive, name)
+		if err != nil || !strings.HasPrefix(string(got), want) {
+			t.Errorf("%s: got %q, %v, want %q", name, got, err, want)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/text/unicode/norm"
+
+	"coffer/backup"
+	"coffer/backup/snapshot"
+)
+
+// Found is a path that a search found.
+type Found struct {
+	Path     string    `json:"path"` // on this machine
+	Dir      bool      `json:"dir,omitempty"`
+	Versions int       `json:"versions"`         // 0: it was never saved, because no backup could read it
+	Last     time.Time `json:"last"`             // time of the newest version
+	Deleted  time.Time `json:"deleted,omitzero"` // time of the first backup without it
+}
+
+// Search finds the paths at all targets whose name contains word, regardless of case and Unicode form. It also compares
+// the whole name with word, where "*" stands for any text. It ignores backups after until; a zero until means all
+// backups. After an error, it still returns the paths in the backups that it could read.
+func (h *History) Search(ctx context.Context, word string, until time.Time) ([]Found, error) {
+	x := search{match: matcher(word), hits: make(map[string]*hit)}
+	var all []*series
+	for _, in := range h.all {
+		all = append(all, in.series(until)...)
+	}
+
+	var failed error
+	for _, one := range all {
+		err := x.read(ctx, one, one.backups)
+
+		// The cache has the directories of the last backup, but not always those of older ones.
+		if one.in.forgot(err) {
+			err = x.read(ctx, one, one.backups[len(one.backups)-1:])
+		}
+
+		// Callers say which other targets do not answer.
+		if one.in == h || !one.in.forgot(err) {
+			failed = errors.Join(failed, err)
+		}
+	}
+
+	found := make([]Found, 0, len(x.hits))
+	for _, hit := range x.hits {
+		hit.Deleted = hit.deletion(all)
+		found = append(found, hit.Found)
+	}
+	slices.SortFunc(found, func(a, b Found) int {
+		return cmp.Or(b.Last.Compare(a.Last), cmp.Compare(a.Path, b.Path))
+	})
+	return found, failed
+}
+
+// matcher returns a function that reports whether a name fits the word of a search.
+func matcher(word string) func(name string) bool {
+	word = strings.ToLower(norm.NFC.String(word))
+	whole := regexp.MustCompile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(word), `\*`, `.*`) + `$`)
+	fits := func(name string) bool {
+		name = strings.ToLower(name)
+		return strings.Contains(name, word) || strings.Contains(word, "*") && whole.MatchString(name)
+	}
+	return func(name string) bool {
+		return fits(name) || !norm.NFC.IsNormalString(name) && fits(norm.NFC.String(name))
+	}
+}
+
+// series contains the backups of one folder in one repository, oldest first.
+type series struct {
+	in      *History
+	backups []*backup.Snapshot
+}
+
+// series groups the backups at the target of h, up to until.
+func (h *History) series(until time.Time) []*series {
+	var all []*series
+	for _, s := range h.Backups {
+		if !until.IsZero() && s.Time.After(until) {
+			continue
+		}
+
+		i := slices.IndexFunc(all, func(one *series) bool { return h.comparable(one.backups[0], s) })
+		if i < 0 {
+			i = len(all)
+			all = append(all, &series{in: h})
+		}
+		all[i].backups = append(all[i].backups, s)
+	}
+	return all
+}
+
+// search is the state of one search.
+type search struct {
+	match func(name string) bool
+	hits  map[string]*hit
+}
+
+// hit is what a search knows about one path.
+type hit struct {
+	Found
+	counted map[versionKey]*series       // which series has counted a version; the others repeat it
+	lastIn  map[*series]*backup.Snapshot // the last backup with the path
+}
+
+type versionKey struct{ size, modified int64 }
+
+func (x *search) hit(path string) *hit {
+	if x.hits[path] == nil {
+		x.hits[path] = &hit{
+			Found:   Found{Path: path},
+			counted: make(map[versionKey]*series),
+			lastIn:  make(map[*series]*backup.Snapshot),
+		}
+	}
+	return x.hits[path]
+}
+
+// read searches backups, which are the last ones of a series.
+func (x *search) read(ctx context.Context, one *series, backups []*backup.Snapshot) error {
+	last := backups[len(backups)-1]
+
+	// No backup contains the name of its top folder.
+	top := one.in.Top(last)
+	if !last.Single && x.match(filepath.Base(top)) {
+		hit := x.hit(top)
+		hit.Versions = max(hit.Versions, len(backups))
+		hit.saw(last.Time, true)
+	}
+
+	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *backup.Snapshot, c backup.Change) {
+		hit := x.hit(filepath.Join(one.in.Top(s), c.Path))
+		switch {
+		case c.New != nil && !c.New.Missing:
+			hit.lastIn[one] = last
+			key := versionKey{size: c.New.Size, modified: c.New.ModTime.UnixNano()}
+			if cmp.Or(hit.counted[key], one) == one {
+				hit.counted[key] = one
+				hit.Versions++
+				hit.saw(s.Time, c.New.Dir())
+			}
+		case c.New == nil && !c.Old.Missing:
+			hit.lastIn[one] = backups[slices.Index(backups, s)-1]
+		}
+	})
+}
+
+// saw notes a version from a time. Another series may have a newer one.
+func (h *hit) saw(at time.Time, dir bool) {
+	if at.After(h.Last) {
+		h.Last = at
+		h.Dir = dir
+	}
+}
+
+// deletion returns the time of the first backup that shows that the path was deleted, or the zero time.
+func (h *hit) deletion(all []*series) time.Time {
+	var seen *backup.Snapshot
+	var seenIn *series
+	for one, s := range h.lastIn {
+		if seen == nil || snapshot.OldestFirst(s, seen) > 0 {
+			seen = s
+			seenIn = one
+		}
+	}
+	if seen == nil {
+		return time.Time{}
+	}
+
+	var first *backup.Snapshot
+	for _, one := range all {
+		// A checkpoint in another repository may not have reached the path.
+		i := slices.IndexFunc(one.backups, func(s *backup.Snapshot) bool {
+			return s.Source == seen.Source && snapshot.OldestFirst(s, seen) > 0 && (one == seenIn || !s.Incomplete)
+		})
+		if i >= 0 && (first == nil || snapshot.OldestFirst(one.backups[i], first) < 0) {
+			first = one.backups[i]
+		}
+	}
+	if first == nil {
+		return time.Time{}
+	}
+	return first.Time
+}
