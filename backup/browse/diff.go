@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 
@@ -55,7 +54,7 @@ func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn fu
 	if err = cmp.Or(err, err2); err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	for x, y := range pairs(olds, news) {
+	for x, y := range tree.Pairs(olds, news) {
 		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
 		}
@@ -68,22 +67,6 @@ func saved(e *tree.Entry) *tree.Entry {
 		return nil
 	}
 	return e
-}
-
-// pairs merges two lists that are sorted by name. If only one list has a name, the other entry is nil.
-func pairs(olds, news []tree.Entry) iter.Seq2[*tree.Entry, *tree.Entry] {
-	return func(yield func(old, fresh *tree.Entry) bool) {
-		for more := true; more && len(olds)+len(news) > 0; {
-			var a, b *tree.Entry
-			if len(news) == 0 || len(olds) > 0 && olds[0].Name <= news[0].Name {
-				a, olds = &olds[0], olds[1:]
-			}
-			if a == nil || len(news) > 0 && news[0].Name == a.Name {
-				b, news = &news[0], news[1:]
-			}
-			more = yield(a, b)
-		}
-	}
 }
 
 func changeOf(name, kind string, a, b *tree.Entry) Change {

@@ -137,7 +137,7 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 		return
 	}
 	before, after = cmp.Or(before, new(foundDir)), cmp.Or(after, new(foundDir))
-	for a, b := range pairs(before.entries, after.entries) {
+	for a, b := range tree.Pairs(before.entries, after.entries) {
 		name := cmp.Or(a, b).Name
 		if kind := changed(a, b); kind != "" && kind != "metadata" && x.match(name) {
 			fn(changeOf(tree.Join(path, name), kind, a, b))

@@ -101,17 +101,18 @@ type TreeWriter struct {
 	path string
 	f    *os.File
 	w    *bufio.Writer
-	seen map[chunk.ID]struct{}
+	seen map[chunk.ID]place
+	end  int64 // number of bytes that were added
 	err  error
 }
 
 // NewTreeWriter begins a cache at path. With an empty path, it keeps nothing.
 func NewTreeWriter(path string) *TreeWriter {
-	t := &TreeWriter{path: path, seen: make(map[chunk.ID]struct{})}
+	t := &TreeWriter{path: path, seen: make(map[chunk.ID]place)}
 	if path == "" {
 		return t
 	}
-	if t.f, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600); t.err != nil {
+	if t.f, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); t.err != nil {
 		return t
 	}
 	t.w = bufio.NewWriterSize(t.f, 64<<10)
@@ -128,9 +129,21 @@ func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	if _, ok := t.seen[id]; ok {
 		return
 	}
-	t.seen[id] = struct{}{}
+	t.seen[id] = place{t.end, uint32(len(node))}
+	t.end += treeRecord + int64(len(node))
 	t.w.Write(recordHead(id, node))
 	t.w.Write(node)
+}
+
+// Node is like [Trees.Node], for the nodes that were added. After Commit or Abort, it finds none.
+func (t *TreeWriter) Node(id chunk.ID, sum func([]byte) chunk.ID) []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.w == nil || t.w.Flush() != nil {
+		return nil
+	}
+	added := Trees{f: t.f, at: t.seen, sum: sum}
+	return added.Node(id)
 }
 
 // KeepOld adds nodes to the cache of [Keep]: those that the last run used and this run does not use. So this machine

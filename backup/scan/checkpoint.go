@@ -202,6 +202,7 @@ func (n *run) refresh(ctx context.Context, r *Result, paths []string) error {
 		o.Parent = nil
 	}
 	o.Trees, o.Checkpoint, o.Changed, o.Stop, o.Progress = "", nil, nil, nil, nil
+	o.outer = n
 	now, err := Run(ctx, n.st, o)
 	defer now.Abort()
 	if err != nil {
@@ -312,5 +313,8 @@ func (n *run) storeNode(node []byte) (chunk.ID, error) {
 		return id, err
 	}
 	n.next.Add(id, node)
+	if n.o.outer != nil {
+		n.o.outer.next.Add(id, node)
+	}
 	return id, nil
 }

@@ -79,6 +79,7 @@ type content struct {
 	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks [][]chunk.ID
 	holes  []tree.Hole
+	noise  bool         // see [IsNoise]
 	left   atomic.Int32 // chunks without id, plus one until the reader is done
 	valid  bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
 }
@@ -93,7 +94,11 @@ func newContent(t task) *content {
 const maxBlock = 4096
 
 // next implements [chunkIDs].
-func (c *content) next([]byte) *chunk.ID {
+func (c *content) next(data []byte) *chunk.ID {
+	if len(c.blocks) == 0 {
+		c.noise = IsNoise(data)
+	}
+
 	c.left.Add(1)
 	last := len(c.blocks) - 1
 	if last < 0 || len(c.blocks[last]) == cap(c.blocks[last]) {
@@ -128,6 +133,7 @@ func (c *content) ChunkDone() error {
 func (n *run) fileDone(c *content) error {
 	e := cmp.Or(c.log, &c.n.entries[c.slot])
 	e.Holes = c.holes
+	markNoise(e, c.noise)
 	if err := e.SetContent(c.ids(), n.storeNode); err != nil {
 		return fmt.Errorf("file %q: %w", tree.Join(c.n.path, e.Name), err)
 	}

@@ -27,11 +27,15 @@ func NewIntake(ctx context.Context, st *store.Store) *Intake {
 // knownIDs computes the ids of a file's chunks itself, because an import needs them before the workers have computed
 // them.
 type knownIDs struct {
-	st  *store.Store
-	ids []chunk.ID
+	st    *store.Store
+	ids   []chunk.ID
+	noise bool // see [IsNoise]
 }
 
 func (k *knownIDs) next(data []byte) *chunk.ID {
+	if len(k.ids) == 0 {
+		k.noise = IsNoise(data)
+	}
 	k.ids = append(k.ids, k.st.Sum(data))
 	return nil
 }
@@ -51,6 +55,7 @@ func (n *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+	markNoise(e, content.noise)
 	return e.SetContent(content.ids, n.node)
 }
 

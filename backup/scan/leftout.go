@@ -36,13 +36,23 @@ const maxPlaces = 20
 // looker walks like a scanner, but reads only directories.
 type looker struct {
 	*scanner
-	all LeftOut
+	all   LeftOut
+	visit func(*tree.Entry) // if not nil, it gets each file that would be saved, and left-out folders are not entered
 }
 
 // Look returns what a scan would leave out. If ctx ends early, the result is Partial.
 // Entries that cannot be read do not count.
-func Look(ctx context.Context, o Options) (LeftOut, error) {
-	l := &looker{scanner: &scanner{run: newRun(&o)}}
+func Look(ctx context.Context, o Options) (LeftOut, error) { return look(ctx, o, nil) }
+
+// Files calls visit for each entry that a scan would save, except directories. It reads no content, and skips entries
+// that cannot be read. If ctx ends early, it returns without an error.
+func Files(ctx context.Context, o Options, visit func(*tree.Entry)) error {
+	_, err := look(ctx, o, visit)
+	return err
+}
+
+func look(ctx context.Context, o Options, visit func(*tree.Entry)) (LeftOut, error) {
+	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
 	l.all.Biggest = []Place{}
 	top := &dirNode{run: l.run}
@@ -105,6 +115,8 @@ func (l *looker) look(n *dirNode) {
 				l.look(child)
 				child.dir.Close()
 			}
+		case l.visit != nil:
+			l.visit(&e)
 		default:
 			l.all.Saved++
 			l.all.Size += fileSize(&e)
@@ -114,6 +126,10 @@ func (l *looker) look(n *dirNode) {
 
 // leave counts a file or folder that is left out.
 func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
+	if l.visit != nil {
+		return
+	}
+
 	p := Place{Path: child.path, Dir: e.Type == tree.Dir}
 	if p.Dir {
 		l.count(n.dir, e.Name, &p)

@@ -49,6 +49,8 @@ type Options struct {
 	Every      time.Duration   // interval of checkpoints; 0: 30 minutes
 	Stop       <-chan struct{} // when closed, Run makes a last checkpoint and returns ErrStopped
 	Changed    func() []string // returns the absolute paths that changed since the last call; they are stored first
+
+	outer *run // the run whose result this scan refreshes, or nil
 }
 
 // Result describes what a scan has stored.
@@ -62,13 +64,30 @@ type Result struct {
 	Beside     []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.Lists]
 	Report     report.Report
 	run        *run
+	ended      bool // no goroutine of the run reads the old cache any more
 }
 
+// Node returns a node of a directory that this scan or the previous one has stored. It makes no request, and returns
+// nil if the caches lack the node. Call it before Commit or Abort.
+func (r *Result) Node(id chunk.ID) []byte { return r.run.cachedNode(id) }
+
 // Commit saves the cache for the next run. Call it after the snapshot was published.
-func (r *Result) Commit() error { return r.run.next.Commit() }
+func (r *Result) Commit() error {
+	r.closeOldCache()
+	return r.run.next.Commit()
+}
 
 // Abort deletes the new cache.
-func (r *Result) Abort() { r.run.next.Abort() }
+func (r *Result) Abort() {
+	r.closeOldCache()
+	r.run.next.Abort()
+}
+
+func (r *Result) closeOldCache() {
+	if r.ended {
+		r.run.prev.Close()
+	}
+}
 
 // run is the state that scanner, readers and workers share.
 type run struct {
@@ -148,8 +167,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		}()
 		return res, err
 	}
-	defer n.prev.Close()
-	res := &Result{run: n, Report: n.log.Report(n.statistics())}
+	res := &Result{run: n, ended: true, Report: n.log.Report(n.statistics())}
 	if err != nil {
 		return res, err
 	}
@@ -275,8 +293,16 @@ func (n *run) prevDir(id chunk.ID) []tree.Entry {
 
 // prevChunk returns a node of a directory or a list of ids. It uses the cache if possible.
 func (n *run) prevChunk(id chunk.ID) ([]byte, error) {
-	if data := n.prev.Node(id); data != nil {
+	if data := n.cachedNode(id); data != nil {
 		return data, nil
 	}
 	return n.st.Chunk(n.ctx, id, true)
+}
+
+// cachedNode returns a node that the previous run or this run has stored, or nil.
+func (n *run) cachedNode(id chunk.ID) []byte {
+	if data := n.prev.Node(id); data != nil {
+		return data
+	}
+	return n.next.Node(id, n.st.Sum)
 }

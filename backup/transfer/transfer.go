@@ -79,8 +79,12 @@ type knownDir struct {
 
 // content says where this repository stores the content of a file.
 type content struct {
-	ids      []chunk.ID
-	indirect bool
+	ids   []chunk.ID
+	flags uint8 // the flags that depend on the content
+}
+
+func contentOf(e *tree.Entry) content {
+	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.Noise)}
 }
 
 // bring imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
@@ -173,7 +177,7 @@ func (b *importer) learn(ctx context.Context, there *foreignEntry, here *tree.En
 		case tree.File:
 			sum.files++
 			if ids, err := b.to.Store.FileIDs(ctx, m); err == nil && b.to.Store.HasAll(ids) && b.to.Store.HasAll(m.Content) && m.Size == e.Size {
-				b.files[e.key] = content{m.Content, m.Flags&tree.Indirect != 0}
+				b.files[e.key] = contentOf(m)
 			} else {
 				whole = false
 			}
@@ -280,9 +284,7 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	}
 	if known, ok := b.files[there.key]; ok {
 		e.Content = known.ids
-		if known.indirect {
-			e.Flags |= tree.Indirect
-		}
+		e.Flags |= known.flags
 		b.stat.Unchanged++
 		return ctx.Err()
 	}
@@ -292,7 +294,7 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	b.stat.Read += src.n
 	switch {
 	case err == nil:
-		b.files[there.key] = content{e.Content, e.Flags&tree.Indirect != 0}
+		b.files[there.key] = contentOf(e)
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
