@@ -276,7 +276,7 @@ func TestHostileMachine(t *testing.T) {
 		switch did[action]++; action {
 		case "keep":
 			keep := Keep{Daily: 1 + rnd.IntN(4)}
-			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *Snapshot) bool { return s.History != last.History }))
+			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *Snapshot) bool { return s.History != last.History }), nil)
 			rep, err := f.repo.Forget(ctx, ForgetOptions{Keep: keep})
 			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *Snapshot) bool { return a.ID == b.ID }) {
 				t.Fatalf("round %d: the rules removed %d backups, and %d without the thief: %v", round, len(rep.Removed), len(expired), err)

@@ -74,7 +74,7 @@ func TestForgetRules(t *testing.T) {
 		{Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
 		{Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
 	} {
-		expired := tt.keep.Expired(group)
+		expired := tt.keep.Expired(group, nil)
 		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
 			t.Errorf("%+v keeps %d snapshots, want %d including %v", tt.keep, kept, tt.count, group[tt.has].Time)
 		}

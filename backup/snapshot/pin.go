@@ -1,0 +1,70 @@
+package snapshot
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	day         = 24 * time.Hour
+	shortestPin = 30 * day
+	longestPin  = 365 * day
+)
+
+// Pin protects backups of a source from the rules in [Keep], at every target. It keeps those from From to To, and the
+// last complete one up to From. Both times are those of [Snapshot.Order].
+type Pin struct {
+	Source   string
+	From, To time.Time
+	Set      time.Time // when a backup set the pin, by the clock; zero: the pin does not expire
+}
+
+// Pins returns the pins that the snapshots of one machine have set, and a pin for each open loss.
+func Pins(all []*Snapshot) (pins []Pin) {
+	bySource := make(map[string][]*Snapshot)
+	for _, s := range all {
+		bySource[s.Source] = append(bySource[s.Source], s)
+		if !s.Pin.IsZero() {
+			pins = append(pins, Pin{Source: s.Source, From: s.Pin, To: s.Order(), Set: s.Time})
+		}
+	}
+
+	for source, group := range bySource {
+		loss, _ := LastLoss(group)
+		if loss.Open() {
+			pins = append(pins, Pin{Source: source, From: loss.From, To: loss.To})
+		}
+	}
+	return pins
+}
+
+// pinLasts returns how long a pin lasts: as long as the longest rule of k, but 30 to 365 days.
+func (k *Keep) pinLasts() time.Duration {
+	days := min(max(k.Daily, 7*k.Weekly, 31*k.Monthly), int(longestPin/day))
+	longestRule := max(k.Within, time.Duration(days)*day)
+	return min(max(longestRule, shortestPin), longestPin)
+}
+
+// Pinned returns the snapshots of group that one of the pins keeps at the time now. group contains snapshots of one
+// source in one repository, oldest first.
+func (k *Keep) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
+	complete := slices.DeleteFunc(slices.Clone(group), func(s *Snapshot) bool { return s.Incomplete })
+	pinned := make(map[*Snapshot]bool)
+	for _, pin := range pins {
+		expired := !pin.Set.IsZero() && now.Sub(pin.Set) > k.pinLasts()
+		if expired {
+			continue
+		}
+
+		for _, s := range slices.Backward(complete) {
+			if s.Source != pin.Source || s.Order().After(pin.To) {
+				continue
+			}
+			pinned[s] = true
+			if !s.Order().After(pin.From) {
+				break
+			}
+		}
+	}
+	return pinned
+}
