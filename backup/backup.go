@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/browse"
+	"coffer/backup/loss"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/restore"
@@ -111,6 +112,9 @@ func Open(c Config) (*Repo, error) {
 	m := newMetrics(c.Metrics)
 	return &Repo{catalog, browse.New(st), maintenance.New(catalog, m.problems), m}, nil
 }
+
+// Side returns a snapshot of this repository for the comparisons of package loss.
+func (r *Repo) Side(s *Snapshot) loss.Side { return loss.NewSide(r.Store, s) }
 
 // Restore writes files of a snapshot into the directory To. It moves replaced files to the folder Replaced in To. All
 // data is verified before it is written. Damaged files are reported and left out. Restore writes nothing outside To,

@@ -1,0 +1,362 @@
+package loss
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"coffer/backup/chunk"
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+)
+
+// Kind says how a file has gone.
+type Kind uint8
+
+// The kinds of a gone file.
+const (
+	Edited  Kind = iota + 1 // an ordinary new version has replaced it
+	Deleted                 // it is missing or empty
+	Garbled                 // it had no noise, and noise has replaced it, under its name or under a new name next to it
+	Absent                  // the user cannot have deleted it: this machine never had it, or its mount has gone
+)
+
+// Gone is an entry of an old backup that a new backup lacks.
+type Gone struct {
+	Path string // inside the source; begins with "/"
+	Kind Kind
+
+	// Counted is false if programs manage a directory above the file, because they delete many files all the time. It
+	// is also false for links, empty directories and, unless they are absent, empty files.
+	Counted bool
+
+	Mtime   tree.Time
+	Renamed string // for Garbled: the path of the noise, if it has another name
+
+	content  content
+	ctime    int64  // Unix seconds; 0: unknown
+	noise    bool   // the old version has noise
+	missing  bool   // the new backup does not have its name
+	vanished string // the highest directory above it that the new backup lacks; "": none
+}
+
+// Compare lists the entries at or below the path dir that old has, and that fresh has lost. It leaves out files whose
+// content is anywhere in fresh, unless they are garbled. If the two have different keys, it compares sizes and times.
+func Compare(ctx context.Context, old, fresh Side, dir string) ([]Gone, error) {
+	c := &comparison{old: old, fresh: fresh, visits: pathTo(dir)}
+	if err := c.run(ctx); err != nil {
+		return nil, err
+	}
+
+	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !within(dir, g.Path) })
+	everywhere := newSearch(fresh)
+	for _, g := range gone {
+		everywhere.want(g.content)
+	}
+	if err := everywhere.look(ctx, "/", &fresh.Root); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(gone, func(g Gone) bool { return g.Kind != Garbled && everywhere.has(g.content) }), nil
+}
+
+// pathTo returns a function that accepts the directories above, at and below dir.
+func pathTo(dir string) func(string) bool {
+	return func(name string) bool { return within(dir, name) || within(name, dir) }
+}
+
+// comparison walks the directories that differ between two backups. Set old and fresh, and call run once.
+type comparison struct {
+	old, fresh  Side
+	inherited   bool                  // another machine made old, so the entries that fresh lacks are absent
+	onlyCounted bool                  // skip managed directories, unless their files would be absent
+	mountsMayGo bool                  // the files of a mount that has gone are deleted, not absent
+	visits      func(dir string) bool // nil: all directories
+	compared    map[directory]bool    // if not nil: old directories that other comparisons with fresh have visited
+
+	gone     []Gone    // includes files that have moved
+	arrivals []arrival // entries of fresh that old does not have at this path
+}
+
+// directory is a state of a directory.
+type directory struct {
+	path    string
+	subtree chunk.ID
+}
+
+type arrival struct {
+	path    string
+	entry   tree.Entry
+	newName bool
+}
+
+// place is a directory, and what it means for the files in it.
+type place struct {
+	path     string
+	counted  bool
+	absent   bool
+	vanished string
+}
+
+func (c *comparison) run(ctx context.Context) error {
+	top := place{path: "/", counted: true, absent: c.inherited}
+	if err := c.dir(ctx, top, &c.old.Root, &c.fresh.Root); err != nil {
+		return err
+	}
+	return c.findRenamed(ctx)
+}
+
+// dir compares the directory old with the entry fresh, which may be nil or of another type.
+func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) error {
+	unchanged := isDir(fresh) && c.old.Key == c.fresh.Key && old.Subtree == fresh.Subtree
+	if unchanged || !c.enters(at.path, old) {
+		return nil
+	}
+
+	if at.path != "/" {
+		mountGone := old.Flags&tree.Mounted != 0 && (!isDir(fresh) || fresh.Flags&tree.Mounted == 0)
+		at.absent = at.absent || (mountGone && !c.mountsMayGo)
+		at.counted = at.counted && !isManaged(path.Base(at.path))
+	}
+	if !isDir(fresh) {
+		at.vanished = cmp.Or(at.vanished, at.path)
+	}
+	if c.skips(at) {
+		return nil
+	}
+
+	news, err := c.fresh.entries(ctx, at.path, fresh)
+	if err != nil {
+		return err
+	}
+	at.counted = at.counted && !c.isWorkingTree(at.path, news)
+	if c.skips(at) {
+		return nil
+	}
+	olds, err := c.old.entries(ctx, at.path, old)
+	if err != nil {
+		return err
+	}
+
+	for before, now := range tree.Pairs(olds, news) {
+		if before != nil && isLog(before.Name, olds) {
+			continue
+		}
+		if err := c.entry(ctx, at, before, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// enters reports whether the comparison must look at an old directory.
+func (c *comparison) enters(dir string, old *tree.Entry) bool {
+	if c.visits != nil && !c.visits(dir) {
+		return false
+	}
+	if c.compared == nil {
+		return true
+	}
+
+	state := directory{path: dir, subtree: old.Subtree}
+	again := c.compared[state]
+	c.compared[state] = true
+	return !again
+}
+
+func (c *comparison) skips(at place) bool { return c.onlyCounted && !at.counted && !at.absent }
+
+// managedNames are directories in which programs create and delete many files.
+var managedNames = []string{"node_modules", "site-packages", "AppData", "Library", "snap", "Replaced"}
+
+func isManaged(name string) bool {
+	return strings.HasPrefix(name, ".") || slices.Contains(managedNames, name)
+}
+
+// isWorkingTree reports whether Git manages a directory that has these entries now. The source itself and home folders
+// never count as managed, because some people keep their settings in Git.
+func (c *comparison) isWorkingTree(dir string, entries []tree.Entry) bool {
+	whole := path.Join(c.fresh.Path, dir)
+	parent := path.Base(path.Dir(whole))
+	isHome := parent == "home" || parent == "Users" || whole == "/root"
+	return dir != "/" && !isHome && contains(entries, ".git")
+}
+
+// isLog reports whether name is the log of an SQLite database among entries. A log comes and goes with its database,
+// and would damage another version of it.
+func isLog(name string, entries []tree.Entry) bool {
+	database, ok := osfs.DatabaseOf(name)
+	return ok && contains(entries, database)
+}
+
+func contains(entries []tree.Entry, name string) bool {
+	_, found := slices.BinarySearchFunc(entries, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) })
+	return found
+}
+
+// entry compares the two entries of a name in a directory. One of them may be nil.
+func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry) error {
+	switch {
+	case fresh != nil && fresh.Flags&tree.Missing != 0:
+		// The file is there, but cannot be read. The backup reports this itself.
+		return nil
+	case old == nil || old.Flags&tree.Missing != 0:
+		c.arrive(in, fresh, old == nil)
+		return nil
+	case old.Type == tree.Dir && (old.Count > 0 || fresh != nil):
+		if fresh != nil && fresh.Type != tree.Dir {
+			c.arrive(in, fresh, false)
+		}
+		in.path = tree.Join(in.path, old.Name)
+		return c.dir(ctx, in, old, fresh)
+	case fresh != nil && c.same(old, fresh):
+		return nil
+	}
+
+	if fresh != nil {
+		c.arrive(in, fresh, false)
+	}
+	kind := kindOf(old, fresh, in.absent)
+	counted := old.Type == tree.File && (kind == Absent || (in.counted && old.Size > 0))
+	c.gone = append(c.gone, Gone{
+		Path:     tree.Join(in.path, old.Name),
+		Kind:     kind,
+		Counted:  counted,
+		Mtime:    old.Mtime,
+		content:  c.old.contentOf(old),
+		ctime:    old.Ctime.Sec,
+		noise:    hasNoise(old),
+		missing:  fresh == nil,
+		vanished: in.vanished,
+	})
+	return nil
+}
+
+func (c *comparison) arrive(in place, e *tree.Entry, newName bool) {
+	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, e.Name), entry: *e, newName: newName})
+}
+
+// same reports whether fresh has the content of old, which is no directory.
+func (c *comparison) same(old, fresh *tree.Entry) bool {
+	if old.Type != fresh.Type || old.Size != fresh.Size || hasNoise(old) != hasNoise(fresh) {
+		return false
+	}
+	if c.old.Key == c.fresh.Key {
+		return slices.Equal(old.Content, fresh.Content)
+	}
+	return old.Size == 0 || old.Mtime == fresh.Mtime
+}
+
+// Older reports whether the time a is clearly before b. FAT rounds times to two seconds.
+func Older(a, b tree.Time) bool { return a.Sec < b.Sec-2 }
+
+// kindOf says how the entry old has gone. fresh is the entry that has its name now, or nil.
+func kindOf(old, fresh *tree.Entry, absent bool) Kind {
+	switch {
+	case absent && (fresh == nil || Older(fresh.Mtime, old.Mtime)):
+		return Absent
+	case fresh == nil:
+		return Deleted
+	case !hasContent(old) || fresh.Type != tree.File:
+		return Edited
+	case fresh.Size == 0:
+		return Deleted
+	case hasNoise(fresh) && !hasNoise(old):
+		return Garbled
+	}
+	return Edited
+}
+
+// eachArrival calls visit for each file with content that has arrived, also in new directories.
+func (c *comparison) eachArrival(ctx context.Context, visit func(name string, e *tree.Entry)) error {
+	for i := range c.arrivals {
+		if err := c.fresh.eachFile(ctx, c.arrivals[i].path, &c.arrivals[i].entry, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findRenamed marks deleted files as garbled if noise has appeared next to them under a new name.
+func (c *comparison) findRenamed(ctx context.Context) error {
+	noise := c.newNoise()
+	if len(noise) == 0 {
+		return nil
+	}
+
+	moved := newSearch(c.fresh)
+	victims := make(map[string][]*Gone) // by directory
+	for i := range c.gone {
+		g := &c.gone[i]
+		dir := path.Dir(g.Path)
+		if g.Kind == Deleted && g.missing && !g.noise && g.content.Size > 0 && len(noise[dir]) > 0 {
+			victims[dir] = append(victims[dir], g)
+			moved.want(g.content)
+		}
+	}
+	if len(victims) == 0 {
+		return nil
+	}
+	if err := c.eachArrival(ctx, moved.see); err != nil {
+		return err
+	}
+
+	for dir, files := range victims {
+		files = slices.DeleteFunc(files, func(g *Gone) bool { return moved.has(g.content) })
+		pairUp(files, noise[dir])
+	}
+	return nil
+}
+
+// newNoise returns the paths of the files with noise that have a new name and a new content, by their directory.
+func (c *comparison) newNoise() map[string][]string {
+	departed := make(map[content]bool)
+	for _, g := range c.gone {
+		if g.noise {
+			departed[g.content.as(c.fresh.Key)] = true
+		}
+	}
+
+	noise := make(map[string][]string)
+	for i := range c.arrivals {
+		a := &c.arrivals[i]
+		if !a.newName || !hasNoise(&a.entry) {
+			continue
+		}
+		now := c.fresh.contentOf(&a.entry)
+		if !departed[now.bySum()] && !departed[now.byTime()] {
+			dir := path.Dir(a.path)
+			noise[dir] = append(noise[dir], a.path)
+		}
+	}
+	return noise
+}
+
+// pairUp gives each deleted file one of the files with noise, as long as there are some. Most ransomware appends to the
+// name, so such pairs come first. Both lists are sorted by path.
+func pairUp(files []*Gone, noise []string) {
+	taken := make([]bool, len(noise))
+	give := func(g *Gone, i int) {
+		g.Kind = Garbled
+		g.Renamed = noise[i]
+		taken[i] = true
+	}
+
+	for _, g := range files {
+		i, _ := slices.BinarySearch(noise, g.Path+".")
+		if i < len(noise) && !taken[i] && strings.HasPrefix(noise[i], g.Path+".") {
+			give(g, i)
+		}
+	}
+
+	next := 0
+	for _, g := range files {
+		for next < len(noise) && taken[next] {
+			next++
+		}
+		if g.Kind != Garbled && next < len(noise) {
+			give(g, next)
+		}
+	}
+}
