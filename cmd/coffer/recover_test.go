@@ -96,6 +96,15 @@ func TestRecoverFromNewestDisk(t *testing.T) {
 	p.sees("Newer disk …\nDrawer disk …", "target")
 }
 
+// The user names an old copy of a target. Its settings lead to the original.
+func TestRecoverFromOldCopy(t *testing.T) {
+	old, copied := ready(t), t.TempDir()
+	old.saves("january")
+	testfiles.Must(t, os.CopyFS(copied, os.DirFS(old.path("target"))))
+	old.saves("june")
+	old.recovers("june", copied, old.home+".key").sees("target  folder  "+old.path("target"), "target")
+}
+
 // A target that was added or removed is in the next backup, although no file has changed.
 func TestRecoverChangedSettings(t *testing.T) {
 	old, key := newPerson(t), filepath.Join(t.TempDir(), "key")

@@ -69,6 +69,15 @@ func TestVisit(t *testing.T) {
 	p.says("for a machine that is not set up", exitUsage, append(flags, "find", "letter")...)
 }
 
+// The home folder in the backup contains coffer's settings and access keys. They stay there.
+func TestVisitRestoresNoSecrets(t *testing.T) {
+	old, p := ready(t), newPerson(t)
+	old.write(".config/coffer/secrets/bucket.secret-key", "secret")
+	old.saves("dear")
+	p.run(exitOK, "restore", p.home, "--target", old.path("target"), "--paper-key", old.home+".key")
+	containsOnly(t, p.path(".config"), "coffer")
+}
+
 func TestVisitNeedsKey(t *testing.T) {
 	p := newVisitor(t)
 	for _, args := range [][]string{{"restore", "letter"}, {"find", "letter"}, {"history"}, {"web"}, {"mount", "dir"}} {

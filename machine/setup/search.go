@@ -60,16 +60,33 @@ func (r *Recovery) openPlaces(ctx context.Context) []*place {
 	}
 
 	for _, p := range places {
-		if p.err != nil {
-			p.err = fmt.Errorf("%s: %w", p.Name, p.err)
-		} else {
-			p.all, p.err = r.gather(ctx, p)
-		}
-		if p.bucket != nil {
-			_ = p.bucket.Close() // nothing was written through it
-		}
+		r.gather(ctx, p)
 	}
 	return places
+}
+
+// openOriginals looks at the addresses in r.former that it has not tried yet, and returns the backups there. The place
+// that the user has named may be an old copy. An address that fails is no gap, because the target may have moved.
+func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History) {
+	for _, p := range r.former {
+		if p.err != nil || p.all != nil {
+			continue
+		}
+		if p.err = p.connect(ctx, r.file, true); p.err == nil {
+			p.err = r.unlock(ctx, p)
+		}
+		r.gather(ctx, p)
+		if p.err == nil {
+			r.places = append(r.places, p)
+			found = append(found, p.all)
+		}
+	}
+	return found
+}
+
+// knows reports whether the address of t is a place of r already.
+func (r *Recovery) knows(t config.Target) bool {
+	return slices.ContainsFunc(slices.Concat(r.places, r.failed, r.former), func(p *place) bool { return p.SameAddress(t) })
 }
 
 // connect opens the storage of p for reading. file is the future settings file. If hurry is set, it waits only for
@@ -112,13 +129,22 @@ func (r *Recovery) unlock(ctx context.Context, p *place) error {
 	return err
 }
 
-// gather lists the backups at p, with all keys.
-func (r *Recovery) gather(ctx context.Context, p *place) (*history.History, error) {
+// gather lists the backups at p with all keys, unless p has failed. It sets p.all or p.err, and closes the storage.
+func (r *Recovery) gather(ctx context.Context, p *place) {
+	if p.bucket != nil {
+		defer p.bucket.Close()
+	}
+	if p.err != nil {
+		p.err = fmt.Errorf("%s: %w", p.Name, p.err)
+		return
+	}
+
 	repos, err := repositories(p.bucket, p.Name, p.id, r.keys)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", p.Name, err)
+		p.err = fmt.Errorf("%s: %w", p.Name, err)
+		return
 	}
-	return history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*backup.Snapshot, error) {
+	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*backup.Snapshot, error) {
 		return repo.Rewind(ctx, r.stolen)
 	})
 }
