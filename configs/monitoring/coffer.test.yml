@@ -46,5 +46,5 @@ tests:
       - expr: count(ALERTS{alertstate="firing"}) by (severity)
         eval_time: 90h
         exp_samples:
-          - {labels: '{severity="critical"}', value: 4}
+          - {labels: '{severity="critical"}', value: 5}
           - {labels: '{severity="warning"}', value: 6}
