@@ -206,14 +206,14 @@ func TestRehearse(t *testing.T) {
 		h.write(fmt.Sprintf("dir%d/sub/file%d", i%5, i), noise(5000+i))
 	}
 	h.backup("laptop", time.Now())
-	if err := os.MkdirAll(filepath.Join(h.c.rehearsal(), "left by one that was killed"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(h.c.rehearsal(h.repo), "left by one that was killed"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	got, err := h.run("rehearse", 0)
 	if err != nil || got != "Restore rehearsed: 20 of 20 files were right" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if _, err := os.Stat(h.c.rehearsal()); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(h.c.rehearsal(h.repo)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the sample stays: %v", err)
 	}
 	for pack := range h.packs() {
@@ -221,6 +221,24 @@ func TestRehearse(t *testing.T) {
 	}
 	if got, err := h.run("rehearse", 2); err == nil {
 		t.Errorf("damaged, and the rehearsal says %q", got)
+	}
+}
+
+// A rehearsal must leave the files alone that a rehearsal of another target is comparing.
+func TestRehearseTwoTargets(t *testing.T) {
+	h, second := newHome(t), newHome(t)
+	h.write("file", "text")
+	h.backup("laptop", time.Now())
+	inUse := filepath.Join(h.c.rehearsal(second.repo), "restored")
+	if err := os.MkdirAll(inUse, 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := h.run("rehearse", 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(inUse); err != nil {
+		t.Errorf("the files of the other rehearsal are gone: %v", err)
 	}
 }
 
