@@ -54,6 +54,8 @@ func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.Bac
 	return new(backup.Snapshot), backup.Report{}, nil
 }
 
+func (s *quietStore) Listed() []string { return nil }
+
 func (s *quietStore) NeedsNewBackups() bool { return false }
 
 func (s *quietStore) CheckPrograms() string { s.inspected.Add(1); return "" }

@@ -44,6 +44,7 @@ type store interface {
 	Open(context.Context) (*backup.Repo, error)
 	Backup(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
 	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
+	Listed() []string
 	NeedsNewBackups() bool
 	CheckPrograms() string
 	Held() (held bool, last time.Time)

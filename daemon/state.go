@@ -22,6 +22,7 @@ import (
 type record struct {
 	Saved      time.Time   `json:"saved,omitzero"` // when the last successful backup began
 	Snapshot   string      `json:"snapshot,omitempty"`
+	Listed     bool        `json:"listed,omitempty"` // Snapshot was in the listing after the backup; false if the listing cannot be stored
 	Files      int64       `json:"files,omitempty"`
 	Bytes      int64       `json:"bytes,omitempty"`
 	Unreadable int         `json:"unreadable,omitempty"` // files

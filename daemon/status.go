@@ -122,6 +122,7 @@ func (d *Daemon) Status() Status {
 	parts := d.now.Load()
 	for _, t := range parts.targets {
 		t.look()
+		t.verify()
 		s := t.status()
 		for _, j := range t.jobs() {
 			s.Backups = append(s.Backups, j.status(now))

@@ -205,6 +205,27 @@ func (t *target) look() {
 	}
 }
 
+// verify compares the records of the jobs with the last listing of the target, which a command may have changed. The
+// state file needs no update, because the next service verifies it, too.
+func (t *target) verify() {
+	// Read the records first. Otherwise, a backup that ends just now would be missing from the listing.
+	saved := make(map[*job]string)
+	for _, j := range t.jobs() {
+		j.mu.Lock()
+		if j.record.Listed {
+			saved[j] = j.record.Snapshot
+		}
+		j.mu.Unlock()
+	}
+
+	listed := t.store().Listed()
+	for j, snapshot := range saved {
+		if !slices.Contains(listed, snapshot) {
+			j.lose(snapshot)
+		}
+	}
+}
+
 // found records whether the folder of the target exists. The system does not report this, so
 // [Daemon.watchConditions] looks regularly for a missing folder.
 func (t *target) found(here bool) {

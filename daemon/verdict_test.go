@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -167,4 +168,63 @@ func TestUrgentProblem(t *testing.T) {
 			b.told.want(t, later...)
 		})
 	}
+}
+
+// listingRepo is a fakeRepo whose listing contains its last backup.
+type listingRepo struct {
+	*fakeRepo
+	listed []string
+}
+
+func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+	s, report, err := r.fakeRepo.Backup(ctx, f, o)
+	if err == nil {
+		r.set(func() { r.listed = []string{s.ID} })
+	}
+	return s, report, err
+}
+
+func (r *listingRepo) Listed() (ids []string) {
+	r.set(func() { ids = r.listed })
+	return ids
+}
+
+// A folder whose last backup has left the listing gets no tick, and is saved again without waiting for its schedule.
+func TestBackupLeavesListing(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		repo := new(listingRepo)
+		b := begin(t, state, func(b bench, c *setup) {
+			repo.fakeRepo = b.home
+			c.stores["home"] = repo
+		}, nightly("docs"))
+		time.Sleep(10 * time.Second)
+		wantLevel(t, b, Good)
+
+		repo.set(func() { repo.listed = nil })
+		wantLevel(t, b, Pending)
+
+		time.Sleep(10 * time.Minute)
+		wantLevel(t, b, Good)
+		wantRuns(t, b.home, start, 0, 10)
+	})
+}
+
+// unconfirmedRepo stores each backup, but cannot confirm it.
+type unconfirmedRepo struct{ quietStore }
+
+func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+	return &backup.Snapshot{ID: "stored"}, backup.Report{}, backup.ErrUnconfirmed
+}
+
+func TestUnconfirmedBackupFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(_ bench, c *setup) { c.stores["home"] = new(unconfirmedRepo) }, testFolder("docs"))
+		if last := b.backUp(t); last[0].Kind != Failed {
+			t.Errorf("got %+v", last)
+		}
+		wantLevel(t, b, Pending)
+
+		time.Sleep(2 * time.Hour)
+		wantLevel(t, b, Bad)
+	})
 }

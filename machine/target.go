@@ -14,7 +14,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"go.uber.org/zap"
+
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
@@ -238,6 +241,24 @@ func HasBackups(path string) bool {
 	file := filepath.Join(path, keyring.TargetName)
 	repositories, _ := fs.Glob(os.DirFS(path), "repo/"+strings.Repeat("[0-9a-f]", 32))
 	return disk.Exists(file) || disk.Exists(file+"=") || len(repositories) > 0
+}
+
+// Listed returns the IDs of the backups that the last listings of the target contained, with any key of this machine.
+// It makes no request.
+func (t *Target) Listed() (ids []string) {
+	for _, memory := range t.Memories() {
+		ids = append(ids, memory.Listed()...)
+	}
+	return ids
+}
+
+// Memories returns what this machine remembers about the repository of each of its keys at the target.
+func (t *Target) Memories() (all []*snapshot.Memory) {
+	id := t.State().ID
+	for _, key := range t.Machine.Ring.State().Own {
+		all = append(all, &snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(id).Store(), Log: zap.NewNop()})
+	}
+	return all
 }
 
 // FullHint is the remedy for a full target. It may have no backups to delete.

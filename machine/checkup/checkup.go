@@ -11,9 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"go.uber.org/zap"
-
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -64,8 +61,7 @@ var testTimeout = 30 * time.Second
 func Deleted(t *machine.Target) []machine.Finding {
 	var ids []string
 	var noticed time.Time
-	for _, key := range t.Machine.Ring.State().Own {
-		memory := snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(t.State().ID).Store(), Log: zap.NewNop()}
+	for _, memory := range t.Memories() {
 		if more, at := memory.Deleted(); len(more) > 0 {
 			ids, noticed = append(ids, more...), at
 		}
