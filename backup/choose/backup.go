@@ -32,7 +32,7 @@ func (b Backup) Covers() string { return filepath.Join(b.Top, b.File()) }
 // nothing about the folder that contains the file, or about other files there.
 func (b Backup) Inside(path string) (name string, ok bool) {
 	name, ok = below(b.Top, path)
-	if !ok || b.Single && name != "/"+b.File() {
+	if !ok || (b.Single && name != "/"+b.File()) {
 		return "", false
 	}
 	return name, true
@@ -97,7 +97,7 @@ func Present(backups []Backup, until time.Time) []Backup {
 	found := make(map[string]bool)
 	for _, b := range backups {
 		last, finished := complete[b.Source]
-		if found[b.Source] || finished && !b.continues(last) {
+		if found[b.Source] || (finished && !b.continues(last)) {
 			continue
 		}
 		found[b.Source] = true

@@ -305,7 +305,7 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		c := &entries[i]
 		childRel, name := tree.Join(rel, c.Name), names[i]
 		dir := c.Type == tree.Dir
-		if x.rules.Match(childRel, dir) || x.o.Skip != nil && x.o.Skip(childRel, dir) {
+		if x.rules.Match(childRel, dir) || (x.o.Skip != nil && x.o.Skip(childRel, dir)) {
 			continue
 		}
 		if name != c.Name {

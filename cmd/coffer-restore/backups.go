@@ -181,7 +181,8 @@ func addOlderKey(list, older []saved) []saved {
 			return sameMachine && o.Source == s.Source && o.repo != s.repo
 		}
 		replaced := slices.ContainsFunc(list, func(o saved) bool {
-			return sameFolder(o) && (s.unfinished() || !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour)
+			recentEnough := !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour
+			return sameFolder(o) && (s.unfinished() || recentEnough)
 		})
 		if replaced {
 			continue

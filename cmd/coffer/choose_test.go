@@ -92,7 +92,7 @@ func (p *person) lastBackup(target string) (*backup.Repo, *backup.Snapshot) {
 	return repo, slices.MaxFunc(all, snapshot.OldestFirst)
 }
 
-// interruptsLast turns the last backup at a target into a checkpoint, as if the machine had been shut down before its end.
+// interruptsLast turns the last backup at a target into a checkpoint, as a shutdown before its end would.
 func (p *person) interruptsLast(target string) {
 	p.t.Helper()
 	repo, last := p.lastBackup(target)

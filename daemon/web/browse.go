@@ -56,8 +56,8 @@ func (i item) Kind() string {
 	return "file"
 }
 
-// Pick returns the value that chooses the item for a restore. For a file, it names the version that the view shows. For a
-// folder, it keeps the time of the view, because the folders inside it may have later backups of their own.
+// Pick returns the value that chooses the item for a restore. For a file, it names the version that the view shows.
+// For a folder, it keeps the time of the view, because the folders inside it may have later backups of their own.
 func (i item) Pick() string {
 	if i.Entry.Dir() {
 		return i.Link("")
