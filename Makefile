@@ -160,6 +160,16 @@ chaos: ## the vault under kill -9, partitions, full and restored disks, and a ho
 	@.ci/need softhsm2 iproute2
 	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos
 
+.PHONY: stories
+stories: SEED ?= 101
+stories: DURATION ?= 1h
+stories: ## random life stories against the commands and the service; prints each failure as one line (SEED=n DURATION=1h)
+	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer -args -story.seed=$(SEED) -story.time=$(DURATION)
+
+.PHONY: story
+story: ## replays one story, and shows what coffer says (STORY='backup, wipe, lose')
+	go test -count=1 -v -run '^TestStories$$' ./cmd/coffer -args -story='$(or $(STORY),backup)'
+
 .PHONY: chaos-backup
 chaos-backup: SEED ?= 1
 chaos-backup: ROUNDS ?= 10000

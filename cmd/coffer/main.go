@@ -37,6 +37,11 @@ func run(args []string, a *app) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the program at once
+	return a.execute(ctx, args)
+}
+
+// execute is like run, but only ctx can interrupt the command.
+func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)
 	nameSettings := func() {}

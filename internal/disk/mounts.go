@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"coffer/internal/env"
 )
 
 // mountTable exists only on Linux.
@@ -41,6 +43,10 @@ var remote = regexp.MustCompile(`^(fuse|fuse\..*|nfs4?|cifs|smb3|9p|ceph|afs|aut
 // Shares returns the mount points of network disks, and of file systems that a program provides. Access to them may
 // take for ever, so Shares only reads the mount table. It knows them only on Linux.
 func Shares() (all []string) {
+	if _, simulated := env.As[Env](); simulated {
+		return nil
+	}
+
 	table, _ := mounts()
 	for _, m := range table {
 		if remote.MatchString(m.kind) {

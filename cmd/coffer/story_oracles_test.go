@@ -1,0 +1,540 @@
+//go:build linux
+
+package main
+
+// The oracles compare what coffer says with the record of the story. They never ask coffer's own code which backup is
+// the right one.
+//
+//  1. After status 0, each saved file is back in that version or a later one, unless the user meant to delete it.
+//  2. Each other status, gap and problem has a cause in the story, and the printed advice satisfies oracle 1.
+//  3. The past is as it was, and exactly the promised backups stay.
+//  4. All forms of the status agree, a ✓ in it is true, and a lasting fault is bad.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/daemon"
+	"coffer/machine/history"
+)
+
+// Oracle 1: saved files come back.
+
+// judgeFiles complains unless each promised file in the folders is in one of the results.
+func (w *world) judgeFiles(who string, promised floors, folders []string, results ...fileSet) {
+	for _, path := range w.paths() {
+		wanted := slices.ContainsFunc(folders, func(folder string) bool { return isIn(path, folder) })
+		back := slices.ContainsFunc(results, func(files fileSet) bool { return w.satisfies(path, files[path], promised[path]) })
+		if !wanted || back {
+			continue
+		}
+
+		got := results[len(results)-1][path]
+		fault := "old"
+		if got == "" {
+			fault = "missing"
+		}
+		w.complain(fmt.Sprintf("after %s, a saved file is %s", who, fault),
+			"%s is %.20q, but edition %d was saved; its editions are %v", path, got, promised[path], w.editions[path])
+	}
+}
+
+// Oracle 2: each refusal has a cause, and its advice works.
+
+// requireCause complains if a command has failed, and the story does not explain this.
+func (w *world) requireCause(r reply, explained bool) {
+	if r.status != exitOK && !explained {
+		w.complain(fmt.Sprintf("%s exits with %d without a cause", r.name, r.status), "%s", r)
+	}
+}
+
+// explainsGap reports whether the story contains a cause for a gap.
+func (w *world) explainsGap(g backup.Gap) bool {
+	switch g.Kind {
+	case "loss", "deleted":
+		return w.accident || w.twin || g.Kind == "deleted" && w.hasDeleted()
+	case "unfinished":
+		return w.interrupted
+	case "no backup":
+		return w.lacksBackup()
+	case "newer":
+		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested()
+	case "offline":
+		return w.anyDrive((*drive).inDrawer)
+	case "never saved", "unreadable":
+		return w.cardWasAway
+	case "older key":
+		return len(w.papers) > 1
+	case "other machine":
+		return w.twin
+	case "damage", "not written":
+		return w.anyDrive((*drive).isDamaged)
+	}
+	return false
+}
+
+// hasDeleted reports whether a file that the user once had is missing at a later moment.
+func (w *world) hasDeleted() bool {
+	for i, later := range w.moments[1:] {
+		for path := range w.moments[i].files {
+			if later.files[path] == "" {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasNested reports whether the story has made a folder inside another one.
+func (w *world) hasNested() bool {
+	return slices.ContainsFunc(w.moments, func(m *moment) bool { return m.skipsRaw })
+}
+
+// lacksBackup reports whether a folder has no reported backup on the disks that are plugged in.
+func (w *world) lacksBackup() bool {
+	folders := []string{docs, pics}
+	if w.hasNested() {
+		folders = append(folders, inner)
+	}
+	if w.hasFolder(dumpName) {
+		folders = append(folders, dumpName)
+	}
+
+	return slices.ContainsFunc(folders, func(folder string) bool {
+		return !slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
+			return b.folder == folder && w.drive(b.disk).plugged && !b.abandoned
+		})
+	})
+}
+
+func hasGap(gaps []backup.Gap, kinds ...string) bool {
+	return slices.ContainsFunc(gaps, func(g backup.Gap) bool { return slices.Contains(kinds, g.Kind) })
+}
+
+// judgeGaps requires a cause for each gap of a command that reads backups, and returns the gaps. If the command has
+// failed without gaps, the disks that are plugged in must be damaged or lack a backup, and done is false.
+func (w *world) judgeGaps(r reply) (gaps []backup.Gap, done bool) {
+	gaps = w.gaps(r)
+	if len(gaps) == 0 {
+		w.requireCause(r, w.lacksBackup() || w.anyDrive((*drive).isDamaged))
+		return nil, r.status == exitOK
+	}
+
+	if r.status != exitIncomplete && r.status != exitDamaged {
+		w.complain(fmt.Sprintf("%s has gaps, but exits with %d", r.name, r.status), "%s", r)
+	}
+	w.requireCauses(r, gaps)
+	return gaps, true
+}
+
+func (w *world) requireCauses(r reply, gaps []backup.Gap) {
+	for _, g := range gaps {
+		if !w.explainsGap(g) {
+			w.complain(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
+		}
+	}
+}
+
+// judgeBackup requires a cause for each failure and gap of "coffer backup".
+func (w *world) judgeBackup(r reply, results []saved) {
+	failed := false
+	for _, s := range results {
+		if s.Error != "" && !w.explainsFailure(s.Target, s.Folder) {
+			w.complain("a backup fails without a cause", "%s to %q: %s", s.Folder, s.Target, s.Error)
+		}
+		failed = failed || s.Error != ""
+	}
+
+	gaps := w.gaps(r)
+	w.requireCauses(r, gaps)
+	w.requireCause(r, failed || len(gaps) > 0 || w.cardAway)
+	if r.status == exitOK && (failed || len(gaps) > 0) {
+		w.complain("an incomplete backup exits with 0", "%s", r)
+	}
+	if hasGap(gaps, "loss") {
+		w.noteLossReport()
+	}
+}
+
+// explainsFailure reports whether the story prevents backups of a folder to a target. "" stands for any of them.
+func (w *world) explainsFailure(target, folder string) bool {
+	targetFails := w.anyDrive(func(d *drive) bool { return d.faulty() && (target == "" || strings.HasPrefix(target, d.name)) })
+	picsFail := w.picsAway && (folder == "" || folder == "~/"+pics)
+	dumpFails := w.dumpFails && (folder == "" || folder == dumpName)
+	return targetFails || picsFail || dumpFails
+}
+
+// advice matches a command in a hint that gets files back. The paths in stories need no quotes.
+var advice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z]+|[~/]\S*[^\s.]))+)`)
+
+// judgeRestore judges a command that has restored folders into dir. It follows the advice of each gap.
+func (w *world) judgeRestore(r reply, dir string, folders ...string) {
+	gaps, done := w.judgeGaps(r)
+	if !done {
+		return
+	}
+
+	results := []fileSet{w.readFiles(dir, folders...)}
+	followed := make(map[string]bool)
+	for i := 0; i < len(gaps); i++ {
+		command := advice.FindStringSubmatch(gaps[i].Hint)
+		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint, "Connect") {
+			continue
+		}
+		followed[command[1]] = true
+
+		files, more := w.follow(command[1], dir, folders)
+		results = append(results, files)
+		gaps = append(gaps, more...)
+	}
+
+	// No advice can bring back what is damaged, or what a machine without settings cannot restore in place.
+	if hasGap(gaps, "damage", "not written", "other machine") {
+		return
+	}
+	who := r.name
+	if len(gaps) > 0 {
+		who += " and its advice"
+	}
+	w.judgeFiles(who, w.reachable(), folders, results...)
+}
+
+// follow types a command from a hint. It returns the files that are then in the folders, and the gaps of the command.
+func (w *world) follow(command, dir string, folders []string) (fileSet, []backup.Gap) {
+	args := append(strings.Fields(command), "--json")
+	r := w.coffer(args...)
+	r.name = "the advice"
+	gaps, _ := w.judgeGaps(r)
+	if slices.Contains(args, "--to") {
+		return w.readFiles(dir, folders...), gaps
+	}
+
+	home := os.Getenv("HOME")
+	if home == w.pc.home {
+		w.adopt()
+	}
+	return w.readFiles(home, folders...), gaps
+}
+
+// judgeVisit complains if reading on the machine p has left a trace.
+func (w *world) judgeVisit(p *pc, writes int) {
+	if writes > 0 {
+		w.complain("a visit writes to a target", "%d times", writes)
+	}
+
+	_, err := os.Stat(p.settingsFile())
+	if !errors.Is(err, fs.ErrNotExist) {
+		w.must(err)
+		w.complain("a visit sets the machine up", "%s exists", p.settingsFile())
+	}
+}
+
+// inherited splits the path of a file that the heirs have got into the place of its home folder, and the rest.
+var inherited = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
+
+// judgeInheritance judges the files that coffer-restore has written from a disk.
+func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
+	w.requireCause(r, d.damaged || w.interrupted || w.lacksBackupOn(d) || w.accident || w.hasNested() || w.cardWasAway)
+	if r.status != exitOK {
+		return
+	}
+
+	homes := map[string]fileSet{"": {}}
+	for path, data := range written {
+		parts := inherited.FindStringSubmatch(path)
+		if parts == nil {
+			continue
+		}
+		if homes[parts[1]] == nil {
+			homes[parts[1]] = fileSet{}
+		}
+		homes[parts[1]][parts[2]] = data
+	}
+	if len(homes) > 1 {
+		delete(homes, "")
+	}
+	w.judgeFiles(r.name, d.saved, []string{docs, pics}, slices.Collect(maps.Values(homes))...)
+}
+
+// lacksBackupOn reports whether docs, pics or the dump has no reported backup on a disk.
+func (w *world) lacksBackupOn(d *drive) bool {
+	return d.saved["docs/keep"] == 0 || d.saved["pics/keep"] == 0 || w.lacksBackup()
+}
+
+// Oracle 3: the past is as it was.
+
+// judgeRestoreAt requires a state that the folder had until at, and that is not older than a backup that must exist.
+func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time) {
+	end := at.Truncate(time.Second).Add(time.Second)
+	oldest := -1
+	for _, b := range w.available() {
+		if b.folder == folder && b.at.Before(end) {
+			oldest = b.moment.index
+		}
+	}
+
+	gaps := w.gaps(r)
+	if r.status != exitOK && len(gaps) == 0 {
+		w.requireCause(r, oldest < 0 || w.twin || w.anyDrive((*drive).isDamaged))
+		return
+	}
+	if oldest >= 0 {
+		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g backup.Gap) bool { return isAboutThePast(g.Kind) }))
+	}
+	if hasGap(gaps, "damage", "not written", "unfinished") {
+		return
+	}
+	if len(gaps) > 0 || w.twin {
+		oldest = 0
+	}
+
+	var states []fileSet
+	for _, m := range w.moments[max(oldest, 0):] {
+		if m.at.Before(end) {
+			states = append(states, m.files.own(folder))
+		}
+	}
+	if !w.isOneOf(got.own(folder), states) {
+		w.complain("restore --at gives a state that the folder did not have then", "%.20v at %s", got, at)
+	}
+}
+
+// isAboutThePast reports whether a kind of gap can have a cause that has ended since the restored time.
+func isAboutThePast(kind string) bool { return kind == "no backup" || kind == "loss" }
+
+// isOneOf reports whether files is one of the states. After an interruption, it may be a checkpoint, which has files of
+// two states.
+func (w *world) isOneOf(files fileSet, states []fileSet) bool {
+	if !w.interrupted {
+		return slices.ContainsFunc(states, func(state fileSet) bool { return maps.Equal(state, files) })
+	}
+
+	for path, data := range files {
+		if !slices.ContainsFunc(states, func(state fileSet) bool { return state[path] == data }) {
+			return false
+		}
+	}
+	return true
+}
+
+// judgeRestoreByID requires that a backup that must exist is exactly as it was made.
+func (w *world) judgeRestoreByID(r reply, got fileSet, b *madeBackup) {
+	if w.drive(b.disk).damaged && r.status != exitOK {
+		return
+	}
+
+	w.requireCause(r, w.cardWasAway && hasGap(w.gaps(r), "never saved"))
+	want := b.moment.files.own(b.folder)
+	if !maps.Equal(got.own(b.folder), want) {
+		w.complain("a backup is restored as something else", "%.20v, not %.20v", got, want)
+	}
+}
+
+// judgeFound requires that found contains each version of a file that is in a backup that must exist.
+func (w *world) judgeFound(path string, found []string) {
+	if w.twin || w.anyDrive((*drive).isDamaged) {
+		return
+	}
+
+	for _, b := range w.available() {
+		data := b.moment.files[path]
+		if data != "" && b.moment.promises(b.folder)[path] > 0 && !slices.Contains(found, data) {
+			w.complain("find and restore miss a version", "%s is %.20q in %s on %s, but they give %.20q", path, data, b.id, b.disk, found)
+		}
+	}
+}
+
+// judgeKept requires that a disk has each backup that must stay. If [keep] was applied just now, it must have no other
+// backup of this machine and its present key.
+func (w *world) judgeKept(d *drive, applied bool) {
+	listed := w.listBackups(d)
+	othersMayStay := !applied || w.massChange || w.clockBack || len(w.papers) > 1 || len(w.unreported(d.name)) > 0
+	for _, b := range w.backups {
+		if b.disk != d.name || b.abandoned {
+			continue
+		}
+
+		isListed := slices.ContainsFunc(listed, func(c history.Changed) bool { return c.ID == b.id })
+		switch mustStay := w.mustStay(b); {
+		case mustStay && !isListed && !w.exists(b):
+			w.complain("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
+		case !mustStay && isListed && b.maker == w.pc && !othersMayStay:
+			w.complain("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
+		}
+	}
+}
+
+// exists reports whether a backup can be named. The history leaves out some backups with an older key.
+func (w *world) exists(b *madeBackup) bool {
+	return w.coffer("forget", "--dry-run", "--target", b.disk, b.id).status == exitOK
+}
+
+// Oracle 4: the status is true.
+
+// lastingFault is the time after which each fault must be bad.
+const lastingFault = 2*time.Hour + 5*time.Minute
+
+// judgeStatus judges the status of a service that has run for some time without a change. It reports whether it is ✓.
+func (w *world) judgeStatus(quiet time.Duration) (good bool) {
+	st := w.readStatus()
+
+	// The service looks for problems once a minute, so its last ping may be about an earlier status.
+	if w.wrongPing(st) != "" {
+		w.sleep(2 * time.Minute)
+		st = w.readStatus()
+	}
+	if folder := w.wrongPing(st); folder != "" {
+		w.complain("a ping disagrees with the status", "%s: %s", folder, st.Headline)
+	}
+
+	for _, p := range st.Problems {
+		if !p.Minor && !w.explainsProblem(p) {
+			w.complain(fmt.Sprintf("status has the problem %q without a cause", p.Kind), "%s", p.Text)
+		}
+		if p.Kind == "loss" {
+			w.noteLossReport()
+		}
+	}
+
+	sign := st.Headline.Sign()
+	if fault := w.lastingFault(); quiet >= lastingFault && fault != "" && sign != "!" {
+		w.complain("a lasting fault is not bad", "%s, but the status is: %s %s", fault, sign, st.Headline)
+	}
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.cardAway {
+		w.complain("status is pending without a cause", "%s %s", sign, st.Headline)
+	}
+	if sign == "✓" {
+		for _, f := range st.Folders {
+			w.somewhere.raise(w.observe().promises(strings.TrimPrefix(f.Name, "~/")))
+		}
+	}
+	return sign == "✓"
+}
+
+// readStatus returns the status of the service. Its sign, exit status, JSON and metric must agree.
+func (w *world) readStatus() *daemon.Status {
+	text := w.coffer("status")
+	asJSON := w.coffer("status", "--json")
+	var result status
+	w.decode(asJSON, &result)
+	if result.Service == nil {
+		w.complain("the service does not answer", "%s", asJSON)
+	}
+
+	type forms struct {
+		status, statusWithJSON int
+		ok                     bool
+		metric                 string
+	}
+	sign, _, _ := strings.Cut(text.stdout, " ")
+	want := forms{ok: true, metric: "1"}
+	switch sign {
+	case "✓":
+		want.metric = "0"
+	case "!":
+		want = forms{status: exitFailed, statusWithJSON: exitFailed, ok: false, metric: "2"}
+	}
+
+	got := forms{status: text.status, statusWithJSON: asJSON.status, ok: result.OK, metric: w.readMetric("coffer_verdict")}
+	if got != want || sign != result.Service.Headline.Sign() {
+		w.complain("the forms of the status disagree", "%+v, but the text is: %s", got, text)
+	}
+	return result.Service
+}
+
+// readMetric returns the value of a metric without labels, or "" if there is none.
+func (w *world) readMetric(name string) string {
+	transport := &http.Transport{
+		DialContext:        func(ctx context.Context, _, address string) (net.Conn, error) { return w.sim.Dial(ctx, address) },
+		DisableKeepAlives:  true,
+		DisableCompression: true,
+	}
+	client := http.Client{Transport: transport}
+	response, err := client.Get("http://" + metricsAddress + "/metrics")
+	w.must(err)
+	defer response.Body.Close()
+
+	text, err := io.ReadAll(response.Body)
+	w.must(err)
+	_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// wrongPing returns a folder whose last ping contradicts the status, or "".
+func (w *world) wrongPing(st *daemon.Status) string {
+	for _, folder := range []string{docs, pics} {
+		var last string
+		w.sim.locked(func() { last = w.sim.pings[folder] })
+		bad := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool {
+			return !p.Minor && (p.Folder == "" || p.Folder == "~/"+folder)
+		})
+		if bad && last != "/ping/fail" || st.Headline.Sign() == "✓" && last != "/ping" {
+			return folder
+		}
+	}
+	return ""
+}
+
+// explainsProblem reports whether the story contains a cause for a problem that makes the status bad.
+func (w *world) explainsProblem(p daemon.Problem) bool {
+	switch p.Kind {
+	case "failing", "late":
+		return w.explainsFailure(p.Target, p.Folder)
+	case "loss":
+		return w.accident || w.twin
+	case "unreadable":
+		return w.cardAway || w.cardWasAway && w.anyDrive((*drive).faulty)
+	case "damage":
+		return w.drive(p.Target).damaged
+	case "deleted":
+		return w.drive(p.Target).damaged || w.twin || w.theft
+	}
+	return false
+}
+
+// lastingFault describes a fault that keeps changes from a disk that is plugged in, or returns "".
+func (w *world) lastingFault() string {
+	now := w.observe()
+	for _, d := range w.drives {
+		switch {
+		case !d.plugged:
+		case w.dumpFails && w.hasFolder(dumpName):
+			return "the dump fails"
+		case w.picsAway && d.saved["pics/keep"] > 0:
+			return "pics is not mounted"
+		case d.full && d.saved["docs/a"] < now.current["docs/a"] && w.differsFromSaved("docs/a", d):
+			return d.name + " is full"
+		}
+	}
+	return ""
+}
+
+// differsFromSaved reports whether the last edition of a file is new to a disk.
+func (w *world) differsFromSaved(path string, d *drive) bool {
+	return len(w.unreported(d.name)) == 0 && !slices.ContainsFunc(w.editions[path], func(e edition) bool {
+		return e.sequence == d.saved[path] && e.data == w.observe().files[path]
+	})
+}
+
+// judgeRecoveryAfterTick requires that a recovery has no gap that the status could have known.
+func (w *world) judgeRecoveryAfterTick(r reply) {
+	for _, g := range w.gaps(r) {
+		unknowable := g.Kind == "offline" || g.Kind == "other machine" || w.anyDrive((*drive).isDamaged)
+		if !unknowable {
+			w.complain(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
+		}
+	}
+}

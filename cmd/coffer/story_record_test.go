@@ -1,0 +1,352 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/internal/config"
+)
+
+// record is all that the oracles know. It comes from the story, and from coffer's claims that a folder is saved.
+type record struct {
+	sequence  int                  // grows with each change
+	editions  map[string][]edition // by path, oldest first
+	moments   []*moment            // all states of the user's files, oldest first
+	observed  bool                 // the last moment is the present
+	changedAt time.Time            // when a file last changed
+	skipsRaw  bool                 // the settings of docs may leave out *.raw
+
+	backups   []*madeBackup // oldest first
+	somewhere floors        // what a ✓ in the status has promised, on any of the disks
+	lastGood  []*madeBackup // of pics on each disk, before the present accident
+
+	happened
+}
+
+// happened lists the events that can explain a gap or a problem.
+type happened struct {
+	accident    bool // files may be missing or garbled, and the user has neither restored them nor accepted it
+	massChange  bool // an accident or an edit of many files may have set a pin
+	interrupted bool // a backup was killed or stopped
+	clockBack   bool
+	twin        bool // a replaced machine has made another backup
+	cardWasAway bool
+	theft       bool
+}
+
+func newRecord() record {
+	return record{editions: make(map[string][]edition), somewhere: floors{}}
+}
+
+// fileSet contains the content of files, by path.
+type fileSet map[string]string
+
+// edition is a state that the user has given to a file on purpose. An accident makes no edition.
+type edition struct {
+	sequence int
+	data     string // "": the user has deleted the file
+}
+
+func (e edition) String() string { return fmt.Sprintf("%d:%.20q", e.sequence, e.data) }
+
+// floors contains the sequence number of the newest edition that coffer has called saved, by path.
+type floors map[string]int
+
+// raise adds promises to f.
+func (f floors) raise(promised floors) {
+	for path, sequence := range promised {
+		f[path] = max(f[path], sequence)
+	}
+}
+
+// moment is a state of the user's machine.
+type moment struct {
+	index    int // in record.moments
+	at       time.Time
+	files    fileSet
+	current  floors // the last edition of each file that is as the user wants it
+	skipsRaw bool
+}
+
+// promises returns the editions that a backup of a folder contains, if it was made at this moment.
+func (m *moment) promises(folder string) floors {
+	promised := floors{}
+	for path, sequence := range m.current {
+		skipped := m.skipsRaw && folder == docs && strings.HasSuffix(path, ".raw")
+		if isIn(path, folder) && !skipped {
+			promised[path] = sequence
+		}
+	}
+	return promised
+}
+
+// isIn reports whether path is folder, or inside it.
+func isIn(path, folder string) bool {
+	return strings.HasPrefix(path+"/", folder+"/")
+}
+
+// own returns the files that come from one backup of folder. Other files may come from the backup of an inner folder,
+// or from an earlier backup while the card was not mounted.
+func (files fileSet) own(folder string) fileSet {
+	own := maps.Clone(files)
+	maps.DeleteFunc(own, func(path, _ string) bool {
+		return !isIn(path, folder) || isIn(path, card) || folder == docs && isIn(path, inner)
+	})
+	return own
+}
+
+// intend records that the user wants a file to have this content.
+func (w *world) intend(path, data string) {
+	w.sequence++
+	w.editions[path] = append(w.editions[path], edition{sequence: w.sequence, data: data})
+	w.observed = false
+}
+
+// set changes a file on purpose. "" deletes it.
+func (w *world) set(path, data string) {
+	if w.mounted(path) {
+		w.intend(path, data)
+		w.write(path, data)
+	}
+}
+
+// edit gives a file a content that no file has had before.
+func (w *world) edit(path string) { w.set(path, fmt.Sprint("version ", w.sequence)) }
+
+// paths returns all files that the user ever had.
+func (w *world) paths() []string { return slices.Sorted(maps.Keys(w.editions)) }
+
+// observe returns the present moment.
+func (w *world) observe() *moment {
+	if w.pc == nil {
+		return nil
+	}
+	if w.observed {
+		return w.moments[len(w.moments)-1]
+	}
+
+	now := &moment{index: len(w.moments), at: time.Now(), files: w.readFiles(w.pc.home, docs, pics), current: floors{}, skipsRaw: w.skipsRaw}
+	for path, all := range w.editions {
+		last := all[len(all)-1]
+		if now.files[path] == last.data && w.mounted(path) {
+			now.current[path] = last.sequence
+		}
+	}
+	w.moments = append(w.moments, now)
+	w.observed = true
+	w.mountCard(w.pc, w.mounted(card))
+	return now
+}
+
+// satisfies reports whether data is the edition floor of a file, or a later one. A deleted file may come back.
+func (w *world) satisfies(path, data string, floor int) bool {
+	return floor == 0 || slices.ContainsFunc(w.editions[path], func(e edition) bool {
+		return e.sequence >= floor && e.data == data || e.sequence == floor && e.data == ""
+	})
+}
+
+// promised returns the floors of the disks that fulfil a condition.
+func (w *world) promised(counts func(*drive) bool) floors {
+	promised := floors{}
+	all := true
+	for _, d := range w.drives {
+		if counts(d) {
+			promised.raise(d.saved)
+		} else if d.target {
+			all = false
+		}
+	}
+	if all {
+		promised.raise(w.somewhere)
+	}
+	return promised
+}
+
+// reachable returns the floors of the disks that are plugged in.
+func (w *world) reachable() floors {
+	return w.promised(func(d *drive) bool { return d.plugged })
+}
+
+// adopt lets the user go on with the files that a restore has brought. She still wants each file that is older than on
+// one of her disks, and then complete is false.
+func (w *world) adopt() (complete bool) {
+	w.touched(docs)
+	w.touched(inner)
+	w.touched(pics)
+	files := w.observe().files
+	promised := w.promised(func(d *drive) bool { return d.target })
+
+	complete = true
+	for _, path := range w.paths() {
+		if !w.satisfies(path, files[path], promised[path]) {
+			complete = false
+		} else if w.mounted(path) {
+			w.intend(path, files[path])
+		}
+	}
+	return complete
+}
+
+// giveUp lets the user go on with her files as they are.
+func (w *world) giveUp() {
+	files := w.observe().files
+	for _, path := range w.paths() {
+		if w.mounted(path) {
+			w.intend(path, files[path])
+		}
+	}
+	w.lastGood = nil
+}
+
+// madeBackup is a backup that coffer has reported.
+type madeBackup struct {
+	storedSnapshot
+	folder      string
+	maker       *pc
+	moment      *moment
+	named       bool
+	pinnedUntil time.Time
+	abandoned   bool // the user or a fault may have deleted it
+}
+
+// noteBackup records coffer's claim that a folder is saved in a backup, which may be an earlier one.
+func (w *world) noteBackup(target, name, id string, began time.Time) *madeBackup {
+	folder, isFolder := strings.CutPrefix(name, "~/")
+	if !isFolder {
+		folder = name
+	}
+
+	// If the files have changed during the backup, it is unknown what it contains.
+	now := w.moments[len(w.moments)-1]
+	changedMeanwhile := began.Before(now.at) && !now.at.Before(w.sim.booted) && !now.at.After(time.Now())
+	if changedMeanwhile {
+		return nil
+	}
+	d := w.drive(target)
+	d.saved.raise(now.promises(folder))
+
+	known := slices.IndexFunc(w.backups, func(b *madeBackup) bool { return b.id == id })
+	if known >= 0 {
+		return w.backups[known]
+	}
+
+	stored := w.sim.storedSnapshots()
+	i := slices.IndexFunc(stored, func(s storedSnapshot) bool { return s.id == id && s.disk == d.name })
+	if i < 0 {
+		w.complain("coffer reports a backup that it has not stored", "%s at %s", id, target)
+	}
+
+	// An earlier backup that was never reported has an unknown moment.
+	if stored[i].at.Before(began) || stored[i].at.After(time.Now()) {
+		return nil
+	}
+	b := &madeBackup{storedSnapshot: stored[i], folder: folder, maker: w.pc, moment: now}
+	w.backups = append(w.backups, b)
+	return b
+}
+
+// abandon ends the promise that the backups on a disk stay.
+func (w *world) abandon(d *drive) {
+	for _, b := range w.backups {
+		if b.disk == d.name {
+			b.abandoned = true
+		}
+	}
+}
+
+// noteAccident records that the album is about to be destroyed.
+func (w *world) noteAccident() {
+	w.accident = true
+	w.massChange = true
+	w.lastGood = nil
+	for _, d := range w.drives {
+		for _, b := range slices.Backward(w.backups) {
+			if b.disk == d.name && b.folder == pics && b.maker == w.pc && len(w.unreported(d.name)) == 0 {
+				w.lastGood = append(w.lastGood, b)
+				break
+			}
+		}
+	}
+}
+
+// noteLossReport records that coffer has reported a loss, and has thus promised to keep the last good backups.
+func (w *world) noteLossReport() {
+	const shortestPin = 30 * 24 * time.Hour
+	for _, b := range w.lastGood {
+		b.pinnedUntil = time.Now().Add(shortestPin - time.Hour)
+	}
+	w.lastGood = nil
+}
+
+// unreported returns the other snapshots on a disk, such as checkpoints, copies and the backups of a killed command.
+func (w *world) unreported(disk string) []storedSnapshot {
+	reported := make(map[string]bool)
+	for _, b := range w.backups {
+		reported[b.id] = true
+	}
+	return slices.DeleteFunc(slices.Clone(w.sim.storedSnapshots()), func(s storedSnapshot) bool {
+		return s.disk != disk || reported[s.id]
+	})
+}
+
+// mustStay reports whether the documents promise that a backup still exists.
+func (w *world) mustStay(b *madeBackup) bool {
+	switch {
+	case b.abandoned:
+		return false
+	case b.named:
+		return true
+	case w.clockBack:
+		return false
+	case time.Now().Before(b.pinnedUntil):
+		return true
+	}
+
+	// Each unreported snapshot may be a later backup of the same folder.
+	var later []time.Time
+	for _, other := range w.backups[slices.Index(w.backups, b)+1:] {
+		if other.disk == b.disk && other.repository == b.repository && other.folder == b.folder && other.maker == b.maker {
+			later = append(later, other.at)
+		}
+	}
+	for _, other := range w.unreported(b.disk) {
+		if !other.at.Before(b.at) {
+			later = append(later, other.at)
+		}
+	}
+	return keeps(b.maker.keep, b.at, later)
+}
+
+// keeps reports whether [keep], as configs/coffer.toml explains it, keeps a backup that has the given later ones.
+func keeps(rules config.Keep, at time.Time, later []time.Time) bool {
+	if len(later) == 0 {
+		return true
+	}
+	newest := slices.MaxFunc(later, time.Time.Compare)
+	if newest.Sub(at) < time.Duration(rules.Within) {
+		return true
+	}
+
+	isNewestOfRecent := func(count int, period func(time.Time) string) bool {
+		periods := make(map[string]bool)
+		for _, t := range later {
+			periods[period(t)] = true
+		}
+		return !periods[period(at)] && len(periods) < count
+	}
+	return isNewestOfRecent(rules.Daily, func(t time.Time) string { return t.Format(time.DateOnly) }) ||
+		isNewestOfRecent(rules.Weekly, func(t time.Time) string { return fmt.Sprint(t.ISOWeek()) }) ||
+		isNewestOfRecent(rules.Monthly, func(t time.Time) string { return t.Format("2006-01") })
+}
+
+// available returns the backups of the user's folders that must exist on the disks that are plugged in.
+func (w *world) available() []*madeBackup {
+	return slices.DeleteFunc(slices.Clone(w.backups), func(b *madeBackup) bool {
+		return b.folder == dumpName || !w.drive(b.disk).plugged || !w.mustStay(b)
+	})
+}

@@ -1,0 +1,817 @@
+//go:build linux
+
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/internal/config"
+	"coffer/machine/history"
+)
+
+// verbs contains all that can happen in a story. The digit n selects a variant. A verb does nothing if it makes no sense
+// at its place in the story, so each list of steps is a story.
+var verbs = map[string]func(w *world, n int){
+	// The user works.
+	"edit":   func(w *world, n int) { w.edit(pick(n, everyday...)) },
+	"delete": func(w *world, n int) { w.set(pick(n, everyday...), "") },
+	"album":  (*world).workOnAlbum,
+	"grow":   (*world).growAlbum,
+	"move":   (*world).moveAlbum,
+	"tidy":   (*world).tidy,
+
+	// She backs up, and looks after the backups.
+	"backup":  func(w *world, _ int) { w.backup() },
+	"name":    func(w *world, _ int) { w.backup("--keep", "named") },
+	"service": func(w *world, _ int) { w.serviceWanted = !w.serviceWanted },
+	"forget":  (*world).forget,
+	"repair":  (*world).repair,
+	"accept":  (*world).accept,
+
+	// She changes the settings.
+	"nest":     (*world).nest,
+	"unnest":   (*world).unnest,
+	"target":   (*world).addTarget,
+	"untarget": (*world).removeTarget,
+	"keep":     (*world).keepLess,
+	"dump":     (*world).toggleDump,
+	"newkey":   (*world).replaceKey,
+	"oldkey":   (*world).forgetOldKey,
+
+	// Time passes.
+	"wait":  func(w *world, n int) { w.wait(17*time.Minute, n%3 == 0) },
+	"hours": func(w *world, n int) { w.wait(lastingFault, n%3 == 0) },
+	"days":  (*world).switchOff,
+	"clock": (*world).setClockBack,
+
+	// Disks come and go.
+	"plug":    (*world).togglePlug,
+	"rotate":  (*world).rotate,
+	"full":    (*world).toggleFull,
+	"clone":   (*world).cloneDisk,
+	"rot":     (*world).rot,
+	"unmount": func(w *world, _ int) { w.swapMount(pics, &w.picsAway) },
+	"card":    (*world).toggleCard,
+
+	// Accidents happen.
+	"kill":     (*world).killCommand,
+	"shutdown": (*world).shutDownDuringBackup,
+	"wipe":     (*world).wipe,
+	"ransom":   (*world).ransom,
+	"lose":     func(w *world, _ int) { w.takeOver() },
+	"nofiles":  func(w *world, _ int) { w.takeOver("--no-files") },
+	"twin":     (*world).startRetired,
+	"theft":    (*world).steal,
+
+	// Somebody wants files back.
+	"restore": (*world).restore,
+	"lost":    (*world).restoreLost,
+	"at":      (*world).restoreAt,
+	"byid":    (*world).restoreByID,
+	"find":    (*world).find,
+	"drill":   func(w *world, _ int) { w.drill() },
+	"visit":   (*world).visit,
+	"heirs":   (*world).inherit,
+}
+
+// pick returns the variant that a digit selects.
+func pick[T any](n int, variants ...T) T { return variants[n%len(variants)] }
+
+var (
+	// everyday contains the files that the user edits and deletes.
+	everyday = []string{"docs/a", "docs/b", "docs/inner/c", "docs/inner/d.raw", "pics/e", "pics/f", "pics/card/g"}
+
+	// anchors are never deleted, because coffer takes an empty folder for an unmounted disk.
+	anchors = []string{"docs/keep", "docs/inner/keep", "pics/keep"}
+
+	// managedFolders belong to programs. The record ignores them.
+	managedFolders = []string{"docs/node_modules", "pics/.thumbnails"}
+)
+
+// The numbers of photos in the album. The deletion of a small one is a loss only because it is half of its folder.
+const (
+	smallAlbum = 12
+	largeAlbum = 100
+)
+
+func (w *world) photo(i int) string { return fmt.Sprintf("%s/%02d.jpg", w.album, i) }
+
+// fillAlbum writes new photos.
+func (w *world) fillAlbum(photos int) {
+	for i := range photos {
+		w.edit(w.photo(i))
+	}
+	w.lastGood = nil
+}
+
+// photos returns the photos of the album, or nil unless it is complete.
+func (w *world) photos() []string {
+	now := w.observe()
+	var photos []string
+	for i := 0; i < largeAlbum && now.files[w.photo(i)] != "" && now.current[w.photo(i)] > 0; i++ {
+		photos = append(photos, w.photo(i))
+	}
+	if len(photos) != smallAlbum && len(photos) != largeAlbum {
+		return nil
+	}
+	return photos
+}
+
+// workOnAlbum edits one photo. If the album is destroyed, the user begins it again.
+func (w *world) workOnAlbum(n int) {
+	if w.photos() == nil {
+		w.fillAlbum(smallAlbum)
+	} else {
+		w.edit(w.photo(n))
+	}
+}
+
+// growAlbum makes the album large. Most digits do nothing, because a large album makes a story slow.
+func (w *world) growAlbum(n int) {
+	if n%5 == 0 {
+		w.massChange = true
+		w.fillAlbum(largeAlbum)
+	}
+}
+
+// gradually changes the photos. With the digits 0 to 2, it changes all at once. Otherwise, it spreads the changes over
+// up to 100 backups.
+func (w *world) gradually(n int, photos []string, change func(photo string)) {
+	backups := min(pick(n, 1, 1, 1, 2, 2, 3, 4, 6, 12, 100), len(photos))
+	for i := range backups {
+		for _, photo := range photos[i*len(photos)/backups : (i+1)*len(photos)/backups] {
+			change(photo)
+		}
+		if backups > 1 {
+			w.backup()
+			w.sleep(10 * time.Second)
+		}
+	}
+}
+
+// moveAlbum moves the album to its next place, which may be in another folder of the settings.
+func (w *world) moveAlbum(n int) {
+	photos := w.photos()
+	if photos == nil || w.picsAway {
+		return
+	}
+
+	places := []string{"pics/album", "pics/trip", "docs/album"}
+	w.album = pick(slices.Index(places, w.album)+1, places...)
+	files := w.observe().files
+	w.gradually(n, photos, func(photo string) {
+		w.set(filepath.Join(w.album, filepath.Base(photo)), files[photo])
+		w.set(photo, "")
+	})
+}
+
+// tidy lets a program fill one of its folders, or empty it. This is never a loss.
+func (w *world) tidy(n int) {
+	folder := pick(n, managedFolders...)
+	if !w.mounted(folder) {
+		return
+	}
+
+	_, err := os.Stat(filepath.Join(w.pc.home, folder))
+	if !errors.Is(err, fs.ErrNotExist) {
+		w.must(err)
+		w.write(folder, "")
+		return
+	}
+	for i := range 60 {
+		w.write(fmt.Sprintf("%s/%d.jpg", folder, i), fmt.Sprint("thumbnail ", w.sequence))
+	}
+}
+
+// backup types "coffer backup", and records each success that it reports.
+func (w *world) backup(flags ...string) reply {
+	began := time.Now()
+	r := w.coffer(append([]string{"backup", "--json"}, flags...)...)
+	var result struct{ Backups []saved }
+	if strings.HasPrefix(r.stdout, "[") { // notYet
+		w.decode(r, &result.Backups)
+	} else {
+		w.decode(r, &result)
+	}
+
+	for _, s := range result.Backups {
+		if s.Error != "" {
+			continue
+		}
+		b := w.noteBackup(s.Target, s.Folder, s.Backup, began)
+		if b != nil && slices.Contains(flags, "--keep") && s.Target == b.disk {
+			b.named = true
+		}
+	}
+	w.judgeBackup(r, result.Backups)
+	return r
+}
+
+// forget applies [keep]. With an even digit, it also frees the space.
+func (w *world) forget(n int) {
+	r := w.coffer("forget", fmt.Sprint("--now=", n%2 == 0))
+	w.requireCause(r, w.anyDrive((*drive).faulty))
+	for _, d := range w.drives {
+		if d.plugged && !d.damaged {
+			w.judgeKept(d, r.status == exitOK)
+		}
+	}
+}
+
+// check types "coffer check".
+func (w *world) check(flags ...string) reply {
+	r := w.coffer(append([]string{"check"}, flags...)...)
+	repairNeedsRoom := len(flags) > 0 && w.anyDrive(func(d *drive) bool { return d.full })
+	w.requireCause(r, w.anyDrive((*drive).isDamaged) || w.anyDrive((*drive).inDrawer) || repairNeedsRoom)
+	return r
+}
+
+// repair repairs the disks. A disk that then passes a check is no excuse any more.
+func (w *world) repair(int) {
+	w.check("--repair")
+	for _, d := range w.drives {
+		if d.plugged && d.damaged && w.coffer("check", "--target", d.name).status == exitOK {
+			d.damaged = false
+		}
+	}
+}
+
+// accept gives up the files of an accident. Afterwards, coffer must not mention it again.
+func (w *world) accept(int) {
+	if w.picsAway || w.cardAway {
+		return
+	}
+
+	// The user accepts only what coffer had a chance to show.
+	w.backup()
+	w.giveUp()
+	w.backup("--accept")
+	w.expectNoMoreLoss()
+}
+
+// expectNoMoreLoss ends an accident, if each disk can learn of its end.
+func (w *world) expectNoMoreLoss() {
+	if !w.anyDrive((*drive).faulty) && !w.picsAway && !w.cardAway {
+		w.accident = w.anyDrive(func(d *drive) bool { return !d.target || d.clone != nil })
+		w.backup()
+	}
+}
+
+// nest makes a folder inside docs a folder of its own. Only this folder then saves the file *.raw.
+func (w *world) nest(int) {
+	if w.hasFolder("~/" + inner) {
+		return
+	}
+
+	w.skipsRaw = true
+	w.observed = false
+	w.mustType("add", "~/"+inner)
+	w.mustType("skip", "--folder", "~/docs", "*.raw")
+}
+
+// unnest undoes nest.
+func (w *world) unnest(int) {
+	if !w.hasFolder("~/" + inner) {
+		return
+	}
+
+	if slices.Contains(w.settings().Folders[0].Exclude, "*.raw") {
+		w.mustType("skip", "--undo", "--folder", "~/docs", "*.raw")
+	}
+	w.mustType("remove", "~/"+inner)
+	w.skipsRaw = false
+	w.observed = false
+}
+
+// addTarget adds the disk that is not in the settings. With an odd digit, it copies the backups.
+func (w *world) addTarget(n int) {
+	i := slices.IndexFunc(w.drives, func(d *drive) bool { return !d.target })
+	if i < 0 {
+		return
+	}
+
+	d := w.drives[i]
+	w.plug(d, true)
+	r := w.coffer("target", "add", w.path("media", d.name), fmt.Sprint("--history=", n%2 == 1))
+	w.requireCause(r, d.full || d.damaged || n%2 == 1 && w.anyDrive((*drive).faulty))
+	w.readTargets()
+}
+
+// removeTarget removes one of two disks from the settings.
+func (w *world) removeTarget(n int) {
+	if len(w.settings().Targets) < 2 {
+		return
+	}
+
+	w.mustType("target", "remove", pick(n, diskNames...))
+	w.readTargets()
+}
+
+// readTargets finds out which disks are in the settings. The user puts the other disks into the drawer.
+func (w *world) readTargets() {
+	targets := w.settings().Targets
+	for _, d := range w.drives {
+		wasTarget := d.target
+		d.target = slices.ContainsFunc(targets, func(t config.Target) bool { return t.Disk == d.name })
+		d.used = d.used || d.target
+		if !d.target {
+			w.plug(d, false)
+		}
+		if wasTarget && !d.target {
+			clear(w.somewhere)
+		}
+	}
+}
+
+// keepLess makes [keep] stricter. No variant keeps a backup that the rules before it would delete.
+func (w *world) keepLess(n int) {
+	rules := pick(n, config.Keep{Within: config.Duration(time.Hour), Daily: 2, Monthly: 2}, config.Keep{Daily: 1})
+	if rules.Daily > w.pc.keep.Daily {
+		return
+	}
+
+	w.pc.keep = rules
+	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) { u.Keep = rules }))
+}
+
+// toggleDump adds the output of a command to the settings. Later, it lets this command fail, or work again.
+func (w *world) toggleDump(int) {
+	if w.hasFolder(dumpName) {
+		w.setDump(w.dumpFails)
+		return
+	}
+
+	w.setDump(true)
+	w.mustType("add", "--as", dumpName, "--", "cat", w.path("database"))
+}
+
+func (w *world) setDump(works bool) {
+	w.dumpFails = !works
+	if works {
+		w.must(os.WriteFile(w.path("database"), []byte("rows"), 0o600))
+	} else {
+		w.must(os.Remove(w.path("database")))
+	}
+}
+
+func (w *world) replaceKey(int) {
+	paper := filepath.Join(w.newFolder("paper"), "key")
+	w.papers = append(w.papers, paper)
+	r := w.coffer("key", "replace", "--paper-key", paper)
+	w.requireCause(r, w.anyDrive((*drive).faulty))
+}
+
+// forgetOldKey deletes the backups that a newer key has replaced. It must obey pins.
+func (w *world) forgetOldKey(int) {
+	if len(w.papers) == 1 {
+		return
+	}
+
+	r := w.coffer("forget", "--old-key", "--yes", "--now")
+	w.requireCause(r, w.anyDrive((*drive).faulty))
+
+	newest := make(map[string]string)
+	seen := make(map[string]bool)
+	for _, s := range w.sim.storedSnapshots() {
+		if !seen[s.disk+s.repository] {
+			newest[s.disk] = s.repository
+		}
+		seen[s.disk+s.repository] = true
+	}
+	for _, b := range w.backups {
+		pinned := time.Now().Before(b.pinnedUntil) && !w.clockBack
+		if b.repository != newest[b.disk] && !pinned {
+			b.abandoned = true
+		}
+	}
+}
+
+// wait lets the service work, and looks at its status. If it shows ✓, the user may try a recovery.
+func (w *world) wait(d time.Duration, tryRecovery bool) {
+	w.startService()
+	w.sleep(d)
+	good := w.judgeStatus(d)
+	if good && tryRecovery {
+		w.judgeRecoveryAfterTick(w.drill())
+	}
+}
+
+// switchOff switches the machine off for some days.
+func (w *world) switchOff(n int) {
+	w.nextBoot = time.Now().AddDate(0, 0, pick(n, 1, 3, 40, 400))
+}
+
+// setClockBack restarts the machine with an earlier time.
+func (w *world) setClockBack(n int) {
+	w.clockBack = true
+	w.nextBoot = time.Now().Add(-pick[time.Duration](n, 2, 72, 9000) * time.Hour)
+}
+
+func (w *world) togglePlug(n int) {
+	d := pick(n, w.drives...)
+	w.plug(d, d.target && !d.plugged)
+}
+
+// rotate leaves one of two disks plugged in, and it is not the same one as before.
+func (w *world) rotate(int) {
+	out, in := w.drives[0], w.drives[1]
+	if !out.plugged {
+		out, in = in, out
+	}
+	if out.target && in.target {
+		w.plug(out, false)
+		w.plug(in, true)
+	}
+}
+
+func (w *world) toggleFull(n int) {
+	d := pick(n, w.drives...)
+	w.setFull(d, !d.full)
+}
+
+// cloneDisk copies a disk. If it has a copy, the user confuses the two.
+func (w *world) cloneDisk(n int) {
+	d := pick(n, w.drives...)
+	if !d.plugged {
+		return
+	}
+
+	w.plug(d, false)
+	w.sleep(2 * time.Second)
+	dir := w.path("drawer", d.name)
+	if d.clone == nil {
+		w.linkTree(dir, dir+" copy")
+		d.clone = &contents{saved: floors{}, damaged: d.damaged}
+		d.clone.saved.raise(d.saved)
+	} else {
+		w.must(os.Rename(dir, dir+" aside"))
+		w.must(os.Rename(dir+" copy", dir))
+		w.must(os.Rename(dir+" aside", dir+" copy"))
+		d.contents, *d.clone = *d.clone, d.contents
+		d.damaged = true
+		w.abandon(d)
+		clear(w.somewhere)
+	}
+	w.plug(d, true)
+}
+
+// rot changes one byte of the newest pack, index or snapshot on the first disk.
+func (w *world) rot(n int) {
+	d := w.drives[0]
+	kind := pick(n, "/packs/", "/index/", "/snapshots/")
+	var file string
+	var newest time.Time
+	for _, object := range w.sim.objects() {
+		name, onDisk := strings.CutPrefix(object.name, d.name+"/")
+		if !onDisk || !strings.Contains(name, kind) || object.at.Before(newest) {
+			continue
+		}
+
+		files, err := filepath.Glob(w.path("media", d.name, "coffer", name+"*"))
+		w.must(err)
+		if len(files) > 0 {
+			file = files[0]
+			newest = object.at
+		}
+	}
+	if file == "" {
+		return
+	}
+
+	data, err := os.ReadFile(file)
+	w.must(err)
+	data[len(data)/2]++
+
+	// The old file may have a hard link in a clone.
+	w.must(os.Remove(file))
+	w.must(os.WriteFile(file, data, 0o600))
+	d.damaged = true
+	w.abandon(d)
+}
+
+// toggleCard unmounts the disk inside pics, or mounts it again. A disk that misses the card's files may report a loss.
+func (w *world) toggleCard(int) {
+	if !w.picsAway {
+		w.accident = true
+		w.massChange = true
+		w.cardWasAway = true
+		w.swapMount(card, &w.cardAway)
+	}
+}
+
+// killCommand kills a backup or a prune at one of its writes.
+func (w *world) killCommand(n int) {
+	w.stopService()
+	w.interrupted = true
+	w.sim.locked(func() { w.sim.deadAt = w.sim.writes + n + 1 })
+	w.coffer(pick(n, []string{"backup"}, []string{"forget", "--now"})...)
+	w.sim.locked(func() { w.sim.deadAt = 0 })
+}
+
+// shutDownDuringBackup stops the service while it reads a large file, so that it writes a checkpoint.
+func (w *world) shutDownDuringBackup(n int) {
+	w.stopService()
+	w.interrupted = true
+	w.edit(pick(n, "docs/big", "docs/big", "docs/inner/big"))
+	w.sim.locked(func() { w.sim.slowFile = "big" })
+	w.startService()
+	w.sleep(slowOpening / 2)
+	w.stopService()
+	w.sim.locked(func() { w.sim.slowFile = "" })
+}
+
+// savedPhotos returns the photos of the album if it is complete, in pics, and saved. If necessary, it makes a backup,
+// because coffer cannot miss files that it has never seen.
+func (w *world) savedPhotos() []string {
+	photos := w.photos()
+	if photos == nil || !isIn(w.album, pics) {
+		return nil
+	}
+
+	isSaved := func(d *drive) bool {
+		current := w.observe().current
+		return d.target && !slices.ContainsFunc(photos, func(photo string) bool { return d.saved[photo] < current[photo] })
+	}
+	if !w.anyDrive(isSaved) {
+		w.backup()
+	}
+	if !w.anyDrive(isSaved) {
+		return nil
+	}
+	return photos
+}
+
+// wipe deletes the album by accident. It does so only if this is a loss by the limits in the documents.
+func (w *world) wipe(n int) {
+	photos := w.savedPhotos()
+	isHalf := 2*len(photos) > len(w.observe().files.own(pics))+1
+	if !isHalf {
+		return
+	}
+
+	w.noteAccident()
+	w.gradually(n, photos, func(photo string) { w.write(photo, "") })
+}
+
+// ransom encrypts the album. With an odd digit, it also renames the photos.
+func (w *world) ransom(n int) {
+	photos := w.savedPhotos()
+	if photos == nil {
+		return
+	}
+
+	w.noteAccident()
+	w.gradually(n, photos, func(photo string) {
+		noise := make([]byte, 300)
+		rand.Read(noise)
+		if n%2 == 1 {
+			w.write(photo, "")
+			photo += ".locked"
+		}
+		w.write(photo, string(noise))
+	})
+}
+
+// recover types "coffer recover" on a new machine, with the newest paper key that opens a disk.
+func (w *world) recover(flags ...string) (*pc, reply) {
+	return w.onNewPC(append([]string{"recover", "--json", "--yes"}, flags...)...)
+}
+
+// onNewPC types a command with a paper key on a new machine, and stays there.
+func (w *world) onNewPC(args ...string) (p *pc, r reply) {
+	for _, paper := range slices.Backward(w.papers) {
+		p = w.newPC()
+		w.sitAt(p)
+		r = w.coffer(append(args, "--paper-key", paper)...)
+		if r.status != exitWrongKey && r.status != exitNoBackups {
+			break
+		}
+	}
+	return p, r
+}
+
+// drill tries a recovery on another machine. The user keeps her machine.
+func (w *world) drill() (r reply) {
+	w.withoutTrace(func() {
+		var p *pc
+		p, r = w.recover()
+		w.judgeRestore(r, p.home, docs, pics)
+	})
+	return r
+}
+
+// takeOver lets a new machine replace the user's machine. It reports whether the recovery has given it settings.
+func (w *world) takeOver(flags ...string) bool {
+	p, r := w.recover(flags...)
+	if slices.Contains(flags, "--no-files") {
+		w.judgeGaps(r)
+	} else {
+		w.judgeRestore(r, p.home, docs, pics)
+	}
+
+	_, err := os.Stat(p.settingsFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		w.sitAt(w.pc)
+		return false
+	}
+
+	w.retired = w.pc
+	w.pc = p
+	w.picsAway = false
+	w.cardAway = false
+	w.lastGood = nil
+	p.keep = w.settings().Keep
+	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
+	w.readTargets()
+
+	// The new machine may lack files of a backup that it has not restored.
+	complete := w.adopt()
+	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) {
+		w.accident = true
+		w.massChange = true
+	}
+	if w.anyDrive((*drive).isDamaged) || w.twin {
+		w.giveUp()
+	}
+	for _, path := range anchors {
+		if w.observe().files[path] == "" {
+			w.edit(path)
+		}
+	}
+	return true
+}
+
+// startRetired switches the replaced machine on once more. It backs up its old files, and cleans up.
+func (w *world) startRetired(int) {
+	if w.retired == nil {
+		return
+	}
+
+	w.twin = true
+	w.sitAt(w.retired)
+	w.mountCard(w.retired, true)
+	w.coffer("backup")
+	w.coffer("forget", "--now")
+	w.mountCard(w.pc, w.mounted(card))
+	w.sitAt(w.pc)
+}
+
+// steal lets a thief forge files with the user's machine. With an odd digit, he also deletes her backups. She then
+// recovers to the time before the theft, and replaces the key.
+func (w *world) steal(n int) {
+	w.stopService()
+	hasBackups := len(w.reachable()) > 0
+	if !hasBackups || w.clockBack || w.twin || w.anyDrive((*drive).faulty) {
+		return
+	}
+
+	w.theft = true
+	lastHad := time.Now().Format(time.DateTime)
+	w.sleep(time.Minute)
+	for _, d := range w.drives {
+		if d.plugged && n%2 == 1 {
+			w.abandon(d)
+			for _, b := range w.listBackups(d) {
+				w.coffer("forget", "--target", d.name, b.ID)
+			}
+		}
+	}
+	w.write("docs/a", "forged")
+	w.observed = true // The user never had this file.
+	w.coffer("backup")
+	w.sleep(time.Minute)
+
+	if !w.takeOver("--rewind", lastHad) {
+		w.complain("recover fails after a theft", "the user last had the machine at %s", lastHad)
+	}
+	w.retired = nil
+	w.replaceKey(0)
+	w.backup()
+}
+
+// listBackups returns the backups that "coffer history" shows on a disk.
+func (w *world) listBackups(d *drive) []history.Changed {
+	var listed []history.Changed
+	r := w.coffer("history", "--json", "--target", d.name)
+	w.requireCause(r, len(d.saved) == 0 || d.damaged)
+	w.decode(r, &listed)
+	return listed
+}
+
+// restore restores a folder to another place.
+func (w *world) restore(n int) {
+	folder := pick(n, docs, pics)
+	to := w.newFolder("restored")
+	r := w.coffer("restore", "--json", "~/"+folder, "--to", to)
+	w.judgeRestore(r, to, folder)
+}
+
+// restoreLost follows the advice of a backup that reports a loss. Afterwards, coffer must not mention it again.
+func (w *world) restoreLost(int) {
+	if !w.accident || w.picsAway || w.cardAway {
+		return
+	}
+
+	gaps := w.gaps(w.backup())
+	if !hasGap(gaps, "loss") {
+		return
+	}
+	r := w.coffer("restore", "--json", "--lost")
+	w.judgeGaps(r)
+	complete := w.adopt()
+	if r.status == exitOK && complete {
+		w.expectNoMoreLoss()
+	}
+}
+
+// restoreAt restores a folder as it was at the time of a backup, or shortly before.
+func (w *world) restoreAt(n int) {
+	available := w.available()
+	if len(available) == 0 || w.clockBack {
+		return
+	}
+
+	b := available[n*len(available)/10]
+	at := b.at.Add(-pick(n, 0, 2*time.Second))
+	to := w.newFolder("restored")
+	r := w.coffer("restore", "--json", "~/"+b.folder, "--at", at.Format(time.DateTime), "--to", filepath.Join(to, filepath.Dir(b.folder)))
+	w.judgeRestoreAt(r, w.readFiles(to, b.folder), b.folder, at)
+}
+
+// restoreByID restores one of the backups that must exist.
+func (w *world) restoreByID(n int) {
+	available := w.available()
+	if len(available) == 0 {
+		return
+	}
+
+	b := available[n*len(available)/10]
+	to := w.newFolder("restored")
+	r := w.coffer("restore", "--json", "~/"+b.folder, "--target", b.disk, "--at", b.id, "--to", filepath.Join(to, filepath.Dir(b.folder)))
+	w.judgeRestoreByID(r, w.readFiles(to, b.folder), b)
+}
+
+// find lists the versions of a file, and restores each of them.
+func (w *world) find(n int) {
+	if w.clockBack {
+		return
+	}
+
+	path := pick(n, append(everyday, w.photo(0))...)
+	var versions []version
+	w.decode(w.coffer("find", "--json", "~/"+path), &versions)
+
+	var found []string
+	for _, v := range versions {
+		found = append(found, w.coffer("restore", "~/"+path, "--at", v.Time.Local().Format(time.DateTime), "--to", "-").stdout)
+	}
+	w.judgeFound(path, found)
+}
+
+// visit restores a folder on a friend's machine, which must not take the backups over.
+func (w *world) visit(n int) {
+	w.stopService()
+	writes := w.sim.writeCount()
+	folder := pick(n, docs, pics)
+	to := w.newFolder("restored")
+	p, r := w.onNewPC("restore", "--json", "~/"+folder, "--to", to)
+
+	w.judgeVisit(p, w.sim.writeCount()-writes)
+	w.judgeRestore(r, to, folder)
+	w.sitAt(w.pc)
+}
+
+// inherit gives one disk and the paper keys to the heirs, who run coffer-restore. It is a process with the real clock.
+func (w *world) inherit(n int) {
+	d := pick(n, w.drives...)
+	if !d.plugged {
+		return
+	}
+
+	to := w.newFolder("inherited")
+	r := reply{name: "coffer-restore"}
+	for _, paper := range slices.Backward(w.papers) {
+		program := exec.Command(w.heirsProgram, "-from", w.path("media", d.name, "coffer"), "-paper-key", paper, to)
+		output, err := program.CombinedOutput()
+		if !is[*exec.ExitError](err) {
+			w.must(err)
+		}
+
+		r.status = program.ProcessState.ExitCode()
+		r.stdout = string(output)
+		fmt.Fprintf(w.transcript, "$ %s\n%s[status %d]\n", program, r, r.status)
+		if len(w.readFiles(to, ".")) > 0 {
+			break
+		}
+	}
+	w.judgeInheritance(r, w.readFiles(to, "."), d)
+}

@@ -1,0 +1,513 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing/synctest"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/service"
+)
+
+// Paths in a story start at the home folder. The user backs up docs and pics.
+const (
+	docs  = "docs"
+	inner = "docs/inner" // becomes a folder of its own by the verb nest
+	pics  = "pics"
+	card  = "pics/card" // a mount point
+
+	dumpName       = "/dumps/shop.sql"
+	metricsAddress = "127.0.0.1:9100"
+)
+
+var diskNames = []string{"d0", "d1"}
+
+// world is the life of one user. Only the goroutine of the story uses it.
+type world struct {
+	record
+	sim          *simulation
+	root         string // contains all files of the story
+	heirsProgram string
+	transcript   io.Writer
+	commands     int
+	folders      int // the number of calls of newFolder
+	complaint    *complaint
+
+	pc      *pc // the machine that the user works with
+	retired *pc // the machine that pc has replaced, or nil
+	drives  []*drive
+	papers  []string // files with the paper keys, oldest first
+	album   string   // the folder of the photos that accidents hit
+
+	picsAway, cardAway bool // they are empty mount points
+	dumpFails          bool
+	serviceWanted      bool      // the service runs between the steps
+	stopService        func()    // does nothing if the service does not run
+	serviceRuns        bool      // it may also run for a single step
+	nextBoot           time.Time // zero: the machine keeps running
+}
+
+// pc is one of the user's machines.
+type pc struct {
+	home string
+	keep config.Keep // the strictest rules that it has had
+}
+
+func (p *pc) settingsFile() string { return filepath.Join(p.home, ".config/coffer/coffer.toml") }
+
+// drive is one of the user's backup disks.
+type drive struct {
+	name    string
+	used    bool // it is a target, or was one
+	target  bool // it is in the settings
+	plugged bool
+	full    bool
+	contents
+	clone *contents // of its copy in the drawer, or nil
+}
+
+// contents is what the story knows about the backups on a disk.
+type contents struct {
+	saved   floors
+	damaged bool // a sector is bad, or an older copy has replaced the disk
+}
+
+func newWorld(root string, transcript io.Writer) *world {
+	w := &world{
+		record:      newRecord(),
+		sim:         newSimulation(filepath.Join(root, "media")),
+		root:        root,
+		transcript:  transcript,
+		album:       "pics/album",
+		stopService: func() {},
+		nextBoot:    time.Date(2040, time.March, 5, 9, 0, 0, 0, time.Local),
+	}
+	for _, name := range diskNames {
+		w.drives = append(w.drives, &drive{name: name, contents: contents{saved: floors{}}})
+	}
+	return w
+}
+
+// complain ends the story. kind must not contain what differs between two stories with the same fault.
+func (w *world) complain(kind, format string, args ...any) {
+	panic(&complaint{kind: kind, detail: fmt.Sprintf(format, args...)})
+}
+
+// must ends the story if an action of the test itself has failed.
+func (w *world) must(err error) {
+	if err != nil {
+		w.complain("the test cannot go on", "%v", err)
+	}
+}
+
+// untilComplaint calls do, and keeps the first complaint of the story.
+func (w *world) untilComplaint(do func()) {
+	defer func() {
+		switch cause := recover().(type) {
+		case nil:
+		case *complaint:
+			if w.complaint == nil {
+				w.complaint = cause
+			}
+		default:
+			panic(cause)
+		}
+	}()
+	do()
+}
+
+// live starts the machine in the present bubble, and runs actions until one of them shuts it down. It returns the
+// remaining actions.
+func (w *world) live(actions []func()) []func() {
+	time.Sleep(time.Until(w.nextBoot))
+	w.nextBoot = time.Time{}
+	w.sim.locked(func() { w.sim.booted = time.Now() })
+
+	w.untilComplaint(func() {
+		for len(actions) > 0 && w.nextBoot.IsZero() {
+			if w.serviceWanted {
+				w.startService()
+			} else {
+				w.stopService()
+			}
+			w.sleep(10 * time.Second)
+
+			actions[0]()
+			actions = actions[1:]
+		}
+	})
+	w.untilComplaint(w.stopService)
+
+	// A bubble must not end before its timers.
+	time.Sleep(2 * time.Minute)
+	return actions
+}
+
+// sleep lets time pass, and records the backups that the service has made.
+func (w *world) sleep(d time.Duration) {
+	w.observe()
+	time.Sleep(d)
+	synctest.Wait()
+
+	for _, entry := range w.sim.log.TakeAll() {
+		fields := entry.ContextMap()
+		fmt.Fprintf(w.transcript, "  service: %s %s %v\n", entry.Time.Format(time.TimeOnly), entry.Message, fields)
+		if entry.Message == "backup saved" {
+			began := entry.Time.Add(-fields["took"].(time.Duration))
+			w.noteBackup(fields["target"].(string), fields["folder"].(string), fields["snapshot"].(string), began)
+		}
+	}
+}
+
+// startService starts the service, unless it runs.
+func (w *world) startService() {
+	if w.serviceRuns {
+		return
+	}
+
+	w.observe()
+	w.sim.locked(func() { clear(w.sim.pings) })
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	file := w.pc.settingsFile()
+	go func() { ended <- service.Run(ctx, file) }()
+
+	w.serviceRuns = true
+	w.stopService = func() {
+		w.serviceRuns = false
+		w.stopService = func() {}
+		cancel()
+		err := <-ended
+		if err != nil {
+			w.complain("the service fails", "%v", err)
+		}
+		w.sleep(0)
+	}
+	w.sleep(0)
+}
+
+// reply is the result of a command.
+type reply struct {
+	name   string // such as "restore"
+	status int
+	stdout string
+	stderr string
+}
+
+// String returns the output, with JSON on one line.
+func (r reply) String() string {
+	var line bytes.Buffer
+	if json.Compact(&line, []byte(r.stdout)) != nil {
+		return r.stdout + r.stderr
+	}
+	return line.String() + "\n" + r.stderr
+}
+
+// coffer types a command.
+func (w *world) coffer(args ...string) reply {
+	w.observe()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	w.sim.locked(func() { w.sim.kill = cancel })
+
+	nothing, err := os.Open(os.DevNull)
+	w.must(err)
+	defer nothing.Close()
+
+	var stdout, stderr bytes.Buffer
+	a := &app{in: nothing, out: &stdout, err: &stderr}
+	status := a.execute(ctx, args)
+	w.commands++
+
+	r := reply{name: args[0], status: status, stdout: stdout.String(), stderr: stderr.String()}
+	fmt.Fprintf(w.transcript, "$ coffer %s\n%s[status %d]\n", strings.Join(args, " "), r, status)
+	w.sleep(0)
+	return r
+}
+
+// mustType types a command that has no reason to fail.
+func (w *world) mustType(args ...string) reply {
+	r := w.coffer(args...)
+	if r.status != exitOK {
+		w.complain(r.name+" fails without a cause", "%s", r)
+	}
+	return r
+}
+
+// decode reads the JSON result of a command, if there is one.
+func (w *world) decode(r reply, result any) {
+	if r.stdout == "" {
+		return
+	}
+
+	err := json.Unmarshal([]byte(r.stdout), result)
+	if err != nil {
+		w.complain(r.name+" prints no JSON", "%v: %s", err, r)
+	}
+}
+
+// gaps returns the gaps in the JSON result of a command.
+func (w *world) gaps(r reply) []backup.Gap {
+	if strings.HasPrefix(r.stdout, "[") { // notYet
+		return nil
+	}
+	var result outcome
+	w.decode(r, &result)
+	return result.Gaps
+}
+
+// settings reads the settings of the user's machine.
+func (w *world) settings() *config.User {
+	settings, err := config.LoadUser(w.pc.settingsFile())
+	w.must(err)
+	return settings
+}
+
+// hasFolder reports whether the settings have a folder with the name.
+func (w *world) hasFolder(name string) bool {
+	return slices.ContainsFunc(w.settings().Folders, func(f config.Folder) bool { return f.Name == name })
+}
+
+// path returns the absolute path of a file that is not in a home folder.
+func (w *world) path(elem ...string) string { return filepath.Join(w.root, filepath.Join(elem...)) }
+
+// newFolder creates an empty folder.
+func (w *world) newFolder(prefix string) string {
+	w.folders++
+	dir := w.path(fmt.Sprint(prefix, w.folders))
+	w.must(os.MkdirAll(dir, 0o700))
+	return dir
+}
+
+// newPC returns a machine with an empty home folder.
+func (w *world) newPC() *pc { return &pc{home: w.newFolder("home")} }
+
+// sitAt makes the next commands run on p. The service must not run, because it shares the variables of the process.
+func (w *world) sitAt(p *pc) {
+	w.stopService()
+	w.must(os.Setenv("HOME", p.home))
+	w.must(os.Setenv("COFFER_CONFIG", p.settingsFile()))
+}
+
+// write changes a file of the user's machine, and does not record that the user wants this. "" deletes the file.
+func (w *world) write(path, data string) {
+	file := filepath.Join(w.pc.home, path)
+	if data == "" {
+		w.must(os.RemoveAll(file))
+	} else {
+		w.must(os.MkdirAll(filepath.Dir(file), 0o700))
+		w.must(os.WriteFile(file, []byte(data), 0o600))
+
+		// The kernel has the real time. Each write gets its own time, although the fake clock stands still.
+		w.sequence++
+		w.must(os.Chtimes(file, time.Time{}, time.Now().Add(time.Duration(w.sequence))))
+	}
+	w.touched(path)
+}
+
+// touched notes that a path of the user's machine has changed.
+func (w *world) touched(path string) {
+	w.observed = false
+	w.changedAt = time.Now()
+	w.sim.announce(filepath.Join(w.pc.home, path))
+}
+
+// mounted reports whether the disk that contains path is mounted.
+func (w *world) mounted(path string) bool {
+	return !(w.picsAway && isIn(path, pics)) && !(w.cardAway && isIn(path, card))
+}
+
+// swapMount makes dir an empty mount point, or mounts its disk again.
+func (w *world) swapMount(dir string, away *bool) {
+	mountPoint := filepath.Join(w.pc.home, dir)
+	elsewhere := filepath.Join(w.pc.home, "unmounted "+filepath.Base(dir))
+	if *away {
+		w.must(os.RemoveAll(mountPoint))
+		w.must(os.Rename(elsewhere, mountPoint))
+	} else {
+		w.must(os.MkdirAll(mountPoint, 0o700))
+		w.must(os.Rename(mountPoint, elsewhere))
+		w.must(os.Mkdir(mountPoint, 0o700))
+	}
+
+	*away = !*away
+	w.touched(dir)
+}
+
+// mountCard tells the simulation whether the card of p is a mount point.
+func (w *world) mountCard(p *pc, mounted bool) {
+	var inode uint64
+	info, err := os.Stat(filepath.Join(p.home, card))
+	if !errors.Is(err, fs.ErrNotExist) && mounted {
+		w.must(err)
+		inode = info.Sys().(*syscall.Stat_t).Ino
+	}
+	w.sim.locked(func() { w.sim.mountedAt = inode })
+}
+
+// readFiles returns the files in the given folders of dir. It leaves out the files that programs manage.
+func (w *world) readFiles(dir string, folders ...string) fileSet {
+	files := fileSet{}
+	root := os.DirFS(dir)
+	for _, folder := range folders {
+		w.must(fs.WalkDir(root, folder, func(path string, entry fs.DirEntry, err error) error {
+			switch {
+			case path == folder && errors.Is(err, fs.ErrNotExist):
+				return nil
+			case err != nil:
+				return err
+			case slices.Contains(managedFolders, path):
+				return fs.SkipDir
+			case entry.IsDir():
+				return nil
+			}
+
+			data, err := fs.ReadFile(root, path)
+			files[path] = string(data)
+			return err
+		}))
+	}
+	return files
+}
+
+// drive returns the disk of a target. The name of the target may have a suffix, as in "d0 (new key)".
+func (w *world) drive(target string) *drive {
+	for _, d := range w.drives {
+		if strings.HasPrefix(target, d.name) {
+			return d
+		}
+	}
+	w.complain("coffer names an unknown target", "%q", target)
+	return nil
+}
+
+// anyDrive reports whether a disk that the user has ever used fulfils a condition.
+func (w *world) anyDrive(is func(*drive) bool) bool {
+	return slices.ContainsFunc(w.drives, func(d *drive) bool { return d.used && is(d) })
+}
+
+func (d *drive) inDrawer() bool  { return !d.plugged }
+func (d *drive) isDamaged() bool { return d.damaged }
+func (d *drive) faulty() bool    { return d.target && (!d.plugged || d.full || d.damaged) }
+
+// plug connects a disk, or puts it into the drawer.
+func (w *world) plug(d *drive, in bool) {
+	if d.plugged == in {
+		return
+	}
+
+	from, to := w.path("drawer", d.name), w.path("media", d.name)
+	if !in {
+		from, to = to, from
+	}
+	w.observe()
+	w.must(os.Rename(from, to))
+	d.plugged = in
+	w.sim.locked(func() { w.sim.plugged[d.name] = in })
+	w.sim.announce(w.sim.media)
+	w.sleep(0)
+}
+
+func (w *world) setFull(d *drive, full bool) {
+	d.full = full
+	w.sim.locked(func() { w.sim.full[d.name] = full })
+}
+
+// linkTree copies a folder with backups. Hard links are enough, because coffer never changes an object in place.
+func (w *world) linkTree(from, to string) {
+	w.must(fs.WalkDir(os.DirFS(from), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() {
+			return os.Mkdir(filepath.Join(to, path), 0o700)
+		}
+		return os.Link(filepath.Join(from, path), filepath.Join(to, path))
+	}))
+}
+
+// withoutTrace calls do, and then undoes all changes to the disks that are plugged in.
+func (w *world) withoutTrace(do func()) {
+	w.stopService()
+	original := w.path("original media")
+	w.must(os.Rename(w.sim.media, original))
+	w.linkTree(original, w.sim.media)
+	storedAt := maps.Clone(w.sim.storedAt)
+	snapshots := w.sim.storedSnapshots()
+
+	do()
+
+	w.must(os.RemoveAll(w.sim.media))
+	w.must(os.Rename(original, w.sim.media))
+	w.sim.locked(func() {
+		w.sim.storedAt = storedAt
+		w.sim.snapshots = snapshots
+	})
+	w.sitAt(w.pc)
+}
+
+// begin creates the user's files, and sets coffer up with the first disk. There is no backup yet.
+func (w *world) begin() {
+	for _, dir := range []string{"media", "drawer/d0", "drawer/d1"} {
+		w.must(os.MkdirAll(w.path(dir), 0o700))
+	}
+	w.pc = w.newPC()
+	w.sitAt(w.pc)
+	for _, path := range slices.Concat(anchors, everyday) {
+		w.edit(path)
+	}
+	w.fillAlbum(smallAlbum)
+
+	first := w.drives[0]
+	first.used = true
+	first.target = true
+	w.plug(first, true)
+	w.papers = []string{w.path("paper0")}
+	w.mustType("setup", "--yes", "--folder", "~/docs", "--folder", "~/pics", "--target", w.path("media", first.name), "--paper-key", w.papers[0])
+
+	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
+		u.Metrics.Listen = metricsAddress
+		for i, folder := range []string{docs, pics} {
+			u.Folders[i].PingFile = w.path(folder + ".url")
+			w.must(os.WriteFile(u.Folders[i].PingFile, []byte("https://"+folder+"/ping"), 0o600))
+		}
+	}))
+	w.pc.keep = w.settings().Keep
+}
+
+// end removes all obstacles. Then a recovery, a backup and a check must work, because no story may end in a trap.
+func (w *world) end() {
+	fmt.Fprintln(w.transcript, "\n== the end")
+	w.stopService()
+	if w.picsAway {
+		w.swapMount(pics, &w.picsAway)
+	}
+	if w.cardAway {
+		w.swapMount(card, &w.cardAway)
+	}
+	w.setDump(true)
+	for _, d := range w.drives {
+		w.setFull(d, false)
+		w.plug(d, d.target)
+	}
+
+	w.drill()
+	w.backup()
+	w.check()
+	w.drill()
+}
