@@ -20,6 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/loss"
 	"coffer/backup/snapshot"
 	"coffer/backup/transfer"
 	"coffer/internal/config"
@@ -50,6 +51,7 @@ type Machine struct {
 
 	targets []*Target
 	limits  *limit.Limits
+	losses  *loss.Cache
 	metrics prometheus.Registerer
 	service bool
 	text    string // of File when Settings came into force
@@ -87,6 +89,7 @@ func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Ma
 		return nil, fmt.Errorf("making the state folder: %w", err)
 	}
 	m := &Machine{File: file, Settings: settings, Ring: ring, Log: o.Log}
+	m.losses = newLossCache(settings)
 	m.limits, m.metrics, m.service = limit.NewLimits(), o.Metrics, o.Service
 	return m, m.addTargets()
 }

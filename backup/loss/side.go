@@ -4,7 +4,7 @@
 // An accident or an attack may be spread over many small backups, so a [Watch] adds them up. It sets pins, which keep
 // backups, and it opens and closes the [snapshot.Loss] of a source. [Find] computes the files of an open loss.
 //
-// The package reads only directories. All limits are in watch.go. They are not part of the format.
+// The package reads only directories. All limits are in list.go. They are not part of the format.
 package loss
 
 import (

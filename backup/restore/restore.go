@@ -59,6 +59,13 @@ type Options struct {
 
 	// Skip reports whether to leave out a path of the snapshot, like Exclude. It may be nil.
 	Skip func(path string, dir bool) bool
+
+	// Merge lets existing directories keep their attributes.
+	Merge bool
+
+	// Aside lists names of existing files that move to Replaced, by the path of their directory in the snapshot. Like
+	// the paths that Skip gets, these have no leading slash.
+	Aside map[string][]string
 }
 
 // restorer is the state of one restore.
@@ -224,7 +231,8 @@ func (x *restorer) plan(ctx context.Context) error {
 	}
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
-		if !x.saved.Single && (x.made || x.o.To == x.saved.Place) {
+		inPlace := x.o.To == x.saved.Place && !x.o.Merge
+		if !x.saved.Single && (x.made || inPlace) {
 			x.top.e = x.saved.Root
 		}
 		return x.children(ctx, x.top, x.saved.Root, "")
@@ -294,6 +302,11 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 	if x.o.Exact && !x.saved.Single {
 		x.clearOthers(d, entries)
 	}
+	for _, name := range x.o.Aside[rel] {
+		if err := unlessGone(x.putAside(d, &tree.Entry{Name: name})); err != nil {
+			x.log.Failed(tree.Join(d.path, name), err)
+		}
+	}
 	names, l := x.fit(entries), make(logs)
 	for i := range entries {
 		l.add(&entries[i])
@@ -352,7 +365,7 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 	}
 	switch e.Type {
 	case tree.Dir:
-		sub := x.makeDir(d, e, rel, false)
+		sub := x.makeDir(d, e, rel, x.o.Merge)
 		if sub == nil {
 			return nil
 		}

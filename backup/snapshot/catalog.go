@@ -244,6 +244,9 @@ func (c *Catalog) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) 
 	return s, nil
 }
 
+// CofferOrigin begins the Origin of a snapshot that is a copy of a snapshot of coffer.
+const CofferOrigin = "coffer:"
+
 // Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
 // that still exist. If some snapshots are missing or damaged, it returns the others and an error.
 func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {
@@ -262,7 +265,7 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 			x := *s
 			x.ID, x.Parent, x.Generation, x.replaced = "", "", 0, nil
 			x.Name, x.First, x.Replaces, x.Beside = pack.Name{}, pack.Name{}, nil, nil
-			x.Origin = cmp.Or(s.Origin, "coffer:"+s.First.String())
+			x.Origin = cmp.Or(s.Origin, CofferOrigin+s.First.String())
 			copies = append(copies, x)
 		}
 	})

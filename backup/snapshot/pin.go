@@ -46,7 +46,7 @@ func (k *Keep) pinLasts() time.Duration {
 }
 
 // Pinned returns the snapshots of group that one of the pins keeps at the time now. group contains snapshots of one
-// source in one repository, oldest first.
+// machine at one target, oldest first.
 func (k *Keep) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
 	complete := slices.DeleteFunc(slices.Clone(group), func(s *Snapshot) bool { return s.Incomplete })
 	pinned := make(map[*Snapshot]bool)

@@ -60,10 +60,16 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	return p, p.join(ctx)
 }
 
+// Stamp gives s the History and the [Snapshot.Order] that the next call of [Publisher.Save] will give it.
+func (p *Publisher) Stamp(s *Snapshot) {
+	s.later = p.later
+	s.History = p.history.String()
+}
+
 // Save publishes a new snapshot or checkpoint of this machine, which replaces the earlier checkpoints of its source.
 // They are needed until s is confirmed, so only the next snapshot lists them for a prune.
 func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
-	s.later = p.later
+	p.Stamp(s)
 	p.later++ // so that the next snapshot of this run is newer
 	p.c.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
 	if err := p.Publish(ctx, s); err != nil {

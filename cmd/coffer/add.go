@@ -148,8 +148,14 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) err
 	if err != nil {
 		return err
 	}
+	losses := m.Losses(ctx)
 	if err := config.Remove(a.configFile, "folder", f.Name); err != nil {
 		return err
+	}
+	for _, n := range losses {
+		if n.Source == f.Name {
+			a.note("! %s\n  coffer will not say this again. Get them back: coffer restore --lost %s", n.Text(), shellPath(f.Path))
+		}
 	}
 	a.printText("✓ %s is no longer backed up. Its backups stay.", f.Name)
 	return a.applied(ctx, m.Settings)

@@ -36,6 +36,7 @@ func (a *app) forgetCommand() *cobra.Command {
 ID, it deletes old backups, as [keep] in the settings says. The service does this every day.
 [keep] applies to the backups that this machine has made. For other machines, also for one
 that this machine has replaced, use --from. The last backup of each folder always stays.
+So do the backups from before many files were deleted or changed, unless you give their IDs.
 
 --old-key deletes a backup with an older key if its machine has a newer backup of the folder
 with the new key. With --from, it deletes all such backups of that machine.
@@ -176,6 +177,7 @@ func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Re
 		if o.Keep, o.Host = machine.Keep(m.Settings.Keep), f.from.Host; o.Keep.Empty() {
 			return nil
 		}
+		o.Pins = m.Pins(ctx)
 	}
 	report, err := repo.Forget(ctx, o)
 	if err != nil {

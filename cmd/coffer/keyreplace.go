@@ -236,7 +236,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		count += fmt.Sprintf(" of %q", f.from.Host)
 	}
 	switch {
-	case len(old.Replaced)+len(old.Only)+old.Named == 0 && f.from.Host == "":
+	case len(old.Replaced)+len(old.Only)+old.Named+old.Pinned == 0 && f.from.Host == "":
 		a.printText("%q has no backups with an old key.", t.Name)
 	case len(old.Replaced) == 0:
 		a.printText("Nothing is deleted from %q.", t.Name)
@@ -270,6 +270,11 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 	}
 	if r.Kept += old.Named; old.Named > 0 {
 		a.printText("○ Kept: %s that you have given a name.", human.Count(old.Named, "backup"))
+	}
+	r.Kept += old.Pinned
+	if old.Pinned > 0 {
+		a.printText("○ Kept: %s from before many files were deleted or changed.", human.Count(old.Pinned, "backup"))
+		a.printText("  To delete them, too: coffer forget ID. The IDs are in: coffer history --json")
 	}
 	return r, nil
 }

@@ -64,6 +64,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		for _, t := range m.Targets() {
 			s.Findings = append(s.Findings, checkup.Deleted(t)...)
 		}
+		s.Findings = append(s.Findings, checkup.Losses(ctx, m)...)
 	}
 	s.judge()
 

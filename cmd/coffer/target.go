@@ -160,8 +160,15 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if len(m.Targets()) == 1 {
 		return hint(usagef("%q is the only target", t.Name), "Add another one first: coffer target add")
 	}
+	pinned, err := t.CountPinned(ctx)
+	if err != nil {
+		return err
+	}
 	if err := config.Remove(a.configFile, "target", t.Name); err != nil {
 		return err
+	}
+	if pinned > 0 {
+		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
 	}
 	a.printText("✓ Nothing is backed up to %q any more. The backups there stay.", t.Name)
 	return errors.Join(a.applied(ctx, m.Settings), a.dropFromNote(ctx, t))

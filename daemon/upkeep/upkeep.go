@@ -15,6 +15,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -48,7 +49,8 @@ const readParts = 26
 // keeper runs the tasks of a machine.
 type keeper struct {
 	*config.User
-	log *zap.Logger
+	log  *zap.Logger
+	pins func(context.Context) []snapshot.Pin
 }
 
 // step is a round of a task in one repository.
@@ -72,7 +74,7 @@ func Tasks(m *machine.Machine) (all []Task) {
 			all = append(all, Task{name, time.Duration(every), parts, run})
 		}
 	}
-	k := keeper{m.Settings, m.Log.Named("upkeep")}
+	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins}
 	add("clean", k.Maintenance.Prune, 0, k.clean, k.clean)
 	add("check", k.Maintenance.Check, readParts, k.check, k.check)
 	add("rehearse", k.Maintenance.Rehearse, 0, k.rehearse, nil)
@@ -99,11 +101,12 @@ func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, o
 // clean deletes the backups that no rule keeps, and frees their space. The settings call this task "prune".
 func (k keeper) clean(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
 	forgotten, keep := 0, machine.Keep(k.Keep)
+	pins := k.pins(ctx)
 	for _, folder := range k.Folders {
 		if keep.Empty() {
 			break
 		}
-		r, err := repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Source: folder.Name})
+		r, err := repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
 			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
 		}

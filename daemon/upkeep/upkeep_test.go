@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/seal"
@@ -53,7 +54,7 @@ func newHome(t *testing.T) *home {
 	if h.other, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
-	h.c = keeper{&config.User{Host: "laptop", CacheDir: dir, Folders: []config.Folder{{Name: "docs"}}}, zap.NewNop()}
+	h.c = keeper{&config.User{Host: "laptop", CacheDir: dir, Folders: []config.Folder{{Name: "docs"}}}, zap.NewNop(), func(context.Context) []snapshot.Pin { return nil }}
 	return h
 }
 

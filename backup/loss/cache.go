@@ -1,0 +1,223 @@
+package loss
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// Cache contains a record for each source of a machine, for all its targets together. The record has the list of gone
+// files. It also repeats what the snapshots say about the last backup and the last loss, so that a backup need not
+// list the other targets.
+//
+// The files may be lost at any time. Then only the sum of the last small backups is forgotten. The zero value keeps the
+// records in memory. A Cache is safe for concurrent use.
+type Cache struct {
+	Dir string // private folder; it is created if necessary
+
+	mu      sync.Mutex
+	unsaved map[string]record // by source: records that are not in a file, for example because the disk is full
+}
+
+// record is what a machine remembers about a source. Its times are those of [snapshot.Snapshot.Order].
+type record struct {
+	History string        `cbor:"1,keyasint"` // of the machine; the record of another history does not count
+	Last    *summary      `cbor:"2,keyasint"` // nil: the machine has made no backup since the record began
+	Loss    snapshot.Loss `cbor:"3,keyasint"`
+	Dir     string        `cbor:"4,keyasint"` // contains all lost files; "": unknown
+	Ahead   time.Duration `cbor:"5,keyasint"` // how far the order is ahead of the clock
+	Pinned  time.Time     `cbor:"6,keyasint"` // the last complete backup that has set a pin
+	List    list          `cbor:"7,keyasint"`
+}
+
+// learn updates r with snapshots of its source.
+func (r *record) learn(all []*snapshot.Snapshot) {
+	for _, s := range all {
+		if !s.Pin.IsZero() && !s.Incomplete && s.Order().After(r.Pinned) {
+			r.Pinned = s.Order()
+		}
+	}
+
+	loss, in := snapshot.LastLoss(all)
+	if loss.To.After(r.Loss.To) {
+		r.Loss = loss
+		r.Dir = ""
+		r.Ahead = in.Order().Sub(in.Time)
+	}
+}
+
+// merge returns r with the newer parts of other. Backups to several targets may run at the same time.
+func (r record) merge(other record) record {
+	if other.Last != nil && (r.Last == nil || other.Last.Order.After(r.Last.Order)) {
+		r.Last = other.Last
+		r.List = other.List
+	}
+	if other.Loss.To.After(r.Loss.To) {
+		r.Loss = other.Loss
+		r.Dir = other.Dir
+	}
+	if other.Pinned.After(r.Pinned) {
+		r.Pinned = other.Pinned
+	}
+	return r
+}
+
+func (r record) notice(source string) Notice {
+	return Notice{Loss: r.Loss, Source: source, Dir: r.Dir, Ahead: r.Ahead}
+}
+
+// summary describes the newest complete backup at any target. It has no settings, because they contain secrets.
+type summary struct {
+	Order time.Time `cbor:"1,keyasint"`
+	Key   Key       `cbor:"2,keyasint"`
+	Root  []byte    `cbor:"3,keyasint"` // a leaf with one entry
+	Files int64     `cbor:"4,keyasint"`
+}
+
+func summaryOf(s Side) *summary {
+	return &summary{Order: s.Order().UTC(), Key: s.Key, Root: tree.One(&s.Root), Files: s.Stats.Files}
+}
+
+// snapshot returns a stand-in for the backup that s describes, or nil if s is nil or damaged.
+func (s *summary) snapshot(history string) *snapshot.Snapshot {
+	if s == nil {
+		return nil
+	}
+	root, _, err := tree.Decode(s.Root)
+	if err != nil || len(root) != 1 {
+		return nil
+	}
+
+	standIn := &snapshot.Snapshot{Time: s.Order, History: history, Root: root[0]}
+	standIn.Stats.Files = s.Files
+	return standIn
+}
+
+// Notice returns the last loss of a source. history is the one of this machine. If the source has no record, Notice
+// calls known for the snapshots of the source at all targets.
+func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot) Notice {
+	r, ok := c.load(history, source)
+	if ok {
+		return r.notice(source)
+	}
+
+	r.learn(known())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	current, _, _ := c.read(history, source)
+	r = current.merge(r)
+	c.remember(source, r)
+	return r.notice(source)
+}
+
+// Pins returns pins for the backups that the record of a source needs: those of its loss, if it is open, and the last
+// backups that had the files in its list. now is the time of the clock.
+func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin) {
+	r, _ := c.load(history, source)
+	if r.Loss.Open() {
+		pins = append(pins, snapshot.Pin{Source: source, From: r.Loss.From, To: r.Loss.To})
+	}
+
+	for _, i := range r.List {
+		pin := snapshot.Pin{Source: source, From: i.Had, To: i.Had}
+		if !i.expired(now.Add(r.Ahead)) && !slices.Contains(pins, pin) {
+			pins = append(pins, pin)
+		}
+	}
+	return pins
+}
+
+// load returns the record of a source. If there is none, or if it is damaged, it returns an empty record and false.
+func (c *Cache) load(history, source string) (record, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, _, ok := c.read(history, source)
+	return r, ok
+}
+
+// read is like load, and also returns the content of the file. The caller holds mu.
+func (c *Cache) read(history, source string) (r record, raw []byte, ok bool) {
+	var saved record
+	if c.Dir != "" {
+		raw, _ = os.ReadFile(c.file(source))
+		ok = store.Decoding.Unmarshal(raw, &saved) == nil && saved.History == history
+	}
+
+	r, inMemory := c.unsaved[source]
+	switch {
+	case inMemory && r.History == history:
+		r.List = slices.Clone(r.List)
+		if ok {
+			r = saved.merge(r)
+		}
+		return r, raw, true
+	case ok:
+		return saved, raw, true
+	}
+	return record{History: history}, nil, false
+}
+
+// remember keeps a record in memory. The caller holds mu.
+func (c *Cache) remember(source string, r record) {
+	if c.unsaved == nil {
+		c.unsaved = make(map[string]record)
+	}
+	c.unsaved[source] = r
+}
+
+// update merges r into the record of a source. After an error, the result lasts until the process ends.
+func (c *Cache) update(source string, r record) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	current, before, _ := c.read(r.History, source)
+	r = r.merge(current)
+	c.remember(source, r)
+	if c.Dir == "" {
+		return nil
+	}
+
+	if err := c.write(source, r, before); err != nil {
+		return fmt.Errorf("writing the list of gone files: %w", err)
+	}
+	delete(c.unsaved, source)
+	return nil
+}
+
+// write replaces the file of a source, unless its content would stay before. The file is not synced: if a power cut
+// damages it, it counts as lost.
+func (c *Cache) write(source string, r record, before []byte) error {
+	raw, err := store.Encoding.Marshal(r)
+	if err != nil || bytes.Equal(raw, before) {
+		return err
+	}
+	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+		return err
+	}
+
+	file := c.file(source)
+	temp := file + "." + rand.Text()
+	err = os.WriteFile(temp, raw, 0o600)
+	if err == nil {
+		err = os.Rename(temp, file)
+	}
+	if err != nil {
+		// Without the old file, other processes read the snapshots instead of an outdated record.
+		return errors.Join(err, os.RemoveAll(temp), os.RemoveAll(file))
+	}
+	return nil
+}
+
+func (c *Cache) file(source string) string {
+	return filepath.Join(c.Dir, fmt.Sprintf("%.16x", sha256.Sum256([]byte(source))))
+}

@@ -1,0 +1,387 @@
+package loss
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/snapshot"
+)
+
+// Query asks for the files of a loss. Loss, Backups and Now are required.
+type Query struct {
+	Loss      snapshot.Loss
+	Backups   []Side // of the source, at all targets, in any order. Those after Now are ignored
+	Now       Side   // the backup that lacks the files; with [Side.Empty], it lacks all
+	Elsewhere []Side // the present backups of the other sources, to which files may have moved
+
+	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
+	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
+}
+
+// File is a gone file, and the backup with its newest version that is not garbled.
+type File struct {
+	Gone
+	In Side
+}
+
+// Found is the result of [Find]. Its lists are sorted by path.
+type Found struct {
+	Lost []File // the counted files that are deleted, garbled or absent
+
+	// Along are the entries that went with the lost files, but do not count: links, empty files, second copies, and the
+	// files in managed directories. Without them, a deleted project would come back without its history.
+	Along []File
+
+	Noise    []File // the files that have replaced garbled files under other names; only Path and In are set
+	Edited   int    // number of other counted files that have changed
+	LastGood Side   // the oldest backup of the loss that is here; its Snapshot is nil if there is none
+	Complete bool   // false: the last good backup is not here, so the lists may lack files
+}
+
+// Resolved reports whether so few files remain that the loss is over.
+func (f Found) Resolved() bool {
+	serious := func(file File) bool { return file.Kind != Deleted }
+	return f.Complete && len(f.Lost) < few && !slices.ContainsFunc(f.Lost, serious)
+}
+
+// Dir returns the deepest directory that contains all lost files.
+func (f Found) Dir() string {
+	if len(f.Lost) == 0 {
+		return "/"
+	}
+
+	dir := path.Dir(f.Lost[0].Path)
+	for !within(dir, f.Lost[len(f.Lost)-1].Path) {
+		dir = path.Dir(dir)
+	}
+	return dir
+}
+
+// Below returns the part of f at or below the path dir. It does not change Edited.
+func (f Found) Below(dir string) Found {
+	outside := func(file File) bool { return !within(dir, file.Path) }
+	f.Lost = slices.DeleteFunc(slices.Clone(f.Lost), outside)
+	f.Along = slices.DeleteFunc(slices.Clone(f.Along), outside)
+
+	// Noise next to a single file belongs to it.
+	renamed := make(map[string]bool)
+	for _, file := range f.Lost {
+		renamed[file.Renamed] = true
+	}
+	f.Noise = slices.DeleteFunc(slices.Clone(f.Noise), func(file File) bool { return outside(file) && !renamed[file.Path] })
+	return f
+}
+
+// sameRound is the longest time between backups to two targets that are taken to have the same files.
+const sameRound = time.Hour
+
+// Find computes the lost files: the counted files of all backups of the loss that q.Now has as deleted, garbled or
+// absent. If it cannot read a backup, it returns the files of the others, and an error.
+func Find(ctx context.Context, q Query) (Found, error) {
+	everything := q.Now.Time.IsZero()
+	if !everything && !q.Now.Order().After(q.Loss.From) {
+		return Found{Complete: true}, nil
+	}
+
+	backups := slices.DeleteFunc(slices.Clone(q.Backups), func(b Side) bool {
+		return b.Single || (!everything && !b.Order().Before(q.Now.Order()))
+	})
+	sortSides(backups)
+	first, hasLastGood := slices.BinarySearchFunc(backups, q.Loss.From, func(b Side, t time.Time) int { return b.Order().Compare(t) })
+
+	// Without the last good backup, only the number of files shows that another target has them all.
+	found, err := q.find(ctx, backups[first:])
+	found.Complete = hasLastGood || int64(len(found.Lost)) >= q.Loss.Files
+	if found.Complete {
+		return found, err
+	}
+
+	for i, b := range slices.Backward(backups[:first]) {
+		if !b.Incomplete {
+			found, err = q.find(ctx, backups[i:])
+			found.Complete = int64(len(found.Lost)) >= q.Loss.Files && q.Loss.From.Sub(b.Order()) < sameRound
+			break
+		}
+	}
+	return found, err
+}
+
+func sortSides(all []Side) {
+	slices.SortFunc(all, func(a, b Side) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
+}
+
+// finder compares each backup of a loss with the present one.
+type finder struct {
+	*Query
+	files    map[string]*File  // the best version of each gone file, by path
+	edited   map[string]bool   // counted files that have a new version
+	original map[string]bool   // gone files that the last good backup has
+	noise    map[string]string // for each file with noise under a new name, the file that it has replaced
+	steps    []*comparison     // of the backups of the loss
+	failed   error
+}
+
+// find examines backups that begin with the last good one. They are sorted, oldest first.
+func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
+	if len(backups) == 0 {
+		return Found{}, nil
+	}
+
+	f := &finder{
+		Query:    q,
+		files:    make(map[string]*File),
+		edited:   make(map[string]bool),
+		original: make(map[string]bool),
+		noise:    make(map[string]string),
+	}
+	end := len(backups)
+	for end > 1 && backups[end-1].Order().After(q.Loss.To) {
+		end--
+	}
+
+	for _, g := range f.compare(ctx, backups[0], nil, nil) {
+		f.original[g.Path] = true
+		f.add(g, backups[0])
+	}
+	f.compareAll(ctx, backups[:end], nil, f.add)
+
+	// Later backups add no files, but they may have newer versions.
+	f.compareAll(ctx, backups[end-1:], f.directories(), func(g Gone, in Side) {
+		if f.files[g.Path] != nil && g.Kind != Edited {
+			f.improve(g, in)
+		}
+	})
+
+	found, err := f.result(ctx)
+	found.LastGood = backups[0]
+	return found, errors.Join(f.failed, err)
+}
+
+// compareAll calls use for the gone files of each backup except the first.
+func (f *finder) compareAll(ctx context.Context, backups []Side, visits func(string) bool, use func(Gone, Side)) {
+	// Most directories are the same in many backups. The newest backup comes first, so it stands for the others.
+	compared := map[bool]map[directory]bool{false: {}, true: {}}
+	for i := len(backups) - 1; i > 0; i-- {
+		b := backups[i]
+		if !b.Incomplete {
+			for _, g := range f.compare(ctx, b, visits, compared[f.inherited(b)]) {
+				use(g, b)
+			}
+			continue
+		}
+
+		// A checkpoint takes most files from an earlier backup, which may be months old. Only its new files count.
+		since := lastBegin(backups[:i])
+		for _, g := range f.compare(ctx, b, visits, nil) {
+			if g.Mtime.Sec >= since.Unix() {
+				use(g, b)
+			}
+		}
+	}
+}
+
+// lastBegin returns when the last complete backup began, or the zero time.
+func lastBegin(backups []Side) time.Time {
+	for _, b := range slices.Backward(backups) {
+		if !b.Incomplete {
+			return b.Time
+		}
+	}
+	return time.Time{}
+}
+
+func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f.Now.History }
+
+func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
+	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
+	err := c.run(ctx)
+	if err != nil && f.failed == nil {
+		f.failed = fmt.Errorf("comparing backup %.8s: %w", b.ID, err)
+	}
+
+	gone := c.gone
+	c.gone = nil
+	if visits == nil {
+		f.steps = append(f.steps, c)
+	}
+	return gone
+}
+
+// add records a gone file of a backup that belongs to the loss.
+func (f *finder) add(g Gone, in Side) {
+	if g.Kind == Edited {
+		f.edited[g.Path] = f.edited[g.Path] || (g.Counted && !g.noise)
+		return
+	}
+
+	// Without ransomware, noise next to a deleted file is a coincidence.
+	if g.Renamed != "" && !f.Loss.Garbled {
+		g.Kind = Deleted
+		g.Renamed = ""
+	}
+	if g.Renamed != "" {
+		f.noise[g.Renamed] = g.Path
+	}
+
+	file := f.files[g.Path]
+	if file == nil {
+		f.files[g.Path] = &File{Gone: g, In: in}
+		return
+	}
+	f.improve(g, in)
+	file.escalate(g)
+}
+
+// improve replaces the version of a gone file if g is a better one: sound versions come first, and then newer ones.
+func (f *finder) improve(g Gone, in Side) {
+	file := f.files[g.Path]
+	sound := func(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
+	better := snapshot.OldestFirst(in.Snapshot, file.In.Snapshot) > 0
+	if sound(g) != sound(file.Gone) {
+		better = sound(g)
+	}
+	if !better {
+		return
+	}
+
+	// Only the backups of the loss decide how the file has gone.
+	g.Kind = file.Kind
+	g.Renamed = file.Renamed
+	g.Counted = g.Counted || file.Counted
+	*file = File{Gone: g, In: in}
+}
+
+// escalate takes the kind of other if it is more serious. Only some backups can tell that a file is garbled or absent.
+func (g *Gone) escalate(other Gone) {
+	if other.Kind > g.Kind {
+		g.Kind = other.Kind
+		g.Renamed = other.Renamed
+		g.Counted = g.Counted || other.Counted
+	}
+}
+
+// directories returns a function that accepts the directories above the gone files.
+func (f *finder) directories() func(string) bool {
+	dirs := make(map[string]bool)
+	for name := range f.files {
+		for dir := path.Dir(name); !dirs[dir]; dir = path.Dir(dir) {
+			dirs[dir] = true
+		}
+	}
+	return func(dir string) bool { return dirs[dir] }
+}
+
+// result decides for each gone file whether it is lost, goes along with lost files, or is not missed.
+func (f *finder) result(ctx context.Context) (Found, error) {
+	var files []File
+	for _, name := range slices.Sorted(maps.Keys(f.files)) {
+		if file := f.files[name]; f.missed(file) {
+			files = append(files, *file)
+		}
+	}
+	files, copies, err := f.withoutMoved(ctx, files)
+
+	var found Found
+	var rest []File
+	scopes := make(map[string]bool)
+	for _, file := range files {
+		hasCopy := file.Kind == Deleted && copies.has(file.content)
+		if file.Counted && !hasCopy {
+			found.Lost = append(found.Lost, file)
+			scopes[file.scope()] = true
+		} else {
+			rest = append(rest, file)
+		}
+	}
+
+	for _, file := range rest {
+		// Programs replace their own files by noise, too, but not under the old name.
+		keepsName := file.Renamed == "" || strings.HasPrefix(file.Renamed, file.Path)
+		byRansomware := file.Kind == Garbled && f.Loss.Garbled && keepsName
+		if byRansomware || file.Kind == Absent || (file.Kind == Deleted && scopes[file.scope()]) {
+			found.Along = append(found.Along, file)
+		}
+	}
+
+	back := make(map[string]bool)
+	for _, file := range slices.Concat(found.Lost, found.Along) {
+		back[file.Path] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.noise)) {
+		if back[f.noise[name]] {
+			found.Noise = append(found.Noise, File{Gone: Gone{Path: name}, In: f.files[f.noise[name]].In})
+		}
+	}
+	for name, counted := range f.edited {
+		if counted && !back[name] {
+			found.Edited++
+		}
+	}
+	return found, err
+}
+
+// scope returns the directory whose other entries went with the file.
+func (g *Gone) scope() string { return cmp.Or(g.vanished, path.Dir(g.Path)) }
+
+// missed reports whether the user may want a gone file back.
+func (f *finder) missed(file *File) bool {
+	byRansomware := f.Loss.Garbled && file.noise && file.Kind != Absent && !f.original[file.Path]
+	leftOut := file.missing && f.LeftOut != nil && f.LeftOut(file.Path)
+	return !byRansomware && !leftOut
+}
+
+// withoutMoved removes the files that have moved, inside the source or to another one. copies knows which of the
+// remaining files the source still has at a place where it had them before.
+func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copies *search, err error) {
+	moved := newSearch(f.Now)
+	copies = newSearch(f.Now)
+	if len(files) == 0 {
+		return nil, copies, nil
+	}
+
+	var deleted []*Gone
+	for i := range files {
+		moved.want(files[i].content)
+		if files[i].Kind == Deleted {
+			copies.want(files[i].content)
+			deleted = append(deleted, &files[i].Gone)
+		}
+	}
+	for _, step := range f.steps {
+		err = errors.Join(err, step.eachArrival(ctx, moved.see))
+	}
+	err = errors.Join(err, copies.look(ctx, "/", &f.Now.Root))
+	elsewhere := findElsewhere(ctx, f.Now, f.Elsewhere, deleted)
+
+	files = slices.DeleteFunc(files, func(file File) bool {
+		return file.Kind != Garbled && (moved.has(file.content) || elsewhere[file.Path])
+	})
+	return files, copies, err
+}
+
+// findElsewhere returns the paths of those gone files of a source whose contents the backups of other sources have.
+func findElsewhere(ctx context.Context, source Side, others []Side, gone []*Gone) map[string]bool {
+	found := make(map[string]bool)
+	for _, other := range others {
+		s := newSearch(other)
+		for _, g := range gone {
+			s.want(g.content)
+		}
+		// If a backup cannot be read, the files count as lost, which is the safe side.
+		_ = s.look(ctx, "/", &other.Root)
+
+		// A source around or inside this one has the same file until its next backup.
+		for _, g := range gone {
+			otherFile := func(name string) bool { return other.whole(name) != source.whole(g.Path) }
+			found[g.Path] = found[g.Path] || slices.ContainsFunc(s.paths(g.content), otherFile)
+		}
+	}
+	return found
+}

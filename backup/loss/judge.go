@@ -1,0 +1,324 @@
+package loss
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/snapshot"
+)
+
+// Judgment is what a [Watch] finds out about one snapshot.
+type Judgment struct {
+	w        *Watch
+	now      Side
+	record   record
+	here     []Side // the backups of the source in this repository, oldest first
+	known    []Side // here, and the backups at other targets that record may lack
+	previous Side   // its Snapshot may be nil
+
+	differs bool                 // the files are not those of previous
+	settled []*snapshot.Snapshot // inherited backups that were compared
+}
+
+// Previous returns the last complete backup that this machine has made or restored, at any target, or nil. Only Root,
+// History and Stats.Files are certain to be set.
+func (j *Judgment) Previous() *snapshot.Snapshot { return j.previous.Snapshot }
+
+// lastComplete returns the last complete backup whose files this machine has had.
+func (j *Judgment) lastComplete(backups []Side) Side {
+	for _, b := range slices.Backward(backups) {
+		if !b.Incomplete && !j.inherited(b) {
+			return b
+		}
+	}
+	return Side{}
+}
+
+func (j *Judgment) foreign(b Side) bool { return b.History != j.now.History }
+
+func (j *Judgment) inherited(b Side) bool { return j.foreign(b) && j.w.repo.Inherited(b.Snapshot) }
+
+// Judge compares the snapshot with the previous backup, and sets its fields Loss and Pin. It fails only if ctx is done,
+// because damage in old backups must not stop new ones.
+func (j *Judgment) Judge(ctx context.Context) error {
+	s := j.now.Snapshot
+	if j.off() {
+		return nil
+	}
+	if j.overtaken() {
+		j.repeatLoss()
+		return nil
+	}
+
+	j.record.List = slices.DeleteFunc(j.record.List, func(i item) bool { return i.expired(s.Order()) })
+	if j.previous.Snapshot != nil && j.hasAllFiles() {
+		j.compare(ctx, j.previous, false)
+	}
+	if !s.Incomplete {
+		j.compareInherited(ctx)
+	}
+
+	alarm := j.alarming() && j.confirmed(ctx)
+	j.pin(alarm)
+	switch {
+	case j.w.o.Accept && s.Incomplete:
+		// The complete snapshot of this run follows.
+	case j.w.o.Accept:
+		j.record.List = nil
+		j.close()
+	case alarm:
+		j.open()
+		j.count(ctx)
+	case j.record.Loss.Open() && !s.Incomplete:
+		j.count(ctx)
+	}
+	s.Loss = j.record.Loss
+	return ctx.Err()
+}
+
+func (j *Judgment) off() bool { return j.w.o.Off || j.now.Single }
+
+// overtaken reports whether a backup to another target began later, and has been judged already.
+func (j *Judgment) overtaken() bool {
+	order := j.now.Order()
+	last := j.record.Last
+	return j.record.Loss.To.After(order) || (last != nil && last.Order.After(order))
+}
+
+// repeatLoss gives an overtaken snapshot the part of the last loss that is not later than the snapshot.
+func (j *Judgment) repeatLoss() {
+	s := j.now.Snapshot
+	if j.w.o.Accept && !s.Incomplete && !j.record.Loss.To.After(s.Order()) {
+		j.close()
+	}
+	if j.record.Loss.From.After(s.Order()) {
+		return
+	}
+
+	s.Loss = j.record.Loss
+	if s.Loss.To.After(s.Order()) {
+		s.Loss.To = s.Order()
+	}
+}
+
+// hasAllFiles reports whether the snapshot can be compared with the previous backup. A checkpoint has the files that the
+// scan has not reached only if it continues this backup.
+func (j *Judgment) hasAllFiles() bool {
+	continues := func(b Side) bool { return b.Snapshot == j.previous.Snapshot && b.Path == j.now.Path }
+	return !j.now.Incomplete || slices.ContainsFunc(j.here, continues)
+}
+
+// compareInherited compares the source with the last backups of earlier machines, unless this was done before. It
+// prefers those in this repository, because they can be read.
+func (j *Judgment) compareInherited(ctx context.Context) {
+	backups := j.known
+	isHere := slices.ContainsFunc(j.here, j.foreign)
+	if isHere {
+		backups = j.here
+	}
+
+	// The last complete backup and the last checkpoint after it may each have files that the other lacks.
+	hasCheckpoint := false
+	for _, b := range slices.Backward(backups) {
+		if !j.foreign(b) || (b.Incomplete && hasCheckpoint) {
+			continue
+		}
+		if !j.inherited(b) {
+			return
+		}
+
+		// An unreadable backup at another target is compared again when that target has its turn.
+		readable := j.compare(ctx, b, true)
+		if readable || isHere {
+			j.settled = append(j.settled, b.Snapshot)
+		}
+		if !b.Incomplete {
+			return
+		}
+		hasCheckpoint = true
+	}
+}
+
+// compare updates the list with the files that old has lost. It reports whether it could read all directories.
+// Otherwise, the difference of the totals counts as gone.
+func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
+	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.w.o.MountsMayGo}
+	err := c.run(ctx)
+
+	// With another key, only the comparison can tell whether the files are the same.
+	if !inherited && !old.sameFiles(j.now) {
+		j.differs = old.Key == j.now.Key || len(c.gone)+len(c.arrivals) > 0
+	}
+
+	if err == nil {
+		gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.counts(g, inherited) })
+		j.record.List, err = j.record.List.update(ctx, c, gone)
+	}
+	if err == nil {
+		return true
+	}
+
+	j.w.repo.Log.Warn("a backup cannot be compared with an earlier one", zap.String("source", j.now.Source), zap.Error(err))
+	all := newItem(Gone{Path: "/", Kind: Deleted}, old, j.now)
+	all.Files = old.Stats.Files - j.now.Stats.Files
+	if inherited {
+		all.Kind = Absent
+	}
+	if all.Files > 0 && !j.now.Incomplete {
+		j.record.List = append(j.record.List, all)
+	}
+	return false
+}
+
+// counts reports whether a gone file belongs in the list.
+func (j *Judgment) counts(g Gone, inherited bool) bool {
+	if inherited || g.Kind == Absent {
+		return g.Counted && g.Kind == Absent
+	}
+
+	// After ransomware, the user deletes its files.
+	last := j.record.Loss
+	cleansUp := last.Garbled && (last.Open() || j.now.Order().Sub(last.To) < garbledStays)
+	return g.Counted && !(g.noise && cleansUp)
+}
+
+func (j *Judgment) tally() tally { return j.record.List.tally(j.now.Order()) }
+
+// ransomware reports whether the garbled files of the list belong to a loss. Once it is open, each further file does.
+func (j *Judgment) ransomware() bool {
+	garbled := j.tally().garbled
+	last := j.record.Loss
+	return garbled >= few || (garbled > 0 && last.Open() && last.Garbled)
+}
+
+// alarming reports whether the list is large enough for a loss.
+func (j *Judgment) alarming() bool {
+	t := j.tally()
+	half := t.deleted >= few && 2*t.deleted >= t.of
+	personal := t.personal >= manyPersonal && !j.w.o.Often
+	return half || personal || t.absent > 0 || j.ransomware()
+}
+
+// involved returns a function that accepts the files of the list that belong to the pin or loss of this backup. Without
+// ransomware, a single garbled file of last week must not make them a week long.
+func (j *Judgment) involved() func(item) bool {
+	ransomware := j.ransomware()
+	return func(i item) bool { return ransomware || i.recent(j.now.Order()) }
+}
+
+// pin sets the pin of the snapshot, if the list needs one.
+func (j *Judgment) pin(alarm bool) {
+	s := j.now.Snapshot
+	many := j.tally().recent >= manyGone && !j.w.o.Often
+	pinnedToday := s.Order().Sub(j.record.Pinned) <= pinEvery
+	if !alarm && (!many || pinnedToday) {
+		return
+	}
+
+	involved := j.involved()
+	for _, i := range j.record.List {
+		if involved(i) && (s.Pin.IsZero() || i.Had.Before(s.Pin)) {
+			s.Pin = i.Had
+		}
+	}
+}
+
+// open opens a loss, or widens the open one, and removes its files from the list. The snapshot has its pin already.
+func (j *Judgment) open() {
+	s := j.now.Snapshot
+	t := j.tally()
+	ransomware := j.ransomware()
+	j.record.List = slices.DeleteFunc(j.record.List, j.involved())
+	j.record.Dir = ""
+
+	loss := &j.record.Loss
+	if !loss.Open() {
+		*loss = snapshot.Loss{From: s.Pin}
+	}
+	if s.Pin.Before(loss.From) {
+		loss.From = s.Pin
+	}
+	loss.To = s.Order().UTC()
+	loss.Files += t.deleted + t.garbled + t.absent
+	loss.Garbled = loss.Garbled || ransomware
+	loss.Absent = loss.Absent || t.absent > 0
+}
+
+// close closes the loss, if it is open.
+func (j *Judgment) close() {
+	if j.record.Loss.Open() {
+		j.record.Loss.To = j.now.Order().UTC()
+		j.record.Loss.Files = 0
+	}
+}
+
+// count computes the files of the open loss, and closes it if they are back. If it cannot, the loss stays as it is.
+func (j *Judgment) count(ctx context.Context) {
+	all := j.w.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
+	q := Query{Loss: j.record.Loss, Now: j.now, Elsewhere: j.neighbors(all), LeftOut: j.w.o.LeftOut, MountsMayGo: j.w.o.MountsMayGo}
+	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
+
+	found, err := Find(ctx, q)
+	switch {
+	case err != nil:
+		j.w.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
+	case found.Resolved() && !j.now.Incomplete:
+		j.close()
+	case found.Complete && len(found.Lost) > 0:
+		j.record.Loss.Files = int64(len(found.Lost))
+		j.record.Dir = strings.ToValidUTF8(found.Dir(), "\uFFFD")
+	}
+}
+
+// neighbors returns the newest complete backup of each other source in all, which is sorted.
+func (j *Judgment) neighbors(all []Side) (present []Side) {
+	for _, b := range slices.Backward(all) {
+		seen := slices.ContainsFunc(present, func(p Side) bool { return p.Source == b.Source })
+		if !b.Incomplete && !seen && b.Source != j.now.Source && !j.inherited(b) {
+			present = append(present, b)
+		}
+	}
+	return present
+}
+
+// Repeats reports whether the snapshot says nothing that parent does not say, if both have the same files. This is not
+// so if another target has a later backup with other files, because a restore would choose that one.
+func (j *Judgment) Repeats(parent *snapshot.Snapshot) bool {
+	return !j.differs && j.now.Pin.IsZero() && j.now.Loss.Equal(parent.Loss)
+}
+
+// Commit records the judgment. published is false if the snapshot was dropped, because it repeats its parent.
+func (j *Judgment) Commit(published bool) {
+	if j.off() {
+		return
+	}
+
+	s := j.now.Snapshot
+	r := j.record
+	switch {
+	case s.Incomplete || j.overtaken():
+		// The complete snapshot of a checkpoint's run is compared with the same backup again, so the list must stay.
+		r.Last = nil
+		r.List = nil
+	case published:
+		r.Last = summaryOf(j.now)
+		if !s.Pin.IsZero() {
+			r.Pinned = s.Order().UTC()
+		}
+	case r.Last == nil && j.previous.Snapshot != nil:
+		r.Last = summaryOf(j.previous)
+	}
+
+	if err := j.w.o.Cache.update(s.Source, r); err != nil {
+		j.w.repo.Log.Warn("small losses are added up only until this process ends", zap.Error(err))
+	}
+	for _, inherited := range j.settled {
+		j.w.repo.Settle(inherited)
+	}
+}
+
+// Notice returns the last loss of the source, including this judgment.
+func (j *Judgment) Notice() Notice { return j.record.notice(j.now.Source) }

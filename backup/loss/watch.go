@@ -1,0 +1,153 @@
+package loss
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"coffer/backup/chunk"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+// Options tell a [Watch] about the machine. The zero value judges each backup by the previous one in its repository.
+type Options struct {
+	Cache  *Cache
+	Off    bool // the source is no folder on a disk, so it has no losses
+	Accept bool // the user accepts all losses so far
+	Often  bool // the source often loses files: notice only the loss of half of it, and garbled or absent files
+
+	// Repos returns the other repositories of the machine. The Watch takes their snapshots from the cache.
+	Repos func() []*snapshot.Catalog
+
+	// OnDisk calls visit for the files that the next backups of all sources would save, until ctx is done. The calls may
+	// be concurrent.
+	OnDisk func(ctx context.Context, visit func(*tree.Entry))
+
+	// LeftOut and MountsMayGo are as in [Query].
+	LeftOut     func(name string) bool
+	MountsMayGo bool
+}
+
+// Watch judges the snapshots of one run of a backup. It is not safe for concurrent use.
+type Watch struct {
+	o      Options
+	repo   *snapshot.Catalog
+	run    *snapshot.Publisher
+	others func() []*snapshot.Catalog
+	cached func(chunk.ID) []byte // the directories of the scan
+}
+
+// NewWatch returns a Watch for a run in the repository repo.
+func NewWatch(repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch {
+	if o.Cache == nil {
+		o.Cache = new(Cache)
+	}
+	if o.Repos == nil {
+		o.Repos = func() []*snapshot.Catalog { return nil }
+	}
+	return &Watch{o: o, repo: repo, run: run, others: sync.OnceValue(o.Repos)}
+}
+
+// node reads a node of a directory of any backup. The id of a node depends only on its content and the key, so it does
+// not matter which repository has it. Requests are the last resort.
+func (w *Watch) node(ctx context.Context, id chunk.ID) ([]byte, error) {
+	st := w.repo.Store
+	if node := w.cached(id); node != nil {
+		return node, nil
+	}
+	if node := st.CachedNode(id); node != nil {
+		return node, nil
+	}
+	for _, other := range w.others() {
+		if node := other.Store.CachedNode(id); node != nil {
+			return node, nil
+		}
+	}
+
+	// The repositories of other keys at this target answer, too. Other targets are never asked, because they may hang.
+	for _, other := range w.others() {
+		if st.Has(id, nil) || other.Store.Target() != st.Target() {
+			continue
+		}
+		if node, err := other.Store.NodeData(ctx, id); err == nil {
+			return node, nil
+		}
+	}
+	return st.NodeData(ctx, id)
+}
+
+// sides returns those of all that are backups of folders among sources. st is their repository.
+func (w *Watch) sides(st *store.Store, all []*snapshot.Snapshot, sources []string) (sides []Side) {
+	key := KeyOf(st)
+	for _, s := range all {
+		// Another program has left out other files.
+		imported := s.Origin != "" && !strings.HasPrefix(s.Origin, snapshot.CofferOrigin)
+		if slices.Contains(sources, s.Source) && !s.Single && !imported {
+			sides = append(sides, Side{Snapshot: s, Key: key, Node: w.node})
+		}
+	}
+	return sides
+}
+
+// here returns this machine's backups of some sources in this repository, oldest first.
+func (w *Watch) here(sources ...string) []Side {
+	all := w.sides(w.repo.Store, w.repo.Own(w.run.All), sources)
+	sortSides(all)
+	return all
+}
+
+// everywhere is like here, for all repositories.
+func (w *Watch) everywhere(ctx context.Context, sources ...string) []Side {
+	all := w.here(sources...)
+	for _, other := range w.others() {
+		all = append(all, w.sides(other.Store, other.Past(other.Remembered(ctx)), sources)...)
+	}
+	sortSides(all)
+	return all
+}
+
+// Begin finds the backup with which s is compared. cached returns the nodes that the scan knows, or nil. Call
+// [Judgment.Judge] before s is published, and [Judgment.Commit] afterwards.
+func (w *Watch) Begin(ctx context.Context, s *snapshot.Snapshot, cached func(chunk.ID) []byte) *Judgment {
+	w.cached = cached
+	w.run.Stamp(s)
+	j := &Judgment{w: w, now: Side{Snapshot: s, Key: KeyOf(w.repo.Store), Node: w.node}}
+	if j.off() {
+		return j
+	}
+
+	j.here = w.here(s.Source)
+	j.record, _ = w.o.Cache.load(s.History, s.Source)
+
+	// The record stands for the other targets, once a backup has written it.
+	j.known = j.here
+	if j.record.Last == nil {
+		j.known = w.everywhere(ctx, s.Source)
+	}
+	j.record.learn(snapshots(j.known))
+	j.record.Ahead = s.Order().Sub(s.Time)
+
+	j.previous = j.lastComplete(j.known)
+	last := j.record.Last.snapshot(s.History)
+	if last != nil && (j.previous.Snapshot == nil || last.Order().After(j.previous.Order())) {
+		j.previous = Side{Snapshot: last, Key: j.record.Last.Key, Node: w.node}
+	}
+
+	// A loss should begin at a backup in this repository, so that this target alone can undo it.
+	twin := j.lastComplete(j.here)
+	if twin.Snapshot != nil && twin.sameFiles(j.previous) {
+		j.previous = twin
+	}
+	return j
+}
+
+func snapshots(sides []Side) []*snapshot.Snapshot {
+	all := make([]*snapshot.Snapshot, len(sides))
+	for i, s := range sides {
+		all[i] = s.Snapshot
+	}
+	return all
+}
