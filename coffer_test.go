@@ -84,7 +84,7 @@ var mayImport = map[string][]string{
 	"machine/setup":       {"backup", "backup/choose", "backup/report", "backup/snapshot", "keyring", "machine", "machine/apps", "machine/history", "seal", "upstream", "upstream/open"},
 	"machine/vault":       {"keyring", "machine", "upstream", "vault/client", "vault/protocol"},
 	"configs":             {},
-	"cmd/coffer":          {".", "backup", "backup/choose", "backup/ignore", "backup/loss", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "keyring", "machine", "machine/apps", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
+	"cmd/coffer":          {".", "backup", "backup/choose", "backup/ignore", "backup/loss", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "daemon/notify", "keyring", "machine", "machine/apps", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/choose", "backup/report", "backup/osfs", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
 	"service":             {".", "backup/loss", "backup/osfs", "daemon", "daemon/notify", "daemon/power", "daemon/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/vault", "proxy", "proxy/objects", "proxy/sign", "seal", "upstream", "upstream/retry"},
 	"cmd/coffer-vault":    {".", "hsm", "vault/friends", "vault/node", "vault/protocol"},

@@ -64,9 +64,10 @@ func destroy(ctx context.Context, dir string, t token) error {
 		return err
 	}
 	defer unlock()
-	if err := eraseToken(dir, t); err != nil { // the HSM may be broken
-		fmt.Printf("! The HSM may still contain keys of this server: %v\n", err)
-	}
+
+	// The HSM may be broken. The files are deleted anyway.
+	notErased := eraseToken(dir, t)
+
 	// Begin with the PIN and the token: nobody can decrypt the keys without them.
 	if pin, err := os.OpenFile(filepath.Join(dir, "pin"), os.O_WRONLY, 0); err == nil {
 		if err := errors.Join(durable.Overwrite(pin), pin.Close()); err != nil {
@@ -78,6 +79,11 @@ func destroy(ctx context.Context, dir string, t token) error {
 			return err
 		}
 	}
-	fmt.Printf("✓ This machine is not a server any more. Its keys are destroyed.\n")
+
+	if notErased != nil {
+		fmt.Printf("This machine is not a server any more.\n! The HSM may still contain keys of this server: %v\n", notErased)
+		return errAttention
+	}
+	conclude("This machine is not a server any more. Its keys are destroyed.")
 	return nil
 }

@@ -33,7 +33,7 @@ func (a *app) status() *cobra.Command {
 			case !s.Leader:
 				fmt.Printf("! This server is not connected to the others (%s). After a start, this takes some seconds. Is its date right?\n", friends)
 			default:
-				fmt.Printf("✓ %s's server works, and keeps %s. Friends: %s.\n", s.Owner, human.Count(s.Boxes, "password"), friends)
+				conclude("%s's server works, and keeps %s. Friends: %s.", s.Owner, human.Count(s.Boxes, "password"), friends)
 				return nil
 			}
 			return errAttention

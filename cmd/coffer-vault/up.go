@@ -143,8 +143,8 @@ func startServer(ctx context.Context, dir string) error {
 		err = hinted(err, "see: journalctl -u "+unit)
 	}
 	if err == nil {
-		fmt.Printf("✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\n"+
-			"  If a friend has sent you a line, type that one first.\n    %s\n", line)
+		conclude("This server is ready. Within a day, type this line on your own computer: coffer friends join\n"+
+			"  If a friend has sent you a line, type that one first.\n    %s", line)
 	}
 	return err
 }

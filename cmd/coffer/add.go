@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -81,12 +83,16 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
 		all = nil
 	}
+	var gaps []backup.Gap
 	for _, n := range notes {
 		if n.State != "ok" {
-			a.note("! %s", n.Text)
+			gaps = append(gaps, backup.Gap{Kind: "app not saved", Text: human.Sentence(n.Text), Hint: n.Fix})
 		}
 	}
-	if len(all) == 0 {
+	switch {
+	case len(all) == 0 && len(gaps) > 0:
+		return a.conclude("", used.Name+" is backed up already, but:", gaps)
+	case len(all) == 0:
 		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
 	}
 	if len(folder.Command) > 0 {
@@ -94,25 +100,31 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		if err != nil {
 			return err
 		}
-		a.printText("✓ Tried it: %s in %s.", human.Size(size), took.Round(time.Second))
+		a.done("Tried it: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
 	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
 		return err
 	}
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+
 	if all[0].Path == folder.Path {
 		a.noteOverlap(m.Settings, used)
-		if next := setup.NextRun(used, time.Now()); next.IsZero() {
-			a.printText("✓ %s is backed up from now on.", used.Name)
-		} else {
-			a.printText("✓ Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
+		added := used.Name + " is backed up from now on."
+		if next := setup.NextRun(used, time.Now()); !next.IsZero() {
+			added = fmt.Sprintf("Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
 		}
+		err = a.conclude(added, added, gaps)
+	} else if len(gaps) > 0 {
+		err = a.conclude("", "", gaps)
 	}
 	for _, n := range notes {
 		if n.State == "ok" {
-			a.printText("%s", strings.TrimSpace("✓ "+n.Text+".\n  "+n.Fix))
+			a.done("%s", strings.TrimSpace(n.Text+".\n  "+n.Fix))
 		}
 	}
-	return a.applied(ctx, m.Settings)
+	return err
 }
 
 // noteOverlap warns if a new folder contains another one, or is inside another one. Both are backed up, because their
@@ -157,6 +169,10 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) err
 			a.note("! %s\n  coffer will not say this again. Get them back: coffer restore --lost %s", n.Text(), shellPath(f.Path))
 		}
 	}
-	a.printText("✓ %s is no longer backed up. Its backups stay.", f.Name)
-	return a.applied(ctx, m.Settings)
+
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+	a.done("%s is no longer backed up. Its backups stay.", f.Name)
+	return nil
 }

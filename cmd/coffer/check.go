@@ -35,7 +35,8 @@ func (a *app) checkCommand() *cobra.Command {
 		Use:   "check",
 		Short: "Read backups back, and repair damage",
 		Long: `Check reads all backups at each target and verifies them, and also the objects of the S3 endpoint.
-The service checks backups by itself, a part at a time. Exit status 16 means damage.`,
+The service checks backups by itself, a part at a time. Exit status 16 means damage, and 3 means
+that a part was not checked, for example an unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
 		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.check(ctx, m, &f) }),
 	}
@@ -46,6 +47,12 @@ The service checks backups by itself, a part at a time. Exit status 16 means dam
 	fl.BoolVar(&f.giveUp, "give-up", false, "with --repair: give up the files, backups and S3 objects that no target has")
 	fl.BoolVar(&f.accept, "accept", false, "accept that backups are gone, for example after a disk was replaced or another machine deleted them")
 	return cmd
+}
+
+// checkResult is the output of "check" with --json.
+type checkResult struct {
+	outcome
+	Targets []checked `json:"targets"`
 }
 
 // checked is the result of checking one target.
@@ -66,7 +73,7 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 		return usagef("--give-up needs --repair")
 	}
 	all := []checked{}
-	var failed error
+	var failures []error
 	for _, t := range targets {
 		if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) { // a disk may be read-only
 			a.note("! %s", human.Sentence(err.Error()))
@@ -76,7 +83,8 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 			err = upstream.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it is not plugged in", t.Name))
 		}
 		if err != nil {
-			all, failed = append(all, checked{Target: t.Name, Error: err.Error()}), errors.Join(failed, err)
+			all = append(all, checked{Target: t.Name, Error: err.Error()})
+			failures = append(failures, err)
 		}
 		for _, repo := range repos {
 			c, err := a.checkRepository(ctx, m, t, repo, f)
@@ -86,12 +94,24 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 				err = errors.Join(err, lost)
 			}
 			if err != nil {
-				c.Error, failed = err.Error(), errors.Join(failed, err)
+				c.Error = err.Error()
+				failures = append(failures, err)
 			}
 			all = append(all, c)
 		}
 	}
-	return errors.Join(a.answer(all), failed)
+
+	// If the check has a result, each part that is damaged or unchecked is a gap in it.
+	err = errors.Join(failures...)
+	hasResult := slices.ContainsFunc(all, func(c checked) bool { return c.Report != nil })
+	if err != nil && hasResult && ctx.Err() == nil {
+		var gaps []backup.Gap
+		for _, failure := range failures {
+			gaps = append(gaps, gapOf("not checked", failure))
+		}
+		err = a.conclude("", "", gaps)
+	}
+	return errors.Join(a.answer(checkResult{outcome: outcomeAfter(err), Targets: all}), err)
 }
 
 // chosenTargets returns the target with a name. Without a name, it returns all targets.
@@ -130,11 +150,9 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 		return c, fmt.Errorf("%s: %w", repo.Name, backup.ErrRollback)
 	}
 	if len(report.Problems) == 0 {
-		if r := c.Repaired; r != nil {
-			a.printText("✓ Repaired %s.", human.Count(len(r.Indexes)+len(r.Again)+len(r.Cached), "damaged file"))
-		}
+		a.printRepair(c.Repaired)
 		if repo.InUse || report.Snapshots > 0 {
-			a.printText("✓ %q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
+			a.done("%q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		}
 		return c, nil
 	}
@@ -144,6 +162,17 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 		err = hint(err, "To store again what your files still contain: coffer backup\nThen connect your other targets and repair again. To give up what no target has: coffer check --repair --give-up")
 	}
 	return c, err
+}
+
+// printRepair reports a repair that has left no damage. r may be nil. Giving files up earns no tick.
+func (a *app) printRepair(r *maintenance.RepairReport) {
+	switch {
+	case r == nil:
+	case len(r.GivenUp) > 0:
+		a.printText("Gave up the lost files of %s.", human.Count(len(r.GivenUp), "backup"))
+	default:
+		a.done("Repaired %s.", human.Count(len(r.Indexes)+len(r.Again)+len(r.Cached), "damaged file"))
+	}
 }
 
 // printDamage lists the damaged objects, and then every path that cannot be restored.

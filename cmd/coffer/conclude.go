@@ -2,12 +2,17 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"coffer/backup"
 	"coffer/backup/report"
+	"coffer/internal/human"
 )
+
+// tick marks a result without gaps, and a check in a list that has found nothing wrong.
+const tick = "✓"
 
 // outcome is the part of a JSON result that says whether the result is complete.
 type outcome struct {
@@ -36,7 +41,7 @@ func (e *gapsError) Unwrap() error {
 // it prints partly, unless that is empty, and then each gap. The error then gives the exit status 3, or 16 for damage.
 func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
 	if len(gaps) == 0 {
-		a.printText("✓ %s", done)
+		a.done("%s", done)
 		return nil
 	}
 
@@ -53,10 +58,45 @@ func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
 	return &gapsError{gaps}
 }
 
-// onlyGaps reports whether err consists of gaps, so that nothing is left to print.
-func onlyGaps(err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool { return !onlyGaps(e) })
+// done concludes a step that either works completely or fails, and so cannot have gaps.
+func (a *app) done(format string, args ...any) {
+	a.printText("%s %s", tick, fmt.Sprintf(format, args...))
+}
+
+// split separates the gaps in err, which conclude has printed, from the other errors.
+func split(err error) (gaps []backup.Gap, rest []error) {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok && is[*gapsError](err) {
+		for _, part := range joined.Unwrap() {
+			more, others := split(part)
+			gaps = append(gaps, more...)
+			rest = append(rest, others...)
+		}
+		return gaps, rest
 	}
-	return errors.As(err, new(*gapsError))
+
+	if found, ok := errors.AsType[*gapsError](err); ok {
+		return found.gaps, nil
+	}
+	if err != nil {
+		rest = append(rest, err)
+	}
+	return nil, rest
+}
+
+// outcomeAfter returns the outcome of a command that ends with err. A step that has failed is a gap, too.
+func outcomeAfter(err error) outcome {
+	gaps, rest := split(err)
+	for _, failure := range rest {
+		gaps = append(gaps, gapOf("failed", failure))
+	}
+	return outcomeOf(gaps)
+}
+
+// gapOf describes an error as a gap. An error that means damage gets the kind [report.Damage] instead of kind.
+func gapOf(kind string, err error) backup.Gap {
+	code, do := explain(err)
+	if code == exitDamaged {
+		kind = report.Damage
+	}
+	return backup.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: do}
 }

@@ -11,7 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
+	"coffer/daemon/notify"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/service"
 )
 
@@ -89,18 +92,40 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	if err := u.Gateway.Check(); err != nil {
 		return hint(err, "Backups continue, but the S3 endpoint does not run. Correct it: coffer config edit")
 	}
-	a.printText("✓ %s is valid.", config.FolderName(a.configFile))
-	told, err := service.NewClient(u.Control).TestNotify(cmd.Context())
-	if errors.Is(err, service.ErrNotRunning) {
-		a.printText("  The service does not run, so nobody was notified.")
-		return nil
+	ctx := cmd.Context()
+	if err := a.applied(ctx, u); err != nil {
+		return hint(err, "See why: coffer status")
 	}
+
+	// The service may see other files and networks than this process, so its own test counts.
+	told, err := service.NewClient(u.Control).TestNotify(ctx)
+	switch {
+	case errors.Is(err, service.ErrNotRunning):
+		a.printText("The service does not run, so this command tests the notifications itself.")
+		told = notify.Test(ctx, u)
+	case err != nil:
+		return err
+	}
+	return a.concludeTest(told)
+}
+
+// concludeTest reports valid settings, and what has become of the test notification.
+func (a *app) concludeTest(told []notify.Delivery) error {
+	var gaps []backup.Gap
+	result := config.FolderName(a.configFile) + " is valid."
 	for _, d := range told {
-		if d.Error != "" {
-			err = errors.Join(err, fmt.Errorf("%s: %s", d.Channel, d.Error))
+		if d.Error == "" {
+			result += "\n  A test notification went to: " + d.Channel
 			continue
 		}
-		a.printText("✓ A test notification went to: %s", d.Channel)
+		gaps = append(gaps, backup.Gap{
+			Kind: "not notified",
+			Text: human.Sentence(fmt.Sprintf("the test notification did not go to %s: %s", d.Channel, d.Error)),
+			Hint: "Correct [notify]: coffer config edit",
+		})
 	}
-	return err
+	if len(told) == 0 {
+		result += "\n  Nobody is notified of problems, because [notify] names no receiver, and there is no desktop."
+	}
+	return a.conclude(result, result, gaps)
 }

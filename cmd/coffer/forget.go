@@ -58,6 +58,12 @@ The service frees the space within three days. --now frees it at once, except on
 	return cmd
 }
 
+// forgetResult is the output of "forget" with --json.
+type forgetResult struct {
+	outcome
+	Targets []forgotten `json:"targets"`
+}
+
 // forgotten is the result of "forget" at one target.
 type forgotten struct {
 	Target  string            `json:"target"`
@@ -110,7 +116,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 			a.note("! Nothing changed at %q: each target has its own IDs. List them: coffer history --json --target %s", name, human.ShellWord(name))
 		}
 	}
-	return errors.Join(a.answer(all), failed)
+	return errors.Join(a.answer(forgetResult{outcome: outcomeAfter(failed), Targets: all}), failed)
 }
 
 func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *forgetFlags) (r forgotten, err error) {
@@ -164,13 +170,19 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Repository, ids []string, f *forgetFlags, r *forgotten) error {
 	if f.undo {
 		back, err := repo.Unforget(ctx, ids)
-		if len(back) > 0 {
-			a.printText("✓ %s at %q again.", isOrAre(len(back), "backup"), repo.Name)
-		}
 		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
 			err = hint(errors.Join(fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup")), err), "To accept the loss: coffer check --quick --accept")
 		}
-		return err
+		if len(back) == 0 {
+			return err
+		}
+
+		var gaps []backup.Gap
+		if err != nil {
+			gaps = append(gaps, gapOf("not back", err))
+		}
+		again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
+		return a.conclude(again, again, gaps)
 	}
 	o := backup.ForgetOptions{IDs: ids, DryRun: f.dryRun}
 	if len(ids) == 0 {

@@ -95,7 +95,7 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	}
 	for _, f := range r.Friends {
 		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
-		state := "✓"
+		state := tick
 		switch {
 		case !f.Silent.IsZero():
 			state = "! does not answer"
@@ -125,7 +125,7 @@ func (a *app) printFriends(found []machine.Finding) {
 	for _, f := range found {
 		mark := "!"
 		if f.State == "ok" {
-			mark = "✓"
+			mark = tick
 		}
 		a.printText("%s %s", mark, human.Sentence(f.Text))
 		for line := range strings.Lines(strings.TrimSuffix(f.Fix, vault.SeeFriends)) {
@@ -192,12 +192,12 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 	case err != nil:
 		return nil, err
 	case j.Replaced:
-		a.printText("✓ This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
+		a.done("This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
 	case j.Password != nil:
 	case j.Own:
-		a.printText("✓ %s", vault.Protection(j.Report))
+		a.done("%s", vault.Protection(j.Report))
 	default:
-		a.printText("✓ Hello %s. %s", j.Name, vault.Protection(j.Report))
+		a.done("Hello %s. %s", j.Name, vault.Protection(j.Report))
 		if j.Server == "" {
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
@@ -263,7 +263,7 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 		return err
 	}
 	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
-		a.printText("✓ %s is removed.", name)
+		a.done("%s is removed.", name)
 	}
 	return a.showFriends(ctx, m, false)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
@@ -110,18 +111,35 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	if err := heirs.Set(ctx, m, named, way); err != nil {
 		return err
 	}
-	a.printText("✓ The sheets are ready. Give each person one sheet, and destroy any earlier ones.")
-	a.printText("  Try it once: plug the disk into another computer, and open recover.html there.")
+
+	ready := "The sheets are ready. Give each person one sheet, and destroy any earlier ones.\n" +
+		"  Try it once: plug the disk into another computer, and open recover.html there."
 	if letter != "" {
-		a.printText("  Your family needs more than photos. Answer the questions in %s", config.FolderName(letter))
+		ready += "\n  Your family needs more than photos. Answer the questions in " + config.FolderName(letter)
 	}
-	return a.heirsChanged(ctx, m)
+	return a.heirsChanged(ctx, m, ready)
 }
 
-func (a *app) heirsChanged(ctx context.Context, m *machine.Machine) error {
+// heirsChanged concludes a change of the sheets with the text done. Each target that lacks the change is a gap.
+func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string) error {
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	var gaps []backup.Gap
+	var others []machine.Finding
+	for _, f := range heirs.Findings(m) {
+		if f.Check == heirs.Outdated {
+			gaps = append(gaps, backup.Gap{Kind: f.Check, Text: human.Sentence(f.Text)})
+		} else {
+			others = append(others, f)
+		}
+	}
+	incomplete := a.conclude(done, done, gaps)
+
 	t := a.table()
-	printFindings(t, heirs.Findings(m))
-	return errors.Join(t.Flush(), a.applied(ctx, m.Settings))
+	printFindings(t, others)
+	return errors.Join(incomplete, t.Flush())
 }
 
 // askHeirs asks for the text on the sheets. Enter keeps an answer of h.
@@ -235,7 +253,7 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files map[string][]byt
 			return err
 		}
 	}
-	a.printText("✓ %s in %s. Print on separate pieces of paper, then delete the files.", isOrAre(len(files), "sheet"), dir)
+	a.done("%s in %s. Print on separate pieces of paper, then delete the files.", isOrAre(len(files), "sheet"), dir)
 	return nil
 }
 
@@ -277,7 +295,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 		if names := m.Settings.Heirs.Names(); len(names) > 0 {
 			whose = names[s.Person()-1] + "'s sheet"
 		}
-		a.printText("✓ This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
+		a.done("This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
 		return heirs.Remember(m, s.Person(), now())
 	}
 	switch {
@@ -299,7 +317,7 @@ func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) e
 			return err
 		}
 	}
-	a.printText("✓ The sheets are removed. Destroy at least two of them, because they still open an older copy of a disk.")
-	a.printText("  If you cannot: coffer key replace")
-	return a.heirsChanged(ctx, m)
+	const removed = "The sheets are removed. Destroy at least two of them, because they still open an older copy of a disk.\n" +
+		"  If you cannot: coffer key replace"
+	return a.heirsChanged(ctx, m, removed)
 }

@@ -81,15 +81,26 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 		if err != nil {
 			return errors.Join(failed, err)
 		}
-		a.printText("✓ Imported %s to %q; %d were there already.", human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
-		failed = errors.Join(failed, a.reportFailed(r.Failed))
-		if len(r.Partial) > 0 {
-			a.note("! Some of those lack files that could not be read. To import them again, delete them first: coffer forget %s", strings.Join(r.Partial, " "))
-			failed = cmp.Or(failed, errIncomplete)
-		}
+		imported := fmt.Sprintf("Imported %s to %q; %d were there already.", human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
+		failed = errors.Join(failed, a.conclude(imported, imported, copyGaps(r)))
 		a.noteOthers(repo, r.Snapshots)
 	}
 	return failed
+}
+
+// copyGaps returns what the copies of backups lack.
+func copyGaps(r transfer.Report) (gaps []backup.Gap) {
+	for _, f := range r.Failed {
+		gaps = append(gaps, backup.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
+	}
+	if len(r.Partial) > 0 {
+		gaps = append(gaps, backup.Gap{
+			Kind: "not copied",
+			Text: "Some of the earlier copies lack files that could not be read.",
+			Hint: "To import them again, delete them first: coffer forget " + strings.Join(r.Partial, " "),
+		})
+	}
+	return gaps
 }
 
 // noteOthers says how to see imported backups that belong to other machines.

@@ -79,7 +79,7 @@ func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 		if err := durable.WriteFile(file, pdf, 0o600); err != nil {
 			return err
 		}
-		a.printText("✓ %s opens everything. Print it, then delete the file.", output)
+		a.done("%s opens everything. Print it, then delete the file.", output)
 		return a.answer(keyPrinted{File: output})
 	case !a.interactive():
 		return usagef("missing --output FILE or --show")
@@ -103,7 +103,7 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) error
 	case age < 0:
 		return hint(errors.New("this is another paper key"), "Print the right one: coffer key print\nKeep this one if it still opens other backups.")
 	}
-	a.printText("✓ Correct.")
+	a.done("Correct.")
 	return a.answer(passwordSet{OK: true})
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -50,6 +51,7 @@ A disk without room for a second backup keeps the old key. So does the S3 endpoi
 
 // keyReplaced is the output of "key replace" with --json.
 type keyReplaced struct {
+	outcome
 	Card     string            `json:"card,omitempty"`     // the line on the new card, if there is a new password
 	Findings []machine.Finding `json:"findings,omitempty"` // the targets that still have the old key
 }
@@ -60,9 +62,9 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	case asks && !a.interactive():
 		return hint(usagef("what should open the backups if this machine is lost?"), "coffer key replace --paper-key FILE")
 	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()): // an earlier run was interrupted after the switch
-		a.printText("✓ %s contains the key that is in use. For another new key, choose a new file.", f.paperKey)
-		a.spreadKey(ctx, m)
-		return errors.Join(a.applied(ctx, m.Settings), a.answer(keyReplaced{Findings: checkup.Keys(m)}))
+		err := a.spreadKey(ctx, m, f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
+		err = errors.Join(err, a.applied(ctx, m.Settings))
+		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
 	case f.paperKey != "":
 		if _, err := placeForKey(m.Settings, f.paperKey); err != nil {
 			return err
@@ -80,14 +82,17 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			return m.Ring.DropNext()
 		}
 	}
-	if err := a.newKey(ctx, m, f); err != nil {
+	err := a.newKey(ctx, m, f)
+	if _, failed := split(err); failed != nil {
 		return err
 	}
-	answer := keyReplaced{Findings: checkup.Keys(m)}
+
+	err = errors.Join(err, a.applied(ctx, m.Settings))
+	answer := keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}
 	if f.password.set != nil {
 		answer.Card = f.password.set.Card.String()
 	}
-	return errors.Join(a.applied(ctx, m.Settings), a.answer(answer))
+	return errors.Join(err, a.answer(answer))
 }
 
 // explainNewKey says what a new key costs, and what it does not protect.
@@ -132,28 +137,39 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	if err := m.Ring.UseNext(next, m.Settings.Host, ways...); err != nil {
 		return err
 	}
-	a.printText("✓ Your new key is ready.")
+
+	ready := "Your new key is ready."
 	if hadPaper {
-		a.printText(`  Write "old" on the old paper, and keep both: the old one opens your older backups.`)
+		ready += "\n  Write \"old\" on the old paper, and keep both: the old one opens your older backups."
 	}
-	a.printText("  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key")
-	a.spreadKey(ctx, m)
-	return a.keepPassword(ctx, &f.password, m)
+	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
+	incomplete := a.spreadKey(ctx, m, ready)
+	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m))
 }
 
-// spreadKey tells the targets about the newest key, and says which of them still have the old one. The next backup
-// tells a target that does not answer.
-func (a *app) spreadKey(ctx context.Context, m *machine.Machine) {
+// spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the
+// old key. A target that refuses the news is a gap. The next backup tells a target that does not answer.
+func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) error {
+	var gaps []backup.Gap
+	var offline []*machine.Target
 	for _, t := range m.Targets() {
-		if err := t.SyncKey(ctx); errors.Is(err, upstream.ErrUnavailable) {
-			a.printText("○ %q %s. Until its next backup, only the old key opens it.", t.Name, silence(t))
-		} else if err != nil {
-			a.printError(err)
+		err := t.SyncKey(ctx)
+		switch {
+		case errors.Is(err, upstream.ErrUnavailable):
+			offline = append(offline, t)
+		case err != nil:
+			gaps = append(gaps, gapOf("old key", err))
 		}
+	}
+
+	incomplete := a.conclude(done, done, gaps)
+	for _, t := range offline {
+		a.printText("○ %q %s. Until its next backup, only the old key opens it.", t.Name, silence(t))
 	}
 	if !a.json {
 		printFindings(a.out, checkup.Keys(m))
 	}
+	return incomplete
 }
 
 // keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
@@ -217,12 +233,11 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	if !m.Ring.Profile().Describes(key) {
-		a.printText("✓ This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
+		a.done("This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
 		return a.applied(ctx, m.Settings)
 	}
-	a.printText("✓ This machine has the new key, too.")
-	a.spreadKey(ctx, m)
-	return errors.Join(a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
+	incomplete := a.spreadKey(ctx, m, "This machine has the new key, too.")
+	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
 }
 
 // forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.
@@ -253,7 +268,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 			return r, fmt.Errorf("%s: %w", t.Name, err)
 		}
 		if !f.free {
-			a.printText("✓ %s deleted from %q. The space is free within three days.", count, t.Name)
+			a.done("%s deleted from %q. The space is free within three days.", count, t.Name)
 		}
 	}
 	for _, s := range old.Replaced {

@@ -202,8 +202,8 @@ func TestReplaceKeyOnSmallDisk(t *testing.T) {
 	next := filepath.Join(keys, "next")
 	p.says("has no room, and keeps the old key", exitOK, "key", "replace", "--paper-key", next)
 	p.saves("hello")
-	var checks []checked
-	if err := json.Unmarshal([]byte(p.run(exitOK, "check", "--json")), &checks); err != nil || len(checks) != 2 || checks[0].Report.Packs+checks[0].Report.Unused > 0 {
+	var checks checkResult
+	if err := json.Unmarshal([]byte(p.run(exitOK, "check", "--json")), &checks); err != nil || len(checks.Targets) != 2 || checks.Targets[0].Report.Packs+checks.Targets[0].Report.Unused > 0 {
 		t.Errorf("the new key uses space: %+v, %v", checks, err)
 	}
 	p.recoversWith(exitIncomplete, "hello", disk, next)

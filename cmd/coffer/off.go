@@ -47,7 +47,7 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if err := m.Off(); err != nil {
 		return err
 	}
-	a.printText("✓ coffer is off. Your backups are still here:")
+	a.done("coffer is off. Your backups are still here:")
 	for _, t := range m.Targets() {
 		a.printText("  %s  %s", t.Name, t.Address())
 	}

@@ -115,7 +115,7 @@ func (a *app) tryPaperKey(ctx context.Context, key seal.Key) error {
 		return err
 	})
 	if err == nil {
-		a.printText("✓ Correct. Keep the paper away from this machine.")
+		a.done("Correct. Keep the paper away from this machine.")
 	}
 	return err
 }

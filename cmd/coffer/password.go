@@ -176,13 +176,13 @@ func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Mac
 		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
 	}
 	f.renewed = &card
-	a.printText("✓ Because of those tries, you have a new card. The old one no longer works:")
+	a.done("Because of those tries, you have a new card. The old one no longer works:")
 	a.printText("  %s", card)
 	return nil
 }
 
 func (a *app) showCard(card client.Card, settings *config.User) {
-	a.printText("✓ Your card:   %s", card)
+	a.done("Your card:   %s", card)
 	onDisk := func(t config.Target) bool { return t.URL == "" && !settings.Vault.CardApart }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
 		a.printText("  It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card:")
@@ -202,7 +202,7 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 		return err
 	}
 	if renew {
-		a.printText("✓ The old card no longer works.")
+		a.done("The old card no longer works.")
 	}
 	a.printText("Your card:   %s", card)
 	a.warn(vault.OldCards(m, card))
@@ -250,7 +250,7 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 	if err != nil {
 		return err
 	}
-	a.printText("✓ Correct.")
+	a.done("Correct.")
 	return a.answer(passwordSet{OK: true})
 }
 

@@ -30,7 +30,7 @@ func (a *app) pause(ctx context.Context, m *machine.Machine, args []string) erro
 		if _, err := client.Resume(ctx); err != nil {
 			return err
 		}
-		a.printText("✓ Backups run again.")
+		a.done("Backups run again.")
 		return nil
 	}
 	d, err := time.ParseDuration(length)

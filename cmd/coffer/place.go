@@ -196,6 +196,6 @@ func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, progra
 		a.note("! The restore programs are not on %q: %v", t.Name, err) // the backups do not need them
 		return nil
 	}
-	a.printText("✓ With the key, %q restores your files on any computer: see \"READ ME.txt\" there.", t.Name)
+	a.done("With the key, %q restores your files on any computer: see \"READ ME.txt\" there.", t.Name)
 	return nil
 }

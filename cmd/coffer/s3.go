@@ -107,7 +107,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	}
 	g := &m.Settings.Gateway
 	g.Listen = next.Gateway.Listen
-	a.note("✓ The S3 endpoint is on, at %s.", g.URL())
+	a.note("%s The S3 endpoint is on, at %s.", tick, g.URL())
 	if t, err := m.Gateway(); err == nil {
 		a.note("  It stores objects only at %q, and needs this target all the time.", t.Name)
 	}
@@ -177,7 +177,7 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 	case err != nil:
 		return nil, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
 	case len(lost) == 0:
-		a.printText("✓ The objects of the S3 endpoint are sound.")
+		a.done("The objects of the S3 endpoint are sound.")
 		return nil, nil
 	}
 	list(a, lost, func(name string) { a.note("! %q is lost or damaged", name) })
@@ -196,8 +196,11 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine) error {
 			return err
 		}
 	}
-	a.printText("✓ The S3 endpoint is off. Its objects stay.")
-	return a.applied(ctx, m.Settings)
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+	a.done("The S3 endpoint is off. Its objects stay.")
+	return nil
 }
 
 // s3Access is the output of "s3 env" with --json.
@@ -288,7 +291,7 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.Gateway
 	}
 	label, sudo := "", ""
 	if isTerminal(a.out) { // a script reads only the key
-		label = "✓ New access key: "
+		label = tick + " New access key: "
 	}
 	if os.Getenv("SUDO_USER") != "" && a.configFile == config.SystemFile {
 		sudo = "sudo "

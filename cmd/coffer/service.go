@@ -25,7 +25,7 @@ func (a *app) serviceCommand() *cobra.Command {
 				return hint(err, startService())
 			}
 			if err == nil {
-				a.printText("✓ %s", runsByItself())
+				a.done("%s", runsByItself())
 			}
 			return err
 		}),

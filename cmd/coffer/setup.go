@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -58,7 +59,13 @@ AWS_SECRET_ACCESS_KEY.`,
 	return cmd
 }
 
-// setUp is the output of "setup" and "recover" with --json.
+// setupResult is the output of "setup" with --json.
+type setupResult struct {
+	outcome
+	setUp
+}
+
+// setUp is a part of the output of "setup" and "recover" with --json.
 type setUp struct {
 	Settings string   `json:"settings"` // the file
 	Folders  []string `json:"folders"`
@@ -132,7 +139,7 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 		shown := human.Size(bytes)
 		switch {
 		case folder.Path == "/":
-			a.printText("✓ The whole machine will be backed up: %s, without /proc, /tmp, caches and swap.", shown)
+			a.printText("The whole machine will be backed up: %s, without /proc, /tmp, caches and swap.", shown)
 		case folder.Path == "~":
 			a.printText("Your home folder will be backed up: %s, without caches and trash.", shown)
 		default:
@@ -145,29 +152,33 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 // begin starts the service, and concludes the setup.
 func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
 	answer, ready, err := a.start(ctx, m, f)
-	if err != nil {
+	if _, failed := split(err); failed != nil {
 		return err
 	}
 	if ready != "" {
-		err = a.conclude(ready, "", nil)
+		a.done("%s", ready)
 	}
 	a.noteFullDiskAccess()
-	return errors.Join(err, a.answer(answer))
+	return errors.Join(err, a.answer(setupResult{outcome: outcomeAfter(err), setUp: answer}))
 }
 
-// start starts the service. ready says how backups begin. It is empty if the service has failed, which start has then
-// reported.
+// start starts the service. ready says how backups begin. It is empty if start has reported a problem of the service. A
+// service that does not start is a gap.
 func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (answer setUp, ready string, err error) {
 	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
 		return answer, "", err
 	}
 
+	var incomplete error
 	err = a.startService(ctx, m)
 	switch {
 	case errors.Is(err, service.ErrNoSystemd):
 		ready = "Ready. This machine has no systemd, so start the service yourself: " + service.Command("start")
-	case err != nil: // the setup itself is complete
-		a.warn([]machine.Finding{{Text: err.Error(), Fix: cmp.Or(upstream.Hint(err), "Try again: coffer service start")}})
+	case errors.Is(err, service.ErrOnlyAtLogin):
+		a.warn([]machine.Finding{{Text: err.Error(), Fix: upstream.Hint(err)}})
+	case err != nil:
+		again := cmp.Or(upstream.Hint(err), "Try again: coffer service start")
+		incomplete = a.conclude("", "", []backup.Gap{gapOf("no service", hint(err, again))})
 	default:
 		ready = runsByItself() + "\n  The first backup begins now. To see when it is complete: coffer status"
 	}
@@ -185,7 +196,7 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 	for _, t := range m.Targets() {
 		answer.Targets = append(answer.Targets, t.Name)
 	}
-	return answer, ready, nil
+	return answer, ready, incomplete
 }
 
 // noteFullDiskAccess tells the user of a Mac how to let the service read all files.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -82,7 +83,6 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
-	a.printText("✓ Backups go to %q, too, from now on.", t.Name)
 	if m, err = a.openToWrite(); err != nil {
 		return err
 	}
@@ -93,12 +93,16 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err := a.welcome(ctx, added, need, programs); err != nil {
 		return err
 	}
+	var gaps []backup.Gap
 	if history {
-		if err := a.copyHistory(ctx, m, added); err != nil {
-			return err
-		}
+		gaps = a.copyHistory(ctx, m, added)
 	}
-	return a.applied(ctx, m.Settings)
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	goThere := fmt.Sprintf("Backups go to %q, too, from now on", t.Name)
+	return a.conclude(goThere+".", goThere+", but:", gaps)
 }
 
 // sizeOfFolders returns the size of the files that m backs up. For very many files, it returns only a part.
@@ -118,15 +122,22 @@ func addPrograms(cmd *cobra.Command, yes *bool) {
 	cmd.Flags().BoolVar(yes, "restore-programs", false, "put restore programs on a FAT, exFAT or NTFS disk, so that any computer can restore your files")
 }
 
-func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Target) error {
+// copyHistory copies the backups of another target to t, and returns what the copies lack.
+func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Target) []backup.Gap {
 	meter := a.meter(t.Name)
 	r, err := m.CopyHistory(ctx, t, meter.update)
 	meter.stop()
+
+	gaps := copyGaps(r)
 	if err != nil {
-		return err
+		err = fmt.Errorf("not all earlier backups are copied: %w", err)
+		again := fmt.Sprintf("To go on: coffer target remove %s. Then add it again with --history.", human.ShellWord(t.Name))
+		return append(gaps, gapOf("not copied", hint(err, again)))
 	}
-	a.printText("✓ Copied %s.", human.Count(len(r.Snapshots), "backup"))
-	return a.reportFailed(r.Failed)
+	if len(gaps) == 0 {
+		a.done("Copied %s.", human.Count(len(r.Snapshots), "backup"))
+	}
+	return gaps
 }
 
 func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string) error {
@@ -170,8 +181,12 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if pinned > 0 {
 		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
 	}
-	a.printText("✓ Nothing is backed up to %q any more. The backups there stay.", t.Name)
-	return errors.Join(a.applied(ctx, m.Settings), a.dropFromNote(ctx, t))
+
+	err = a.applied(ctx, m.Settings)
+	if err == nil {
+		a.done("Nothing is backed up to %q any more. The backups there stay.", t.Name)
+	}
+	return errors.Join(err, a.dropFromNote(ctx, t))
 }
 
 // noteTimeout is how long "target remove" waits for the vault.

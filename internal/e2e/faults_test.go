@@ -255,9 +255,9 @@ func TestTwoWritersAndPruner(t *testing.T) {
 			}
 			slices.Sort(old) // both writers have the first backups
 			args := append([]string{"forget", "--now", "--json"}, slices.Compact(old)...)
-			var rep []struct{ Freed int64 }
+			var rep struct{ Targets []struct{ Freed int64 } }
 			must(t, json.Unmarshal([]byte(pruner.Must("coffer", args...)), &rep))
-			removed += rep[0].Freed
+			removed += rep.Targets[0].Freed
 			prunes++
 		}
 		wg.Wait()

@@ -67,6 +67,9 @@ func Set(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyrin
 	return err
 }
 
+// Outdated is the check of a finding about a target that lacks the last change of the sheets.
+const Outdated = "outdated sheets"
+
 // Findings says which targets accept the sheets. It sends no request.
 func Findings(m *machine.Machine) []machine.Finding {
 	f, p, disks := machine.Findings{}, m.Ring.Profile(), 0
@@ -74,9 +77,9 @@ func Findings(m *machine.Machine) []machine.Finding {
 		usable := t.URL == "" && (!disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
 		switch current := t.State().Sheets == machine.Sheets(p); {
 		case !current && p.Heirs().Kit == nil:
-			f.Warn("heirs", "", "%q still accepts the sheets until its next backup", t.Name)
+			f.Warn(Outdated, "", "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
-			f.Warn("heirs", "", "%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
+			f.Warn(Outdated, "", "%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
 		case usable && p.Heirs().Kit != nil:
 			f.OK("heirs", "%q accepts the sheets", t.Name)
 		}
