@@ -76,6 +76,7 @@ type State struct {
 	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
 	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
+	Full     string       `json:"full,omitzero"`     // a folder whose last backup has found no room
 	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
 
 	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has

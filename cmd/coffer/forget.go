@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,8 @@ with the new key. With --from, it deletes all such backups of that machine.
 
 --undo without an ID brings back what another machine has deleted.
 
-The service frees the space within three days. --now frees it at once, except on cloud drives.`,
+The service frees the space within three days. --now frees it at once, except on cloud drives.
+If a target is full, --now also names the backups whose deletion frees most.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error { return a.forget(ctx, m, args, &f) }),
@@ -69,7 +71,16 @@ type forgotten struct {
 	Target  string            `json:"target"`
 	Deleted []history.Changed `json:"deleted"`
 	Kept    int               `json:"kept"`
-	Freed   int64             `json:"freed"` // bytes
+	Freed   int64             `json:"freed"`            // bytes
+	Costly  []costly          `json:"costly,omitempty"` // with --now, if the target is full: what to delete next
+}
+
+// costly describes backups of one folder whose deletion would free much space.
+type costly struct {
+	Backups []history.Changed `json:"backups"` // oldest first
+	Bytes   int64             `json:"bytes"`
+	Pinned  bool              `json:"pinned"`  // a pin keeps one of them, because many files were deleted or changed after it
+	Command string            `json:"command"` // deletes them
 }
 
 func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *forgetFlags) error {
@@ -163,7 +174,65 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 	if !f.oldKey || f.free {
 		a.printText("%s: %s %s, %s kept, %s freed.", t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
-	return r, nil
+	if f.free && len(ids) == 0 && t.Full() {
+		r.Costly, err = a.adviseDeletion(ctx, t, repos)
+	}
+	return r, err
+}
+
+// advisedDeletions is the number of choices that "forget --now" names at a full target.
+const advisedDeletions = 3
+
+// adviseDeletion names the backups at a full target whose deletion frees most.
+func (a *app) adviseDeletion(ctx context.Context, t *machine.Target, repos []*machine.Repository) ([]costly, error) {
+	var costs []machine.Cost
+	for _, repo := range repos {
+		more, err := t.Machine.Costliest(ctx, repo, advisedDeletions)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", repo.Name, err)
+		}
+		costs = append(costs, more...)
+	}
+	slices.SortStableFunc(costs, func(x, y machine.Cost) int { return cmp.Compare(y.Bytes, x.Bytes) })
+
+	if len(costs) == 0 {
+		a.printText("%q was full at the last backup, and has no older backups that would free space.", t.Name)
+		a.printText("  If it is still full, leave files out with coffer skip, or add a larger target with coffer target add.")
+		return nil, nil
+	}
+
+	a.printText("%q was full at the last backup. If you need more space, deleting these backups frees most:", t.Name)
+	var all []costly
+	for _, cost := range costs[:min(advisedDeletions, len(costs))] {
+		all = append(all, a.printCost(t, cost))
+	}
+	return all, nil
+}
+
+// printCost prints one choice of backups with the command that deletes them, and returns the same for JSON.
+func (a *app) printCost(t *machine.Target, cost machine.Cost) costly {
+	c := costly{Bytes: cost.Bytes, Pinned: cost.Pinned, Command: "coffer forget --now --target " + human.ShellWord(t.Name)}
+	var names []string
+	for _, s := range cost.Backups {
+		c.Backups = append(c.Backups, history.Describe(s))
+		c.Command += " " + s.ID[:8]
+		names = append(names, s.Tags...)
+	}
+
+	first, last := cost.Backups[0], cost.Backups[len(cost.Backups)-1]
+	when := shownTime(first.Time)
+	if last != first {
+		when += " to " + shownTime(last.Time)
+	}
+	a.printText("  %s: %s of %s, %s", human.Size(c.Bytes), human.Count(len(c.Backups), "backup"), first.Source, when)
+	if c.Pinned {
+		a.printText("    ! Pinned: many files were deleted or changed at that time, and this may be their last copy.")
+	}
+	if len(names) > 0 {
+		a.printText("    ! You have named this to keep it: %s", human.And(names))
+	}
+	a.printText("    %s", c.Command)
+	return c
 }
 
 // forgetIn deletes backups in one repository, or brings them back. It adds the result to r.

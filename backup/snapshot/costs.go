@@ -1,0 +1,125 @@
+package snapshot
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"coffer/backup/chunk"
+)
+
+// Cost is the space that only some consecutive snapshots of one source need.
+type Cost struct {
+	Snapshots []*Snapshot // oldest first
+	Bytes     int64       // as stored; deleting all Snapshots frees them
+}
+
+// span contains the positions of the first and the last snapshot that need a chunk.
+type span struct{ first, last int32 }
+
+// Costliest returns at most n choices of this machine's snapshots whose deletion frees most, the largest first. A large
+// file is often in several snapshots, and deleting one of them frees nothing. So a choice has all snapshots from the
+// first to the last that contain such data. No choice has the newest complete snapshot of a source, or a later one.
+func (c *Catalog) Costliest(ctx context.Context, n int) ([]Cost, error) {
+	all, err := c.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.Store.Refresh(ctx); err != nil {
+		return nil, err
+	}
+
+	// The snapshots of a source must be next to each other.
+	slices.SortStableFunc(all, func(a, b *Snapshot) int { return cmp.Compare(a.Source, b.Source) })
+	bytes, err := c.bytesBySpan(ctx, all)
+	if err != nil {
+		return nil, fmt.Errorf("measuring the backups: %w", err)
+	}
+
+	own := c.Own(all)
+	var spans []span
+	for at := range bytes {
+		if deletable(all[at.first:at.last+1], own) {
+			spans = append(spans, at)
+		}
+	}
+	slices.SortFunc(spans, func(a, b span) int {
+		return cmp.Or(cmp.Compare(bytes[b], bytes[a]), cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last))
+	})
+
+	var costs []Cost
+	for _, chosen := range spans[:min(n, len(spans))] {
+		cost := Cost{Snapshots: all[chosen.first : chosen.last+1]}
+		for inner, size := range bytes {
+			if chosen.first <= inner.first && inner.last <= chosen.last {
+				cost.Bytes += size
+			}
+		}
+		costs = append(costs, cost)
+	}
+	slices.SortStableFunc(costs, func(a, b Cost) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	return costs, nil
+}
+
+// deletable reports whether all of choice belong to one source and to own, and a later complete snapshot stays.
+func deletable(choice, own []*Snapshot) bool {
+	source := choice[0].Source
+	start := slices.Index(own, choice[0])
+	end := start + len(choice)
+	if start < 0 || end > len(own) || !slices.Equal(choice, own[start:end]) {
+		return false
+	}
+	return slices.ContainsFunc(own[end:], func(s *Snapshot) bool { return s.Source == source && !s.Incomplete })
+}
+
+// bytesBySpan adds up the stored sizes of the chunks that have the same span in all.
+func (c *Catalog) bytesBySpan(ctx context.Context, all []*Snapshot) (map[span]int64, error) {
+	first, err := c.firstNeeds(ctx, all)
+	if err != nil {
+		return nil, err
+	}
+	reversed := slices.Clone(all)
+	slices.Reverse(reversed)
+	fromEnd, err := c.firstNeeds(ctx, reversed)
+	if err != nil {
+		return nil, err
+	}
+
+	bytes := make(map[span]int64)
+	for id, position := range first {
+		// A lost chunk takes up no space.
+		if place, stored := c.Store.Lookup(id); stored {
+			bytes[span{first: position, last: int32(len(all)) - 1 - fromEnd[id]}] += int64(place.Stored)
+		}
+	}
+	return bytes, nil
+}
+
+// firstNeeds returns for each chunk the position of the first snapshot in all that needs it.
+func (c *Catalog) firstNeeds(ctx context.Context, all []*Snapshot) (map[chunk.ID]int32, error) {
+	first := make(map[chunk.ID]int32)
+	walked := make(map[chunk.ID]bool)
+	var position int32
+
+	needs := &Needs{Read: c.Store.NodeData}
+	needs.Data = func(id chunk.ID) {
+		if _, seen := first[id]; !seen {
+			first[id] = position
+		}
+	}
+	needs.Dir = func(id chunk.ID) (bool, error) {
+		needs.Data(id)
+		fresh := !walked[id]
+		walked[id] = true
+		return fresh, nil
+	}
+
+	for _, s := range all {
+		if err := needs.Walk(ctx, s); err != nil {
+			return nil, err
+		}
+		position++
+	}
+	return first, nil
+}

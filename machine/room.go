@@ -1,0 +1,71 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/backup"
+	"coffer/backup/snapshot"
+	"coffer/internal/config"
+	"coffer/upstream"
+)
+
+// noteRoom updates [State.Full] after a backup of f has ended with err. A smaller folder may still fit on a full
+// target, so only the folder that found no room clears the note.
+func (t *Target) noteRoom(f config.Folder, err error) {
+	var full string
+	switch {
+	case errors.Is(err, upstream.ErrFull):
+		full = f.Name
+	case err != nil || t.State().Full != f.Name:
+		return
+	}
+
+	if err := t.Update(func(s *State) { s.Full = full }); err != nil {
+		t.Machine.Log.Warn("this machine cannot remember whether the target is full", zap.Error(err))
+	}
+}
+
+// Full reports whether the last backup of a folder in the settings has found no room at the target.
+func (t *Target) Full() bool {
+	name := t.State().Full
+	return slices.ContainsFunc(t.Machine.Settings.Folders, func(f config.Folder) bool { return f.Name == name })
+}
+
+// Cost is the space that deleting some consecutive backups of a folder would free.
+type Cost struct {
+	Backups []*backup.Snapshot // oldest first
+	Bytes   int64
+	Pinned  bool // a pin keeps one of the backups
+}
+
+// Costliest returns at most n choices of backups in repo whose deletion frees most, the largest first.
+func (m *Machine) Costliest(ctx context.Context, repo *Repository, n int) ([]Cost, error) {
+	choices, err := repo.Costliest(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	all, err := repo.Snapshots(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	own, keep := repo.Own(all), Keep(m.Settings.Keep)
+	pins := snapshot.Pins(own)
+	var costs []Cost
+	for _, c := range choices {
+		group := slices.DeleteFunc(slices.Clone(own), func(s *backup.Snapshot) bool { return s.Source != c.Snapshots[0].Source })
+		cost := Cost{Backups: c.Snapshots, Bytes: c.Bytes}
+		for pinned := range keep.Pinned(group, pins, time.Now()) {
+			if slices.ContainsFunc(c.Snapshots, func(s *backup.Snapshot) bool { return s.ID == pinned.ID }) {
+				cost.Pinned = true
+			}
+		}
+		costs = append(costs, cost)
+	}
+	return costs, nil
+}
