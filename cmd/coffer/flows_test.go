@@ -832,7 +832,7 @@ func TestTwoTargets(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.run(exitOK, "backup")
-	p.sees("✓ Backups go to \"second\", too, from now on.\n✓ Copied 1 backup.", "target", "add", "--history", p.path("second"))
+	p.sees("✓ Copied 1 backup.\n✓ Backups go to \"second\", too, from now on.", "target", "add", "--history", p.path("second"))
 	p.run(exitOK, "backup")
 	if err := os.RemoveAll(p.path("target")); err != nil {
 		t.Fatal(err)
@@ -1030,7 +1030,7 @@ func TestCheckOnTerminal(t *testing.T) {
 		want   string
 		args   []string
 	}{
-		{exitDamaged, "✗ target: some backups are damaged.", []string{"check"}},
+		{exitDamaged, "! target: some backups are damaged.", []string{"check"}},
 		{exitOK, "✓ Repaired 1 damaged file.\n✓ \"target\" is sound: 1 backup, ", []string{"check", "--repair"}},
 		{exitOK, "✓ \"target\" is sound: 1 backup, ", []string{"check"}},
 	} {

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/internal/testuser"
+)
+
+// Gaps and errors of several parts are each printed once. Damage decides the exit status.
+func TestConcludeParts(t *testing.T) {
+	var out bytes.Buffer
+	a := &app{out: &out, err: &out}
+	err := errors.Join(
+		a.conclude("First.", "", []backup.Gap{{Kind: "other", Text: "One is missing."}}),
+		a.conclude("Second.", "", []backup.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
+		errors.New("the third has failed"),
+	)
+
+	const want = "! One is missing.\n! One is damaged.\n✗ The third has failed.\n"
+	if status := a.finish(err); status != exitDamaged || out.String() != want {
+		t.Errorf("status %d:\n%s", status, &out)
+	}
+	if got := outcomeAfter(err); got.OK || len(got.Gaps) != 3 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// lacksTick runs a command that must end with a gap that contains text, and without a tick.
+func (p *person) lacksTick(text string, args ...string) {
+	p.t.Helper()
+	got := p.run(exitIncomplete, args...)
+	if strings.Contains(got, "✓") || !strings.Contains(got, text) {
+		p.t.Errorf("coffer %s prints\n%s\nwant %q and no tick", strings.Join(args, " "), got, text)
+	}
+}
+
+// startsService runs the service until the test ends.
+func (p *person) startsService() {
+	p.t.Helper()
+	testuser.Background(p.t, p.command("service")).Until("the service answers", func() bool {
+		out, _ := p.command("status").Output()
+		return len(out) > 0 && !bytes.Contains(out, []byte("does not run"))
+	})
+}
+
+func TestCheckWithoutOneTarget(t *testing.T) {
+	p := ready(t)
+	p.addSecond()
+	p.saves("dear")
+	p.check(os.Rename(p.path("second"), p.path("away")))
+
+	out, _ := p.command("check", "--json").Output()
+	var got checkResult
+	p.check(json.Unmarshal(out, &got))
+	if got.OK || len(got.Gaps) != 1 || got.Gaps[0].Kind != "not checked" {
+		t.Errorf("got %s", out)
+	}
+	p.says(`✓ "target" is sound`, exitIncomplete, "check")
+}
+
+func TestHistoryNotCopied(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	p.check(os.Rename(p.path("target"), p.path("away")))
+	p.lacksTick("! Not all earlier backups are copied", "target", "add", "--history", t.TempDir())
+}
+
+// The test goes to a webhook that was added a moment ago, with and without the service.
+func TestConfigTest(t *testing.T) {
+	for _, runs := range []bool{false, true} {
+		var calls atomic.Int32
+		hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
+		defer hook.Close()
+		p := ready(t)
+		if runs {
+			p.startsService()
+		}
+		p.check(os.WriteFile(p.path("url"), []byte(hook.URL), 0o600))
+		p.Append(".config/coffer/coffer.toml", fmt.Sprintf("\n[notify.webhook]\nurl_file = %q\n", p.path("url")))
+
+		p.says("A test notification went to: webhook", exitOK, "config", "test")
+		if calls.Load() != 1 {
+			t.Errorf("%d calls of the webhook", calls.Load())
+		}
+
+		hook.Close()
+		p.lacksTick("! The test notification did not go to webhook", "config", "test")
+	}
+}
+
+// The user deletes the only backup while the service cannot make another one.
+func TestNoTickWithoutBackup(t *testing.T) {
+	p := ready(t)
+	p.startsService()
+	p.saves("dear")
+	p.run(exitOK, "pause")
+	for _, free := range [][]string{{"forget"}, {"forget", "--now"}} {
+		p.run(exitOK, "backup")
+		p.run(exitOK, append(free, p.backupIDs("target")...)...)
+		p.says("not backed up yet", exitOK, "status")
+	}
+}
+
+// A film in two backups has filled the disk. The printed command frees its space.
+func TestFullDiskAdvice(t *testing.T) {
+	p, disk := newPerson(t), testuser.PlugIn(t, "Full")
+	p.run(exitOK, "setup", "--yes", "--target", disk.Path, "--paper-key", filepath.Join(t.TempDir(), "key"))
+	const size = 16 << 20
+	noise := func() string {
+		data := make([]byte, size)
+		rand.Read(data)
+		return string(data)
+	}
+	p.write("film", noise())
+	p.saves("dear")
+	p.saves("hello")
+	p.check(os.Remove(p.path("film")))
+	p.saves("goodbye")
+	if got := p.run(exitOK, "forget", "--now"); strings.Contains(got, "was full") {
+		t.Errorf("advice for a disk with room:\n%s", got)
+	}
+
+	testuser.Shell(t, disk.Path, fmt.Sprintf("fallocate -l $(($(stat -f -c '%%f * %%S' .) - %d)) filler", size*3/4))
+	p.write("photos", noise())
+	p.says("is full", exitFailed, "backup")
+
+	got := p.run(exitOK, "forget", "--now")
+	advice := regexp.MustCompile(`frees most:\n  17 MB: 2 backups of ~, .*\n    coffer (forget .*)\n`).FindStringSubmatch(got)
+	if advice == nil {
+		t.Fatalf("got\n%s", got)
+	}
+	p.run(exitOK, strings.Fields(advice[1])...)
+	p.run(exitOK, "backup")
+	if got := p.run(exitOK, "forget", "--now"); strings.Contains(got, "was full") {
+		t.Errorf("advice after a backup has found room:\n%s", got)
+	}
+}
