@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
 	"coffer/backup"
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/upstream"
 )
@@ -54,18 +52,15 @@ func (m *Machine) Costliest(ctx context.Context, repo *Repository, n int) ([]Cos
 		return nil, err
 	}
 
-	own, keep := repo.Own(all), Keep(m.Settings.Keep)
-	pins := snapshot.Pins(own)
+	pinned := make(map[string]bool)
+	for s := range m.Pinned(ctx, repo.Own(all)) {
+		pinned[s.ID] = true
+	}
+
 	var costs []Cost
 	for _, c := range choices {
-		group := slices.DeleteFunc(slices.Clone(own), func(s *backup.Snapshot) bool { return s.Source != c.Snapshots[0].Source })
-		cost := Cost{Backups: c.Snapshots, Bytes: c.Bytes}
-		for pinned := range keep.Pinned(group, pins, time.Now()) {
-			if slices.ContainsFunc(c.Snapshots, func(s *backup.Snapshot) bool { return s.ID == pinned.ID }) {
-				cost.Pinned = true
-			}
-		}
-		costs = append(costs, cost)
+		anyPinned := slices.ContainsFunc(c.Snapshots, func(s *backup.Snapshot) bool { return pinned[s.ID] })
+		costs = append(costs, Cost{Backups: c.Snapshots, Bytes: c.Bytes, Pinned: anyPinned})
 	}
 	return costs, nil
 }

@@ -18,6 +18,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/internal/testuser"
+	"coffer/machine"
 )
 
 // Gaps and errors of several parts are each printed once. Damage decides the exit status.
@@ -148,4 +149,25 @@ func TestFullDiskAdvice(t *testing.T) {
 	if got := p.run(exitOK, "forget", "--now"); strings.Contains(got, "was full") {
 		t.Errorf("advice after a backup has found room:\n%s", got)
 	}
+}
+
+// A pin keeps the backup from before many files changed. The advice for a full target warns of this.
+func TestCostOfPinnedBackup(t *testing.T) {
+	p := ready(t)
+	for _, version := range []string{"first", "second"} {
+		for i := range 150 {
+			p.write(fmt.Sprintf("notes/%d.txt", i), fmt.Sprint(version, i))
+		}
+		p.run(exitOK, "backup")
+	}
+	p.check(p.open().Targets()[0].Update(func(s *machine.State) { s.Full = "~" }))
+	p.says("! Pinned: ", exitOK, "forget", "--now")
+}
+
+// A target that lacks the last change of the sheets still accepts the old ones.
+func TestSheetsNotRemovedEverywhere(t *testing.T) {
+	p := ready(t)
+	p.Append(".config/coffer/coffer.toml", "\n[heirs]\nowner = 'Anna'\npeople = ['Ben', 'Clara', 'Emma']\nplace = 'At home'\n")
+	p.check(os.Rename(p.path("target"), p.path("away")))
+	p.lacksTick(`! "target" still accepts the sheets`, "heirs", "remove")
 }
