@@ -1,0 +1,130 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"coffer/machine"
+)
+
+const album = "files/my album"
+
+// withAlbum sets a person up who has an album with eight photos, and many other files.
+func withAlbum(t *testing.T) *person {
+	t.Helper()
+	p := withFiles(t)
+	for i := range 8 {
+		p.write(fmt.Sprintf("%s/%d.jpg", album, i), fmt.Sprint("photo ", i))
+	}
+	for i := range 20 {
+		p.write(fmt.Sprint("files/letter ", i), fmt.Sprint("letter ", i))
+	}
+	return p
+}
+
+// deletesPhotos deletes the first n photos of the album.
+func (p *person) deletesPhotos(n int) {
+	p.t.Helper()
+	for i := range n {
+		p.check(os.Remove(p.path(album, fmt.Sprint(i, ".jpg"))))
+	}
+}
+
+// backedUpAgo makes a backup with an earlier time. Call it with the oldest time first.
+func (p *person) backedUpAgo(ago time.Duration) {
+	p.t.Helper()
+	p.t.Setenv("HOME", p.home)
+	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
+	p.check(err)
+	folder := m.Settings.Folders[0]
+	o := m.BackupOptions(folder)
+	o.Time = time.Now().Add(-ago)
+	_, _, err = m.Targets()[0].Backup(p.t.Context(), folder, o)
+	p.check(err)
+}
+
+func TestRestoreOfEmptiedFolder(t *testing.T) {
+	p := withAlbum(t)
+	p.run(exitOK, "backup")
+	p.deletesPhotos(8)
+	p.run(exitOK, "backup")
+
+	p.successor(exitOK)
+	p.run(exitOK, "restore", p.path(album), "--at", "today")
+
+	out := p.hasGap("! 8 files that it had today", exitIncomplete, "restore", p.path(album))
+	p.pastesHint(out)
+	p.hasFile(album+"/0.jpg", "photo 0")
+}
+
+func TestRestoreNamesDeletedFiles(t *testing.T) {
+	const day = 24 * time.Hour
+	tests := []struct {
+		name    string
+		photos  int           // how many of the eight are deleted
+		ago     time.Duration // when a backup saw this
+		inPlace bool          // the restore has nothing to write
+		status  int
+	}{
+		{name: "half", photos: 4, ago: 29 * day, status: exitIncomplete},
+		{name: "less than half", photos: 3, status: exitOK},
+		{name: "nothing written", photos: 1, inPlace: true, status: exitIncomplete},
+		{name: "long ago", photos: 4, ago: 31 * day, inPlace: true, status: exitOK},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			p := withAlbum(t)
+			p.backedUpAgo(40 * day)
+			p.deletesPhotos(test.photos)
+			p.backedUpAgo(test.ago)
+
+			args := []string{"restore", p.path(album)}
+			if !test.inPlace {
+				args = append(args, "--to", p.path("out"))
+			}
+			p.run(test.status, args...)
+		})
+	}
+}
+
+func TestMovedAndManagedFilesAreNotDeleted(t *testing.T) {
+	p := withAlbum(t)
+	p.write(album+"/.thumbnails/0.png", "small")
+	p.run(exitOK, "backup")
+	p.check(os.RemoveAll(p.path(album, ".thumbnails")))
+	p.check(os.Rename(p.path(album), p.path("files/archive")))
+	p.check(os.Mkdir(p.path(album), 0o700))
+	p.run(exitOK, "backup")
+
+	p.run(exitOK, "restore", p.path(album))
+}
+
+// A backup runs while a folder is being deleted, and sees most of it. The next backup sees nothing of it.
+func TestFolderDeletedInSteps(t *testing.T) {
+	p := withAlbum(t)
+	p.run(exitOK, "backup")
+	p.deletesPhotos(2)
+	p.run(exitOK, "backup")
+	p.check(os.RemoveAll(p.path(album)))
+	p.run(exitOK, "backup")
+
+	out := p.hasGap("! 2 files that it had today", exitIncomplete, "restore", p.path(album))
+	p.pastesHint(out)
+	p.hasFile(album+"/0.jpg", "photo 0")
+}
+
+// Files that were deleted hours before the last backup of a deleted folder are not part of its deletion.
+func TestFolderDeletedAfterTidying(t *testing.T) {
+	p := withAlbum(t)
+	p.backedUpAgo(5 * time.Hour)
+	p.deletesPhotos(2)
+	p.backedUpAgo(4 * time.Hour)
+	p.write("files/notes", "two")
+	p.backedUpAgo(2 * time.Hour)
+	p.check(os.RemoveAll(p.path(album)))
+	p.run(exitOK, "backup")
+
+	p.run(exitOK, "restore", p.path(album))
+}

@@ -1,0 +1,157 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/loss"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// Deleted is the kind of a gap for files that were deleted from a folder before the restored backup.
+const Deleted = "deleted"
+
+const (
+	// recently is how long a restore looks back for a fuller state of a folder.
+	recently = 30 * 24 * time.Hour
+
+	// deletionTime is how long the deletion of a folder may take. A backup in that time sees only a part of it.
+	deletionTime = time.Hour
+)
+
+// deletedGaps returns a gap if the user has probably asked for files that were deleted before the restored backup. wrote
+// says whether the restore has changed anything.
+func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOptions, wrote bool) []backup.Gap {
+	if o.Unnamed || !o.At.IsZero() || h.from.Until != "" {
+		return nil
+	}
+
+	// If the restore had nothing to write, the missing files may be in any part.
+	if wrote {
+		parts = parts[:1]
+	}
+
+	var gaps []backup.Gap
+	for _, p := range parts {
+		if p.Entry.Dir() {
+			gaps = append(gaps, h.deletedFrom(ctx, p, o, wrote)...)
+		}
+	}
+	return gaps
+}
+
+// deletedFrom compares a folder with its earlier states, the fullest first, until it finds deleted files.
+func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wrote bool) []backup.Gap {
+	states, gaps := h.statesSince(ctx, p, h.now().Add(-recently))
+	var suspects []Version
+	if len(states) > 0 {
+		had := states[0].Entry.Count
+		halved := 2*p.Entry.Count <= had
+		if had > p.Entry.Count && (halved || !wrote) {
+			suspects = append(suspects, states[0])
+		}
+	}
+	if p.chosen.Deleted {
+		lastHour, more := h.statesSince(ctx, p, p.Backup.Order().Add(-deletionTime))
+		suspects = append(suspects, lastHour...)
+		gaps = append(gaps, more...)
+	}
+
+	for _, old := range suspects {
+		files, err := countDeleted(ctx, old, p)
+		if err != nil {
+			gaps = append(gaps, h.withHint(choose.Unreadable(old.In.candidate(old.Backup), err), o))
+		} else if files > 0 {
+			return append(gaps, h.deletedGap(old, p, o, files))
+		}
+	}
+	return gaps
+}
+
+// now returns the present time, on the scale of [backup.Snapshot.Order].
+func (h *History) now() time.Time {
+	all := h.backups()
+	last := all[len(all)-1]
+	return last.Order().Add(max(time.Since(last.Time), 0))
+}
+
+// statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They include
+// the last backup before that time. An earlier backup that cannot be read is a gap.
+func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []backup.Gap) {
+	replaced := p.Backup.Order()
+	for _, b := range slices.Backward(h.backups()) {
+		if replaced.Before(since) {
+			break
+		}
+		if b.Source != p.Backup.Source || b.Incomplete || !b.Order().Before(p.Backup.Order()) {
+			continue
+		}
+		replaced = b.Order()
+
+		v, err := h.versionIn(ctx, b.Snapshot, p.Path)
+		switch {
+		case err == nil && v.Entry.Dir():
+			states = append(states, v)
+		case err == nil, errors.Is(err, backup.ErrNoPath):
+		case h.holder(b.Snapshot).forgot(err): // the cache need not have old directories
+		case len(gaps) == 0: // one damaged directory may be in many backups
+			gaps = append(gaps, h.withHint(choose.Unreadable(b, err), RestoreOptions{}))
+		}
+	}
+
+	// Among equally full states, the newest one at a target that answers is the first.
+	offline := func(v Version) int {
+		if v.In.Away {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(states, func(a, b Version) int {
+		return cmp.Or(cmp.Compare(b.Entry.Count, a.Entry.Count), offline(a)-offline(b))
+	})
+	return states, gaps
+}
+
+// countDeleted counts the files of old that were deleted before the backup of p, except those that programs manage.
+func countDeleted(ctx context.Context, old Version, p Part) (files int, err error) {
+	gone, err := loss.Compare(ctx, old.Repo().Side(old.Backup), p.Repo().Side(p.Backup), p.Inside)
+	if err != nil {
+		return 0, fmt.Errorf("looking for deleted files: %w", err)
+	}
+
+	for _, g := range gone {
+		missing := g.Kind == loss.Deleted || g.Kind == loss.Absent
+		if missing && g.Counted && !p.Yields(g.Path, true) {
+			files++
+		}
+	}
+	return files, nil
+}
+
+func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) backup.Gap {
+	owner := "it"
+	if p.Path != o.Path {
+		owner = config.FolderName(p.Path)
+	}
+	verb, them := "were", "them"
+	if files == 1 {
+		verb, them = "was", "it"
+	}
+
+	get := fmt.Sprintf("Get %s back", them)
+	if old.In.Away {
+		get = fmt.Sprintf("Connect %q, then get %s back", old.In.Target.Name, them)
+	}
+	return backup.Gap{
+		Kind: Deleted,
+		Text: fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), owner, human.When(old.Time, time.Now()), verb),
+		Hint: get + ": " + h.command(o, p.Path, old.Backup),
+	}
+}
