@@ -35,6 +35,20 @@ func (n Notice) About(found Found) Notice {
 	return n
 }
 
+// Include widens the loss to the backup of an earlier machine with the given order. A loss that is closed is opened again.
+func (n *Notice) Include(order time.Time) {
+	if !n.Open() {
+		n.Loss = snapshot.Loss{From: order, To: order, Files: 1}
+	}
+	if order.Before(n.From) {
+		n.From = order
+	}
+	if order.After(n.To) {
+		n.To = order
+	}
+	n.Absent = true
+}
+
 // Text says what has happened.
 func (n Notice) Text() string {
 	files := human.Count(n.Files, "file")

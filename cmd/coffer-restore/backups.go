@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/choose"
+	"coffer/backup/loss"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/keyring"
@@ -40,11 +41,14 @@ func (s saved) unfinished() bool {
 type contents struct {
 	saved []saved
 	gaps  []choose.Gap
+	lost  []lost
 }
 
 // openBackups chooses the backups that keys open on the disk b. It returns an error only if there are none.
 func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (contents, error) {
 	var list []saved
+	var sides []loss.Side
+	repos := make(map[*backup.Snapshot]*backup.Repo)
 	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
 		k := key.Repository(target)
@@ -56,6 +60,10 @@ func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (cont
 		all, err := repo.Snapshots(ctx)
 		problem = errors.Join(problem, err)
 		list = addOlderKey(list, present(repo, all))
+		for _, s := range all {
+			sides = append(sides, repo.Side(s))
+			repos[s] = repo
+		}
 	}
 	if len(list) == 0 {
 		return contents{}, cmp.Or(problem, errors.New("there are no backups yet"))
@@ -63,9 +71,9 @@ func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (cont
 
 	separate(list)
 	c := plan(ctx, list)
+	c.findLost(ctx, sides, repos)
 	if problem != nil {
-		text := fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem)
-		c.gaps = append(c.gaps, choose.Gap{Gap: backup.Gap{Kind: report.Damage, Text: text}})
+		c.addGap(report.Damage, fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem))
 	}
 	if len(c.saved) == 0 {
 		return contents{}, errors.New(strings.Join(c.texts(), " "))

@@ -21,6 +21,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/choose"
+	"coffer/backup/loss"
 	"coffer/backup/osfs"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -140,6 +141,12 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 		failed += len(report.Failed)
 	}
 
+	unwritten, err := restoreLost(ctx, all.lost, to)
+	if err != nil {
+		return err
+	}
+	failed += unwritten
+
 	for _, text := range all.texts() {
 		say("! %s", text)
 	}
@@ -154,6 +161,27 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 	}
 	say("✓ Your files are in %s.", to)
 	return nil
+}
+
+// restoreLost writes the files of the open losses into a separate folder, because the owner may have deleted them on
+// purpose. It returns the number of files that it could not write.
+func restoreLost(ctx context.Context, all []lost, to string) (failed int, err error) {
+	for _, l := range all {
+		dir := filepath.Join(to, "Lost files", osfs.FitPath(l.of.machine), osfs.FitPath(l.of.Place()))
+		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {
+			s := part.In.Snapshot
+			report, err := l.repos[s].Restore(ctx, s, backup.RestoreOptions{To: dir, Skip: part.Skip, Merge: true})
+			if err != nil {
+				return failed, fmt.Errorf("restoring the lost files of %s: %w", l.of.Source, err)
+			}
+			for _, f := range report.Failed {
+				say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
+			}
+			failed += len(report.Failed)
+		}
+		say("! %s\n  Their last good versions are in %s.", l.text, dir)
+	}
+	return failed, nil
 }
 
 // restoreNewer writes each folder that has newer files in another backup once more, into a separate folder. Heirs have

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 	"strings"
@@ -110,9 +111,20 @@ func (p *page) open(key seal.Key, failed error) (any, error) {
 			e.Name, e.Size, e.Time, e.Machine = path.Base(s.Place()), s.Stats.Bytes, s.Time.UnixMilli(), s.machine
 			tops = append(tops, e)
 		}
+
+		// The page shows whole backups, so the lost files are in the last good one.
+		gaps := all.texts()
+		for _, l := range all.lost {
+			good := l.found.LastGood.Snapshot
+			e := p.add(l.repos[good].Top(good))
+			e.Name = path.Base(good.Place()) + " with the lost files"
+			e.Size, e.Time, e.Machine = good.Stats.Bytes, good.Time.UnixMilli(), l.of.machine
+			tops = append(tops, e)
+			gaps = append(gaps, fmt.Sprintf("%s Look for them in %q.", l.text, e.Name))
+		}
 		failed = err
 		if tops != nil {
-			return toJSON(map[string]any{"tops": tops, "gaps": all.texts(), "letter": []string{keyring.LetterFolder, keyring.LetterFile}, "unanswered": keyring.Letter})
+			return toJSON(map[string]any{"tops": tops, "gaps": gaps, "letter": []string{keyring.LetterFolder, keyring.LetterFile}, "unanswered": keyring.Letter})
 		}
 	}
 	return nil, failed

@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "recreate docs/json")
 
 // answers are what the commands print with --json.
 var answers = map[string]any{
-	"backup": []saved{}, "check": checkResult{}, "find": []history.Found{},
+	"backup": backupResult{}, "check": checkResult{}, "find": []history.Found{},
 	"forget": forgetResult{}, "heirs": heirsShown{}, "history": []history.Changed{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends invite": invited{},
 	"password": passwordSet{}, "recover": recovered{}, "restore": restoreResult{},

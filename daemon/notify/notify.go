@@ -41,7 +41,7 @@ type Problem struct {
 	Text    string    `json:"text"`            // what happened
 	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
 	Hint    string    `json:"hint,omitempty"`  // what to do
-	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "missing", "key", or "" for any other cause
+	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "missing", "key", "loss", "ransomware", or "" for any other cause
 	Minor   bool      `json:"minor"`           // no file is missing, so the verdict can be good
 
 	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
@@ -91,7 +91,7 @@ func message(u *config.User, n Notice) Message {
 		}
 		line := "- " + p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		if p.Hint != "" && n.Change != Solved {
-			line += "\n  what helps: " + p.Hint
+			line += "\n  what helps: " + strings.ReplaceAll(p.Hint, "\n", "\n  ")
 		}
 		lines = append(lines, line)
 		m.Problems = append(m.Problems, p)

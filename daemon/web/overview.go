@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/loss"
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
@@ -30,7 +31,11 @@ func (w *Web) overview(*http.Request) (page, error) {
 	}
 	if h := &b.Headline; h.State == "problem" { // the reason gets a line of its own
 		b.First = st.Problems[0]
-		h.Text, h.Detail, _ = strings.Cut(h.Text, ": ")
+		separator := ": "
+		if b.First.Kind == loss.GapKind {
+			separator = ". "
+		}
+		h.Text, h.Detail, _ = strings.Cut(h.Text, separator)
 		h.Detail = human.Sentence(h.Detail)
 	}
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
@@ -54,11 +59,13 @@ func (o overviewBody) Scheduled(folder string) (next time.Time) {
 	return next
 }
 
-// backUp starts a backup, and waits a second for its beginning. The backup continues after the request has ended.
-func (w *Web) backUp(r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+func (w *Web) backUp(r *http.Request) error { return w.start(r.Context(), daemon.BackupRequest{}) }
+
+// start starts a backup, and waits a second for its beginning. The backup continues after the request has ended.
+func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, err := w.c.Service.Backup(ctx, daemon.BackupRequest{}, func(daemon.Event) { cancel() }); ctx.Err() == nil {
+	if _, err := w.c.Service.Backup(ctx, q, func(daemon.Event) { cancel() }); ctx.Err() == nil {
 		return err
 	}
 	return nil

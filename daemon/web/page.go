@@ -65,6 +65,7 @@ var messages = map[string]string{
 	"removed":  "The target is no longer used. Its backups stay.",
 	"ejected":  "You can unplug the disk.",
 	"told":     "A test message was sent.",
+	"accepted": "coffer no longer misses these files, as soon as the next backup has ended.",
 	"undone":   "The restore is undone.",
 }
 

@@ -36,6 +36,7 @@ type restoredView struct {
 	Text   string
 	Kept   string // the folder with the files that were replaced
 	Gaps   []backup.Gap
+	Notes  []string
 	Undo   bool
 }
 

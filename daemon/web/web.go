@@ -90,6 +90,8 @@ func (w *Web) routes() http.Handler {
 	routes := map[string]handler{
 		"GET /{$}":              w.show(w.overview),
 		"POST /backup":          w.do(w.backUp, "/"),
+		"POST /lost":            w.show(w.putBackLost),
+		"POST /accept":          w.do(w.accept, "/?done=accepted"),
 		"POST /pause":           w.do(w.pause, "/"),
 		"POST /resume":          w.do(func(*http.Request) error { w.c.Service.Resume(); return nil }, "/"),
 		"POST /eject":           w.do(w.eject, "/?done=ejected"),

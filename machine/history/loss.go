@@ -1,0 +1,184 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/loss"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// lossOf is the loss of one source, as the backups at all targets show it.
+type lossOf struct {
+	loss.Notice
+	present choose.Backup   // of the source, at a target that answers
+	backups []choose.Backup // of the source, at all targets, oldest first
+}
+
+// lastLosses returns the last loss, open or not, of each folder that overlaps path. An empty path means all folders.
+func (h *History) lastLosses(path string) (all []lossOf) {
+	backups := h.backups()
+	for _, present := range choose.Present(reachable(backups), time.Time{}) {
+		if present.Single || (path != "" && !overlap(present.Top, path)) {
+			continue
+		}
+
+		l := lossOf{present: present}
+		var snapshots []*backup.Snapshot
+		for _, b := range backups {
+			if b.Source == present.Source {
+				l.backups = append(l.backups, b)
+				snapshots = append(snapshots, b.Snapshot)
+			}
+		}
+		l.Notice = loss.NoticeOf(present.Source, snapshots)
+		all = append(all, l)
+	}
+	return all
+}
+
+func reachable(backups []choose.Backup) []choose.Backup {
+	return slices.DeleteFunc(slices.Clone(backups), func(b choose.Backup) bool { return b.Offline != "" })
+}
+
+// inside returns the part of path that is in the source, as a path of its backups.
+func (l lossOf) inside(path string) string {
+	if name, ok := l.present.Inside(path); ok && path != "" {
+		return name
+	}
+	return "/"
+}
+
+func (h *History) side(s *backup.Snapshot) loss.Side { return h.Repository(s).Side(s) }
+
+// findLost returns the files of l that now lacks. The gaps say why there may be more.
+func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.Found, []backup.Gap, error) {
+	q := loss.Query{Loss: l.Loss, Now: now}
+	for _, b := range reachable(l.backups) {
+		q.Backups = append(q.Backups, h.side(b.Snapshot))
+	}
+	for _, b := range choose.Present(reachable(h.backups()), time.Time{}) {
+		if b.Source != l.Source && l.present.Lists(b.Source) && !b.Single {
+			q.Elsewhere = append(q.Elsewhere, h.side(b.Snapshot))
+		}
+	}
+
+	m := h.Target.Machine
+	for _, f := range m.Settings.Folders {
+		if f.Name == l.Source && h.from.Host == "" {
+			o := m.BackupOptions(f, m.File)
+			q.LeftOut = o.Excludes()
+			q.MountsMayGo = o.MountsMayGo()
+		}
+	}
+
+	found, err := loss.Find(ctx, q)
+	if errors.Is(err, backup.ErrCorrupt) || errors.Is(err, backup.ErrNotExist) {
+		return found, []backup.Gap{damage("Some lost files of "+l.Source+" cannot be listed", err)}, nil
+	}
+	if err != nil {
+		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
+	}
+	return found, l.unreachable(found, now), nil
+}
+
+// unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
+func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
+	i := slices.IndexFunc(l.backups, func(b choose.Backup) bool {
+		ofLoss := !b.Order().Before(l.From) && b.Order().Before(l.To)
+		return ofLoss && b.Offline != "" && !l.hasTwin(b)
+	})
+	fewer := int64(len(found.Lost)) < l.Files && !now.Order().Before(l.To)
+	if found.Complete && (i < 0 || !fewer) {
+		return nil
+	}
+
+	where := "The backups from before are at a target that is not connected, or they were deleted."
+	if i >= 0 {
+		where = fmt.Sprintf("The backups from before are on %q, which does not answer.", l.backups[i].Offline)
+	}
+	return []backup.Gap{{
+		Kind: loss.GapKind,
+		Text: l.Text() + " " + where,
+		Hint: "Connect it, then: coffer restore --lost\nTo do without them: coffer backup --accept",
+	}}
+}
+
+// hasTwin reports whether a target that answers has a backup with the same files as b.
+func (l lossOf) hasTwin(b choose.Backup) bool {
+	return slices.ContainsFunc(l.backups, func(o choose.Backup) bool { return o.Offline == "" && o.Root.Subtree == b.Root.Subtree })
+}
+
+// lossGaps returns a gap for each open loss that has files in the path of the restore o.
+func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) (gaps []backup.Gap, err error) {
+	if h.named(parts[0].Backup) {
+		return nil, nil
+	}
+
+	for _, l := range h.lastLosses(o.Path) {
+		// A file that a backup has was not deleted, so only a loss of another kind can concern it.
+		concerned := parts[0].Entry.Dir() || l.Garbled || l.Absent || parts[0].Entry.Size == 0
+		now := l.backupFor(parts, o.At)
+		if !l.Open() || !concerned || now == nil {
+			continue
+		}
+
+		found, more, err := h.findLost(ctx, l, h.side(now))
+		if err != nil {
+			return nil, err
+		}
+		gaps = append(gaps, more...)
+		found = found.Below(l.inside(o.Path))
+		if len(found.Lost) > 0 {
+			gaps = append(gaps, h.lossGap(l.About(found), o))
+		}
+	}
+	return gaps, nil
+}
+
+// backupFor returns the backup of the source that a restore takes. If the restore takes its files from a source around
+// or inside this one, it returns the present backup as of until, or nil.
+func (l lossOf) backupFor(parts []Part, until time.Time) *backup.Snapshot {
+	for _, p := range parts {
+		if p.Backup.Source == l.Source {
+			return p.Backup
+		}
+	}
+	for _, b := range choose.Present(reachable(l.backups), until) {
+		return b.Snapshot
+	}
+	return nil
+}
+
+// lossGap returns the gap of a loss. Its hint restores the lost files to the place where the restore o writes.
+func (h *History) lossGap(n loss.Notice, o RestoreOptions) backup.Gap {
+	g := n.Gap()
+	m := h.Target.Machine
+	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == n.Source })
+	if o.To == "" && h.from.Host == "" && m.Visit == nil && listed {
+		return g
+	}
+
+	g.Hint = "Get them back: coffer restore --lost " + human.ShellPath(config.FolderName(o.Path)) + h.flags(o, o.Path)
+	return g
+}
+
+// settle records which sources of an earlier machine a restore has put back completely. Files of them that are missing
+// later were deleted here.
+func (h *History) settle(parts []Part, o RestoreOptions, done Restored) {
+	if o.To != "" || len(done.Failed) > 0 || h.from.Host != "" || h.Target.Machine.Visit != nil {
+		return
+	}
+	for _, p := range parts {
+		if filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete {
+			p.Repo().Settle(p.Backup)
+		}
+	}
+}

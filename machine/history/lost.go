@@ -1,0 +1,288 @@
+package history
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/loss"
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/scan"
+	"coffer/backup/tree"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// ErrNoLoss means that no large loss is open.
+var ErrNoLoss = errors.New("coffer knows of no large loss")
+
+// Recovered is the result of [History.RestoreLost].
+type Recovered struct {
+	Restored
+	Sources []string `json:"folders"`          // that had a loss
+	Garbled bool     `json:"garbled"`          // some files were unreadable, as if encrypted
+	Others  []Others `json:"others,omitempty"` // after ransomware, and on a new machine
+}
+
+// ReplacedIn returns the folders "Replaced" that the restore has moved files to.
+func (r *Recovered) ReplacedIn() (dirs []string) {
+	for _, move := range r.Replaced {
+		top, _, _ := strings.Cut(filepath.ToSlash(move.To), "/"+restore.Replaced+"/")
+		if dir := filepath.Join(top, restore.Replaced); !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
+// Others counts the files of a folder that have changed during a loss, but do not look lost.
+type Others struct {
+	Files   int       `json:"files"`
+	Since   time.Time `json:"since"`   // of the last good backup
+	Command string    `json:"command"` // restores the folder from this backup
+}
+
+// String says how to get these files back.
+func (o Others) String() string {
+	have := "have"
+	if o.Files == 1 {
+		have = "has"
+	}
+	return fmt.Sprintf("%s %s changed since %s. If you want the earlier versions, too: %s",
+		human.Count(o.Files, "other file"), have, human.When(o.Since, time.Now()), o.Command)
+}
+
+// lostPart is one restore of lost files.
+type lostPart struct {
+	*loss.Selection
+	place destination
+}
+
+// RestoreLost puts back the files of the open losses, each in its newest version that is not garbled. It replaces only
+// files that are empty or garbled, so later work stays. One [Undo] reverses it.
+//
+// It uses only Path, To, Discard and Progress of o. An empty Path means all folders in the settings. A result without
+// an error may still have gaps. The error is [ErrNoLoss] if there is nothing to do.
+func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered, error) {
+	done := Recovered{Restored: Restored{Path: o.Path}}
+	var parts []lostPart
+	for _, l := range h.lastLosses(o.Path) {
+		now := h.addInherited(&l)
+		if !l.Open() || (o.Path == "" && h.removed(l.Source)) {
+			continue
+		}
+
+		more, err := h.planLost(ctx, l, now, o, &done)
+		if err != nil {
+			return done, err
+		}
+		parts = append(parts, more...)
+	}
+	if len(done.Sources) == 0 {
+		return done, ErrNoLoss
+	}
+
+	err := h.writeLost(ctx, parts, o, &done.Restored)
+	done.Gaps = report.Distinct(append(done.Gaps, FailedGaps(done.Failed)...))
+	return done, err
+}
+
+// removed reports whether the user has taken a source out of this machine's settings.
+func (h *History) removed(source string) bool {
+	m := h.Target.Machine
+	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == source })
+	return !listed && h.from.Host == "" && m.Visit == nil
+}
+
+// addInherited widens l to the last backup of an earlier machine, if no backup of this machine has compared the folder
+// with it yet. It returns the backup that stands for the files on this machine.
+func (h *History) addInherited(l *lossOf) loss.Side {
+	now := h.side(l.present.Snapshot)
+	if h.from.Host != "" || h.Target.Machine.Visit != nil {
+		return now
+	}
+
+	memory := h.Repository(now.Snapshot)
+	earlier := slices.DeleteFunc(reachable(l.backups), func(b choose.Backup) bool { return memory.Made(b.Snapshot) })
+	for _, b := range choose.Present(earlier, time.Time{}) {
+		if !memory.Inherited(b.Snapshot) {
+			continue
+		}
+		l.Include(b.Order())
+		if b.Snapshot == now.Snapshot {
+			return now.Empty()
+		}
+	}
+	return now
+}
+
+// planLost returns the restores for one loss. It adds what the user must know about them to done.
+func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o RestoreOptions, done *Recovered) ([]lostPart, error) {
+	found, gaps, err := h.findLost(ctx, l, now)
+	if err != nil {
+		return nil, err
+	}
+	found = found.Below(l.inside(o.Path))
+	if len(found.Lost)+len(found.Along)+len(gaps) == 0 && o.Path != "" {
+		return nil, nil
+	}
+
+	done.Sources = append(done.Sources, l.Source)
+	done.Garbled = done.Garbled || l.Garbled
+	done.Gaps = slices.Concat(done.Gaps, gaps, h.unseenGaps(l.present.Snapshot, o))
+
+	place, err := l.destination(o, found)
+	if err != nil {
+		return nil, err
+	}
+	folder := filepath.Join(l.present.Top, place.inside)
+	if o.Path == "" {
+		o.Path = folder
+	}
+
+	files, older, failed := place.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	done.Failed = append(done.Failed, failed...)
+	if len(older) > 0 {
+		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
+		done.Gaps = append(done.Gaps, backup.Gap{
+			Kind: "older",
+			Text: fmt.Sprintf("Your backups have newer versions of %s in %s. The versions here stay.", human.Count(len(older), "file"), config.FolderName(dir)),
+			Hint: "To replace them: " + h.command(o, dir, older[0].In.Snapshot) + "\nTo keep them: coffer backup --accept",
+		})
+	}
+	if found.Edited > 0 && (l.Garbled || l.Absent) && place.inside == "/" {
+		good := found.LastGood.Snapshot
+		done.Others = append(done.Others, Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})
+	}
+
+	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(place.of(f.Path)) })
+	var parts []lostPart
+	for _, s := range loss.Select(files, noise) {
+		parts = append(parts, lostPart{Selection: s, place: place})
+	}
+	return parts, nil
+}
+
+// destination says where the files of a source go.
+type destination struct {
+	inside string // a directory of the backups
+	dir    string // the folder that gets its content
+}
+
+// destination returns where the restore o writes the lost files. They get the same paths as in a restore of o.Path.
+func (l lossOf) destination(o RestoreOptions, found loss.Found) (destination, error) {
+	top := l.present.Top
+	if o.To == "" && !filepath.IsAbs(top) {
+		return destination{}, fmt.Errorf("%s: %w", l.Source, ErrNoPlace)
+	}
+	if o.To == "" {
+		return destination{inside: "/", dir: top}, nil
+	}
+
+	inside := l.inside(o.Path)
+	if slices.ContainsFunc(slices.Concat(found.Lost, found.Along), func(f loss.File) bool { return f.Path == inside }) {
+		return destination{inside: path.Dir(inside), dir: o.To}, nil
+	}
+
+	folder := filepath.Join(top, inside)
+	if o.Path == "" {
+		o.Path = folder
+	}
+	return destination{inside: inside, dir: filepath.Join(o.folderFor(folder), osfs.FitPath(filepath.Base(folder)))}, nil
+}
+
+// of returns the path on this machine for a path of the backups.
+func (d destination) of(name string) string {
+	if d.inside != "/" {
+		name = name[len(d.inside):]
+	}
+	return filepath.Join(d.dir, name)
+}
+
+// missing returns those of files that are not on the disk, or only empty or garbled. The disk may be ahead of the last
+// backup. older are the absent files that the disk has in an older version.
+func (d destination) missing(files []loss.File, ransomware bool) (missing, older []loss.File, failed []backup.FileError) {
+	for _, f := range files {
+		name := d.of(f.Path)
+		info, err := os.Lstat(name)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			missing = append(missing, f)
+		case err != nil:
+			failed = append(failed, backup.FileError{Path: name, Err: errors.Unwrap(err).Error()})
+		case !info.Mode().IsRegular() || f.Size() == 0:
+			// It is back, or the user has put something else there.
+		case info.Size() == 0:
+			missing = append(missing, f)
+		case (ransomware || f.Kind == loss.Garbled) && !f.Noise() && hasNoise(name):
+			missing = append(missing, f)
+		case f.Kind == loss.Absent && loss.Older(tree.Time{Sec: info.ModTime().Unix()}, f.Mtime):
+			older = append(older, f)
+		}
+	}
+	return missing, older, failed
+}
+
+// hasNoise reports whether a file on the disk looks encrypted. A file that cannot be read does not, so it stays, and
+// the next backup reports it.
+func hasNoise(name string) bool {
+	info, err := os.Lstat(name)
+	if err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	head, err := io.ReadAll(io.LimitReader(f, scan.NoiseSample))
+	return err == nil && scan.IsNoise(head)
+}
+
+// writeLost runs the restores, so that one undo reverses all of them.
+func (h *History) writeLost(ctx context.Context, parts []lostPart, o RestoreOptions, done *Restored) error {
+	m := h.Target.Machine
+	command := rand.Text()
+	for i, p := range parts {
+		r := backup.RestoreOptions{
+			To:       p.place.dir,
+			Skip:     p.Skip,
+			Aside:    p.Aside,
+			Merge:    true,
+			Discard:  o.Discard,
+			Own:      append(m.Settings.Own(), m.File),
+			Record:   undoFile(m),
+			Command:  command,
+			More:     i < len(parts)-1,
+			Progress: o.Progress,
+		}
+		if p.place.inside != "/" {
+			r.Paths = []string{p.place.inside}
+			r.Strip = true
+		}
+
+		in := h.holder(p.In.Snapshot)
+		release := in.Target.Hold()
+		written, err := in.Repo(p.In.Snapshot).Restore(ctx, p.In.Snapshot, r)
+		release()
+		done.add(restoredOf(written))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
