@@ -26,8 +26,8 @@ const (
 	deletionTime = time.Hour
 )
 
-// deletedGaps returns a gap if the user has probably asked for files that were deleted before the restored backup. wrote
-// says whether the restore has changed anything.
+// deletedGaps returns a gap if the user has probably asked for files that were deleted before the restored backup.
+// wrote says whether the restore has changed anything.
 func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOptions, wrote bool) []backup.Gap {
 	if o.Unnamed || !o.At.IsZero() || h.from.Until != "" {
 		return nil
@@ -82,8 +82,8 @@ func (h *History) now() time.Time {
 	return last.Order().Add(max(time.Since(last.Time), 0))
 }
 
-// statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They include
-// the last backup before that time. An earlier backup that cannot be read is a gap.
+// statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They
+// include the last backup before that time. An earlier backup that cannot be read is a gap.
 func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []backup.Gap) {
 	replaced := p.Backup.Order()
 	for _, b := range slices.Backward(h.backups()) {

@@ -67,10 +67,10 @@ func matcher(word string) func(name string) bool {
 	whole := regexp.MustCompile(`(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(word), `\*`, `.*`) + `$`)
 	fits := func(name string) bool {
 		name = strings.ToLower(name)
-		return strings.Contains(name, word) || strings.Contains(word, "*") && whole.MatchString(name)
+		return strings.Contains(name, word) || (strings.Contains(word, "*") && whole.MatchString(name))
 	}
 	return func(name string) bool {
-		return fits(name) || !norm.NFC.IsNormalString(name) && fits(norm.NFC.String(name))
+		return fits(name) || (!norm.NFC.IsNormalString(name) && fits(norm.NFC.String(name)))
 	}
 }
 
