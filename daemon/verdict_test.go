@@ -55,8 +55,8 @@ func nightly(name string) folderPlan {
 	return f
 }
 
-// One of two targets fails, and takes longer to fail than the other one takes to succeed. The monitor first hears
-// nothing, and after an hour hears of the failure.
+// One of two targets fails, and takes longer to fail than the other one takes to succeed. The monitor gets no
+// ping, and after an hour gets "/fail".
 func TestOneTargetFails(t *testing.T) {
 	for name, spoil := range map[string]func(*fakeRepo){
 		"error":   func(r *fakeRepo) { r.set(func() { r.fault = errors.New("no route to host") }) },

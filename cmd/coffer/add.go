@@ -83,6 +83,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
 		all = nil
 	}
+
 	var gaps []backup.Gap
 	for _, n := range notes {
 		if n.State != "ok" {

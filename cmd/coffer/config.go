@@ -92,6 +92,7 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	if err := u.Gateway.Check(); err != nil {
 		return hint(err, "Backups continue, but the S3 endpoint does not run. Correct it: coffer config edit")
 	}
+
 	ctx := cmd.Context()
 	if err := a.applied(ctx, u); err != nil {
 		return hint(err, "See why: coffer status")

@@ -79,7 +79,7 @@ type forgotten struct {
 type costly struct {
 	Backups []history.Changed `json:"backups"` // oldest first
 	Bytes   int64             `json:"bytes"`
-	Pinned  bool              `json:"pinned"`  // a pin keeps one of them, because many files were deleted or changed after it
+	Pinned  bool              `json:"pinned"`  // a pin keeps one of them, because files were deleted or changed after it
 	Command string            `json:"command"` // deletes them
 }
 
@@ -226,7 +226,7 @@ func (a *app) printCost(t *machine.Target, cost machine.Cost) costly {
 	}
 	a.printText("  %s: %s of %s, %s", human.Size(c.Bytes), human.Count(len(c.Backups), "backup"), first.Source, when)
 	if c.Pinned {
-		a.printText("    ! Pinned: many files were deleted or changed at that time, and this may be their last copy.")
+		a.printText("    ! Pinned: this may be the last copy of files that were deleted or changed.")
 	}
 	if len(names) > 0 {
 		a.printText("    ! You have named this to keep it: %s", human.And(names))

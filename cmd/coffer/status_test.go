@@ -33,7 +33,7 @@ func TestStatusProblems(t *testing.T) {
 	}
 }
 
-// What only the command can find ends the tick of the service, too. A warning does not.
+// A failed check, or a service that does not run, makes the verdict bad. A warning does not.
 func TestStatusVerdict(t *testing.T) {
 	good := &daemon.Status{Headline: daemon.Headline{State: "ok", Text: "Everything is backed up"}}
 	pending := &daemon.Status{Headline: daemon.Headline{State: "waiting", Text: "A backup starts in a moment"}}

@@ -74,6 +74,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
+
 	t.Name = cmp.Or(name, t.Name)
 	m.UniqueName(&t)
 	err = m.AddTarget(ctx, t)
@@ -83,6 +84,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
+
 	if m, err = a.openToWrite(); err != nil {
 		return err
 	}
@@ -93,6 +95,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err := a.welcome(ctx, added, need, programs); err != nil {
 		return err
 	}
+
 	var gaps []backup.Gap
 	if history {
 		gaps = a.copyHistory(ctx, m, added)
