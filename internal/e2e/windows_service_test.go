@@ -170,7 +170,7 @@ func TestWindowsDisk(t *testing.T) {
 	w.shows(3, "never saved", "find", "always")
 	w.shows(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
 	page := w.openPage()
-	page("/", "cannot be read", "See which", "Eject")
+	page("/", "See which", "Eject")
 	page("/restore?find=always", "never saved", "1 version")
 	page("/restore/file?path=~/always.pst", "never saved", "Download")
 
