@@ -202,7 +202,9 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 		// The file is there, but cannot be read. The backup reports this itself.
 		return nil
 	case old == nil || old.Flags&tree.Missing != 0:
-		c.arrive(in, fresh, old == nil)
+		if fresh != nil {
+			c.arrive(in, fresh, old == nil)
+		}
 		return nil
 	case old.Type == tree.Dir && (old.Count > 0 || fresh != nil):
 		if fresh != nil && fresh.Type != tree.Dir {
