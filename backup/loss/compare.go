@@ -51,11 +51,11 @@ func Compare(ctx context.Context, old, fresh Side, dir string) ([]Gone, error) {
 	}
 
 	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !within(dir, g.Path) })
-	everywhere := newSearch(fresh)
+	everywhere := newSearch(fresh.Key)
 	for _, g := range gone {
 		everywhere.want(g.content)
 	}
-	if err := everywhere.look(ctx, "/", &fresh.Root); err != nil {
+	if err := everywhere.lookIn(ctx, fresh); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(gone, func(g Gone) bool { return g.Kind != Garbled && everywhere.has(g.content) }), nil
@@ -226,7 +226,7 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 		Kind:     kind,
 		Counted:  counted,
 		Mtime:    old.Mtime,
-		content:  c.old.contentOf(old),
+		content:  contentOf(old, c.old.Key),
 		ctime:    old.Ctime.Sec,
 		noise:    hasNoise(old),
 		missing:  fresh == nil,
@@ -287,7 +287,7 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 		return nil
 	}
 
-	moved := newSearch(c.fresh)
+	moved := newSearch(c.fresh.Key)
 	victims := make(map[string][]*Gone) // by directory
 	for i := range c.gone {
 		g := &c.gone[i]
@@ -313,21 +313,27 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 
 // newNoise returns the paths of the files with noise that have a new name and a new content, by their directory.
 func (c *comparison) newNoise() map[string][]string {
+	var fresh []*arrival
+	for i := range c.arrivals {
+		if a := &c.arrivals[i]; a.newName && hasNoise(&a.entry) {
+			fresh = append(fresh, a)
+		}
+	}
+	if len(fresh) == 0 {
+		return nil
+	}
+
 	departed := make(map[content]bool)
 	for _, g := range c.gone {
-		if g.noise {
-			departed[g.content.as(c.fresh.Key)] = true
+		for _, mark := range g.content.marks(c.fresh.Key) {
+			departed[mark] = departed[mark] || g.noise
 		}
 	}
 
 	noise := make(map[string][]string)
-	for i := range c.arrivals {
-		a := &c.arrivals[i]
-		if !a.newName || !hasNoise(&a.entry) {
-			continue
-		}
-		now := c.fresh.contentOf(&a.entry)
-		if !departed[now.bySum()] && !departed[now.byTime()] {
+	for _, a := range fresh {
+		marks := contentOf(&a.entry, c.fresh.Key).marks(c.old.Key)
+		if !slices.ContainsFunc(marks, func(mark content) bool { return departed[mark] }) {
 			dir := path.Dir(a.path)
 			noise[dir] = append(noise[dir], a.path)
 		}

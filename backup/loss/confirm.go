@@ -23,11 +23,11 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	}
 
 	// An error only hides copies, so it leads to a loss, which is the safe side.
-	copies := newSearch(j.now)
+	copies := newSearch(j.now.Key)
 	for _, g := range l.deleted() {
 		copies.want(g.content)
 	}
-	_ = copies.look(ctx, "/", &j.now.Root)
+	_ = copies.lookIn(ctx, j.now)
 	l = slices.DeleteFunc(l, func(i item) bool { return i.Kind == Deleted && copies.has(i.Content) })
 
 	j.record.List = l
@@ -39,57 +39,37 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	neighbors := j.neighbors(j.w.everywhere(ctx, j.now.Sources...))
 	l.excuse(findElsewhere(ctx, j.now, neighbors, l.deleted()))
 	if j.alarming() && o.OnDisk != nil {
-		l.excuse(j.findOnDisk(ctx, l.deleted(), append(neighbors, j.now)))
+		l.excuse(j.findOnDisk(ctx, l.deleted()))
 	}
 	return j.alarming()
 }
 
-// inode identifies a file on a disk.
-type inode struct {
-	content content // only size and time
-	number  uint64
-}
-
-func inodeOf(e *tree.Entry) inode {
-	return inode{content: content{Size: e.Size, Mtime: e.Mtime}, number: e.Inode}
-}
-
-// findOnDisk returns the paths of those deleted files that have moved to a place which no backup has seen yet. A move
-// keeps size and time. present are the present backups of all sources.
-func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Side) map[string]bool {
-	wanted := make(map[content]bool)
+// findOnDisk returns the paths of those deleted files that have moved to a place which no backup has seen yet.
+func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]bool {
+	var mu sync.Mutex
+	s := newSearch(onDisk)
 	for _, g := range deleted {
-		wanted[g.content.byTime()] = g.content.Size > 0
-	}
-
-	// Files that a backup has seen were compared by their content. If they have the same size and time, that is chance.
-	seen := make(map[inode]bool)
-	for _, b := range present {
-		// After an error, chance may excuse some files, but hardly enough to hide a loss.
-		_ = b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
-			if file := inodeOf(e); wanted[file.content] {
-				seen[file] = true
-			}
-		})
+		s.want(g.content)
 	}
 
 	// A share that hangs ignores ctx, so the search runs in a goroutine that may be left behind.
 	ctx, cancel := context.WithTimeout(ctx, diskSearch)
 	defer cancel()
-	var found sync.Map
 	go func() {
 		defer cancel()
 		j.w.o.OnDisk(ctx, func(e *tree.Entry) {
-			if file := inodeOf(e); wanted[file.content] && !seen[file] {
-				found.Store(file.content, true)
-			}
+			mu.Lock()
+			defer mu.Unlock()
+			s.see(e.Name, e)
 		})
 	}()
 	<-ctx.Done()
 
+	mu.Lock()
+	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		_, moved[g.Path] = found.Load(g.content.byTime())
+		moved[g.Path] = g.content.Size > 0 && s.has(g.content)
 	}
 	return moved
 }

@@ -340,8 +340,8 @@ func (f *finder) missed(file *File) bool {
 // withoutMoved removes the files that have moved, inside the source or to another one. copies knows which of the
 // remaining files the source still has at a place where it had them before.
 func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copies *search, err error) {
-	moved := newSearch(f.Now)
-	copies = newSearch(f.Now)
+	moved := newSearch(f.Now.Key)
+	copies = newSearch(f.Now.Key)
 	if len(files) == 0 {
 		return nil, copies, nil
 	}
@@ -357,7 +357,7 @@ func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copi
 	for _, step := range f.steps {
 		err = errors.Join(err, step.eachArrival(ctx, moved.see))
 	}
-	err = errors.Join(err, copies.look(ctx, "/", &f.Now.Root))
+	err = errors.Join(err, copies.lookIn(ctx, f.Now))
 	elsewhere := findElsewhere(ctx, f.Now, f.Elsewhere, deleted)
 
 	files = slices.DeleteFunc(files, func(file File) bool {
@@ -370,17 +370,17 @@ func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copi
 func findElsewhere(ctx context.Context, source Side, others []Side, gone []*Gone) map[string]bool {
 	found := make(map[string]bool)
 	for _, other := range others {
-		s := newSearch(other)
+		s := newSearch(other.Key)
 		for _, g := range gone {
 			s.want(g.content)
 		}
 		// If a backup cannot be read, the files count as lost, which is the safe side.
-		_ = s.look(ctx, "/", &other.Root)
+		_ = s.lookIn(ctx, other)
 
 		// A source around or inside this one has the same file until its next backup.
 		for _, g := range gone {
 			otherFile := func(name string) bool { return other.whole(name) != source.whole(g.Path) }
-			found[g.Path] = found[g.Path] || slices.ContainsFunc(s.paths(g.content), otherFile)
+			found[g.Path] = found[g.Path] || s.hasAt(g.content, otherFile)
 		}
 	}
 	return found

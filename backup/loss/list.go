@@ -85,7 +85,7 @@ func (l list) update(ctx context.Context, c *comparison, gone []Gone) (list, err
 		return l, nil
 	}
 
-	arrived := newSearch(c.fresh)
+	arrived := newSearch(c.fresh.Key)
 	listed := make(map[string]item, len(l))
 	for _, i := range l {
 		arrived.want(i.Content)

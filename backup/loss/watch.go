@@ -15,7 +15,7 @@ import (
 // Options tell a [Watch] about the machine. The zero value judges each backup by the previous one in its repository.
 type Options struct {
 	Cache  *Cache
-	Off    bool // the source is no folder on a disk, so it has no losses
+	Off    bool // notice nothing, for example because the source is no folder on a disk
 	Accept bool // the user accepts all losses so far
 	Often  bool // the source often loses files: notice only the loss of half of it, and garbled or absent files
 
