@@ -135,6 +135,10 @@ release: $(PACKAGING) ## packages, archives and images for all systems, into dis
 bench-backup: ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -reps 1" for a short look)
 	go run ./bench/backup $(ARGS)
 
+.PHONY: bench-losses
+bench-losses: ## the time of a backup that notices losses, divided by the time of one that does not
+	go test -run '^$$' -bench Noticing -benchtime 40x ./backup/loss
+
 .PHONY: bench-gateway
 bench-gateway: ## the gateway against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'

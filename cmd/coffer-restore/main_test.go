@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/snapshot"
+	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/seal"
@@ -233,5 +235,41 @@ func TestNestedFolders(t *testing.T) {
 		if err != nil || string(got) != want {
 			t.Errorf("%s: got %q, %v, want %q", dir, got, err, want)
 		}
+	}
+}
+
+// The owner has deleted an album, and nobody knows whether she meant to.
+func TestLostFiles(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk, files, to := t.TempDir(), t.TempDir(), t.TempDir()
+	b, err := folder.Create(disk)
+	must(err)
+	defer b.Close()
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
+	must(err)
+
+	testfiles.Write(t, files, "notes", "one")
+	for i := range 12 {
+		testfiles.Write(t, files, fmt.Sprintf("album/%d.jpg", i), fmt.Sprint("photo ", i))
+	}
+	for range 2 {
+		_, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: files, Path: files, Host: "vm"})
+		must(err)
+		must(os.RemoveAll(filepath.Join(files, "album")))
+	}
+
+	paper := filepath.Join(t.TempDir(), "key")
+	must(os.WriteFile(paper, []byte(keyring.PaperText(key)), 0o600))
+	out, _, _ := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
+	got, err := os.ReadFile(filepath.Join(to, "Lost files", "vm", files, "album/3.jpg"))
+	if string(got) != "photo 3" || !strings.Contains(out, "! 12 files disappeared") {
+		t.Errorf("got %q, %v after\n%s", got, err, out)
 	}
 }

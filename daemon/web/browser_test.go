@@ -86,7 +86,7 @@ func TestBrowser(t *testing.T) {
 			b.fits(l, name)
 		}
 	}
-	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "empty", "ok"} {
+	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "loss", "empty", "ok"} {
 		s.service.set(state)
 		show("/", "overview-"+state)
 	}

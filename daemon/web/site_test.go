@@ -258,6 +258,12 @@ func state(name string, now time.Time) daemon.Status {
 			disk.Free, p.Text = 2e6, `"Backup" is full.`
 		}
 		st.Problems, st.Headline = []daemon.Problem{p}, daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, ".")}
+	case "loss":
+		st.Problems = []daemon.Problem{
+			{Kind: "loss", Cause: "ransomware", Folder: "~", Text: "5,310 files in ~ have become unreadable since 3 May 09:12, as if encrypted. This may be ransomware."},
+			{Kind: "loss", Cause: "loss", Folder: "/srv/photos", Text: "1,204 files disappeared from /srv/photos/2024 today 14:05. The last good backup is kept."},
+		}
+		st.Headline = daemon.Verdict(&st)
 	case "empty":
 		st.Folders, st.Targets = nil, st.Targets[:1]
 		disk.Backups, disk.Saved, disk.SafeToRemove = nil, time.Time{}, false
@@ -307,7 +313,11 @@ func (s *service) Subscribe(context.Context) <-chan daemon.Event {
 	return sub
 }
 
-func (s *service) Backup(_ context.Context, _ daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
+func (s *service) Backup(_ context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
+	if q.Accept {
+		s.note("accept " + strings.Join(q.Folders, " "))
+		return []daemon.Event{{Kind: daemon.Saved}}, nil
+	}
 	s.note("backup")
 	fn(daemon.Event{Kind: daemon.Started})
 	return nil, nil

@@ -1,0 +1,446 @@
+package loss_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/loss"
+	"coffer/seal"
+)
+
+// withAlbum returns a machine that has backed up 60 old photos and 200 other files.
+func withAlbum(t *testing.T) (*machine, *backup.Snapshot) {
+	t.Parallel()
+	m := newMachine(t)
+	each(album, 0, 60, m.create)
+	each("files/data/%d", 0, 200, m.create)
+	settle()
+	return m, m.backUp()
+}
+
+func TestLossOpensWidensAndCloses(t *testing.T) {
+	m, good := withAlbum(t)
+	each(album, 0, 55, m.remove)
+	opened := m.backUp()
+	m.hasLoss(opened, 55)
+	if !opened.Loss.From.Equal(good.Order()) || !opened.Loss.To.Equal(opened.Order()) || !opened.Pin.Equal(good.Order()) {
+		t.Errorf("the loss is %+v with the pin %v, want it from the first backup to the second", opened.Loss, opened.Pin)
+	}
+
+	m.now = m.now.Add(9 * day)
+	m.remove("files/data")
+	widened := m.backUp()
+	m.hasLoss(widened, 255)
+	if !widened.Loss.From.Equal(good.Order()) || !widened.Loss.To.Equal(widened.Order()) {
+		t.Errorf("the wider loss is %+v", widened.Loss)
+	}
+
+	each("files/data/%d", 0, 200, m.create)
+	each(album, 0, 45, m.create)
+	m.hasLoss(m.backUp(), 10)
+	each(album, 45, 46, m.create)
+	m.hasLoss(m.backUp(), 0)
+}
+
+func TestOneGarbledFileKeepsLossOpen(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 10, m.encrypt)
+	m.hasLoss(m.backUp(), 10)
+	each(album, 0, 9, m.create)
+	m.hasLoss(m.backUp(), 1)
+
+	// The ransomware is still active, and finds a file that is newer than the loss.
+	m.create("files/new")
+	m.backUp()
+	m.encrypt("files/new")
+	m.hasLoss(m.backUp(), 2)
+}
+
+func TestHalfOfSource(t *testing.T) {
+	for _, test := range []struct{ files, deleted, want int }{{20, 10, 10}, {21, 10, 0}, {12, 9, 0}} {
+		m := newMachine(t)
+		each("files/%d", 0, test.files, m.create)
+		m.backUp()
+		each("files/%d", 0, test.deleted, m.remove)
+		m.hasLoss(m.backUp(), int64(test.want))
+	}
+}
+
+func TestYoungPhotosOpenNoLoss(t *testing.T) {
+	m := newMachine(t)
+	m.now = time.Now().Add(6 * day)
+	furnish(m)
+	settle()
+	m.backUp()
+	m.remove("files/Photos/2024")
+	if s := m.backUp(); s.Loss.Open() || s.Pin.IsZero() {
+		t.Errorf("the loss is %+v and the pin %v, want only a pin", s.Loss, s.Pin)
+	}
+}
+
+func TestAccept(t *testing.T) {
+	m, good := withAlbum(t)
+	each(album, 0, 50, m.remove)
+	m.hasLoss(m.backUp(), 50)
+	each(album, 50, 60, m.remove)
+	m.hasLoss(m.accept(m.repos[0]), 0)
+
+	// The ten photos have left the list, so they do not add up with 90 edits.
+	each("files/data/%d", 0, 90, func(name string) { m.write(name, "new "+name) })
+	m.hasLoss(m.backUp(), 0)
+	if !m.forget(m.repos[0])[good.ID] {
+		t.Error("the last good backup is deleted")
+	}
+}
+
+func TestAcceptOpensNoLossButPins(t *testing.T) {
+	m, good := withAlbum(t)
+	m.remove("files/Photos")
+	m.hasLoss(m.accept(m.repos[0]), 0)
+	m.create("files/more")
+	m.hasLoss(m.backUp(), 0)
+	if !m.forget(m.repos[0])[good.ID] {
+		t.Error("the last good backup is deleted")
+	}
+}
+
+func TestOften(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.edit = func(o *backup.BackupOptions) { o.Losses.Often = true }
+	m.remove("files/Photos")
+	each("files/data/%d", 0, 50, m.remove)
+	if s := m.backUp(); s.Loss.Open() || !s.Pin.IsZero() {
+		t.Errorf("the loss is %+v and the pin %v, want neither", s.Loss, s.Pin)
+	}
+
+	m.now = m.now.Add(day)
+	each("files/data/%d", 50, 60, m.encrypt)
+	m.hasLoss(m.backUp(), 10)
+}
+
+func TestOnePinEachDay(t *testing.T) {
+	m, _ := withAlbum(t)
+	for i, want := range []bool{true, false, true} {
+		each("files/data/%d", 0, 100, func(name string) { m.write(name, fmt.Sprint(name, i)) })
+		if s := m.backUp(); s.Pin.IsZero() == want {
+			t.Errorf("backup %d has the pin %v", i, s.Pin)
+		}
+		m.now = m.now.Add(13 * time.Hour)
+	}
+}
+
+func TestListKeepsBackupsForAnHour(t *testing.T) {
+	m, good := withAlbum(t)
+	each(album, 0, 5, m.remove)
+	m.backUp()
+	if !m.forget(m.repos[0])[good.ID] {
+		t.Error("a backup of the list is deleted")
+	}
+	m.now = m.now.Add(61 * time.Minute)
+	if m.forget(m.repos[0])[good.ID] {
+		t.Error("the backup stays after an hour")
+	}
+}
+
+func TestPinKeepsBackupsAtEveryTarget(t *testing.T) {
+	m, _ := withAlbum(t)
+	drawer := m.addTarget()
+	january := m.backUpTo(drawer)
+	m.create("files/june")
+	m.backUp()
+	m.remove("files/Photos")
+	m.accept(m.repos[0])
+
+	m.now = m.now.Add(day)
+	m.hasLoss(m.backUpTo(drawer), 0)
+	if !m.forget(drawer)[january.ID] {
+		t.Error("the second target has lost its last backup with the photos")
+	}
+}
+
+func TestLeftOutFilesAreNotLost(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.edit = func(o *backup.BackupOptions) { o.Exclude = []string{"*.jpg"} }
+	m.remove("files/Photos")
+	m.hasLoss(m.backUp(), 0)
+
+	m.edit = func(o *backup.BackupOptions) { o.ExcludeLarger = 10 }
+	m.hasLoss(m.backUp(), 0)
+}
+
+func TestMoveToAnotherSource(t *testing.T) {
+	for _, otherFirst := range []bool{true, false} {
+		m := newMachine(t)
+		m.sources = []string{"files", "archive"}
+		saveArchive := func() {
+			_, _, err := m.backUpSource(m.repos[0], "archive", nil)
+			m.check(err)
+		}
+		each(album, 0, 60, m.create)
+		m.create("files/notes")
+		m.create("archive/notes")
+		m.backUp()
+		saveArchive()
+
+		m.move("files/Photos", "archive/Photos")
+		if otherFirst {
+			saveArchive()
+		}
+		m.hasLoss(m.backUp(), 0)
+	}
+}
+
+func TestSourceAroundDoesNotHideLoss(t *testing.T) {
+	m := newMachine(t)
+	m.sources = []string{"files/Photos", "files"}
+	each(album, 0, 60, m.create)
+	m.create("files/Photos/notes")
+	m.backUp()
+	_, _, err := m.backUpSource(m.repos[0], "files", nil)
+	m.check(err)
+
+	m.remove("files/Photos/2024")
+	m.hasLoss(m.backUp(), 60)
+}
+
+// The files are created and deleted while the second disk is in a drawer.
+func TestDiskFromDrawer(t *testing.T) {
+	for _, cacheLost := range []bool{false, true} {
+		m := newMachine(t)
+		m.create("files/notes")
+		drawer := m.addTarget()
+		m.backUpTo(drawer)
+		each(album, 0, 60, m.create)
+		m.backUp()
+
+		m.remove("files/Photos")
+		if cacheLost {
+			m.check(os.RemoveAll(m.losses.Dir))
+		}
+		m.restart()
+		m.hasLoss(m.backUpTo(drawer), 60)
+		m.hasLoss(m.backUp(), 60)
+
+		m.hasLoss(m.accept(drawer), 0)
+		m.hasLoss(m.backUp(), 0)
+	}
+}
+
+// A restore takes the newest backup, so a target must not skip its backup if another target has later, other files.
+func TestNoSkipBehindAnotherTarget(t *testing.T) {
+	m, first := withAlbum(t)
+	m.create("files/draft")
+	m.backUpTo(m.addTarget())
+	m.remove("files/draft")
+	if m.backUp().ID == first.ID {
+		t.Error("the backup was skipped")
+	}
+}
+
+func TestFirstBackupWithNewKey(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.key = seal.NewKey()
+	m.move("files/data", "files/moved")
+	m.remove("files/Photos")
+	m.hasLoss(m.backUpTo(m.addTarget()), 60)
+}
+
+func TestNewRepositoryRefusesEmptyFolder(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.remove("files")
+	m.check(os.Mkdir(m.path("files"), 0o700))
+	if _, _, err := m.backUpSource(m.addTarget(), "files", nil); !errors.Is(err, backup.ErrUnmounted) {
+		t.Errorf("got %v, want ErrUnmounted", err)
+	}
+}
+
+func TestUnreadableBackupCountsTotals(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.loseCache()
+	m.snapshots(m.repos[0])
+	m.remove("files/data")
+	m.hasLoss(m.backUpTo(m.addTarget()), 200)
+}
+
+func TestAbsentOnNewMachine(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.write("files/.config/state", "hidden files count, too")
+	last := m.backUp()
+
+	m.replace(last)
+	m.create("files/skeleton")
+	s := m.backUp()
+	m.hasLoss(s, 261)
+	if !s.Loss.Absent {
+		t.Errorf("the loss is %+v, want absent files", s.Loss)
+	}
+
+	m.hasLoss(m.accept(m.repos[0]), 0)
+	m.create("files/more")
+	m.hasLoss(m.backUp(), 0)
+}
+
+// The new machine has the files of January's disk. Then June's disk is plugged in.
+func TestLaterBackupOfEarlierMachine(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.create("files/notes")
+	m.create("files/thesis")
+	m.check(os.Chtimes(m.path("files/thesis"), time.Time{}, time.Now().Add(-150*day)))
+	january := m.backUp()
+	m.write("files/thesis", "june")
+	june := m.addTarget()
+	m.replace(m.backUpTo(june))
+
+	_, err := m.repos[0].Restore(t.Context(), january, backup.RestoreOptions{To: m.path("files")})
+	m.check(err)
+	m.repos[0].Settle(january)
+	m.remove("files/notes")
+	m.hasLoss(m.backUp(), 0)
+	m.hasLoss(m.backUpTo(june), 2)
+}
+
+func TestCleaningUpAfterRansomware(t *testing.T) {
+	m, _ := withAlbum(t)
+	locked := func(name string) { m.move(name, name+".locked"); m.encrypt(name + ".locked") }
+	each("files/data/%d", 0, 200, locked)
+	m.hasLoss(m.backUp(), 200)
+
+	each("files/data/%d.locked", 0, 100, m.remove)
+	m.hasLoss(m.backUp(), 200)
+	m.accept(m.repos[0])
+	each("files/data/%d.locked", 100, 200, m.remove)
+	m.hasLoss(m.backUp(), 0)
+}
+
+func TestCheckpointOpensLoss(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 20, m.encrypt)
+
+	// The changed files come first, and the run ends with its first checkpoint.
+	stop := make(chan struct{})
+	close(stop)
+	var changed []string
+	each(album, 0, 20, func(name string) { changed = append(changed, m.path(name)) })
+	_, _, err := m.backUpSource(m.repos[0], "files", func(o *backup.BackupOptions) {
+		o.Stop = stop
+		o.Changed = func() []string { return changed }
+	})
+	if err != nil && !errors.Is(err, backup.ErrStopped) {
+		t.Fatal(err)
+	}
+	m.hasLoss(m.snapshots(m.repos[0])[1], 20)
+}
+
+func TestSlowTargetRepeatsLoss(t *testing.T) {
+	m, _ := withAlbum(t)
+	slow := m.addTarget()
+	m.backUpTo(slow)
+
+	// The backup to the first target begins later, and ends first.
+	m.remove("files/Photos")
+	begun := false
+	s, _, err := m.backUpSource(slow, "files", func(o *backup.BackupOptions) {
+		o.Progress = func(backup.Progress) {
+			if !begun {
+				begun = true
+				m.hasLoss(m.backUp(), 60)
+				m.hasLoss(m.accept(m.repos[0]), 0)
+			}
+		}
+	})
+	m.check(err)
+	m.hasLoss(s, 0)
+	m.create("files/more")
+	m.hasLoss(m.backUpTo(slow), 0)
+}
+
+func TestNoRequestWhileCacheIsWarm(t *testing.T) {
+	m, _ := withAlbum(t)
+	second := m.addTarget()
+	m.backUpTo(second)
+
+	each(album, 0, 20, m.remove)
+	m.move("files/data", "files/moved")
+	m.restart()
+	reads := func() int64 { return m.repos[0].bucket.reads.Load() + second.bucket.reads.Load() }
+	before := reads()
+	m.backUp()
+	m.create("files/more")
+	m.backUpTo(second)
+	m.backUp()
+	if n := reads() - before; n != 0 {
+		t.Errorf("three backups have read %d objects", n)
+	}
+}
+
+func paths(files []loss.File) (all []string) {
+	for _, f := range files {
+		all = append(all, f.Path)
+	}
+	return all
+}
+
+func TestFindTakesNewestSoundVersion(t *testing.T) {
+	m, good := withAlbum(t)
+	each(album, 0, 5, m.encrypt)
+	m.write("files/Photos/2024/7.jpg", "edited during the attack")
+	m.create("files/Photos/2024/new.jpg")
+	middle := m.backUp()
+	each(album, 5, 10, m.encrypt)
+	m.encrypt("files/Photos/2024/new.jpg")
+	m.backUp()
+	each(album, 0, 10, m.encrypt)
+
+	found := m.find(m.backUp())
+	for _, f := range found.Lost {
+		want := middle
+		if f.Path < "/Photos/2024/5" {
+			want = good
+		}
+		if f.In.ID != want.ID || f.Kind != loss.Garbled {
+			t.Errorf("%s is of kind %d, and comes from the backup of %v", f.Path, f.Kind, f.In.Time)
+		}
+	}
+	if len(found.Lost) != 11 || !found.Complete || found.Dir() != "/Photos/2024" {
+		t.Errorf("found %v in %s", paths(found.Lost), found.Dir())
+	}
+}
+
+func TestFindBringsWholeProject(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	each(chapters, 0, 20, m.create)
+	m.create("files/src/app/.git/HEAD")
+	m.write("files/src/app/empty", "")
+	m.write("files/src/app/LICENSE", "free")
+	m.write("files/LICENSE", "free")
+	m.write("files/src/app/db-wal", "a log comes with its database")
+	m.create("files/src/app/db")
+	m.create("files/.cache/junk")
+	m.backUp()
+
+	m.remove("files/src/app")
+	m.remove("files/.cache")
+	found := m.find(m.backUp())
+	want := []string{"/src/app/.git/HEAD", "/src/app/LICENSE", "/src/app/empty"}
+	if len(found.Lost) != 21 || !slices.Equal(paths(found.Along), want) {
+		t.Errorf("found %v, along with %v", paths(found.Lost), paths(found.Along))
+	}
+}
+
+func TestFindWithoutLastGoodBackup(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.remove("files/Photos")
+	now := m.backUp()
+
+	found, err := loss.Find(t.Context(), loss.Query{Loss: now.Loss, Now: m.repos[0].Side(now)})
+	if err != nil || found.Complete || found.Resolved() {
+		t.Errorf("got %+v, %v, want an incomplete result", found, err)
+	}
+}

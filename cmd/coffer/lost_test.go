@@ -1,0 +1,220 @@
+package main
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/backup/scan"
+)
+
+const lostPhotos = 12
+
+func photoName(i int) string { return fmt.Sprintf("files/album/%d.jpg", i) }
+
+// withPhotos sets a person up who has backed up an album. It is most of her files.
+func withPhotos(t *testing.T) *person {
+	t.Helper()
+	p := withFiles(t)
+	for i := range lostPhotos {
+		p.write(photoName(i), fmt.Sprint("photo ", i))
+	}
+	p.run(exitOK, "backup")
+	return p
+}
+
+// encrypts replaces a file by noise, and adds a suffix to its name.
+func (p *person) encrypts(name, suffix string) {
+	p.t.Helper()
+	sum := sha256.Sum256([]byte(filepath.Base(name)))
+	for !scan.IsNoise(sum[:]) {
+		sum = sha256.Sum256(sum[:])
+	}
+	p.check(os.Remove(p.path(name)))
+	p.write(name+suffix, string(sum[:]))
+}
+
+func (p *person) losesAlbum() {
+	p.t.Helper()
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.hasGap("12 files disappeared from ~/files/album today", exitIncomplete, "backup")
+}
+
+func (p *person) hasAlbum(in string) {
+	p.t.Helper()
+	for i := range lostPhotos {
+		p.hasFile(filepath.Join(in, photoName(i)), fmt.Sprint("photo ", i))
+	}
+}
+
+func (p *person) lacksFile(name string) {
+	p.t.Helper()
+	if _, err := os.Lstat(p.path(name)); !os.IsNotExist(err) {
+		p.t.Errorf("%s is there: %v", name, err)
+	}
+}
+
+// keepsLittle lets [keep] delete every backup but the last.
+func (p *person) keepsLittle() {
+	p.Append(".config/coffer/coffer.toml", "\n[keep]\nwithin = \"1s\"\ndaily = 1\nweekly = 0\nmonthly = 0\n")
+}
+
+func TestRansomwareIsUndone(t *testing.T) {
+	for _, suffix := range []string{"", ".locked"} {
+		p := withPhotos(t)
+		p.keepsLittle()
+		for i := range lostPhotos {
+			p.encrypts(photoName(i), suffix)
+		}
+		p.write("files/notes", "two")
+		p.hasGap("12 files in ~/files/album have become unreadable", exitIncomplete, "backup")
+		p.says("This may be ransomware", exitFailed, "status")
+		p.hasGap("coffer restore --lost", exitIncomplete, "restore", p.path("files"))
+		p.run(exitOK, "restore", p.path("files/notes"))
+		p.run(exitOK, "forget", "--now")
+
+		p.write(photoName(0), "taken again")
+		out := p.run(exitOK, "restore", "--lost")
+		for _, want := range []string{"✓ 11 files are back.", "The unreadable ones are now in ~/files/Replaced.", "1 other file has changed"} {
+			if !strings.Contains(out, want) {
+				t.Errorf("want %q in\n%s", want, out)
+			}
+		}
+		p.hasFile(photoName(0), "taken again")
+		p.hasFile(photoName(1), "photo 1")
+		p.hasFile("files/notes", "two")
+		p.lacksFile(photoName(1) + ".locked")
+
+		p.run(exitOK, "restore", "--undo")
+		p.lacksFile("files/Replaced")
+		if !scan.IsNoise([]byte(p.Read(photoName(1) + suffix))) {
+			t.Error("the undo has not brought the garbled file back")
+		}
+
+		p.run(exitOK, "restore", "--lost")
+		p.run(exitOK, "backup")
+		p.says("knows of no large loss", exitFailed, "restore", "--lost")
+	}
+}
+
+func TestLossIsAccepted(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	p.says(`If ~/files often loses files, set "losses = false"`, exitOK, "backup", "--accept")
+	p.run(exitOK, "backup")
+	p.successor(exitOK)
+}
+
+func TestLossOnNewMachine(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	next, out := p.successor(exitIncomplete)
+	next.pastesHint(out)
+	next.hasAlbum("")
+	next.run(exitOK, "backup")
+}
+
+func TestLostFilesElsewhere(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	p.pastesHint(p.hasGap("12 files disappeared", exitIncomplete, "restore", p.path("files"), "--to", p.path("out")))
+	p.hasAlbum("out")
+
+	p.run(exitOK, "restore", "--lost", p.path(photoName(3)), "--to", p.path("one"))
+	p.hasFile("one/3.jpg", "photo 3")
+	p.run(exitOK, "restore", "--lost", p.path("files/album"), "--to", p.path("two/files"))
+	p.hasAlbum("two")
+
+	p.run(exitOK, "restore", "--lost", p.path(photoName(3)))
+	p.hasFile(photoName(3), "photo 3")
+	p.lacksFile(photoName(4))
+}
+
+func TestFilesLater(t *testing.T) {
+	for _, backupFirst := range []bool{false, true} {
+		p := withPhotos(t)
+		p.check(os.Symlink("notes", p.path("files/link")))
+		p.run(exitOK, "backup")
+
+		next := newPerson(t)
+		next.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.path("key"))
+		next.write("files/new", "new work")
+		if backupFirst {
+			next.hasGap("13 files of ~/files are in your backups, but not on this machine", exitIncomplete, "backup")
+		}
+		next.run(exitOK, "restore", "--lost")
+		next.hasAlbum("")
+		next.hasFile("files/link", "one")
+		next.hasFile("files/new", "new work")
+		next.run(exitOK, "backup")
+	}
+}
+
+func TestOlderFileStays(t *testing.T) {
+	p := withPhotos(t)
+	next := newPerson(t)
+	next.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.path("key"))
+	next.write(photoName(0), "from an old stick")
+	next.check(os.Chtimes(next.path(photoName(0)), time.Time{}, time.Now().Add(-time.Hour)))
+
+	out := next.hasGap("newer versions of 1 file", exitIncomplete, "restore", "--lost")
+	next.hasFile(photoName(0), "from an old stick")
+	next.pastesHint(out)
+	next.hasAlbum("")
+}
+
+func TestDeletionAfterRecoveryIsNoLoss(t *testing.T) {
+	next, _ := withPhotos(t).successor(exitOK)
+	next.check(os.Remove(next.path(photoName(0))))
+	next.run(exitOK, "backup")
+}
+
+func TestLossAtOfflineTarget(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	p.check(os.Mkdir(p.path("second"), 0o700))
+	p.run(exitOK, "target", "add", p.path("second"), "--history=false")
+	p.run(exitIncomplete, "backup")
+	p.says("from before many files were deleted", exitOK, "target", "remove", "target")
+
+	p.hasGap("The backups from before are at a target that is not connected", exitIncomplete, "restore", p.path("files"))
+	p.run(exitIncomplete, "restore", "--lost")
+}
+
+func TestOldKeyKeepsLostFiles(t *testing.T) {
+	p := withPhotos(t)
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.replacesKey()
+	p.run(exitIncomplete, "backup")
+	p.says("from before many files were deleted", exitOK, "forget", "--old-key", "--yes", "--now")
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+}
+
+func TestRemovedFolderWithLoss(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	p.pastesHint(p.run(exitOK, "remove", p.path("files")))
+	p.hasAlbum("")
+}
+
+func TestForgetByIDWinsOverPin(t *testing.T) {
+	p := withPhotos(t)
+	good := p.backupIDs("target")[0]
+	p.losesAlbum()
+	p.says("1 backup deleted", exitOK, "forget", good)
+}
+
+func TestServiceReportsLoss(t *testing.T) {
+	p := withPhotos(t)
+	p.startsService()
+	p.losesAlbum()
+	p.says("! 12 files disappeared from ~/files/album", exitFailed, "status")
+	p.run(exitOK, "restore", "--lost")
+	p.run(exitOK, "backup")
+	p.run(exitOK, "status")
+}
