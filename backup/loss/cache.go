@@ -121,8 +121,8 @@ func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot
 	return r.notice(source)
 }
 
-// Pins returns pins for the backups that the record of a source needs: those of its loss, if it is open, and the last
-// backups that had the files in its list. now is the time of the clock.
+// Pins returns a pin for the open loss of a source, and for the last backups that had the files in its list. now is the
+// time of the clock.
 func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin) {
 	r, _ := c.load(history, source)
 	if r.Loss.Open() {

@@ -9,7 +9,7 @@ import (
 	"coffer/backup/tree"
 )
 
-// diskSearch is how long to look for moved files on the disks. The user must hear of a loss within a minute.
+// diskSearch is how long to look for moved files on the disks. The user must be told within a minute.
 const diskSearch = 30 * time.Second
 
 // confirmed reports whether the list is still alarming after a thorough search for its files. A comparison sees only

@@ -33,8 +33,8 @@ func contentOf(e *tree.Entry, key Key) content {
 
 // marks returns the parts of c by which a backup with the given key recognises the file. One of them is enough.
 //
-// With another key, the ids are different. Then the file must look as if it was moved: that keeps its size and its time,
-// and also its inode or its name.
+// With another key, the ids are different. Then the file must look as if it was moved: that keeps its size and its
+// time, and also its inode or its name.
 func (c content) marks(key Key) []content {
 	if c.Key == key {
 		return []content{{Key: c.Key, Sum: c.Sum, Size: c.Size}}

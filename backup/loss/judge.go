@@ -104,8 +104,8 @@ func (j *Judgment) repeatLoss() {
 	}
 }
 
-// hasAllFiles reports whether the snapshot can be compared with the previous backup. A checkpoint has the files that the
-// scan has not reached only if it continues this backup.
+// hasAllFiles reports whether the snapshot can be compared with the previous backup. A checkpoint has the files that
+// the scan has not reached only if it continues this backup.
 func (j *Judgment) hasAllFiles() bool {
 	continues := func(b Side) bool { return b.Snapshot == j.previous.Snapshot && b.Path == j.now.Path }
 	return !j.now.Incomplete || slices.ContainsFunc(j.here, continues)

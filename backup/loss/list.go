@@ -78,8 +78,8 @@ func (i item) expired(now time.Time) bool {
 	return !i.recent(now)
 }
 
-// update returns the list after a comparison. It adds those of gone that have not moved, and removes the files that have
-// returned.
+// update returns the list after a comparison. It adds those of gone that have not moved, and removes the files that
+// have returned.
 func (l list) update(ctx context.Context, c *comparison, gone []Gone) (list, error) {
 	if len(gone)+len(l) == 0 {
 		return l, nil

@@ -35,7 +35,7 @@ func (n Notice) About(found Found) Notice {
 	return n
 }
 
-// Include widens the loss to the backup of an earlier machine with the given order. A loss that is closed is opened again.
+// Include widens the loss to the backup of an earlier machine with the given order. It opens a closed loss again.
 func (n *Notice) Include(order time.Time) {
 	if !n.Open() {
 		n.Loss = snapshot.Loss{From: order, To: order, Files: 1}

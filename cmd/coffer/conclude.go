@@ -37,8 +37,9 @@ func (e *gapsError) Unwrap() error {
 	return errIncomplete
 }
 
-// conclude reports the result of a command, or of one of its parts. Without gaps, it prints done with a tick. Otherwise,
-// it prints partly, unless that is empty, and then each gap. The error then gives the exit status 3, or 16 for damage.
+// conclude reports the result of a command, or of one of its parts. Without gaps, it prints done with a tick.
+// Otherwise, it prints partly, unless that is empty, and then each gap. The error then gives the exit status 3, or 16
+// for damage.
 func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
 	if len(gaps) == 0 {
 		a.done("%s", done)
