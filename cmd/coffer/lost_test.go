@@ -97,7 +97,7 @@ func TestRansomwareIsUndone(t *testing.T) {
 
 		p.run(exitOK, "restore", "--lost")
 		p.run(exitOK, "backup")
-		p.says("knows of no large loss", exitFailed, "restore", "--lost")
+		p.says("No large loss of files is known", exitFailed, "restore", "--lost")
 	}
 }
 

@@ -27,7 +27,7 @@ import (
 )
 
 // ErrNoLoss means that no large loss is open.
-var ErrNoLoss = errors.New("coffer knows of no large loss")
+var ErrNoLoss = errors.New("no large loss of files is known")
 
 // Recovered is the result of [History.RestoreLost].
 type Recovered struct {
