@@ -171,3 +171,11 @@ func TestSheetsNotRemovedEverywhere(t *testing.T) {
 	p.check(os.Rename(p.path("target"), p.path("away")))
 	p.lacksTick(`! "target" still accepts the sheets`, "heirs", "remove")
 }
+
+// The volumes of a Docker project are unknown while Docker does not answer.
+func TestAddWithoutDocker(t *testing.T) {
+	p, project := ready(t), t.TempDir()
+	p.env = []string{"DOCKER_HOST=unix://" + p.path("no-docker")}
+	p.check(os.WriteFile(filepath.Join(project, "compose.yaml"), nil, 0o600))
+	p.lacksTick("! This Docker project may store files elsewhere", "add", project)
+}
