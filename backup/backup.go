@@ -75,6 +75,7 @@ var (
 	ErrUnconfirmed = snapshot.ErrUnconfirmed
 	ErrNoPath      = browse.ErrNoPath
 	ErrUnmounted   = scan.ErrUnmounted
+	ErrInUse       = scan.ErrInUse
 	ErrStopped     = scan.ErrStopped
 	ErrNeverSaved  = restore.ErrNeverSaved
 )

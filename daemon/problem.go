@@ -204,7 +204,9 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.settings.After})
 	}
 	if f.Unreadable > 0 {
-		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, General: "files cannot be read",
+		// A locked file is saved when its program ends, so the user need not act.
+		onlyLocked := f.inUse == f.Unreadable
+		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, Minor: onlyLocked, General: "files cannot be read",
 			Text: fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), f.Name), Hint: "List them: coffer backup " + human.ShellWord(f.Name)})
 	}
 	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyTold {

@@ -26,6 +26,7 @@ type record struct {
 	Files      int64       `json:"files,omitempty"`
 	Bytes      int64       `json:"bytes,omitempty"`
 	Unreadable int         `json:"unreadable,omitempty"` // files
+	InUse      int         `json:"inUse,omitempty"`      // those of them that other programs have locked
 	Used       int64       `json:"used,omitempty"`       // bytes that all backups took up at the target
 	Busy       backup.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
 

@@ -46,6 +46,7 @@ type FolderStatus struct {
 	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
+	inUse    int // those of the unreadable files that other programs have locked
 	busy     backup.Busy
 	settings config.Folder
 	fault    string // why this command failed
@@ -174,6 +175,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 		j.mu.Lock()
 		if r := j.record; j.f == f && r.Saved.After(s.Saved) {
 			s.Saved, s.Files, s.Bytes, s.Unreadable, s.busy = r.Saved, r.Files, r.Bytes, r.Unreadable, r.Busy
+			s.inUse = r.InUse
 		}
 		j.mu.Unlock()
 	}

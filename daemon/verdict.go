@@ -129,6 +129,7 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 // one target, and no target fails.
 func restingHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
+	inUse := 0
 	for _, f := range st.Folders {
 		at, ok := savedAt(st, f.Name, now)
 		if !ok {
@@ -137,9 +138,15 @@ func restingHeadline(st *Status, now time.Time) Headline {
 		if oldest.IsZero() || at.Before(oldest) {
 			oldest = at
 		}
+		inUse += f.inUse
 	}
 	if h, failing := failingHeadline(st); failing {
 		return h
+	}
+
+	if inUse > 0 {
+		text := fmt.Sprintf("Waiting for %s in use by other programs", human.Count(inUse, "file"))
+		return Headline{State: "waiting", Text: text, Hint: "coffer saves such files after you close their programs."}
 	}
 
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}

@@ -133,6 +133,17 @@ func TestUnreadableFilesGetNoTick(t *testing.T) {
 	})
 }
 
+// On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
+func TestLockedFilesArePending(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		locked := []backup.FileError{{Path: "mail.pst", Err: backup.ErrInUse.Error()}}
+		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = locked }, testFolder("docs"))
+		time.Sleep(2 * time.Second)
+		wantHeadline(t, b, "waiting", "Waiting for 1 file in use by other programs.")
+		b.pings.want(t)
+	})
+}
+
 // An urgent problem is told right after the backup that has found it, and comes before all other problems.
 func TestUrgentProblem(t *testing.T) {
 	for once, later := range map[bool][]string{

@@ -164,7 +164,7 @@ func TestWindowsDisk(t *testing.T) {
 	_, err = bufio.NewReader(out).ReadString('\n')
 	must(t, err)
 	testuser.Shell(t, w.at, "mv e: dosdevices")
-	w.shows(1, "! 2 files in ~ cannot be read", "status")
+	w.shows(0, "○ Waiting for 2 files in use by other programs", "status")
 	w.shows(3, "! ~/mail.pst: it is in use by another program", "backup")
 	w.shows(0, "first", "restore", "~/mail.pst", "--to", "-")
 	w.shows(3, "never saved", "find", "always")
