@@ -156,34 +156,60 @@ func newer(p Part, later Backup, files int) Gap {
 // coarseTime is how far a file system may round the time of a change down. FAT has the coarsest times.
 const coarseTime = 2 * time.Second
 
-// countNewer counts the files of p that a later backup has with a change after the backup of p began.
+// countNewer counts the files of p that a later backup has in another version, or that only this backup has.
 func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, err error) {
-	later, err := look(ctx, b, p.Path)
+	recent, err := recentFiles(ctx, p, b)
+	if err != nil || len(recent) == 0 {
+		return 0, err
+	}
+
+	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e browse.Entry) error {
+		path := filepath.Join(p.Backup.Top, name)
+		later, ok := recent[path]
+		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && e.ModTime.Equal(later.modified) {
+			delete(recent, path)
+		}
+		return nil
+	})
 	if err != nil {
 		return 0, err
 	}
 
-	began := p.Backup.Time.Add(-coarseTime)
-	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e browse.Entry) error {
-		if e.Type != "file" || e.Missing || !e.ModTime.After(began) {
-			return nil
-		}
-
-		path := filepath.Join(b.Top, name)
+	for path, later := range recent {
 		inChosen, _ := p.Backup.Inside(path)
-		leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, e.Size)
-		if leftOut || p.Yields(inChosen, true) {
-			return nil
+		leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, later.size)
+		if !leftOut && !p.Yields(inChosen, true) {
+			files++
 		}
+	}
+	return files, nil
+}
 
-		chosen, err := look(ctx, p.Backup, path)
-		switch {
-		case errors.Is(err, browse.ErrNoPath), errors.Is(err, restore.ErrNeverSaved):
-			files++
-		case err != nil:
-			return err
-		case !sameFile(chosen.Entry, e):
-			files++
+// version identifies the content of a file in all repositories.
+type version struct {
+	size     int64
+	modified time.Time
+}
+
+// recentFiles returns the files in the path of p that the later backup b may have in a newer version, by their paths.
+//
+// A complete backup of the same source shows a later state, so all its files count: a file keeps its old time when it is
+// moved, unpacked or imported from a camera. A checkpoint may have files that were deleted long ago, and another source
+// has other settings. There, only a change after the backup of p began counts.
+func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, error) {
+	later, err := look(ctx, b, p.Path)
+	if err != nil {
+		return nil, err
+	}
+
+	laterState := b.Source == p.Backup.Source && !b.Incomplete
+	began := p.Backup.Time.Add(-coarseTime)
+	files := make(map[string]version)
+	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e browse.Entry) error {
+		// If a file could not be read, b has its content from an earlier backup.
+		recent := e.ModTime.After(began) || (laterState && !e.Changed)
+		if recent && e.Type == "file" && !e.Missing {
+			files[filepath.Join(b.Top, name)] = version{size: e.Size, modified: e.ModTime}
 		}
 		return nil
 	})
