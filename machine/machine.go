@@ -61,6 +61,7 @@ type Machine struct {
 type Visit struct {
 	Stolen time.Time    // if not zero, backups that were stored later are ignored
 	Gaps   []backup.Gap // why newer backups may exist that the targets of the settings do not show
+	Flags  string       // with which another command opens the same backups; each begins with a space
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns

@@ -321,3 +321,24 @@ func TestFindSearchesAllTargets(t *testing.T) {
 	p.run(exitOK, "restore", p.path("files/test*"))
 	p.hasFile("files/testament.txt", "will")
 }
+
+// Neither a restore nor the list of backups may suggest that a folder is lost if only another target has it.
+func TestFolderAtOneTarget(t *testing.T) {
+	p := withFiles(t)
+	p.addSecond()
+	p.write("files/letter", "dear")
+	p.write("photos/cat", "cat")
+	p.run(exitOK, "add", p.path("photos"))
+	p.backsUpWithout("target")
+	p.run(exitOK, "remove", p.path("photos"))
+	for _, text := range []string{"hello", "goodbye"} {
+		p.write("files/letter", text)
+		p.backsUpWithout("second")
+	}
+	p.says(`There are more on "second"`, exitOK, "history")
+	p.says("Name the parts of it that have backups: ~/files ~/photos", exitFailed, "restore", p.home)
+
+	hide(t, p.path("second"))
+	p.says(`"second" does not answer, and may have more`, exitOK, "history")
+	p.says(`"second" does not answer, and may have it`, exitFailed, "restore", p.path("photos"))
+}

@@ -103,7 +103,7 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 		return explainNotThen(ctx, h, path, until, err)
 	}
 	if v.Entry.Dir() {
-		return a.listFolder(ctx, path, v, until, f)
+		return a.listFolder(ctx, h, path, v, until)
 	}
 	versions, unread := h.Versions(ctx, path)
 	if len(versions) == 0 {
@@ -124,7 +124,7 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Size(v.Entry.Size))
 	}
 	if len(versions) > 1 && f.Host == "" && a.interactive() {
-		defer a.note("  To get an older version back: coffer restore %s --at %q", shellPath(path), shown[1])
+		defer a.note("  To get an older version back: coffer restore %s --at %q%s", shellPath(path), shown[1], h.Flags())
 	}
 	return errors.Join(a.answer(answer), t.Flush(), unread)
 }
@@ -162,7 +162,7 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 const neverSaved = "never saved: it could not be read"
 
 // listFolder prints what a folder contained, and how it has changed.
-func (a *app) listFolder(ctx context.Context, path string, v history.Version, until time.Time, f *fromFlags) error {
+func (a *app) listFolder(ctx context.Context, h *history.History, path string, v history.Version, until time.Time) error {
 	entries, err := v.Repo().List(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
@@ -192,16 +192,16 @@ func (a *app) listFolder(ctx context.Context, path string, v history.Version, un
 			answer = append(answer, version{Path: p, Time: c.Time, Deleted: true})
 		}
 	}
-	err = errors.Join(err, a.printChanges(path, changes))
-	a.printGone(path, changes, f)
+	err = errors.Join(err, a.printChanges(path, changes, h.Flags()))
+	a.printGone(path, changes, h.Flags())
 	return errors.Join(a.answer(answer), cmp.Or(err, incomplete))
 }
 
 // fewLines limits the lists below the contents of a folder.
 const fewLines = 10
 
-// printChanges lists the last changes of a folder.
-func (a *app) printChanges(path string, changes []history.Changed) error {
+// printChanges lists the last changes of a folder. flags end the command in its hint.
+func (a *app) printChanges(path string, changes []history.Changed, flags string) error {
 	t := a.table()
 	for i, shown := range moments(changes[:min(len(changes), fewLines)]) {
 		if i == 0 {
@@ -210,17 +210,14 @@ func (a *app) printChanges(path string, changes []history.Changed) error {
 		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(changeText(changes[i].Added, changes[i].Changed, changes[i].Deleted)))
 	}
 	if len(changes) > fewLines {
-		fmt.Fprintf(t, "  Earlier ones: coffer history %s\n", shellPath(path))
+		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
 	}
 	return t.Flush()
 }
 
-// printGone lists the files that have disappeared from a folder, with the commands that restore them.
-func (a *app) printGone(path string, changes []history.Changed, f *fromFlags) {
-	from := ""
-	if f.Host != "" {
-		from = " --from " + human.ShellWord(f.Host)
-	}
+// printGone lists the files that have disappeared from a folder, with the commands that restore them. flags end
+// these commands.
+func (a *app) printGone(path string, changes []history.Changed, flags string) {
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c history.Changed) bool { return len(c.Gone) == 0 })
 	for _, c := range changes[:min(len(changes), fewLines)] {
 		var names []string
@@ -234,9 +231,9 @@ func (a *app) printGone(path string, changes []history.Changed, f *fromFlags) {
 		}
 		if more := len(c.Gone) - len(names); more > 0 {
 			a.printText("  ... and %d more", more)
-			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s", shownTime(c.Since), shellPath(path), c.Before, from)
+			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s", shownTime(c.Since), shellPath(path), c.Before, flags)
 		} else {
-			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), from)
+			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
 		}
 	}
 }

@@ -60,16 +60,24 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	}
 	err = errors.Join(a.answer(all), t.Flush(), h.Problem)
 	for _, s := range h.Doubtful {
-		a.note("! A backup of %s from %s has an older key, and is left out. If it is yours: coffer restore %s --at %.8s", s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID)
+		a.note("! A backup of %s from %s has an older key, and is left out. If it is yours: coffer restore %s --at %.8s%s",
+			s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID, h.Flags())
 	}
 	for _, name := range h.Fuller() {
-		if !a.json {
-			a.note("  These backups are on %q. There are more on %q: coffer history --target %s", h.Target.Name, name, human.ShellWord(name))
+		command := "coffer history --target " + human.ShellWord(name)
+
+		// In a visit, --target only says where the search for targets begins.
+		if m.Visit != nil {
+			command = "coffer find WORD"
 		}
+		a.note("  These backups are on %q. There are more on %q: %s%s", h.Target.Name, name, command, h.Flags())
+	}
+	for _, name := range h.Offline() {
+		a.note("  %q does not answer, and may have more.", name)
 	}
 	for _, name := range h.Hosts {
 		if f.Host == "" && strings.HasPrefix(name, h.Host+" ") { // another machine, or this one before it lost its state folder
-			a.note("  There are more backups of %s: coffer history --from %s", h.Host, human.ShellWord(name))
+			a.note("  There are more backups of %s: coffer history%s --from %s", h.Host, h.Flags(), human.ShellWord(name))
 		}
 	}
 	return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup/choose"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
@@ -161,14 +162,35 @@ func explainNotThen(ctx context.Context, h *history.History, path string, until 
 	}
 	all, _ := h.Versions(ctx, path) // they only explain err
 	if len(all) == 0 {
-		return hint(err, "Look for its name: coffer find "+shellPath(filepath.Base(path)))
+		return hint(err, whereToLook(h, path))
 	}
 	if first := all[len(all)-1].Time; first.After(until) {
 		err = fmt.Errorf("%s: the first backup is from %s", config.FolderName(path), shownTime(first))
 	} else {
 		err = fmt.Errorf("%s was deleted before that time", config.FolderName(path))
 	}
-	return hint(err, "List its versions: coffer find "+shellPath(path))
+	return hint(err, "List its versions: coffer find "+shellPath(path)+h.Flags())
+}
+
+// whereToLook returns the hint for a path that no backup at the targets that answer contains.
+func whereToLook(h *history.History, path string) string {
+	var inside []string
+	for _, b := range h.Present(time.Time{}) {
+		if choose.Within(path, b.Covers()) {
+			inside = append(inside, shellPath(b.Covers()))
+		}
+	}
+	if len(inside) > 0 {
+		slices.Sort(inside)
+		return "Name the parts of it that have backups: " + strings.Join(inside, " ")
+	}
+
+	var lines []string
+	for _, name := range h.Offline() {
+		lines = append(lines, fmt.Sprintf("%q does not answer, and may have it.", name))
+	}
+	lines = append(lines, "Look for its name: coffer find "+shellPath(filepath.Base(path))+h.Flags())
+	return strings.Join(lines, "\n")
 }
 
 // explainAway returns an error that names the disks to plug in. If a connected target failed, too, it returns err.

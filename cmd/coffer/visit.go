@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/internal/human"
 	"coffer/machine"
 )
 
@@ -95,7 +96,26 @@ func (a *app) visit(ctx context.Context, f *recoverFlags, do func(*machine.Machi
 		return err
 	}
 	m.Visit.Gaps = s.gaps()
+	m.Visit.Flags = f.repeat()
 	return do(m)
+}
+
+// repeat returns the flags that the user has given to open the backups. Each begins with a space.
+func (f *recoverFlags) repeat() (flags string) {
+	given := []struct{ name, value string }{
+		{name: "target", value: f.target},
+		{name: "paper-key", value: f.paperKey},
+		{name: "card", value: f.password.card},
+		{name: "password-file", value: f.password.file},
+		{name: "rewind", value: f.rewind},
+		{name: "from", value: f.from},
+	}
+	for _, flag := range given {
+		if flag.value != "" {
+			flags += fmt.Sprintf(" --%s %s", flag.name, human.ShellWord(flag.value))
+		}
+	}
+	return flags
 }
 
 // withVisitGaps returns a command that first prints the gaps of a visit. They then decide its exit status, unless the

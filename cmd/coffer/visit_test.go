@@ -1,15 +1,18 @@
 package main
 
 import (
+	"bufio"
 	"io"
 	"io/fs"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"coffer/internal/testfiles"
@@ -67,6 +70,41 @@ func TestVisit(t *testing.T) {
 
 	p.run(exitOK, append(flags, "recover", "--yes")...)
 	p.says("for a machine that is not set up", exitUsage, append(flags, "find", "letter")...)
+}
+
+// A pasted hint opens the same backups, without a question.
+func TestVisitHints(t *testing.T) {
+	old := withAlbum(t)
+	old.run(exitOK, "backup")
+	old.deletesPhotos(5)
+	old.run(exitOK, "backup")
+
+	p, flags := newVisitor(t), []string{"--target", old.path("target"), "--paper-key", old.path("key")}
+	p.pastesHint(p.run(exitOK, append(flags, "find", p.path(album))...))
+	p.hasFile(album+"/0.jpg", "photo 0")
+	p.pastesHint(p.hasGap("were deleted", exitIncomplete, append(flags, "restore", p.path(album), "--to", p.path("out"))...))
+	p.hasFile("out/my album/0.jpg", "photo 0")
+}
+
+// A visitor may close the terminal instead of pressing Ctrl-C.
+func TestVisitEndsWithTerminal(t *testing.T) {
+	old, p := ready(t), newVisitor(t)
+	old.saves("dear")
+	cmd := p.command("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
+	out, err := cmd.StdoutPipe()
+	testfiles.Must(t, err)
+
+	// A child keeps an ignored signal ignored, for example under nohup. A handled signal gets its default back.
+	handled := make(chan os.Signal, 1)
+	signal.Notify(handled, syscall.SIGHUP)
+	defer signal.Stop(handled)
+	testfiles.Must(t, cmd.Start())
+	_, err = bufio.NewReader(out).ReadString('\n')
+	testfiles.Must(t, err)
+
+	testfiles.Must(t, cmd.Process.Signal(syscall.SIGHUP))
+	testfiles.Must(t, cmd.Wait())
+	containsOnly(t, p.home, "tmp")
 }
 
 // The home folder in the backup contains coffer's settings and access keys. They stay there.
