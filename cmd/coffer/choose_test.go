@@ -342,3 +342,10 @@ func TestFolderAtOneTarget(t *testing.T) {
 	p.says(`"second" does not answer, and may have more`, exitOK, "history")
 	p.says(`"second" does not answer, and may have it`, exitFailed, "restore", p.path("photos"))
 }
+
+// A script may loop over the gaps, and the schema promises a list.
+func TestNoGapsAreAnEmptyList(t *testing.T) {
+	p := withFiles(t)
+	p.says(`"gaps": []`, exitOK, "backup", "--json")
+	p.says(`"gaps": []`, exitOK, "restore", p.path("files"), "--json")
+}

@@ -270,7 +270,10 @@ func prepareJSON(v reflect.Value) {
 		prepareJSON(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); f.CanSet() {
+			// The exported fields of an embedded struct can be set, even if its type is not exported.
+			f := v.Field(i)
+			embedded := v.Type().Field(i).Anonymous && f.Kind() == reflect.Struct
+			if f.CanSet() || embedded {
 				prepareJSON(f)
 			}
 		}
