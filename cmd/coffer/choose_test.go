@@ -349,3 +349,18 @@ func TestNoGapsAreAnEmptyList(t *testing.T) {
 	p.says(`"gaps": []`, exitOK, "backup", "--json")
 	p.says(`"gaps": []`, exitOK, "restore", p.path("files"), "--json")
 }
+
+// A pattern must not hide the files that only an unplugged disk has.
+func TestPatternMatchesOffline(t *testing.T) {
+	p := withFiles(t)
+	p.addSecond()
+	p.write("files/cat.jpg", "cat")
+	p.run(exitOK, "backup")
+	p.write("files/dog.jpg", "dog")
+	p.backsUpWithout("target")
+	hide(t, p.path("second"))
+
+	p.says(`"second" does not answer, and may have it`, exitFailed, "restore", p.path("files/*.jpg"), "--to", p.path("out"))
+	p.hasFile("out/cat.jpg", "cat")
+	p.run(exitOK, "restore", p.path("files/c*.jpg"), "--to", p.path("out"))
+}

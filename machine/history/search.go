@@ -61,6 +61,12 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 	return found, failed
 }
 
+// SearchOffline is like [History.Search] for the targets that do not answer. It reads what the cache has.
+func (h *History) SearchOffline(ctx context.Context, word string, until time.Time) ([]Found, error) {
+	offline := History{all: h.cached}
+	return offline.Search(ctx, word, until)
+}
+
 // matcher returns a function that reports whether a name fits the word of a search.
 func matcher(word string) func(name string) bool {
 	word = strings.ToLower(norm.NFC.String(word))
