@@ -102,7 +102,8 @@ func (m *Machine) Losses(ctx context.Context) (open []loss.Notice) {
 	return open
 }
 
-// Pins returns the pins of this machine at all targets, also at those that are offline. It makes no request.
+// Pins returns what [keep] must spare: the pins of this machine at all targets, also at those that are offline, and the
+// backups with the files that have gone recently. It makes no request.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	pins := snapshot.Pins(m.remembered(ctx))
 	history := m.history()
@@ -112,11 +113,11 @@ func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	return pins
 }
 
-// Pinned returns those of backups that a pin keeps now. backups are those of one machine at one target, oldest first.
-// If that is another machine, its own pins count, too.
+// Pinned returns those of backups that the pin of a snapshot keeps now. backups are those of one machine at one target,
+// oldest first. If that is another machine, its own pins count, too.
 func (m *Machine) Pinned(ctx context.Context, backups []*snapshot.Snapshot) map[*snapshot.Snapshot]bool {
 	keep := Keep(m.Settings.Keep)
-	return keep.Pinned(backups, append(m.Pins(ctx), snapshot.Pins(backups)...), time.Now())
+	return keep.Pinned(backups, append(snapshot.Pins(m.remembered(ctx)), snapshot.Pins(backups)...), time.Now())
 }
 
 // CountPinned returns how many of this machine's backups at the target a pin keeps. It makes no request.
