@@ -105,7 +105,7 @@ func (s *status) judge() {
 	s.OK = h.Level() != daemon.Bad
 	s.Text = h.Sign() + " " + h.String()
 	if h.Hint != "" {
-		s.Text += "\n  " + strings.ReplaceAll(h.Hint, "\n", "\n  ")
+		s.Text += "\n  " + human.Line(h.Hint)
 	}
 }
 
@@ -146,7 +146,7 @@ func (s *status) problems() (rest []machine.Finding) {
 	}
 	for _, p := range s.Service.Rest() {
 		if !slices.ContainsFunc(s.Findings, func(f machine.Finding) bool { return human.Sentence(f.Text) == p.Text }) {
-			rest = append(rest, machine.Finding{State: "warning", Text: p.Text, Fix: p.Hint})
+			rest = append(rest, machine.Finding{State: "warning", Text: p.Text, Fix: human.Line(p.Hint)})
 		}
 	}
 	return rest

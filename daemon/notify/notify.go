@@ -91,7 +91,7 @@ func message(u *config.User, n Notice) Message {
 		}
 		line := "- " + p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		if p.Hint != "" && n.Change != Solved {
-			line += "\n  what helps: " + strings.ReplaceAll(p.Hint, "\n", "\n  ")
+			line += "\n  what helps: " + p.Hint
 		}
 		lines = append(lines, line)
 		m.Problems = append(m.Problems, p)
