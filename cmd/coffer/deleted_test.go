@@ -128,3 +128,11 @@ func TestFolderDeletedAfterTidying(t *testing.T) {
 
 	p.run(exitOK, "restore", p.path(album))
 }
+
+func TestSkippedFilesWereNotDeleted(t *testing.T) {
+	p := withAlbum(t)
+	p.run(exitOK, "backup")
+	p.run(exitOK, "skip", "--folder", p.path("files"), "*.jpg")
+	p.run(exitOK, "backup")
+	p.run(exitOK, "restore", p.path(album))
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -65,7 +66,7 @@ func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wro
 	}
 
 	for _, old := range suspects {
-		files, err := countDeleted(ctx, old, p)
+		files, err := h.countDeleted(ctx, old, p)
 		if err != nil {
 			gaps = append(gaps, h.withHint(choose.Unreadable(old.In.candidate(old.Backup), err), o))
 		} else if files > 0 {
@@ -120,15 +121,19 @@ func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (sta
 }
 
 // countDeleted counts the files of old that were deleted before the backup of p, except those that programs manage.
-func countDeleted(ctx context.Context, old Version, p Part) (files int, err error) {
+// Files that the settings leave out now were not deleted.
+func (h *History) countDeleted(ctx context.Context, old Version, p Part) (files int, err error) {
 	gone, err := loss.Compare(ctx, old.Repo().Side(old.Backup), p.Repo().Side(p.Backup), p.Inside)
 	if err != nil {
 		return 0, fmt.Errorf("looking for deleted files: %w", err)
 	}
 
+	leftOut := h.request(p.Path, time.Time{}).LeftOut
+	top := h.Top(p.Backup)
 	for _, g := range gone {
 		missing := g.Kind == loss.Deleted || g.Kind == loss.Absent
-		if missing && g.Counted && !p.Yields(g.Path, true) {
+		skipped := leftOut != nil && leftOut(p.Backup.Source, filepath.Join(top, g.Path), g.Size())
+		if missing && g.Counted && !skipped && !p.Yields(g.Path, true) {
 			files++
 		}
 	}

@@ -52,6 +52,7 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 
 	found := make([]Found, 0, len(x.hits))
 	for _, hit := range x.hits {
+		hit.Versions += hit.asTop
 		hit.Deleted = hit.deletion(all)
 		found = append(found, hit.Found)
 	}
@@ -113,6 +114,7 @@ type search struct {
 // hit is what a search knows about one path.
 type hit struct {
 	Found
+	asTop   int                          // number of backups that have the path as their top folder, at the target with the most
 	counted map[versionKey]*series       // which series has counted a version; the others repeat it
 	lastIn  map[*series]*backup.Snapshot // the last backup with the path
 }
@@ -138,7 +140,8 @@ func (x *search) read(ctx context.Context, one *series, backups []*backup.Snapsh
 	top := one.in.Top(last)
 	if !last.Single && x.match(filepath.Base(top)) {
 		hit := x.hit(top)
-		hit.Versions = max(hit.Versions, len(backups))
+		hit.asTop = max(hit.asTop, len(backups))
+		hit.lastIn[one] = last
 		hit.saw(last.Time, true)
 	}
 
