@@ -161,7 +161,7 @@ func TestKilledAtRandom(t *testing.T) {
 			switch n := o.rng.IntN(22); {
 			case n < 10 || o.turns == 0:
 				o.edit()
-				o.try("backup", "--json")
+				o.try("backup", "--accept", "--json")
 			case n < 11:
 				o.edit()
 				o.byDaemon()
@@ -197,7 +197,9 @@ func (o *owner) attempt() {
 	o.T.Helper()
 	o.edit()
 	now := describe(o.T, o.Path("src"))
-	out, errOut, code := o.Run("coffer", "backup", "--json")
+
+	// The edits may delete most files, and a second owner never had those of the first.
+	out, errOut, code := o.Run("coffer", "backup", "--accept", "--json")
 	o.turns++
 	if code != 0 {
 		if !strings.Contains(errOut, "overtaken") {
@@ -205,12 +207,12 @@ func (o *owner) attempt() {
 		}
 		return
 	}
-	var done []struct{ Backup string }
-	if err := json.Unmarshal([]byte(out), &done); err != nil || len(done) != 1 {
+	var done struct{ Backups []struct{ Backup string } }
+	if err := json.Unmarshal([]byte(out), &done); err != nil || len(done.Backups) != 1 {
 		o.T.Errorf("%v: %s", err, out)
 		return
 	}
-	o.known[done[0].Backup] = now
+	o.known[done.Backups[0].Backup] = now
 }
 
 // Two machines back up to one target while a third one deletes backups and frees the space

@@ -41,7 +41,7 @@ func TestFirstMinutes(t *testing.T) {
 	bob := func(script string) string {
 		return b.Must("setpriv", "--reuid=bob", "--regid=bob", "--init-groups", "--reset-env", "sh", "-c", "cd; "+script+" 2>&1")
 	}
-	says(bob(setup), "Type: sudo loginctl enable-linger bob\n  Then: coffer service start")
+	says(bob("{ "+setup+"; [ $? = 3 ]; }"), "Type: sudo loginctl enable-linger bob\n  Then: coffer service start")
 	b.Must("loginctl", "enable-linger", "bob")
 	says(bob("coffer service start"), "✓ coffer now runs by itself, even after a restart.")
 }

@@ -197,6 +197,7 @@ func TestWindows(t *testing.T) {
 	if got, err := os.ReadFile(filepath.Join(windows.at, "drive_c/elsewhere", filepath.Base(outside), "%61ux")); err != nil || string(got) != "outside" {
 		t.Errorf("restored elsewhere: %q, %v", got, err)
 	}
+	windows.must("pause") // otherwise, the service may save the changes below before the restore
 	windows.must("remove", outside)
 	found := 0
 	err := filepath.WalkDir(windows.home("src"), func(path string, d os.DirEntry, err error) error {
