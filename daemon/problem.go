@@ -301,8 +301,12 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 	before, all := s.c.Problems, make(map[string]known)
 	for _, p := range found {
 		k, old := before[p.ID]
-		if !old {
-			k.Since, k.Problem.Since = now, time.Now().Round(0)
+
+		// An urgent problem that returns is a new one, such as ransomware that encrypts the restored files.
+		returned := p.Urgent && k.Gone != 0
+		if !old || returned {
+			k = known{Since: now}
+			k.Problem.Since = time.Now().Round(0)
 		}
 		p.Since = k.Problem.Since
 		k.Problem, k.Gone = p, 0

@@ -39,3 +39,23 @@ func TestRareReminder(t *testing.T) {
 		t.Errorf("%d messages in 400 days", messages)
 	}
 }
+
+// Ransomware that encrypts the restored files again causes a second message. Other problems may come and go silently.
+func TestProblemThatReturns(t *testing.T) {
+	policy := config.Notify{After: config.Duration(10 * time.Minute)}
+	for urgent, want := range map[bool]int{true: 2, false: 1} {
+		s := new(state)
+		present := []Problem{{ID: "problem", Urgent: urgent}}
+
+		messages := 0
+		for i, found := range [][]Problem{present, present, present, nil, present, present} {
+			now := time.Duration(i+1) * 5 * time.Minute
+			news, _ := s.note(found, now, policy)
+			messages += len(news)
+		}
+
+		if messages != want {
+			t.Errorf("urgent %t: %d messages, want %d", urgent, messages, want)
+		}
+	}
+}
