@@ -10,6 +10,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/env"
 	"coffer/machine"
 )
 
@@ -18,12 +19,17 @@ const lookEvery = 5 * time.Second
 
 // watchSettings reloads on each SIGHUP, and when the settings file, the keys or the gateway's certificate have changed.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
+	interval := lookEvery
+	if e, simulated := env.As[Env](); simulated {
+		interval = e.SettingsInterval()
+	}
+
 	for state := ""; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-hup:
-		case <-time.After(lookEvery):
+		case <-time.After(interval):
 			before, m := state, s.Machine()
 			state = stateOf(m.File) + otherState(m)
 			if state == s.seen.Load() || state != before { // an editor may still write, so two checks must agree

@@ -59,6 +59,7 @@ type Env interface {
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	Logger() *zap.Logger
+	SettingsInterval() time.Duration // between two checks whether the settings have changed
 }
 
 // Run runs the service with the settings in file until ctx is done. Unlike [Main], it handles no signals.

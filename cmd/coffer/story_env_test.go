@@ -100,6 +100,9 @@ func (s *simulation) Hostname() string { return "laptop" }
 
 func (s *simulation) Logger() *zap.Logger { return s.logger }
 
+// SettingsInterval is long, because the service would otherwise spend most of a story on reading its key.
+func (s *simulation) SettingsInterval() time.Duration { return time.Minute }
+
 func (s *simulation) Boot() (id string, uptime time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

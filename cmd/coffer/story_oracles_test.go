@@ -73,12 +73,16 @@ func (w *world) explainsGap(g backup.Gap) bool {
 		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested()
 	case "offline":
 		return w.anyDrive((*drive).inDrawer)
-	case "never saved", "unreadable":
+	case "never saved":
+		return w.cardWasAway || w.copiedDamage
+	case "not read":
 		return w.cardWasAway
-	case "older key":
+	case "older":
+		return w.accident
+	case "older key", "replaced key":
 		return len(w.papers) > 1
-	case "other machine":
-		return w.twin
+	case "failed":
+		return w.explainsFailure("", "")
 	case "damage", "not written":
 		return w.anyDrive((*drive).isDamaged)
 	}
@@ -179,6 +183,8 @@ func (w *world) explainsFailure(target, folder string) bool {
 // advice matches a command in a hint that gets files back. The paths in stories need no quotes.
 var advice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z]+|[~/]\S*[^\s.]))+)`)
 
+var twoMachines = regexp.MustCompile(`(This machine replaces|These are the backups of) .*, and not `)
+
 // judgeRestore judges a command that has restored folders into dir. It follows the advice of each gap.
 func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	gaps, done := w.judgeGaps(r)
@@ -200,8 +206,14 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		gaps = append(gaps, more...)
 	}
 
-	// No advice can bring back what is damaged, or what a machine without settings cannot restore in place.
-	if hasGap(gaps, "damage", "not written", "other machine") {
+	// If there are two machines, coffer says which one it has taken. No advice can bring back what is damaged.
+	if twoMachines.MatchString(r.stderr) {
+		if !w.twin {
+			w.complain("coffer takes one machine for two", "%s", r)
+		}
+		return
+	}
+	if hasGap(gaps, "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
 		return
 	}
 	who := r.name
@@ -246,7 +258,7 @@ var inherited = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
 
 // judgeInheritance judges the files that coffer-restore has written from a disk.
 func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
-	w.requireCause(r, d.damaged || w.interrupted || w.lacksBackupOn(d) || w.accident || w.hasNested() || w.cardWasAway)
+	w.requireCause(r, d.damaged || w.copiedDamage || w.interrupted || w.lacksBackupOn(d) || w.hasNested() || w.cardWasAway)
 	if r.status != exitOK {
 		return
 	}
@@ -532,7 +544,7 @@ func (w *world) differsFromSaved(path string, d *drive) bool {
 // judgeRecoveryAfterTick requires that a recovery has no gap that the status could have known.
 func (w *world) judgeRecoveryAfterTick(r reply) {
 	for _, g := range w.gaps(r) {
-		unknowable := g.Kind == "offline" || g.Kind == "other machine" || w.anyDrive((*drive).isDamaged)
+		unknowable := g.Kind == "offline" || w.anyDrive((*drive).isDamaged)
 		if !unknowable {
 			w.complain(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
 		}

@@ -30,13 +30,14 @@ type record struct {
 
 // happened lists the events that can explain a gap or a problem.
 type happened struct {
-	accident    bool // files may be missing or garbled, and the user has neither restored them nor accepted it
-	massChange  bool // an accident or an edit of many files may have set a pin
-	interrupted bool // a backup was killed or stopped
-	clockBack   bool
-	twin        bool // a replaced machine has made another backup
-	cardWasAway bool
-	theft       bool
+	accident     bool // files may be missing or garbled, and the user has neither restored them nor accepted it
+	massChange   bool // an accident or an edit of many files may have set a pin
+	interrupted  bool // a backup was killed or stopped
+	clockBack    bool
+	twin         bool // a replaced machine has made another backup
+	cardWasAway  bool
+	copiedDamage bool // a new target has got copies of damaged backups, which lack files
+	theft        bool
 }
 
 func newRecord() record {
@@ -172,7 +173,7 @@ func (w *world) reachable() floors {
 	return w.promised(func(d *drive) bool { return d.plugged })
 }
 
-// adopt lets the user go on with the files that a restore has brought. She still wants each file that is older than on
+// adopt records that the user accepts the files that a restore has brought. She still wants each file that is older than on
 // one of her disks, and then complete is false.
 func (w *world) adopt() (complete bool) {
 	w.touched(docs)
@@ -192,7 +193,7 @@ func (w *world) adopt() (complete bool) {
 	return complete
 }
 
-// giveUp lets the user go on with her files as they are.
+// giveUp records that the user accepts her files as they are.
 func (w *world) giveUp() {
 	files := w.observe().files
 	for _, path := range w.paths() {

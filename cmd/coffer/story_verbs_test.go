@@ -18,7 +18,7 @@ import (
 	"coffer/machine/history"
 )
 
-// verbs contains all that can happen in a story. The digit n selects a variant. A verb does nothing if it makes no sense
+// verbs contains all events of stories. The digit n selects a variant. A verb does nothing if it makes no sense
 // at its place in the story, so each list of steps is a story.
 var verbs = map[string]func(w *world, n int){
 	// The user works.
@@ -49,7 +49,7 @@ var verbs = map[string]func(w *world, n int){
 
 	// Time passes.
 	"wait":  func(w *world, n int) { w.wait(17*time.Minute, n%3 == 0) },
-	"hours": func(w *world, n int) { w.wait(lastingFault, n%3 == 0) },
+	"hours": (*world).waitHours,
 	"days":  (*world).switchOff,
 	"clock": (*world).setClockBack,
 
@@ -59,7 +59,7 @@ var verbs = map[string]func(w *world, n int){
 	"full":    (*world).toggleFull,
 	"clone":   (*world).cloneDisk,
 	"rot":     (*world).rot,
-	"unmount": func(w *world, _ int) { w.swapMount(pics, &w.picsAway) },
+	"unmount": (*world).togglePics,
 	"card":    (*world).toggleCard,
 
 	// Accidents happen.
@@ -72,7 +72,7 @@ var verbs = map[string]func(w *world, n int){
 	"twin":     (*world).startRetired,
 	"theft":    (*world).steal,
 
-	// Somebody wants files back.
+	// The user or her heirs want files back.
 	"restore": (*world).restore,
 	"lost":    (*world).restoreLost,
 	"at":      (*world).restoreAt,
@@ -153,7 +153,6 @@ func (w *world) gradually(n int, photos []string, change func(photo string)) {
 		}
 		if backups > 1 {
 			w.backup()
-			w.sleep(10 * time.Second)
 		}
 	}
 }
@@ -196,12 +195,8 @@ func (w *world) tidy(n int) {
 func (w *world) backup(flags ...string) reply {
 	began := time.Now()
 	r := w.coffer(append([]string{"backup", "--json"}, flags...)...)
-	var result struct{ Backups []saved }
-	if strings.HasPrefix(r.stdout, "[") { // notYet
-		w.decode(r, &result.Backups)
-	} else {
-		w.decode(r, &result)
-	}
+	var result backupResult
+	w.decode(r, &result)
 
 	for _, s := range result.Backups {
 		if s.Error != "" {
@@ -213,6 +208,9 @@ func (w *world) backup(flags ...string) reply {
 		}
 	}
 	w.judgeBackup(r, result.Backups)
+
+	// --at cannot choose between two backups of the same second.
+	w.sleep(3 * time.Second)
 	return r
 }
 
@@ -300,6 +298,7 @@ func (w *world) addTarget(n int) {
 	}
 
 	d := w.drives[i]
+	w.copiedDamage = w.copiedDamage || n%2 == 1 && w.anyDrive((*drive).isDamaged)
 	w.plug(d, true)
 	r := w.coffer("target", "add", w.path("media", d.name), fmt.Sprint("--history=", n%2 == 1))
 	w.requireCause(r, d.full || d.damaged || n%2 == 1 && w.anyDrive((*drive).faulty))
@@ -341,6 +340,7 @@ func (w *world) keepLess(n int) {
 
 	w.pc.keep = rules
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) { u.Keep = rules }))
+	w.sleep(3 * w.sim.SettingsInterval())
 }
 
 // toggleDump adds the output of a command to the settings. Later, it lets this command fail, or work again.
@@ -402,6 +402,13 @@ func (w *world) wait(d time.Duration, tryRecovery bool) {
 	good := w.judgeStatus(d)
 	if good && tryRecovery {
 		w.judgeRecoveryAfterTick(w.drill())
+	}
+}
+
+// waitHours waits until a fault must be bad. That is slow, so most digits do nothing if there is no fault.
+func (w *world) waitHours(n int) {
+	if n == 0 || w.lastingFault() != "" {
+		w.wait(lastingFault, true)
 	}
 }
 
@@ -496,6 +503,16 @@ func (w *world) rot(n int) {
 	w.must(os.WriteFile(file, data, 0o600))
 	d.damaged = true
 	w.abandon(d)
+}
+
+// togglePics makes pics an empty mount point, or mounts it again. A new machine cannot know that it was a mount point,
+// and reports a loss.
+func (w *world) togglePics(int) {
+	if w.retired != nil || w.theft {
+		w.accident = true
+		w.massChange = true
+	}
+	w.swapMount(pics, &w.picsAway)
 }
 
 // toggleCard unmounts the disk inside pics, or mounts it again. A disk that misses the card's files may report a loss.

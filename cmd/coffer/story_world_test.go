@@ -13,6 +13,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -115,18 +116,19 @@ func (w *world) must(err error) {
 	}
 }
 
-// untilComplaint calls do, and keeps the first complaint of the story.
+// untilComplaint calls do, and keeps the first complaint of the story. A panic of a command is a complaint, too.
 func (w *world) untilComplaint(do func()) {
 	defer func() {
-		switch cause := recover().(type) {
-		case nil:
-		case *complaint:
-			if w.complaint == nil {
-				w.complaint = cause
-			}
-		default:
-			panic(cause)
+		cause := recover()
+		if cause == nil || w.complaint != nil {
+			return
 		}
+
+		found, isComplaint := cause.(*complaint)
+		if !isComplaint {
+			found = &complaint{kind: fmt.Sprint("panic: ", cause), detail: string(debug.Stack())}
+		}
+		w.complaint = found
 	}()
 	do()
 }
@@ -263,9 +265,6 @@ func (w *world) decode(r reply, result any) {
 
 // gaps returns the gaps in the JSON result of a command.
 func (w *world) gaps(r reply) []backup.Gap {
-	if strings.HasPrefix(r.stdout, "[") { // notYet
-		return nil
-	}
 	var result outcome
 	w.decode(r, &result)
 	return result.Gaps
