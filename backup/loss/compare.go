@@ -255,8 +255,11 @@ func Older(a, b tree.Time) bool { return a.Sec < b.Sec-2 }
 
 // kindOf says how the entry old has gone. fresh is the entry that has its name now, or nil.
 func kindOf(old, fresh *tree.Entry, absent bool) Kind {
+	// After ransomware, the sound version of a file is the older one.
+	repaired := hasNoise(old) && hasContent(fresh) && !hasNoise(fresh)
+
 	switch {
-	case absent && (fresh == nil || Older(fresh.Mtime, old.Mtime)):
+	case absent && !repaired && (fresh == nil || Older(fresh.Mtime, old.Mtime)):
 		return Absent
 	case fresh == nil:
 		return Deleted

@@ -218,3 +218,19 @@ func TestServiceReportsLoss(t *testing.T) {
 	p.run(exitOK, "backup")
 	p.run(exitOK, "status")
 }
+
+// The encrypted versions are newer than the restored ones, but nobody misses them.
+func TestFilesLaterAfterRansomware(t *testing.T) {
+	p := withPhotos(t)
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), "")
+		p.check(os.Chtimes(p.path(photoName(i)), time.Time{}, time.Now().Add(time.Minute)))
+	}
+	p.run(exitIncomplete, "backup")
+
+	next := newPerson(t)
+	next.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.path("key"))
+	next.run(exitOK, "restore", "--lost")
+	next.hasAlbum("")
+	next.run(exitOK, "backup")
+}
