@@ -98,7 +98,7 @@ func Find(ctx context.Context, q Query) (Found, error) {
 
 	// Without the last good backup, only the number of files shows that another target has them all.
 	found, err := q.find(ctx, backups[first:])
-	found.Complete = hasLastGood || int64(len(found.Lost)) >= q.Loss.Files
+	found.Complete = hasLastGood || q.haveAll(ctx, backups[first:], found)
 	if found.Complete {
 		return found, err
 	}
@@ -106,11 +106,27 @@ func Find(ctx context.Context, q Query) (Found, error) {
 	for i, b := range slices.Backward(backups[:first]) {
 		if !b.Incomplete {
 			found, err = q.find(ctx, backups[i:])
-			found.Complete = int64(len(found.Lost)) >= q.Loss.Files && q.Loss.From.Sub(b.Order()) < sameRound
+			found.Complete = q.Loss.From.Sub(b.Order()) < sameRound && q.haveAll(ctx, backups[i:], found)
 			break
 		}
 	}
 	return found, err
+}
+
+// haveAll reports whether backups have as many lost files as the loss says. found is the result of q.find for them.
+func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
+	if int64(len(found.Lost)) >= q.Loss.Files {
+		return true
+	}
+
+	// Files may have come back since they were counted. So count them as of the first backup that reports the loss.
+	i := slices.IndexFunc(backups, func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) })
+	if i < 0 {
+		return false
+	}
+	then := Query{Loss: backups[i].Loss, Now: backups[i], MountsMayGo: q.MountsMayGo}
+	found, err := then.find(ctx, backups[:i])
+	return err == nil && int64(len(found.Lost)) >= then.Loss.Files
 }
 
 func sortSides(all []Side) {

@@ -444,3 +444,28 @@ func TestFindWithoutLastGoodBackup(t *testing.T) {
 		t.Errorf("got %+v, %v, want an incomplete result", found, err)
 	}
 }
+
+// The target with the last good backup has burnt. The other one got the same files a moment earlier or later.
+func TestLossClosesWithoutItsFirstTarget(t *testing.T) {
+	for _, earlier := range []bool{true, false} {
+		m := newMachine(t)
+		burnt := m.addTarget()
+		each(album, 0, 60, m.create)
+		m.create("files/notes")
+		if earlier {
+			m.backUp()
+		}
+		m.backUpTo(burnt)
+		m.backUp()
+
+		m.remove("files/Photos")
+		m.hasLoss(m.backUpTo(burnt), 60)
+		m.repos = m.repos[:1]
+		m.hasLoss(m.backUp(), 60)
+
+		each(album, 0, 30, m.create)
+		m.hasLoss(m.backUp(), 30)
+		each(album, 30, 60, m.create)
+		m.hasLoss(m.backUp(), 0)
+	}
+}
