@@ -343,8 +343,8 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 	return found, err
 }
 
-// scope returns the directory whose other entries went with the file.
-func (g *Gone) scope() string { return cmp.Or(g.vanished, path.Dir(g.Path)) }
+// scope returns the deepest directory above the file that is still there. Entries with the same scope went together.
+func (g *Gone) scope() string { return path.Dir(cmp.Or(g.vanished, g.Path)) }
 
 // missed reports whether the user may want a gone file back.
 func (f *finder) missed(file *File) bool {

@@ -469,3 +469,18 @@ func TestLossClosesWithoutItsFirstTarget(t *testing.T) {
 		m.hasLoss(m.backUp(), 0)
 	}
 }
+
+func TestFindBringsHiddenNeighbors(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.create("files/.ssh/id")
+	m.create("files/.config/app/lock")
+	m.create("files/.config/app/state")
+	m.backUp()
+
+	m.remove("files/Photos")
+	m.remove("files/.ssh")
+	m.remove("files/.config/app/lock")
+	if along := paths(m.find(m.backUp()).Along); !slices.Equal(along, []string{"/.ssh/id"}) {
+		t.Errorf("the photos went along with %v", along)
+	}
+}
