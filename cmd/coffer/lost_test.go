@@ -234,3 +234,17 @@ func TestFilesLaterAfterRansomware(t *testing.T) {
 	next.hasAlbum("")
 	next.run(exitOK, "backup")
 }
+
+func TestGarbledHiddenFileIsGap(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/.ssh/id", "secret")
+	p.run(exitOK, "backup")
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), "")
+	}
+	p.encrypts("files/.ssh/id", "")
+	p.run(exitIncomplete, "backup")
+
+	p.pastesHint(p.hasGap("1 file in ~/files/.ssh", exitIncomplete, "restore", p.path("files/.ssh"), "--to", p.path("out")))
+	p.hasFile("out/.ssh/id", "secret")
+}

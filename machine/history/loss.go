@@ -136,6 +136,10 @@ func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) 
 		}
 		gaps = append(gaps, more...)
 		found = found.Below(l.inside(o.Path))
+		if len(found.Lost) == 0 {
+			// The path may be a directory that programs manage. Its files cannot open a loss, but they are missed.
+			found.Lost = found.Along
+		}
 		if len(found.Lost) > 0 {
 			gaps = append(gaps, h.lossGap(l.About(found), o))
 		}
