@@ -248,3 +248,19 @@ func TestGarbledHiddenFileIsGap(t *testing.T) {
 	p.pastesHint(p.hasGap("1 file in ~/files/.ssh", exitIncomplete, "restore", p.path("files/.ssh"), "--to", p.path("out")))
 	p.hasFile("out/.ssh/id", "secret")
 }
+
+// The disk from the drawer has seen nothing of the loss, so it cannot tell which files are missing.
+func TestLostFilesWithOlderDisk(t *testing.T) {
+	p := withFiles(t)
+	p.addSecond()
+	p.run(exitOK, "backup")
+	for i := range lostPhotos {
+		p.write(photoName(i), fmt.Sprint("photo ", i))
+	}
+	p.backsUpWithout("second")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.backsUpWithout("second")
+
+	p.check(os.Rename(p.path("target"), p.path("drawer")))
+	p.hasGap(`on "target", which does not answer`, exitIncomplete, "restore", "--lost")
+}

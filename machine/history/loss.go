@@ -100,15 +100,23 @@ func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
 		return nil
 	}
 
-	where := "The backups from before are at a target that is not connected, or they were deleted."
-	if i >= 0 {
-		where = fmt.Sprintf("The backups from before are on %q, which does not answer.", l.backups[i].Offline)
+	if i < 0 {
+		return []backup.Gap{l.offlineGap("")}
 	}
-	return []backup.Gap{{
+	return []backup.Gap{l.offlineGap(l.backups[i].Offline)}
+}
+
+// offlineGap says that the loss needs backups at a target that does not answer. Its name is empty if it is unknown.
+func (l lossOf) offlineGap(target string) backup.Gap {
+	where := "The backups from before are at a target that is not connected, or they were deleted."
+	if target != "" {
+		where = fmt.Sprintf("The backups from before are on %q, which does not answer.", target)
+	}
+	return backup.Gap{
 		Kind: loss.GapKind,
 		Text: l.Text() + " " + where,
 		Hint: "Connect it, then: coffer restore --lost\nTo do without them: coffer backup --accept",
-	}}
+	}
 }
 
 // hasTwin reports whether a target that answers has a backup with the same files as b.

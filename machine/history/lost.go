@@ -135,6 +135,11 @@ func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o Resto
 	if err != nil {
 		return nil, err
 	}
+
+	// A backup from before the end of the loss cannot show which files are missing.
+	if len(gaps) == 0 && l.present.Order().Before(l.To) && int64(len(found.Lost)) < l.Files {
+		gaps = append(gaps, l.offlineGap(l.backups[len(l.backups)-1].Offline))
+	}
 	found = found.Below(l.inside(o.Path))
 	if len(found.Lost)+len(found.Along)+len(gaps) == 0 && o.Path != "" {
 		return nil, nil
