@@ -233,7 +233,8 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 // add records a gone file of a backup that belongs to the loss.
 func (f *finder) add(g Gone, in Side) {
 	if g.Kind == Edited {
-		f.edited[g.Path] = f.edited[g.Path] || (g.Counted && !g.noise)
+		sound := !g.noise || f.original[g.Path]
+		f.edited[g.Path] = f.edited[g.Path] || (g.Counted && sound)
 		return
 	}
 

@@ -484,3 +484,16 @@ func TestFindBringsHiddenNeighbors(t *testing.T) {
 		t.Errorf("the photos went along with %v", along)
 	}
 }
+
+// Nobody can tell whether ransomware has encrypted an encrypted file again, so the user must hear that it has changed.
+func TestFindCountsChangedNoise(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.encrypt("files/passwords.gpg")
+	m.backUp()
+
+	each(album, 0, 10, m.encrypt)
+	m.encrypt("files/passwords.gpg")
+	if found := m.find(m.backUp()); found.Edited != 1 {
+		t.Errorf("%d other files have changed, want 1", found.Edited)
+	}
+}
