@@ -9,8 +9,13 @@ import (
 	"coffer/backup/tree"
 )
 
-// diskSearch is how long to look for moved files on the disks. The user must be told within a minute.
-const diskSearch = 30 * time.Second
+const (
+	// diskSearch is how long to look for moved files on the disks. The user must be told within a minute.
+	diskSearch = 30 * time.Second
+
+	// copyAge is how long a newer file with the name and the size of a deleted file is taken for its copy.
+	copyAge = time.Hour
+)
 
 // confirmed reports whether the list is still alarming after a thorough search for its files. A comparison sees only
 // the directories that have changed, and it may have seen only half of a move. The search costs as much as a scan, so
@@ -44,12 +49,17 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	return j.alarming()
 }
 
-// findOnDisk returns the paths of those deleted files that have moved to a place which no backup has seen yet.
+// copyOf describes a file by what a copy of it keeps, if the copy gets a new time.
+func copyOf(c content) content { return content{Size: c.Size, Name: c.Name} }
+
+// findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen yet.
 func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]bool {
 	var mu sync.Mutex
 	s := newSearch(onDisk)
+	copies := make(map[content]int64) // the newest time of a file with this name and size, in Unix seconds
 	for _, g := range deleted {
 		s.want(g.content)
+		copies[copyOf(g.content)] = 0
 	}
 
 	// A share that hangs ignores ctx, so the search runs in a goroutine that may be left behind.
@@ -61,6 +71,10 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]b
 			mu.Lock()
 			defer mu.Unlock()
 			s.see(e.Name, e)
+			c := copyOf(contentOf(e, onDisk))
+			if newest, wanted := copies[c]; wanted {
+				copies[c] = max(newest, e.Mtime.Sec)
+			}
 		})
 	}()
 	<-ctx.Done()
@@ -69,7 +83,9 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]b
 	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		moved[g.Path] = g.content.Size > 0 && s.has(g.content)
+		written := time.Unix(copies[copyOf(g.content)], 0)
+		copied := written.Unix() > g.content.Mtime.Sec && j.now.Time.Sub(written).Abs() < copyAge
+		moved[g.Path] = g.content.Size > 0 && (copied || s.has(g.content))
 	}
 	return moved
 }

@@ -354,8 +354,8 @@ func (f *finder) missed(file *File) bool {
 	return !byRansomware && !leftOut
 }
 
-// withoutMoved removes the files that have moved, inside the source or to another one. copies knows which of the
-// remaining files the source still has at a place where it had them before.
+// withoutMoved removes the counted files that have moved, inside the source or to another one. Programs write equal files
+// all the time, so uncounted ones stay. copies knows which of the remaining files the source has had twice.
 func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copies *search, err error) {
 	moved := newSearch(f.Now.Key)
 	copies = newSearch(f.Now.Key)
@@ -378,7 +378,7 @@ func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copi
 	elsewhere := findElsewhere(ctx, f.Now, f.Elsewhere, deleted)
 
 	files = slices.DeleteFunc(files, func(file File) bool {
-		return file.Kind != Garbled && (moved.has(file.content) || elsewhere[file.Path])
+		return file.Counted && file.Kind != Garbled && (moved.has(file.content) || elsewhere[file.Path])
 	})
 	return files, copies, err
 }

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"coffer/backup"
 	"coffer/backup/loss"
+	"coffer/backup/tree"
 	"coffer/seal"
 )
 
@@ -167,10 +169,12 @@ func TestLeftOutFilesAreNotLost(t *testing.T) {
 	m, _ := withAlbum(t)
 	m.edit = func(o *backup.BackupOptions) { o.Exclude = []string{"*.jpg"} }
 	m.remove("files/Photos")
-	m.hasLoss(m.backUp(), 0)
+	m.noticesNothing(m.backUp())
 
 	m.edit = func(o *backup.BackupOptions) { o.ExcludeLarger = 10 }
-	m.hasLoss(m.backUp(), 0)
+	if s := m.backUp(); !s.Loss.To.IsZero() {
+		t.Errorf("the files that are too large have caused the loss %+v", s.Loss)
+	}
 }
 
 func TestMoveToAnotherSource(t *testing.T) {
@@ -495,5 +499,70 @@ func TestFindCountsChangedNoise(t *testing.T) {
 	m.encrypt("files/passwords.gpg")
 	if found := m.find(m.backUp()); found.Edited != 1 {
 		t.Errorf("%d other files have changed, want 1", found.Edited)
+	}
+}
+
+// A new project has some files that the deleted one had, too. They have not moved there.
+func TestFindBringsFilesWithNewCopies(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	each(chapters, 0, 20, m.create)
+	m.write("files/src/app/.git/HEAD", "ref: refs/heads/main")
+	m.create("files/notes")
+	m.backUp()
+
+	m.remove("files/src/app")
+	m.write("files/src/new/.git/HEAD", "ref: refs/heads/main")
+	if along := paths(m.find(m.backUp()).Along); !slices.Equal(along, []string{"/src/app/.git/HEAD"}) {
+		t.Errorf("the project went along with %v", along)
+	}
+}
+
+// noticesNothing checks that s has neither a loss nor a pin.
+func (m *machine) noticesNothing(s *backup.Snapshot) {
+	m.t.Helper()
+	if s.Loss.Open() || !s.Pin.IsZero() {
+		m.t.Errorf("the loss is %+v and the pin %v, want neither", s.Loss, s.Pin)
+	}
+}
+
+func TestMovedFilesSetNoPin(t *testing.T) {
+	m, _ := withAlbum(t)
+	each("files/data/%d", 0, 100, func(name string) { m.move(name, name+".old") })
+	m.noticesNothing(m.backUp())
+}
+
+// The copies in the other source are old, so only its backup shows that they have the same content.
+func TestOldCopyInAnotherSource(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.sources = []string{"files", "archive"}
+	m.check(os.CopyFS(m.path("archive"), os.DirFS(m.path("files/Photos"))))
+	each("archive/2024/%d.jpg", 0, 60, func(name string) { m.move(name, name+".copy") })
+	_, _, err := m.backUpSource(m.repos[0], "archive", nil)
+	m.check(err)
+
+	m.remove("files/Photos")
+	m.noticesNothing(m.backUp())
+}
+
+// People keep the settings of their home folder in Git.
+func TestGitInSourceAndHomeFolder(t *testing.T) {
+	for _, dir := range []string{"files", "files/home/anna"} {
+		m := newMachine(t)
+		m.create(dir + "/.git/HEAD")
+		each(dir+"/%d", 0, 20, m.create)
+		m.backUp()
+		each(dir+"/%d", 0, 20, m.remove)
+		m.hasLoss(m.backUp(), 20)
+	}
+}
+
+func TestImportMarksNoise(t *testing.T) {
+	m := newMachine(t)
+	s, _, err := m.repos[0].BackupStream(t.Context(), backup.BackupOptions{Source: "dump"}, strings.NewReader(m.noise(300)))
+	m.check(err)
+	e, err := m.repos[0].Store.Child(t.Context(), s.Root.Subtree, "dump")
+	if err != nil || e.Flags&tree.Noise == 0 {
+		t.Errorf("the flags are %b, %v", e.Flags, err)
 	}
 }

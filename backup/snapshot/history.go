@@ -108,6 +108,11 @@ func (m *machineState) guards(s *Snapshot) bool {
 // Continues reports whether old also belongs to the machine that wrote s.
 func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier, false) }
 
+// KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft.
+func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
+	return slices.ContainsFunc(s.earlier, func(p pastline) bool { return p.ID == old.history && !p.Stolen.IsZero() })
+}
+
 // in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
 func (s *Snapshot) in(history pack.Name, earlier []pastline, trusted bool) bool {
 	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p pastline) bool {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"coffer/backup/scan"
+	"coffer/daemon/upkeep"
+	"coffer/internal/config"
 )
 
 const lostPhotos = 12
@@ -263,4 +265,32 @@ func TestLostFilesWithOlderDisk(t *testing.T) {
 
 	p.check(os.Rename(p.path("target"), p.path("drawer")))
 	p.hasGap(`on "target", which does not answer`, exitIncomplete, "restore", "--lost")
+}
+
+// The deletion of a single photo may be the beginning of a loss.
+func TestKeepSparesRecentlyGoneFiles(t *testing.T) {
+	p := withPhotos(t)
+	p.check(config.Edit(p.open().File, func(u *config.User) { u.Keep = config.Keep{Daily: 1} }))
+	p.check(os.Remove(p.path(photoName(0))))
+	p.run(exitOK, "backup")
+
+	p.run(exitOK, "forget", "--now")
+	clean := upkeep.Tasks(p.open())[0]
+	_, err := clean.Run(t.Context(), "target", 0)
+	p.check(err)
+	p.run(exitOK, "restore", p.path(photoName(0)))
+}
+
+func TestSettingForFolderThatOftenLosesFiles(t *testing.T) {
+	p := withFiles(t)
+	p.check(config.Edit(p.open().File, func(u *config.User) { u.Folders[0].Losses = new(false) }))
+	for version := range 2 {
+		for i := range 100 {
+			p.write(fmt.Sprint("files/", i), fmt.Sprint(i, " in version ", version))
+		}
+		p.run(exitOK, "backup")
+	}
+	if _, last := p.lastBackup("target"); !last.Pin.IsZero() {
+		t.Error("the backup has set a pin")
+	}
 }

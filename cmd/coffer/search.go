@@ -89,7 +89,7 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags) (*search, erro
 
 	s.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
 	s.TrustOld = func(last *backup.Snapshot) error { return a.trustOld(ctx, f, s, last) }
-	s.chosen, err = a.chooseMachine(ctx, s.Machines, f)
+	s.chosen, err = a.chooseMachine(ctx, s, f)
 	return s, err
 }
 
@@ -401,10 +401,10 @@ func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog,
 }
 
 // chooseMachine asks which machine's backups the user wants, if there are several.
-func (a *app) chooseMachine(ctx context.Context, all []*history.History, f *recoverFlags) (*history.History, error) {
+func (a *app) chooseMachine(ctx context.Context, s *search, f *recoverFlags) (*history.History, error) {
 	var named []*history.History
 	var names, described []string
-	for _, h := range all {
+	for _, h := range s.Machines {
 		names = append(names, h.Name)
 		if f.from == "" || f.from == h.Host || f.from == h.Name {
 			files, bytes, last := h.Newest()
@@ -429,10 +429,28 @@ func (a *app) chooseMachine(ctx context.Context, all []*history.History, f *reco
 		return named[0], nil
 	case !f.asks:
 		a.note(choice, described[0], strings.Join(described[1:], ", nor "))
+		s.doubts = append(s.doubts, rivalGaps(named[0], named[1:])...)
 		return named[0], nil
 	}
 	n, err := a.choose(ctx, question, described...)
 	return named[n], err
+}
+
+// rivalGaps returns a gap for each of the other machines that may have newer files than chosen.
+func rivalGaps(chosen *history.History, others []*history.History) (gaps []backup.Gap) {
+	for _, h := range others {
+		if !chosen.Rivals(h) {
+			continue
+		}
+
+		_, _, last := h.Newest()
+		gaps = append(gaps, backup.Gap{
+			Kind: "other machine",
+			Text: fmt.Sprintf("%s has continued the same backups until %s, and may have newer files.", h.Name, shownTime(last)),
+			Hint: "To look at them, add --from " + human.ShellWord(h.Name) + " to coffer find or coffer restore.",
+		})
+	}
+	return gaps
 }
 
 // chooseLater asks whether to use the backup later, which has an older key than last. The owner may have continued with

@@ -81,6 +81,8 @@ func (w *world) explainsGap(g backup.Gap) bool {
 		return w.accident
 	case "older key", "replaced key":
 		return len(w.papers) > 1
+	case "other machine":
+		return w.twin || w.clockBack
 	case "failed":
 		return w.explainsFailure("", "")
 	case "damage", "not written":
@@ -181,9 +183,7 @@ func (w *world) explainsFailure(target, folder string) bool {
 }
 
 // advice matches a command in a hint that gets files back. The paths in stories need no quotes.
-var advice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z]+|[~/]\S*[^\s.]))+)`)
-
-var twoMachines = regexp.MustCompile(`(This machine replaces|These are the backups of) .*, and not `)
+var advice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
 
 // judgeRestore judges a command that has restored folders into dir. It follows the advice of each gap.
 func (w *world) judgeRestore(r reply, dir string, folders ...string) {
@@ -206,14 +206,8 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		gaps = append(gaps, more...)
 	}
 
-	// If there are two machines, coffer says which one it has taken. No advice can bring back what is damaged.
-	if twoMachines.MatchString(r.stderr) {
-		if !w.twin {
-			w.complain("coffer takes one machine for two", "%s", r)
-		}
-		return
-	}
-	if hasGap(gaps, "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
+	// Only the user can choose between two machines. No advice can bring back what is damaged.
+	if hasGap(gaps, "other machine", "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
 		return
 	}
 	who := r.name

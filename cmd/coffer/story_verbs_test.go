@@ -570,7 +570,9 @@ func (w *world) savedPhotos() []string {
 // wipe deletes the album by accident. It does so only if this is a loss by the limits in the documents.
 func (w *world) wipe(n int) {
 	photos := w.savedPhotos()
-	isHalf := 2*len(photos) > len(w.observe().files.own(pics))+1
+	managed, err := filepath.Glob(filepath.Join(w.pc.home, pics, ".thumbnails", "*"))
+	w.must(err)
+	isHalf := 2*len(photos) > len(w.observe().files.own(pics))+len(managed)+1
 	if !isHalf {
 		return
 	}
