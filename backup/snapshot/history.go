@@ -110,7 +110,15 @@ func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.ea
 
 // KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft.
 func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
-	return slices.ContainsFunc(s.earlier, func(p pastline) bool { return p.ID == old.history && !p.Stolen.IsZero() })
+	return slices.ContainsFunc(s.earlier, func(p pastline) bool {
+		if p.Stolen.IsZero() {
+			return false
+		}
+
+		// A machine that was stolen before its first backup is known only by the history that it continues.
+		unaware := func(q pastline) bool { return q.ID == p.ID && q.Stolen.Before(p.Stolen) }
+		return p.ID == old.history || (slices.ContainsFunc(old.earlier, unaware) && !old.storedBy(p.Stolen))
+	})
 }
 
 // in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.

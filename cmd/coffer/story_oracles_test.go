@@ -64,7 +64,7 @@ func (w *world) requireCause(r reply, explained bool) {
 func (w *world) explainsGap(g backup.Gap) bool {
 	switch g.Kind {
 	case "loss", "deleted":
-		return w.accident || w.twin || g.Kind == "deleted" && w.hasDeleted()
+		return w.explainsLoss() || g.Kind == "deleted" && w.hasDeleted()
 	case "unfinished":
 		return w.interrupted
 	case "no backup":
@@ -90,6 +90,8 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	}
 	return false
 }
+
+func (w *world) explainsLoss() bool { return w.accident || w.twin || w.lastBackupGone }
 
 // hasDeleted reports whether a file that the user once had is missing at a later moment.
 func (w *world) hasDeleted() bool {
@@ -210,6 +212,13 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	if hasGap(gaps, "other machine", "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
 		return
 	}
+
+	// The advice for such a loss begins with a disk in the drawer.
+	needsDisk := func(g backup.Gap) bool { return g.Kind == "loss" && strings.HasPrefix(g.Hint, "Connect") }
+	if slices.ContainsFunc(gaps, needsDisk) && w.anyDrive((*drive).inDrawer) {
+		folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return folder == pics })
+	}
+
 	who := r.name
 	if len(gaps) > 0 {
 		who += " and its advice"
@@ -500,7 +509,7 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 	case "failing", "late":
 		return w.explainsFailure(p.Target, p.Folder)
 	case "loss":
-		return w.accident || w.twin
+		return w.explainsLoss()
 	case "unreadable":
 		return w.cardAway || w.cardWasAway && w.anyDrive((*drive).faulty)
 	case "damage":

@@ -38,6 +38,8 @@ type happened struct {
 	cardWasAway  bool
 	copiedDamage bool // a new target has got copies of damaged backups, which lack files
 	theft        bool
+
+	lastBackupGone bool // the only disk with the last backup was removed from the settings
 }
 
 func newRecord() record {

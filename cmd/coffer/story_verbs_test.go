@@ -270,6 +270,7 @@ func (w *world) nest(int) {
 		return
 	}
 
+	w.giveUpRaw()
 	w.skipsRaw = true
 	w.observed = false
 	w.mustType("add", "~/"+inner)
@@ -282,12 +283,22 @@ func (w *world) unnest(int) {
 		return
 	}
 
+	w.giveUpRaw()
 	if slices.Contains(w.settings().Folders[0].Exclude, "*.raw") {
 		w.mustType("skip", "--undo", "--folder", "~/docs", "*.raw")
 	}
 	w.mustType("remove", "~/"+inner)
 	w.skipsRaw = false
 	w.observed = false
+}
+
+// giveUpRaw records that the user does without the raw file, if this machine has never had it. She is about to skip it in
+// the only folder whose backups have it, or to remove this folder.
+func (w *world) giveUpRaw() {
+	const raw = inner + "/d.raw"
+	if w.observe().files[raw] == "" {
+		w.intend(raw, "")
+	}
 }
 
 // addTarget adds the disk that is not in the settings. With an odd digit, it copies the backups.
@@ -311,8 +322,18 @@ func (w *world) removeTarget(n int) {
 		return
 	}
 
-	w.mustType("target", "remove", pick(n, diskNames...))
+	removed := w.drive(pick(n, diskNames...))
+	w.mustType("target", "remove", removed.name)
 	w.readTargets()
+
+	// coffer cannot read the last backup now. So it takes files that move to another folder for deleted ones.
+	remaining := w.promised(func(d *drive) bool { return d.target })
+	for path, sequence := range removed.saved {
+		if sequence > remaining[path] {
+			w.lastBackupGone = true
+			w.massChange = true
+		}
+	}
 }
 
 // readTargets finds out which disks are in the settings. The user puts the other disks into the drawer.
@@ -551,6 +572,12 @@ func (w *world) shutDownDuringBackup(n int) {
 func (w *world) savedPhotos() []string {
 	photos := w.photos()
 	if photos == nil || !isIn(w.album, pics) {
+		return nil
+	}
+
+	// Photos that the user has accepted as noise do not count for 30 days.
+	isNoise := func(photo string) bool { return !strings.HasPrefix(w.observe().files[photo], "version") }
+	if slices.ContainsFunc(photos, isNoise) {
 		return nil
 	}
 
