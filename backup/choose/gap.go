@@ -193,9 +193,9 @@ type version struct {
 
 // recentFiles returns the files in the path of p that the later backup b may have in a newer version, by their paths.
 //
-// A complete backup of the same source shows a later state, so all its files count: a file keeps its old time when it is
-// moved, unpacked or imported from a camera. A checkpoint may have files that were deleted long ago, and another source
-// has other settings. There, only a change after the backup of p began counts.
+// A complete backup of the same source shows a later state, so all its files count: a file keeps its old time when it
+// is moved, unpacked or imported from a camera. A checkpoint may have files that were deleted long ago, and another
+// source has other settings. There, only a change after the backup of p began counts.
 func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, error) {
 	later, err := look(ctx, b, p.Path)
 	if err != nil {

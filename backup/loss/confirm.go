@@ -52,7 +52,8 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 // copyOf describes a file by what a copy of it keeps, if the copy gets a new time.
 func copyOf(c content) content { return content{Size: c.Size, Name: c.Name} }
 
-// findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen yet.
+// findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
+// yet.
 func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]bool {
 	var mu sync.Mutex
 	s := newSearch(onDisk)

@@ -354,8 +354,8 @@ func (f *finder) missed(file *File) bool {
 	return !byRansomware && !leftOut
 }
 
-// withoutMoved removes the counted files that have moved, inside the source or to another one. Programs write equal files
-// all the time, so uncounted ones stay. copies knows which of the remaining files the source has had twice.
+// withoutMoved removes the counted files that have moved, inside the source or to another one. Programs write equal
+// files all the time, so uncounted ones stay. copies knows which of the remaining files the source has had twice.
 func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copies *search, err error) {
 	moved := newSearch(f.Now.Key)
 	copies = newSearch(f.Now.Key)

@@ -116,6 +116,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 	if to, err = filepath.Abs(to); err != nil {
 		return err
 	}
+
 	failed := 0
 	for _, s := range all.saved {
 		place, host := s.Place(), s.machine
@@ -131,6 +132,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 		if err != nil {
 			return err
 		}
+
 		for _, f := range report.Failed {
 			say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
 		}

@@ -118,7 +118,9 @@ func (p *page) open(key seal.Key, failed error) (any, error) {
 			good := l.found.LastGood.Snapshot
 			e := p.add(l.repos[good].Top(good))
 			e.Name = path.Base(good.Place()) + " with the lost files"
-			e.Size, e.Time, e.Machine = good.Stats.Bytes, good.Time.UnixMilli(), l.of.machine
+			e.Size = good.Stats.Bytes
+			e.Time = good.Time.UnixMilli()
+			e.Machine = l.of.machine
 			tops = append(tops, e)
 			gaps = append(gaps, fmt.Sprintf("%s Look for them in %q.", l.text, e.Name))
 		}

@@ -167,6 +167,7 @@ func (a *app) listFolder(ctx context.Context, h *history.History, path string, v
 	if err != nil {
 		return err
 	}
+
 	answer := []version{}
 	t := a.table()
 	var incomplete error
@@ -186,6 +187,7 @@ func (a *app) listFolder(ctx context.Context, h *history.History, path string, v
 	if err := t.Flush(); err != nil {
 		return err
 	}
+
 	changes, err := v.In.Changes(ctx, path, until)
 	for _, c := range changes {
 		for _, p := range c.Gone {

@@ -175,8 +175,8 @@ func (w *world) reachable() floors {
 	return w.promised(func(d *drive) bool { return d.plugged })
 }
 
-// adopt records that the user accepts the files that a restore has brought. She still wants each file that is older than on
-// one of her disks, and then complete is false.
+// adopt records that the user accepts the files that a restore has brought. She still wants each file that is older
+// than on one of her disks, and then complete is false.
 func (w *world) adopt() (complete bool) {
 	w.touched(docs)
 	w.touched(inner)

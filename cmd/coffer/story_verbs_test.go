@@ -292,8 +292,8 @@ func (w *world) unnest(int) {
 	w.observed = false
 }
 
-// giveUpRaw records that the user does without the raw file, if this machine has never had it. She is about to skip it in
-// the only folder whose backups have it, or to remove this folder.
+// giveUpRaw records that the user does without the raw file, if this machine has never had it. She is about to skip it
+// in the only folder whose backups have it, or to remove this folder.
 func (w *world) giveUpRaw() {
 	const raw = inner + "/d.raw"
 	if w.observe().files[raw] == "" {

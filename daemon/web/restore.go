@@ -69,7 +69,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 		}
 		failed += len(got.Failed)
 		b.Gaps = append(b.Gaps, got.Gaps...)
-		b.Undo = b.Undo || err == nil && !got.Unchanged()
+		b.Undo = b.Undo || (err == nil && !got.Unchanged())
 	}
 	b.Gaps = report.Distinct(b.Gaps)
 

@@ -105,7 +105,7 @@ func MissingFolder(target, path string) string {
 func ShellPath(path string) string {
 	var b strings.Builder
 	for i, r := range path {
-		if strings.ContainsRune(" \t\n\\'\"`$&|;<>()[]{}*?!#", r) || r == '~' && i > 0 {
+		if strings.ContainsRune(" \t\n\\'\"`$&|;<>()[]{}*?!#", r) || (r == '~' && i > 0) {
 			b.WriteByte('\\')
 		}
 		b.WriteRune(r)
