@@ -1245,19 +1245,19 @@ func TestNamesakes(t *testing.T) {
 	first.run(exitOK, "target", "add", first.path("second"))
 	first.write("letter", "1")
 	first.run(exitOK, "backup")
-	recovered := func() *person {
+	recovered := func(status int) *person {
 		p := newPerson(t)
-		p.run(exitOK, "recover", "--yes", "--target", first.path("target"), "--paper-key", first.home+".key")
+		p.run(status, "recover", "--yes", "--target", first.path("target"), "--paper-key", first.home+".key")
 		return p
 	}
-	heir, other := recovered(), recovered()
+	heir, other := recovered(exitOK), recovered(exitOK)
 	heir.write("letter", "22")
 	heir.run(exitOK, "backup")
 	other.write("letter", "333")
 	other.run(exitOK, "backup")
 	first.write("letter", "4444")
 	first.run(exitOK, "backup")
-	last := recovered() // replaces the first
+	last := recovered(exitIncomplete) // replaces the first, but the others may have newer files
 	if got := last.run(exitNoBackups, "history", "--from", "nobody"); !strings.Contains(got, "There are backups of "+host) {
 		t.Errorf("history of an unknown machine: %s", got)
 	}

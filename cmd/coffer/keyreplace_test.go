@@ -109,7 +109,7 @@ func TestReplaceKey(t *testing.T) {
 	p.sees("~/photo deleted today …", "find", "phot")
 	p.run(exitOK, "check")
 
-	heir := p.recovers("goodbye", target, next)
+	heir := p.recoversWith(exitIncomplete, "goodbye", target, next) // the other machine may have newer files
 	heir.run(exitOK, "restore", heir.path("photo"))
 	newPerson(t).says("This key was replaced today", exitIncomplete, "recover", "--yes", "--no-files", "--target", target, "--paper-key", old)
 
