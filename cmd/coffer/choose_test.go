@@ -363,4 +363,9 @@ func TestPatternMatchesOffline(t *testing.T) {
 	p.says(`"second" does not answer, and may have it`, exitFailed, "restore", p.path("files/*.jpg"), "--to", p.path("out"))
 	p.hasFile("out/cat.jpg", "cat")
 	p.run(exitOK, "restore", p.path("files/c*.jpg"), "--to", p.path("out"))
+
+	// Deleted files are the reason for patterns.
+	p.check(os.Remove(p.path("files/dog.jpg")))
+	p.run(exitTemporary, "backup")
+	p.says(`"second" does not answer, and may have it`, exitFailed, "restore", p.path("files/*.jpg"), "--to", p.path("out"))
 }
