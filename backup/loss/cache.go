@@ -55,6 +55,28 @@ func (r *record) learn(all []*snapshot.Snapshot) {
 		r.Dir = ""
 		r.Ahead = in.Order().Sub(in.Time)
 	}
+	r.includeEarlier(all)
+}
+
+// includeEarlier widens a loss of absent files by the open losses that end inside it. A new machine may have opened it
+// before it saw the target at which the old machine had reported ransomware.
+func (r *record) includeEarlier(all []*snapshot.Snapshot) {
+	if !r.Loss.Open() || !r.Loss.Absent {
+		return
+	}
+
+	from := r.Loss.From
+	for _, s := range all {
+		endsInside := s.Loss.To.After(from) && s.Loss.To.Before(r.Loss.To)
+		if !s.Loss.Open() || !endsInside {
+			continue
+		}
+
+		r.Loss.Garbled = r.Loss.Garbled || s.Loss.Garbled
+		if s.Loss.From.Before(r.Loss.From) {
+			r.Loss.From = s.Loss.From
+		}
+	}
 }
 
 // merge returns r with the newer parts of other. Backups to several targets may run at the same time.

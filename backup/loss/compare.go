@@ -70,6 +70,7 @@ func pathTo(dir string) func(string) bool {
 type comparison struct {
 	old, fresh  Side
 	inherited   bool                  // another machine made old, so the entries that fresh lacks are absent
+	mayBeStale  bool                  // sound files of fresh that are older than in old are absent, too
 	onlyCounted bool                  // skip managed directories, unless their files would be absent
 	mountsMayGo bool                  // the files of a mount that has gone are deleted, not absent
 	visits      func(dir string) bool // nil: all directories
@@ -219,7 +220,8 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 	if fresh != nil {
 		c.arrive(in, fresh, false)
 	}
-	kind := kindOf(old, fresh, in.absent)
+	stale := c.mayBeStale && hasContent(fresh) && !hasNoise(fresh)
+	kind := kindOf(old, fresh, in.absent || stale)
 	counted := old.Type == tree.File && (kind == Absent || (in.counted && old.Size > 0))
 	c.gone = append(c.gone, Gone{
 		Path:     tree.Join(in.path, old.Name),

@@ -44,7 +44,7 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	neighbors := j.neighbors(j.w.everywhere(ctx, j.now.Sources...))
 	l.excuse(findElsewhere(ctx, j.now, neighbors, l.deleted()))
 	if j.alarming() && o.OnDisk != nil {
-		l.excuse(j.findOnDisk(ctx, l.deleted()))
+		l.excuse(j.findOnDisk(ctx, l.deleted(), append(neighbors, j.now)))
 	}
 	return j.alarming()
 }
@@ -53,14 +53,28 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 func copyOf(c content) content { return content{Size: c.Size, Name: c.Name} }
 
 // findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
-// yet.
-func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]bool {
+// yet. present are the backups that lack their contents.
+func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Side) map[string]bool {
 	var mu sync.Mutex
 	s := newSearch(onDisk)
 	copies := make(map[content]int64) // the newest time of a file with this name and size, in Unix seconds
 	for _, g := range deleted {
 		s.want(g.content)
 		copies[copyOf(g.content)] = 0
+	}
+
+	// If a backup has read such a file, it has found other contents. If this is unknown, no file counts as a copy.
+	different := make(map[content]int64)
+	for _, b := range present {
+		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
+			c := copyOf(contentOf(e, onDisk))
+			if _, wanted := copies[c]; wanted {
+				different[c] = max(different[c], e.Mtime.Sec)
+			}
+		})
+		if err != nil {
+			clear(copies)
+		}
 	}
 
 	// A share that hangs ignores ctx, so the search runs in a goroutine that may be left behind.
@@ -85,7 +99,8 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone) map[string]b
 	moved := make(map[string]bool)
 	for _, g := range deleted {
 		written := time.Unix(copies[copyOf(g.content)], 0)
-		copied := written.Unix() > g.content.Mtime.Sec && j.now.Time.Sub(written).Abs() < copyAge
+		unread := written.Unix() > max(g.content.Mtime.Sec, different[copyOf(g.content)])
+		copied := unread && j.now.Time.Sub(written).Abs() < copyAge
 		moved[g.Path] = g.content.Size > 0 && (copied || s.has(g.content))
 	}
 	return moved

@@ -124,7 +124,7 @@ func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
 	if i < 0 {
 		return false
 	}
-	then := Query{Loss: backups[i].Loss, Now: backups[i], MountsMayGo: q.MountsMayGo}
+	then := Query{Loss: backups[i].Loss, Now: backups[i], Elsewhere: q.Elsewhere, MountsMayGo: q.MountsMayGo}
 	found, err := then.find(ctx, backups[:i])
 	return err == nil && int64(len(found.Lost)) >= then.Loss.Files
 }
@@ -217,6 +217,9 @@ func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f
 
 func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
 	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
+
+	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
+	c.mayBeStale = f.Loss.Garbled && b.History != f.Now.History
 	err := c.run(ctx)
 	if err != nil && f.failed == nil {
 		f.failed = fmt.Errorf("comparing backup %.8s: %w", b.ID, err)
@@ -260,7 +263,10 @@ func (f *finder) add(g Gone, in Side) {
 func (f *finder) improve(g Gone, in Side) {
 	file := f.files[g.Path]
 	sound := func(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
-	better := snapshot.OldestFirst(in.Snapshot, file.In.Snapshot) > 0
+
+	// Each backup needs a restore of its own, so an unchanged file stays with the backup in which it was found first.
+	unchanged := g.content == file.content && g.ctime == file.ctime && g.Counted == file.Counted
+	better := !unchanged && snapshot.OldestFirst(in.Snapshot, file.In.Snapshot) > 0
 	if sound(g) != sound(file.Gone) {
 		better = sound(g)
 	}

@@ -403,9 +403,9 @@ func TestFindTakesNewestSoundVersion(t *testing.T) {
 
 	found := m.find(m.backUp())
 	for _, f := range found.Lost {
-		want := middle
-		if f.Path < "/Photos/2024/5" {
-			want = good
+		want := good
+		if f.Path == "/Photos/2024/7.jpg" || f.Path == "/Photos/2024/new.jpg" {
+			want = middle
 		}
 		if f.In.ID != want.ID || f.Kind != loss.Garbled {
 			t.Errorf("%s is of kind %d, and comes from the backup of %v", f.Path, f.Kind, f.In.Time)
@@ -565,4 +565,28 @@ func TestImportMarksNoise(t *testing.T) {
 	if err != nil || e.Flags&tree.Noise == 0 {
 		t.Errorf("the flags are %b, %v", e.Flags, err)
 	}
+}
+
+func TestFilesWithOtherContentsAreNoCopies(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 60, func(name string) {
+		m.write("files/elsewhere/"+name, strings.ToUpper(m.read(name)))
+		m.check(os.Chtimes(m.path("files/elsewhere/"+name), time.Time{}, m.now))
+		m.remove(name)
+	})
+	m.hasLoss(m.backUp(), 60)
+}
+
+// After ransomware, the user fills a new machine from a copy that is years old.
+func TestStaleFilesKeepLossOpen(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 60, m.encrypt)
+	m.replace(m.backUp())
+
+	each("files/data/%d", 0, 200, m.create)
+	each(album, 0, 60, func(name string) {
+		m.write(name, "an early version")
+		m.check(os.Chtimes(m.path(name), time.Time{}, time.Unix(1e9, 0)))
+	})
+	m.hasLoss(m.backUp(), 60)
 }

@@ -82,7 +82,7 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	case "older key", "replaced key":
 		return len(w.papers) > 1
 	case "other machine":
-		return w.twin || w.clockBack
+		return w.twin || w.clockBack || w.forked
 	case "failed":
 		return w.explainsFailure("", "")
 	case "damage", "not written":
@@ -174,6 +174,9 @@ func (w *world) judgeBackup(r reply, results []saved) {
 	if hasGap(gaps, "loss") {
 		w.noteLossReport()
 	}
+	if r.status == exitOK && slices.ContainsFunc(results, func(s saved) bool { return s.Folder == "~/"+pics }) {
+		w.lastBackupGone = false
+	}
 }
 
 // explainsFailure reports whether the story prevents backups of a folder to a target. "" stands for any of them.
@@ -213,9 +216,9 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		return
 	}
 
-	// The advice for such a loss begins with a disk in the drawer.
+	// The last good backup of such a loss is in the drawer, or it is damaged.
 	needsDisk := func(g backup.Gap) bool { return g.Kind == "loss" && strings.HasPrefix(g.Hint, "Connect") }
-	if slices.ContainsFunc(gaps, needsDisk) && w.anyDrive((*drive).inDrawer) {
+	if slices.ContainsFunc(gaps, needsDisk) && (w.anyDrive((*drive).inDrawer) || w.anyDrive((*drive).isDamaged)) {
 		folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return folder == pics })
 	}
 

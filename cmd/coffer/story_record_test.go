@@ -39,6 +39,7 @@ type happened struct {
 	copiedDamage bool // a new target has got copies of damaged backups, which lack files
 	theft        bool
 
+	forked         bool // a third machine may have replaced the first, because the second one's backups were in the drawer
 	lastBackupGone bool // the only disk with the last backup was removed from the settings
 }
 

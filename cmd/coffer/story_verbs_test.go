@@ -670,6 +670,7 @@ func (w *world) takeOver(flags ...string) bool {
 		return false
 	}
 
+	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
 	w.retired = w.pc
 	w.pc = p
 	w.picsAway = false

@@ -42,7 +42,7 @@ type Problem struct {
 	General string    `json:"general"`         // the same without names, for messages that other people's servers can read
 	Hint    string    `json:"hint,omitempty"`  // what to do
 	Cause   string    `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "missing", "key", "loss", "ransomware", or "" for any other cause
-	Minor   bool      `json:"minor"`           // no file is missing, so the verdict can be good
+	Minor   bool      `json:"minor"`           // the user need not act, so the verdict is not bad
 
 	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
 	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
