@@ -63,7 +63,8 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 		copies[copyOf(g.content)] = 0
 	}
 
-	// If a backup has read such a file, it has found other contents. If this is unknown, no file counts as a copy.
+	// A file in a present backup is no copy, because its contents would have matched. If such a backup cannot be read,
+	// no file counts as a copy.
 	different := make(map[content]int64)
 	for _, b := range present {
 		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {

@@ -195,6 +195,24 @@ func TestSeparate(t *testing.T) {
 	}
 }
 
+// newRepository creates a repository in the folder disk, and returns it with its key.
+func newRepository(t *testing.T, disk string) (*backup.Repo, seal.Key) {
+	t.Helper()
+	b, err := folder.Create(disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { b.Close() })
+
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return repo, key
+}
+
 // The outer folder has a newer version of a file than the inner one. A third folder has no backup.
 func TestNestedFolders(t *testing.T) {
 	must := func(err error) {
@@ -205,13 +223,7 @@ func TestNestedFolders(t *testing.T) {
 	}
 	disk, outer, to := t.TempDir(), t.TempDir(), t.TempDir()
 	inner := filepath.Join(outer, "work")
-	b, err := folder.Create(disk)
-	must(err)
-	defer b.Close()
-	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
-	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
-	must(err)
+	repo, key := newRepository(t, disk)
 
 	save := func(path, thesis string) {
 		must(os.MkdirAll(inner, 0o700))
@@ -247,13 +259,7 @@ func TestLostFiles(t *testing.T) {
 		}
 	}
 	disk, files, to := t.TempDir(), t.TempDir(), t.TempDir()
-	b, err := folder.Create(disk)
-	must(err)
-	defer b.Close()
-	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
-	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
-	must(err)
+	repo, key := newRepository(t, disk)
 
 	testfiles.Write(t, files, "notes", "one")
 	for i := range 12 {
