@@ -12,9 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"coffer/backup/store"
 	"coffer/internal/testbucket"
 	"coffer/seal"
 	"coffer/upstream"
@@ -141,45 +139,6 @@ func TestChangedWhileRead(t *testing.T) {
 		t.Errorf("next run: %+v", rep)
 	}
 	f.sound(f.src)
-}
-
-// slowly is storage that is slow to write packs. It calls before when a run has read everything except
-// the files.
-type slowly struct {
-	Bucket
-	before func()
-}
-
-func (s *slowly) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	if prefix == store.SnapshotDir {
-		s.before()
-	}
-	return s.Bucket.List(ctx, prefix, after, fn)
-}
-
-func (s *slowly) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if strings.HasPrefix(name, store.PackDir) {
-		time.Sleep(20 * time.Millisecond)
-	}
-	return s.Bucket.Put(ctx, name, body, size, o)
-}
-
-// If a file changed just before it was read, it may have changed again without a new time. So the next
-// run reads it again.
-func TestChangedJustBefore(t *testing.T) {
-	f := newFixture(t)
-	b := &slowly{Bucket: f.bucket}
-	f.conf.Bucket = b
-	f.reopen()
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); { // on a busy machine, the file may be read later
-		b.before = func() { f.write("file", random(uint64(time.Now().UnixNano()), 2<<20)) }
-		f.backup()
-		b.before = func() {}
-		if _, rep := f.backup(); rep.Read > 0 {
-			return
-		}
-	}
-	t.Error("the next run never read the file again")
 }
 
 // Files that appear and disappear during a backup are no error. All other files are saved.

@@ -30,6 +30,59 @@ func TestDistrust(t *testing.T) {
 	}
 }
 
+// justChanged is a source whose files change once, at the moment when the scan begins to read them.
+type justChanged struct {
+	*source
+	ctime atomic.Pointer[tree.Time] // nil: before the change
+}
+
+func (s *justChanged) Stat(name string, e *tree.Entry) error {
+	err := s.source.Stat(name, e)
+	if ctime := s.ctime.Load(); ctime != nil && e.Type == tree.File {
+		e.Ctime = *ctime
+	}
+	return err
+}
+
+func (s *justChanged) File(name string) (File, error) {
+	f, err := s.source.File(name)
+	return justChangedFile{File: f, source: s, name: name}, err
+}
+
+type justChangedFile struct {
+	File
+	source *justChanged
+	name   string
+}
+
+func (f justChangedFile) Stat(e *tree.Entry) error {
+	now := time.Now()
+
+	// Without nanoseconds, the time would look like that of a file system with a coarse clock.
+	f.source.ctime.CompareAndSwap(nil, &tree.Time{Sec: now.Unix(), Nsec: max(uint32(now.Nanosecond()), 1)})
+	return f.source.Stat(f.name, e)
+}
+
+// Read is slow, so that the change is long ago when the file has been read.
+func (f justChangedFile) Read(b []byte) (int, error) {
+	time.Sleep(2 * racy)
+	return f.File.Read(b)
+}
+
+// If a file changed just before it was read, it may have changed again without a new time. So the next run reads it
+// again.
+func TestChangedJustBefore(t *testing.T) {
+	f := newFixture(t)
+	files := &justChanged{source: &source{files: map[string]*sourceFile{"letter": file("dear")}}}
+	for run, want := range []int64{4, 4, 0} {
+		r := f.scan(func(o *Options) { o.Files = files })
+		f.want(r, map[string]string{"letter": "dear"})
+		if r.Report.Read != want {
+			t.Errorf("run %d has read %d bytes, want %d", run+1, r.Report.Read, want)
+		}
+	}
+}
+
 // farDir describes a name only when the scan asks for four of them at once.
 type farDir struct {
 	osDir
