@@ -109,7 +109,7 @@ func parse(t *testing.T, lines []string) []Backup {
 	return all
 }
 
-// describe returns the parts as PATH=ID, and then the gaps as !KIND, with the ID of a later backup.
+// describe returns the parts as PATH=ID, and then the gaps as !KIND, with the ID of the other backup.
 func describe(p Plan, err error) string {
 	switch {
 	case errors.Is(err, ErrNotBackedUp):
@@ -203,6 +203,12 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h checkpoint f@1"}},
 		{name: "gap/source without a backup", path: "/h", want: "/h=1 !no backup",
 			backups: []string{"A /h +/h/in +/other f@1"}},
+		{name: "gap/new source has files that the outer one leaves out now", path: "/h", want: "/h=3 !no backup 2",
+			backups: []string{"A /h in/x.tmp@1", "A /h in/x.tmp@2", "A /h +/h/in in/f@3"}},
+		{name: "gap/these files were left out before", path: "/h", want: "/h=3 !no backup",
+			backups: []string{"A /h in/x.tmp@1", "A /h in/f@2", "A /h +/h/in in/f@2"}},
+		{name: "gap/these files are restored", path: "/h", want: "/h=2 !no backup",
+			backups: []string{"A /h in/x.tmp@1", "A /h +/h/in in/x.tmp@1"}},
 		{name: "gap/source only offline", path: "/h", want: "/h=1 !no backup",
 			backups: []string{"A /h f@1", "B /h/in offline +/h f@2"}},
 		{name: "gap/never saved", path: "/h/f", want: "never saved",

@@ -28,8 +28,8 @@ const (
 // Gap is a reason why a plan may lack files, or have old ones. It has no hint, because hints depend on the program.
 type Gap struct {
 	report.Gap
-	Path  string // of the part that has newer files in Other
-	Other Backup // for the kinds Newer and Offline: the later backup
+	Path  string // has newer or missing files in Other
+	Other Backup // for the kinds Newer and Offline: the later backup; for NoBackup: an earlier backup, or none
 }
 
 func newGap(kind, format string, args ...any) Gap {
@@ -78,7 +78,7 @@ func (c *chooser) noteUnfinished(p Part) {
 }
 
 // noteUnsaved adds a gap for each source in the folder top that has no usable backup.
-func (c *chooser) noteUnsaved(top Part) {
+func (c *chooser) noteUnsaved(ctx context.Context, top Part) {
 	if !top.Entry.Dir() {
 		return
 	}
@@ -89,9 +89,45 @@ func (c *chooser) noteUnsaved(top Part) {
 			path = c.Place(source)
 		}
 		if Within(top.Path, path) {
-			c.gaps = append(c.gaps, Unsaved(source))
+			g := Unsaved(source)
+			g.Path = path
+			g.Other = c.beforeLeftOut(ctx, source, path)
+			c.gaps = append(c.gaps, g)
 		}
 	}
+}
+
+// beforeLeftOut returns the newest backup around a new source that has files of it which the outer source leaves out
+// now. It returns none if the restore takes its files from this backup anyway.
+func (c *chooser) beforeLeftOut(ctx context.Context, source, path string) Backup {
+	if c.LeftOut == nil {
+		return Backup{}
+	}
+
+	for i, b := range c.candidates(path) {
+		if c.hasLeftOut(ctx, b, path) {
+			if i == 0 {
+				break
+			}
+			return b
+		}
+
+		// Files that were left out before the source was added have been given up.
+		if !b.Lists(source) && !b.Incomplete {
+			break
+		}
+	}
+	return Backup{}
+}
+
+// hasLeftOut reports whether b has a file in path that its source leaves out now. An error only hides advice.
+func (c *chooser) hasLeftOut(ctx context.Context, b Backup, path string) (found bool) {
+	name, _ := b.Inside(path)
+	_ = b.Repo.Walk(ctx, b.Snapshot, name, func(name string, e browse.Entry) error {
+		found = found || (e.Type == "file" && c.LeftOut(b.Source, filepath.Join(b.Top, name), e.Size))
+		return nil
+	})
+	return found
 }
 
 // Missing returns the sources that the newest of backups lists, and that have no backup.
