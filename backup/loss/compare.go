@@ -75,6 +75,7 @@ type comparison struct {
 	mountsMayGo bool                  // the files of a mount that has gone are deleted, not absent
 	visits      func(dir string) bool // nil: all directories
 	compared    map[directory]bool    // if not nil: old directories that other comparisons with fresh have visited
+	known       *differences          // may be nil
 
 	gone     []Gone    // includes files that have moved
 	arrivals []arrival // entries of fresh that old does not have at this path
@@ -127,17 +128,23 @@ func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) 
 		return nil
 	}
 
-	news, err := c.fresh.entries(ctx, at.path, fresh)
-	if err != nil {
-		return err
+	var err error
+	olds, news, known := c.known.between(old, fresh)
+	if !known {
+		news, err = c.fresh.entries(ctx, at.path, fresh)
+		if err != nil {
+			return err
+		}
 	}
 	at.counted = at.counted && !c.isWorkingTree(at.path, news)
 	if c.skips(at) {
 		return nil
 	}
-	olds, err := c.old.entries(ctx, at.path, old)
-	if err != nil {
-		return err
+	if !known {
+		olds, err = c.old.entries(ctx, at.path, old)
+		if err != nil {
+			return err
+		}
 	}
 
 	for before, now := range tree.Pairs(olds, news) {
@@ -181,8 +188,10 @@ func (c *comparison) isWorkingTree(dir string, entries []tree.Entry) bool {
 	whole := path.Join(c.fresh.Path, dir)
 	parent := path.Base(path.Dir(whole))
 	isHome := parent == "home" || parent == "Users" || whole == "/root"
-	return dir != "/" && !isHome && contains(entries, ".git")
+	return dir != "/" && !isHome && contains(entries, gitDir)
 }
+
+const gitDir = ".git"
 
 // isLog reports whether name is the log of an SQLite database among entries. A log comes and goes with its database,
 // and would damage another version of it.

@@ -146,6 +146,7 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 // Otherwise, the difference of the totals counts as gone.
 func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.w.o.MountsMayGo}
+	c.known = &j.w.scanned
 	err := c.run(ctx)
 
 	// With another key, only the comparison can tell whether the files are the same.

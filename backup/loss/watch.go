@@ -31,13 +31,15 @@ type Options struct {
 	MountsMayGo bool
 }
 
-// Watch judges the snapshots of one run of a backup. It is not safe for concurrent use.
+// Watch judges the snapshots of one run of a backup. Only [Watch.Scanned] is safe for concurrent use.
 type Watch struct {
 	o      Options
 	repo   *snapshot.Catalog
 	run    *snapshot.Publisher
 	others func() []*snapshot.Catalog
 	cached func(chunk.ID) []byte // the directories of the scan
+
+	scanned differences
 }
 
 // NewWatch returns a Watch for a run in the repository repo.
@@ -49,6 +51,13 @@ func NewWatch(repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch
 		o.Repos = func() []*snapshot.Catalog { return nil }
 	}
 	return &Watch{o: o, repo: repo, run: run, others: sync.OnceValue(o.Repos)}
+}
+
+// Scanned shows the Watch a directory that the scan has found changed. This is optional, but makes a judgment faster.
+func (w *Watch) Scanned(old, fresh tree.Listing) {
+	if !w.o.Off {
+		w.scanned.add(old, fresh)
+	}
 }
 
 // node reads a node of a directory of any backup. The id of a node depends only on its content and the key, so it does

@@ -50,6 +50,11 @@ func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err er
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", d.path, err)
 	}
+
+	// The list is also empty if the previous directory could not be read.
+	if n.o.Differs != nil && len(d.previous) > 0 && self.Subtree != d.before {
+		n.o.Differs(tree.Listing{ID: d.before, Entries: d.previous}, tree.Listing{ID: self.Subtree, Entries: entries})
+	}
 	return nil
 }
 

@@ -43,6 +43,10 @@ type Options struct {
 	Log      *zap.Logger // required
 	Progress func(report.Progress)
 
+	// Differs is called for each stored directory that is not as in Parent. The calls are concurrent, and must not change
+	// or keep the lists. It may be nil.
+	Differs func(old, fresh tree.Listing)
+
 	// Checkpoint publishes an incomplete Result. Run calls it regularly, and before Stop ends the run.
 	// The run continues after an error. Nil: no checkpoints.
 	Checkpoint func(context.Context, *Result) error
