@@ -169,6 +169,7 @@ type sentPing struct {
 	at     time.Time
 	failed bool
 	cancel context.CancelFunc // stops its retries
+	done   chan struct{}      // closed after its last attempt
 }
 
 // New returns a Notifier that logs the messages that it gives up.
@@ -212,19 +213,25 @@ func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 		return
 	}
 
-	// A retry of the last ping must not arrive after this one.
+	// No attempt of the last ping may arrive after this one.
 	if pinged {
 		last.cancel()
 	}
 	life, cancel := context.WithTimeout(ctx, pingLife)
-	n.pinged[f.Name] = sentPing{at: time.Now(), failed: failed, cancel: cancel}
+	done := make(chan struct{})
+	n.pinged[f.Name] = sentPing{at: time.Now(), failed: failed, cancel: cancel, done: done}
 
 	suffix := ""
 	if failed {
 		suffix = "fail"
 	}
 	go func() {
+		defer close(done)
 		defer cancel()
+		if pinged {
+			<-last.done
+		}
+
 		err := persist(life, retries, func(ctx context.Context) error { return post(ctx, f.PingFile, suffix, nil) })
 		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("ping given up", zap.String("folder", f.Name), zap.Error(err))
