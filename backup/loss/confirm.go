@@ -9,13 +9,8 @@ import (
 	"coffer/backup/tree"
 )
 
-const (
-	// diskSearch is how long to look for moved files on the disks. The user must be told within a minute.
-	diskSearch = 30 * time.Second
-
-	// copyAge is how long a newer file with the name and the size of a deleted file is taken for its copy.
-	copyAge = time.Hour
-)
+// diskSearch is how long to look for moved files on the disks. The user must be told within a minute.
+const diskSearch = 30 * time.Second
 
 // confirmed reports whether the list is still alarming after a thorough search for its files. A comparison sees only
 // the directories that have changed, and it may have seen only half of a move. The search costs as much as a scan, so
@@ -57,24 +52,28 @@ func copyOf(c content) content { return content{Size: c.Size, Name: c.Name} }
 func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Side) map[string]bool {
 	var mu sync.Mutex
 	s := newSearch(onDisk)
-	copies := make(map[content]int64) // the newest time of a file with this name and size, in Unix seconds
+	copied := make(map[content]bool)
 	for _, g := range deleted {
 		s.want(g.content)
-		copies[copyOf(g.content)] = 0
+		copied[copyOf(g.content)] = false
 	}
 
 	// A file in a present backup is no copy, because its contents would have matched. If such a backup cannot be read,
 	// no file counts as a copy.
-	different := make(map[content]int64)
+	type version struct {
+		file  content
+		mtime tree.Time
+	}
+	different := make(map[version]bool)
 	for _, b := range present {
 		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
 			c := copyOf(contentOf(e, onDisk))
-			if _, wanted := copies[c]; wanted {
-				different[c] = max(different[c], e.Mtime.Sec)
+			if _, wanted := copied[c]; wanted {
+				different[version{file: c, mtime: e.Mtime}] = true
 			}
 		})
 		if err != nil {
-			clear(copies)
+			clear(copied)
 		}
 	}
 
@@ -88,8 +87,8 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 			defer mu.Unlock()
 			s.see(e.Name, e)
 			c := copyOf(contentOf(e, onDisk))
-			if newest, wanted := copies[c]; wanted {
-				copies[c] = max(newest, e.Mtime.Sec)
+			if _, wanted := copied[c]; wanted && !different[version{file: c, mtime: e.Mtime}] {
+				copied[c] = true
 			}
 		})
 	}()
@@ -99,10 +98,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		written := time.Unix(copies[copyOf(g.content)], 0)
-		unread := written.Unix() > max(g.content.Mtime.Sec, different[copyOf(g.content)])
-		copied := unread && j.now.Time.Sub(written).Abs() < copyAge
-		moved[g.Path] = g.content.Size > 0 && (copied || s.has(g.content))
+		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content)] || s.has(g.content))
 	}
 	return moved
 }
