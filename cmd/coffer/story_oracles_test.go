@@ -388,7 +388,7 @@ func (w *world) judgeKept(d *drive, applied bool) {
 		switch mustStay := w.mustStay(b); {
 		case mustStay && !isListed && !w.exists(b):
 			w.complain("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
-		case !mustStay && isListed && b.maker == w.pc && !othersMayStay:
+		case !mustStay && isListed && b.maker == w.pc && !othersMayStay && !w.justReplaced(b):
 			w.complain("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
 		}
 	}

@@ -154,6 +154,12 @@ func (w *world) satisfies(path, data string, floor int) bool {
 	})
 }
 
+// dataOf returns the content of a file in one of its editions.
+func (w *world) dataOf(path string, sequence int) string {
+	i := slices.IndexFunc(w.editions[path], func(e edition) bool { return e.sequence == sequence })
+	return w.editions[path][i].data
+}
+
 // promised returns the floors of the disks that fulfil a condition.
 func (w *world) promised(counts func(*drive) bool) floors {
 	promised := floors{}
@@ -324,6 +330,17 @@ func (w *world) mustStay(b *madeBackup) bool {
 		}
 	}
 	return keeps(b.maker.keep, b.at, later)
+}
+
+// justReplaced reports whether b was the last backup on its disk with a file that has gone in the last hour. Such a
+// backup may stay, because it may turn out to be the last good one.
+func (w *world) justReplaced(b *madeBackup) bool {
+	for _, next := range w.backups[slices.Index(w.backups, b)+1:] {
+		if next.disk == b.disk && next.folder == b.folder {
+			return time.Since(next.at) <= time.Hour && !maps.Equal(next.moment.files, b.moment.files)
+		}
+	}
+	return false
 }
 
 // keeps reports whether [keep], as configs/coffer.toml explains it, keeps a backup that has the given later ones.

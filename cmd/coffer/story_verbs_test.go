@@ -164,6 +164,12 @@ func (w *world) moveAlbum(n int) {
 		return
 	}
 
+	// A photo that is edited and moved between two backups looks like a deleted one.
+	if w.anyDrive(func(d *drive) bool { return w.hasOldVersions(d, photos) }) {
+		w.accident = true
+		w.massChange = true
+	}
+
 	places := []string{"pics/album", "pics/trip", "docs/album"}
 	w.album = pick(slices.Index(places, w.album)+1, places...)
 	files := w.observe().files
@@ -171,6 +177,22 @@ func (w *world) moveAlbum(n int) {
 		w.set(filepath.Join(w.album, filepath.Base(photo)), files[photo])
 		w.set(photo, "")
 	})
+}
+
+// hasOldVersions reports whether a disk has so many of the photos in an earlier edition that their deletion is a loss.
+func (w *world) hasOldVersions(d *drive, photos []string) bool {
+	const fewestLost = 10
+	now := w.observe()
+	old := 0
+	for _, photo := range photos {
+		if d.saved[photo] == 0 {
+			continue
+		}
+		if saved := w.dataOf(photo, d.saved[photo]); saved != "" && saved != now.files[photo] {
+			old++
+		}
+	}
+	return old >= fewestLost
 }
 
 // tidy lets a program fill one of its folders, or empty it. This is never a loss.
