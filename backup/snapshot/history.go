@@ -108,6 +108,22 @@ func (m *machineState) guards(s *Snapshot) bool {
 // Continues reports whether old also belongs to the machine that wrote s.
 func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier, false) }
 
+// Related reports whether one of the machines that wrote s and other has replaced the other one, or whether both have
+// replaced the same machine. This stays so after their common snapshots are deleted.
+func (s *Snapshot) Related(other *Snapshot) bool {
+	theirs := other.histories()
+	return slices.ContainsFunc(s.histories(), func(id pack.Name) bool { return id != pack.Name{} && slices.Contains(theirs, id) })
+}
+
+// histories returns the history of s, and the earlier ones that it continues.
+func (s *Snapshot) histories() []pack.Name {
+	ids := []pack.Name{s.history}
+	for _, p := range s.earlier {
+		ids = append(ids, p.ID)
+	}
+	return ids
+}
+
 // KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft.
 func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
 	return slices.ContainsFunc(s.earlier, func(p pastline) bool {

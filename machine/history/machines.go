@@ -42,8 +42,7 @@ func (h *History) Machines() (found []*History) {
 // Rivals reports whether other may have newer files of the same machine: one of the two has replaced the other, and
 // both have made backups since. The backups of a thief do not count.
 func (h *History) Rivals(other *History) bool {
-	shared := func(s *backup.Snapshot) bool { return slices.Contains(h.Backups, s) }
-	return slices.ContainsFunc(other.Backups, shared) && !h.newest().KnowsStolen(other.newest())
+	return h.newest().Related(other.newest()) && !h.newest().KnowsStolen(other.newest())
 }
 
 // called returns the machines with a name. The name is a host name, or [History.Name] from any target.
