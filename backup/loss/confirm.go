@@ -44,8 +44,8 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	return j.alarming()
 }
 
-// copyOf describes a file by what a copy of it keeps, if the copy gets a new time.
-func copyOf(c content) content { return content{Size: c.Size, Name: c.Name} }
+// copyOf describes a file by what a copy of it keeps, if the copy gets a new time. key is that of the original.
+func copyOf(c content, key Key) content { return content{Key: key, Size: c.Size, Name: c.Name} }
 
 // findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
 // yet. present are the backups that lack their contents.
@@ -53,13 +53,15 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	var mu sync.Mutex
 	s := newSearch(onDisk)
 	copied := make(map[content]bool)
+	keys := make(map[Key]bool)
 	for _, g := range deleted {
 		s.want(g.content)
-		copied[copyOf(g.content)] = false
+		copied[copyOf(g.content, g.content.Key)] = false
+		keys[g.content.Key] = true
 	}
 
-	// A file in a present backup is no copy, because its contents would have matched. If such a backup cannot be read,
-	// no file counts as a copy.
+	// A file in a present backup with the same key is no copy, because its contents would have matched. If such a backup
+	// cannot be read, no file counts as a copy.
 	type version struct {
 		file  content
 		mtime tree.Time
@@ -67,7 +69,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	different := make(map[version]bool)
 	for _, b := range present {
 		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
-			c := copyOf(contentOf(e, onDisk))
+			c := copyOf(contentOf(e, onDisk), b.Key)
 			if _, wanted := copied[c]; wanted {
 				different[version{file: c, mtime: e.Mtime}] = true
 			}
@@ -86,9 +88,11 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 			mu.Lock()
 			defer mu.Unlock()
 			s.see(e.Name, e)
-			c := copyOf(contentOf(e, onDisk))
-			if _, wanted := copied[c]; wanted && !different[version{file: c, mtime: e.Mtime}] {
-				copied[c] = true
+			for key := range keys {
+				c := copyOf(contentOf(e, onDisk), key)
+				if _, wanted := copied[c]; wanted && !different[version{file: c, mtime: e.Mtime}] {
+					copied[c] = true
+				}
 			}
 		})
 	}()
@@ -98,7 +102,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content)] || s.has(g.content))
+		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content, g.content.Key)] || s.has(g.content))
 	}
 	return moved
 }
