@@ -62,6 +62,9 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	name@3       a file that was changed on day 3, just before the backup of that day
 //	name@?       a file that could not be read
 //	+/h/in       another source of the machine
+//	name@3!      the same file, which the backup could not read and has kept
+//	=2           made by machine 2
+//	seen1        this machine has seen backup 1 of an earlier one
 //	checkpoint, damaged, offline, dump, moved (the source had another path)
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
@@ -94,14 +97,20 @@ func parse(t *testing.T, lines []string) []Backup {
 				b.Top = filepath.Dir(b.Top)
 			case word[0] == '+':
 				s.Sources = append(s.Sources, word[1:])
+			case word[0] == '=':
+				s.History = word
+			case strings.HasPrefix(word, "seen"):
+				s.Seen = day(int(word[4] - '0'))
 			case changed == "?":
 				repo.files[s]["/"+name] = browse.Entry{Type: "file", Missing: true}
 			default:
+				changed, kept := strings.CutSuffix(changed, "!")
+				s.Partial = s.Partial || kept
 				n, err := strconv.Atoi(changed)
 				if err != nil {
 					t.Fatalf("%q: %v", line, err)
 				}
-				repo.files[s]["/"+name] = browse.Entry{Type: "file", ModTime: day(n).Add(-time.Minute)}
+				repo.files[s]["/"+name] = browse.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
 			}
 		}
 		all = append(all, b)
@@ -209,6 +218,16 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h in/x.tmp@1", "A /h in/f@2", "A /h +/h/in in/f@2"}},
 		{name: "gap/these files are restored", path: "/h", want: "/h=2 !no backup",
 			backups: []string{"A /h in/x.tmp@1", "A /h +/h/in in/x.tmp@1"}},
+		{name: "gap/earlier machine has a newer file", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen1 f@1"}},
+		{name: "gap/new machine has seen the newer file", path: "/h", want: "/h=3",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen2 f@1"}},
+		{name: "gap/machine in between has not seen it", path: "/h", want: "/h=4 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@1 g@2", "A /h =2 seen1 f@1", "A /h =3 seen3 f@1"}},
+		{name: "gap/kept file is newer elsewhere", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!"}},
+		{name: "gap/kept file is the newest", path: "/h", want: "/h=3",
+			backups: []string{"B /h f@1", "A /h f@2", "A /h f@2!"}},
 		{name: "gap/source only offline", path: "/h", want: "/h=1 !no backup",
 			backups: []string{"A /h f@1", "B /h/in offline +/h f@2"}},
 		{name: "gap/never saved", path: "/h/f", want: "never saved",

@@ -20,7 +20,7 @@ const (
 	Unfinished = "unfinished"  // the first backup of a source did not finish
 	NoBackup   = "no backup"   // a source has no backup
 	NeverSaved = "never saved" // a backup could not read a file
-	Newer      = "newer"       // a later backup has newer files
+	Newer      = "newer"       // another backup has newer files
 	Offline    = "offline"     // a target that does not answer may have newer files
 	NotRead    = "not read"    // a request for a backup has failed
 )
@@ -29,7 +29,7 @@ const (
 type Gap struct {
 	report.Gap
 	Path  string // has newer or missing files in Other
-	Other Backup // for the kinds Newer and Offline: the later backup; for NoBackup: an earlier backup, or none
+	Other Backup // has these files; only for the kinds Newer, Offline and perhaps NoBackup
 }
 
 func newGap(kind, format string, args ...any) Gap {
@@ -179,14 +179,18 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 }
 
 func newer(p Part, later Backup, files int) Gap {
-	where := ""
-	if later.Offline != "" {
-		where = fmt.Sprintf(" on %q", later.Offline)
-	}
-	g := newGap(Newer, "A later backup%s has newer versions of %s.", where, human.Count(files, "file"))
+	g := newGap(Newer, "A later backup%s has newer versions of %s.", later.where(), human.Count(files, "file"))
 	g.Path = p.Path
 	g.Other = later
 	return g
+}
+
+// where names the target of an offline backup, as the end of a phrase. It returns "" for other backups.
+func (b Backup) where() string {
+	if b.Offline == "" {
+		return ""
+	}
+	return fmt.Sprintf(" on %q", b.Offline)
 }
 
 // coarseTime is how far a file system may round the time of a change down. FAT has the coarsest times.
@@ -212,13 +216,18 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 	}
 
 	for path, later := range recent {
-		inChosen, _ := p.Backup.Inside(path)
-		leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, later.size)
-		if !leftOut && !p.Yields(inChosen, true) {
+		if c.gives(p, path, later.size) {
 			files++
 		}
 	}
 	return files, nil
+}
+
+// gives reports whether a file is expected from p: the settings do not leave it out, and no inner part gives it.
+func (c *chooser) gives(p Part, path string, size int64) bool {
+	name, _ := p.Backup.Inside(path)
+	leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, size)
+	return !leftOut && !p.Yields(name, true)
 }
 
 // version identifies the content of a file in all repositories.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -41,13 +42,15 @@ func (j *Judgment) foreign(b Side) bool { return b.History != j.now.History }
 
 func (j *Judgment) inherited(b Side) bool { return j.foreign(b) && j.w.repo.Inherited(b.Snapshot) }
 
-// Judge compares the snapshot with the previous backup, and sets its fields Loss and Pin. It fails only if ctx is done,
-// because damage in old backups must not stop new ones.
+// Judge compares the snapshot with the previous backup, and sets its fields Loss, Pin and Seen. It fails only if ctx is
+// done, because damage in old backups must not stop new ones.
 func (j *Judgment) Judge(ctx context.Context) error {
 	s := j.now.Snapshot
 	if j.off() {
 		return nil
 	}
+
+	defer func() { s.Seen = j.seen() }()
 	if j.overtaken() {
 		j.repeatLoss()
 		return nil
@@ -77,6 +80,22 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	}
 	s.Loss = j.record.Loss
 	return ctx.Err()
+}
+
+// seen returns the order of the last backup of an earlier history whose files this machine has had, or has missed.
+func (j *Judgment) seen() time.Time {
+	seen := j.w.repo.Settled(j.now.Source)
+	for _, b := range j.known {
+		if j.foreign(b) && !j.inherited(b) && b.Order().After(seen) {
+			seen = b.Order()
+		}
+	}
+	for _, s := range j.settled {
+		if s.Order().After(seen) {
+			seen = s.Order()
+		}
+	}
+	return seen
 }
 
 func (j *Judgment) off() bool { return j.w.o.Off || j.now.Single }

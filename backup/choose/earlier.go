@@ -1,0 +1,162 @@
+package choose
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"coffer/backup/browse"
+	"coffer/backup/restore"
+	"coffer/internal/human"
+)
+
+// A backup can have newer files than a later one in two cases. A new machine may have restored an old disk, while the
+// disk with the last backup was in a drawer. And if a backup cannot read a path, it copies the entries from the previous
+// backup in its own repository, which may be old.
+
+// noteUnseen adds a gap if an earlier machine made a backup that the next machine has never compared with its files.
+func (c *chooser) noteUnseen(ctx context.Context, p Part) {
+	if !p.Backup.onDisk() {
+		return
+	}
+
+	next := p.Backup.History
+	seen := p.Backup.Seen
+	for _, b := range c.all {
+		if b.Source != p.Backup.Source || !p.Backup.after(b) {
+			continue
+		}
+		if b.History == next {
+			seen = later(seen, b.Seen)
+			continue
+		}
+
+		if b.Order().After(seen) {
+			c.noteAhead(ctx, p, b, p.Path, true)
+		}
+		if !b.Incomplete {
+			next = b.History
+			seen = b.Seen
+		}
+	}
+}
+
+// noteKept adds a gap if the backup of p could not read a path, and another repository has a later state of it.
+func (c *chooser) noteKept(ctx context.Context, p Part) {
+	var others []Backup
+	for _, b := range c.all {
+		listed := slices.ContainsFunc(others, func(o Backup) bool { return o.Repo == b.Repo })
+		if b.Source == p.Backup.Source && b.Repo != p.Backup.Repo && !listed {
+			others = append(others, b)
+		}
+	}
+	if !p.Backup.Partial || len(others) == 0 {
+		return
+	}
+
+	paths, err := keptPaths(ctx, p)
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(p.Backup, err))
+		return
+	}
+	for _, path := range paths {
+		for _, b := range others {
+			c.noteAhead(ctx, p, b, path, false)
+		}
+	}
+}
+
+// keptPaths returns the outermost paths in p whose entries come from an earlier backup.
+func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
+	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
+		above, err := look(ctx, p.Backup, dir)
+		if err != nil {
+			return nil, err
+		}
+		if above.Entry.Changed {
+			return []string{p.Path}, nil
+		}
+		if dir == p.Backup.Covers() {
+			break
+		}
+	}
+
+	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e browse.Entry) error {
+		path := filepath.Join(p.Backup.Top, name)
+		inLast := len(paths) > 0 && Within(paths[len(paths)-1], path)
+		if e.Changed && !inLast {
+			paths = append(paths, path)
+		}
+		return nil
+	})
+	return paths, err
+}
+
+// noteAhead adds a gap if b has files in path that p lacks, or has in an older version. Unless b is known to show a later
+// state, the files that only b has count only if b has the most recent change. Otherwise, they were deleted.
+func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, isLater bool) {
+	theirs, err := readState(ctx, b, path)
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(b, err))
+		return
+	}
+	ours, err := readState(ctx, p.Backup, path)
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(p.Backup, err))
+		return
+	}
+
+	isLater = isLater || theirs.changed.After(ours.changed)
+	files := 0
+	for path, version := range theirs.files {
+		own, has := ours.files[path]
+		ahead := (has && version.modified.Sub(own.modified) > coarseTime) || (!has && isLater)
+		if ahead && c.gives(p, path, version.size) {
+			files++
+		}
+	}
+	if files == 0 {
+		return
+	}
+
+	g := newGap(Newer, "An earlier backup%s has newer versions of %s.", b.where(), human.Count(files, "file"))
+	g.Path = path
+	g.Other = b
+	c.gaps = append(c.gaps, g)
+}
+
+// state is what a backup has at or below a path.
+type state struct {
+	files   map[string]version // by path
+	changed time.Time          // the latest time of a file or directory
+}
+
+// readState returns an empty state if b lacks path.
+func readState(ctx context.Context, b Backup, path string) (state, error) {
+	s := state{files: make(map[string]version)}
+	top, err := look(ctx, b, path)
+	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+		return s, nil
+	}
+	if err != nil {
+		return s, err
+	}
+
+	err = b.Repo.Walk(ctx, b.Snapshot, top.Name, func(name string, e browse.Entry) error {
+		s.changed = later(s.changed, e.ModTime)
+		if e.Type == "file" && !e.Missing {
+			s.files[filepath.Join(b.Top, name)] = version{size: e.Size, modified: e.ModTime}
+		}
+		return nil
+	})
+	return s, err
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
