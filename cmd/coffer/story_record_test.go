@@ -40,6 +40,7 @@ type happened struct {
 	theft        bool
 
 	forked         bool // a third machine may have replaced the first, because the second one's backups were in the drawer
+	diskWasUnseen  bool // a new machine has begun without one of the disks
 	lastBackupGone bool // the only disk with the last backup was removed from the settings
 }
 

@@ -546,6 +546,9 @@ func (w *world) rot(n int) {
 	w.must(os.WriteFile(file, data, 0o600))
 	d.damaged = true
 	w.abandon(d)
+
+	// The snapshot may have been the only one that closes a loss.
+	w.accident = w.accident || (w.massChange && kind == "/snapshots/")
 }
 
 // togglePics makes pics an empty mount point, or mounts it again. A new machine cannot know that it was a mount point,
@@ -639,14 +642,22 @@ func (w *world) ransom(n int) {
 
 	w.noteAccident()
 	w.gradually(n, photos, func(photo string) {
-		noise := make([]byte, 300)
-		rand.Read(noise)
 		if n%2 == 1 {
 			w.write(photo, "")
 			photo += ".locked"
 		}
-		w.write(photo, string(noise))
+		w.write(photo, noise())
 	})
+}
+
+// noise returns encrypted content. Random bytes would look like a known format or like text once in some thousand
+// files, which is a documented limit. So no byte repeats, and no signature begins with the first one.
+func noise() string {
+	data := make([]byte, 256)
+	for i := range data {
+		data[i] = byte(i) + 0x90
+	}
+	return string(data) + rand.Text()
 }
 
 // recover types "coffer recover" on a new machine, with the newest paper key that opens a disk.
@@ -693,6 +704,7 @@ func (w *world) takeOver(flags ...string) bool {
 	}
 
 	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
+	w.diskWasUnseen = w.diskWasUnseen || w.anyDrive((*drive).inDrawer)
 	w.retired = w.pc
 	w.pc = p
 	w.picsAway = false
