@@ -127,8 +127,8 @@ func (w *watcher) findShares() {
 	if err != nil {
 		return
 	}
-	for _, at := range disk.Shares() {
-		if rel, ok := below(real, at); ok {
+	for _, share := range disk.Shares() {
+		if rel, ok := below(real, share.Path); ok {
 			w.shares[filepath.Join(w.root, rel)] = true
 		}
 	}

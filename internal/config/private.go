@@ -5,10 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-
-	"coffer/internal/disk"
 )
 
 // Own returns the folders that coffer writes to: state, cache, and targets on this machine.
@@ -78,27 +75,6 @@ func Within(dir, path string) (rel string, ok bool) {
 			return "", false
 		}
 	}
-}
-
-// OnShare reports whether path leads to a network disk, perhaps through symlinks. It does not access the disk.
-func OnShare(path string) bool {
-	shares, path := disk.Shares(), filepath.Clean(path)
-	for end, links := 1, 0; len(shares) > 0 && end <= len(path) && links < 40; end++ {
-		if end < len(path) && path[end] != '/' {
-			continue
-		}
-		at := path[:end]
-		if slices.Contains(shares, at) {
-			return true
-		}
-		if target, err := os.Readlink(at); err == nil {
-			if !filepath.IsAbs(target) {
-				target = filepath.Join(filepath.Dir(at), target)
-			}
-			path, end, links = filepath.Join(target, path[end:]), 0, links+1
-		}
-	}
-	return false
 }
 
 // Existing returns path, or the nearest folder above it that exists. It also returns path without symlinks.

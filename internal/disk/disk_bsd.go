@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// List returns the mounted external disks. Their UUID is the mount point, because macOS and FreeBSD derive it from the
-// name of the disk.
-func List() ([]Disk, error) {
+// fileSystems returns the mount table. It does not access the file systems.
+func fileSystems() ([]unix.Statfs_t, error) {
 	n, err := unix.Getfsstat(nil, unix.MNT_NOWAIT)
 	table := make([]unix.Statfs_t, n+8) // more disks may be mounted meanwhile
 	if err == nil {
@@ -22,8 +21,32 @@ func List() ([]Disk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing disks: %w", err)
 	}
+	return table[:n], nil
+}
+
+// bsdShares returns the file systems that are not local.
+func bsdShares() (all []Share) {
+	table, _ := fileSystems() // as on Linux, no share is known after an error
+	for _, m := range table {
+		kind := unix.ByteSliceToString(m.Fstypename[:])
+		if m.Flags&unix.MNT_LOCAL == 0 && kind != "devfs" {
+			path := unix.ByteSliceToString(m.Mntonname[:])
+			all = append(all, Share{Path: path, Kind: kind, Source: unix.ByteSliceToString(m.Mntfromname[:])})
+		}
+	}
+	return all
+}
+
+// List returns the mounted external disks. Their UUID is the mount point, because macOS and FreeBSD derive it from the
+// name of the disk.
+func List() ([]Disk, error) {
+	table, err := fileSystems()
+	if err != nil {
+		return nil, err
+	}
+
 	var all []Disk
-	for _, m := range table[:n] {
+	for _, m := range table {
 		at := unix.ByteSliceToString(m.Mntonname[:])
 		if m.Flags&unix.MNT_LOCAL == 0 || !slices.Contains([]string{"/Volumes", "/media", "/mnt"}, filepath.Dir(at)) {
 			continue

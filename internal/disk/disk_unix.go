@@ -34,3 +34,6 @@ func Flush(path string) error {
 	}
 	return nil
 }
+
+// IsNetworkVolume returns false, because only Windows has volume names.
+func IsNetworkVolume(string) bool { return false }

@@ -96,3 +96,15 @@ func Unportable(path string) string {
 	}
 	return ""
 }
+
+func bsdShares() []Share { return nil }
+
+// IsNetworkVolume reports whether a volume name, such as Z: or \\nas\photos, is a share. It does not access the share.
+func IsNetworkVolume(volume string) bool {
+	if len(volume) != len("C:") {
+		return volume != ""
+	}
+
+	root, err := windows.UTF16PtrFromString(volume + `\`)
+	return err == nil && windows.GetDriveType(root) == windows.DRIVE_REMOTE
+}

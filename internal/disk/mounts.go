@@ -40,9 +40,9 @@ func mounts() (all []mount, err error) {
 // remote matches the file systems of other machines and of programs.
 var remote = regexp.MustCompile(`^(fuse|fuse\..*|nfs4?|cifs|smb3|9p|ceph|afs|autofs)$`)
 
-// Shares returns the mount points of network disks, and of file systems that a program provides. Access to them may
-// take for ever, so Shares only reads the mount table. It knows them only on Linux.
-func Shares() (all []string) {
+// Shares returns the shares in the order of mounting. It only reads the mount table. Windows has no such table: see
+// [IsNetworkVolume].
+func Shares() (all []Share) {
 	if _, simulated := env.As[Env](); simulated {
 		return nil
 	}
@@ -50,10 +50,10 @@ func Shares() (all []string) {
 	table, _ := mounts()
 	for _, m := range table {
 		if remote.MatchString(m.kind) {
-			all = append(all, m.path)
+			all = append(all, Share{Path: m.path, Kind: m.kind, Source: m.source})
 		}
 	}
-	return all
+	return append(all, bsdShares()...)
 }
 
 // MissingMount returns a mount point at or above dir that the file fstab lists, and at which nothing is mounted. It

@@ -13,11 +13,17 @@ import (
 // be [Alone]. It fails if it waits for the disk.
 func DeadShare(t testing.TB, dir string) {
 	t.Helper()
+	DeadMount(t, dir, "fuse.sshfs", "server")
+}
+
+// DeadMount is like [DeadShare], with the type and the source that the mount table shows.
+func DeadMount(t testing.TB, dir, kind, source string) {
+	t.Helper()
 	fuse, err := syscall.Open("/dev/fuse", syscall.O_RDWR, 0) // nobody reads the requests
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Mount("server", dir, "fuse.sshfs", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)); err != nil {
+	if err := syscall.Mount(source, dir, kind, 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)); err != nil {
 		t.Fatal(err)
 	}
 	answers := time.AfterFunc(10*time.Second, func() { syscall.Close(fuse) })

@@ -1,0 +1,89 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"coffer/internal/disk"
+)
+
+// maxLinks limits the number of symlinks in a path, as Linux does.
+const maxLinks = 40
+
+// OnShare reports whether path leads to a network disk, perhaps through symlinks. It does not access the disk.
+func OnShare(path string) bool {
+	share, _ := ShareOf(path)
+	return share.Path != ""
+}
+
+// ShareOf returns the share that contains path, or the zero value. real is path without the symlinks that lead to the
+// share. ShareOf does not access any share.
+func ShareOf(path string) (share disk.Share, real string) {
+	if volume := filepath.VolumeName(path); disk.IsNetworkVolume(volume) {
+		return disk.Share{Path: volume, Kind: "smbfs"}, path
+	}
+	return shareAmong(disk.Shares(), path)
+}
+
+// shareAmong is like [ShareOf], for a list of shares in the order of mounting.
+func shareAmong(shares []disk.Share, path string) (found disk.Share, real string) {
+	real = resolveUpTo(shares, filepath.Clean(path))
+	for _, s := range shares {
+		contains := strings.HasPrefix(real+"/", s.Path+"/")
+		if contains && len(s.Path) >= len(found.Path) {
+			found = s
+		}
+	}
+	return found, real
+}
+
+// resolveUpTo replaces the symlinks in path, from the left, until it reaches one of the shares.
+func resolveUpTo(shares []disk.Share, path string) string {
+	links := 0
+	for end := 1; len(shares) > 0 && end <= len(path) && links < maxLinks; end++ {
+		if end < len(path) && path[end] != '/' {
+			continue
+		}
+
+		at := path[:end]
+		if slices.ContainsFunc(shares, func(s disk.Share) bool { return s.Path == at }) {
+			break
+		}
+		target, err := os.Readlink(at)
+		if err != nil {
+			continue
+		}
+
+		if !filepath.IsAbs(target) {
+			target = filepath.Join(filepath.Dir(at), target)
+		}
+		path = filepath.Join(target, path[end:])
+		end = 0
+		links++
+	}
+	return path
+}
+
+// Shares finds the shares that backups leave out.
+type Shares struct{}
+
+// Below returns the mount points of the network shares and cloud drives below folder. Each path begins with folder. If
+// folder itself is on a network share or is a folder of autofs, the user has added the shares in it. Then Below returns
+// only cloud drives. It does not access any share.
+func (Shares) Below(folder string) (paths []string) {
+	shares := disk.Shares()
+	own, real := shareAmong(shares, folder)
+	added := own.Remote() || own.Kind == "autofs" && own.Path == real
+
+	for _, s := range shares {
+		rel, below := strings.CutPrefix(s.Path, strings.TrimSuffix(real, "/")+"/")
+		leftOut := s.Cloud() || s.Remote() && !added
+		if below && leftOut {
+			paths = append(paths, filepath.Join(folder, rel))
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
