@@ -1,0 +1,223 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"coffer/upstream"
+)
+
+// Folder is the storage in a folder.
+type Folder interface {
+	upstream.ObjectStore
+	Open(ctx context.Context) error
+	Create(ctx context.Context) error
+}
+
+// Storage makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
+// the deadline.
+type Storage struct {
+	folder Folder
+	guard  *Guard
+}
+
+// NewStorage returns folder with the deadlines of guard.
+func NewStorage(folder Folder, guard *Guard) *Storage { return &Storage{folder: folder, guard: guard} }
+
+func (s *Storage) ListsLate() bool { return s.folder.ListsLate() }
+
+func (s *Storage) Locker() upstream.Locker { return s.folder.Locker() }
+
+func (s *Storage) Open(ctx context.Context) error {
+	return s.guard.Do(ctx, func() error { return s.folder.Open(ctx) })
+}
+
+func (s *Storage) Create(ctx context.Context) error {
+	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
+}
+
+// Close waits only a few seconds for a share that does not answer, because the program may be stopping.
+func (s *Storage) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
+
+func (s *Storage) Free(ctx context.Context) (int64, error) {
+	return Ask(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
+}
+
+func (s *Storage) Head(ctx context.Context, name string) (upstream.Info, error) {
+	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
+}
+
+func (s *Storage) Delete(ctx context.Context, name string) error {
+	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
+}
+
+func (s *Storage) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	body, end := s.lendBody(body)
+	defer end()
+	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Put(ctx, name, body, size, o) })
+}
+
+func (s *Storage) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if !s.guard.active() {
+		return s.folder.Get(ctx, name, off, n)
+	}
+
+	d, err := Ask(ctx, s.guard, func() (*download, error) {
+		file, info, err := s.folder.Get(ctx, name, off, n)
+		return &download{ReadCloser: file, info: info}, err
+	})
+	if err != nil {
+		return nil, upstream.Info{}, err
+	}
+	return &reader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
+}
+
+func (s *Storage) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	var l loan
+	defer l.end()
+	return s.guard.Do(ctx, func() error { return s.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
+}
+
+func (s *Storage) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
+}
+
+func (s *Storage) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	return Ask(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
+}
+
+func (s *Storage) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+	body, end := s.lendBody(body)
+	defer end()
+	return Ask(ctx, s.guard, func() (string, error) { return s.folder.PutPart(ctx, name, id, number, body, size) })
+}
+
+func (s *Storage) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
+}
+
+func (s *Storage) AbortMultipart(ctx context.Context, name, id string) error {
+	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
+}
+
+func (s *Storage) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	var l loan
+	defer l.end()
+	return s.guard.Do(ctx, func() error { return s.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })
+}
+
+// download contains the results of a Get.
+type download struct {
+	io.ReadCloser
+	info upstream.Info
+}
+
+// reader reads an object through a guard.
+type reader struct {
+	ctx    context.Context
+	guard  *Guard
+	file   io.ReadCloser
+	buffer []byte // an abandoned read must not write to the buffer of the caller
+	silent error  // returned by all further reads
+}
+
+// maxRead limits the buffer of a reader.
+const maxRead = 1 << 20
+
+func (r *reader) Read(p []byte) (int, error) {
+	if r.silent != nil {
+		return 0, r.silent
+	}
+
+	size := min(len(p), maxRead)
+	if len(r.buffer) < size {
+		r.buffer = make([]byte, size)
+	}
+
+	n, err := Ask(r.ctx, r.guard, func() (int, error) { return r.file.Read(r.buffer[:size]) })
+	if errors.Is(err, ErrSilent) {
+		r.silent = err
+		return 0, err
+	}
+	return copy(p, r.buffer[:n]), err
+}
+
+func (r *reader) Close() error {
+	closeFile := sync.OnceValue(r.file.Close)
+	err := r.guard.Do(r.ctx, closeFile)
+	if errors.Is(err, ErrSilent) {
+		// The guard may not have begun the call.
+		go closeFile()
+	}
+	return err
+}
+
+// loan lets a call use a body or a function of its caller, but only until the caller has returned.
+type loan struct {
+	mu    sync.Mutex
+	ended bool
+}
+
+// use calls fn, unless the loan has ended.
+func (l *loan) use(fn func() error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended {
+		return ErrSilent
+	}
+	return fn()
+}
+
+// end waits for the current use, and refuses all later ones.
+func (l *loan) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ended = true
+}
+
+// lendFunc returns a function that calls fn until the loan ends.
+func lendFunc[T any](l *loan, fn func(T) error) func(T) error {
+	return func(item T) error {
+		return l.use(func() error { return fn(item) })
+	}
+}
+
+// lendBody returns a reader that reads body until end is called.
+func (s *Storage) lendBody(body io.Reader) (lent io.Reader, end func()) {
+	if !s.guard.active() {
+		return body, func() {}
+	}
+
+	b := &lentBody{body: body}
+	return b, b.end
+}
+
+// lentBody is the body of a write that may be abandoned.
+type lentBody struct {
+	loan
+	body io.Reader
+}
+
+func (b *lentBody) Read(p []byte) (n int, err error) {
+	err = b.use(func() error {
+		n, err = b.body.Read(p)
+		return err
+	})
+	return n, err
+}
+
+// Seek lets the folder repeat a write. It fails if the body cannot seek.
+func (b *lentBody) Seek(offset int64, whence int) (at int64, err error) {
+	seeker, ok := b.body.(io.Seeker)
+	if !ok {
+		return 0, errors.ErrUnsupported
+	}
+
+	err = b.use(func() error {
+		at, err = seeker.Seek(offset, whence)
+		return err
+	})
+	return at, err
+}
