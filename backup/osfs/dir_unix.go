@@ -147,6 +147,7 @@ func fill(e *tree.Entry, st *unix.Stat_t) {
 	}
 	e.Mode, e.UID, e.GID = uint32(st.Mode)&0o7777, visibleUser(st.Uid), visibleGroup(st.Gid)
 	e.Inode, e.Device = uint64(st.Ino), uint64(st.Dev)
+	e.InCloud = dataless(st)
 	e.Mtime, e.Ctime = timeOf(st.Mtim), timeOf(st.Ctim)
 	if e.Type == tree.CharDevice || e.Type == tree.BlockDevice {
 		e.Major, e.Minor = unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev))

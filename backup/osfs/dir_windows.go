@@ -115,6 +115,10 @@ func open(dir handle, name string, access uint32) (handle, error) {
 	// The file is deduplicated, compressed or in the cloud. Windows shows its content only if it is
 	// opened without FILE_OPEN_REPARSE_POINT.
 	err = fill(&e, h)
+	if err == nil && e.InCloud && access == windows.FILE_READ_ATTRIBUTES {
+		// Opening it again might download it.
+		return h, nil
+	}
 	windows.CloseHandle(h)
 	if err != nil {
 		return closed, err
@@ -151,6 +155,10 @@ type basicInfo struct {
 	_                                   uint32
 }
 
+// inCloud contains the attributes of a file whose content Windows would download. FILE_ATTRIBUTE_RECALL_ON_OPEN is not
+// among them, because this bit has another meaning outside the listing of a directory.
+const inCloud = windows.FILE_ATTRIBUTE_RECALL_ON_DATA_ACCESS | windows.FILE_ATTRIBUTE_OFFLINE
+
 func fill(e *tree.Entry, h handle) error {
 	if h == drives {
 		e.Type, e.Mode, e.UID, e.GID = tree.Dir, 0o755, UnknownID, UnknownID
@@ -177,6 +185,7 @@ func fill(e *tree.Entry, h handle) error {
 		if info.FileAttributes&windows.FILE_ATTRIBUTE_READONLY != 0 {
 			e.Mode = 0o400
 		}
+		e.InCloud = info.FileAttributes&inCloud != 0
 		if info.NumberOfLinks > 1 {
 			e.Flags |= tree.Linked
 		}

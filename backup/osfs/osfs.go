@@ -27,6 +27,15 @@ const UnfinishedMode = 0o200
 // ErrMoved means that a directory was moved or replaced while it was in use.
 var ErrMoved = errors.New("the directory was moved or replaced meanwhile")
 
+// ErrInCloud means that a file was not read, because this would download it.
+var ErrInCloud = errors.New("exists only in the cloud")
+
+// InCloud reports whether the content of the file at path exists only in the cloud.
+func InCloud(path string) bool {
+	e, err := Stat(path)
+	return err == nil && e.InCloud
+}
+
 // UnknownID stands for an owner that the kernel does not reveal.
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)

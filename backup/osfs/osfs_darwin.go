@@ -16,3 +16,6 @@ func exchangeat(from int, name string, to int, as string) error {
 	}
 	return unix.RenameatxNp(from, name, to, as, unix.RENAME_SWAP)
 }
+
+// dataless reports whether a file or folder exists only in the cloud. Listing such a folder may download its files.
+func dataless(st *unix.Stat_t) bool { return st.Flags&unix.SF_DATALESS != 0 }

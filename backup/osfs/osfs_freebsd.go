@@ -23,3 +23,5 @@ func xattrNames(list []byte) (names []string) {
 	}
 	return names
 }
+
+func dataless(*unix.Stat_t) bool { return false }

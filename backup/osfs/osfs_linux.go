@@ -197,3 +197,5 @@ func setTimes(fd int, t unix.Timespec) error {
 	}
 	return nil
 }
+
+func dataless(*unix.Stat_t) bool { return false }

@@ -96,7 +96,7 @@ func (l *looker) look(n *dirNode) {
 			return
 		}
 		var e tree.Entry
-		if n.dir.Stat(name, &e) != nil || e.Type == 0 {
+		if l.isShare(n, name) || n.dir.Stat(name, &e) != nil || e.Type == 0 || e.InCloud {
 			continue
 		}
 		e.Name = name
@@ -112,7 +112,9 @@ func (l *looker) look(n *dirNode) {
 		case e.Type == tree.Dir:
 			if child.dir, err = n.dir.Dir(name); err == nil {
 				child.dev = e.Device
-				l.look(child)
+				if !l.openedShare(n, &e, child.dir) {
+					l.look(child)
+				}
 				child.dir.Close()
 			}
 		case l.visit != nil:
@@ -132,7 +134,7 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 
 	p := Place{Path: child.path, Dir: e.Type == tree.Dir}
 	if p.Dir {
-		l.count(n.dir, e.Name, &p)
+		l.count(n, e.Name, &p)
 	} else {
 		p.Files, p.Bytes = 1, fileSize(e)
 	}
@@ -146,11 +148,12 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 }
 
 // count adds up the files in a folder.
-func (l *looker) count(up Dir, name string, p *Place) {
-	d, err := up.Dir(name)
+func (l *looker) count(up *dirNode, name string, p *Place) {
+	d, err := up.dir.Dir(name)
 	if err != nil {
 		return
 	}
+	n := &dirNode{path: tree.Join(up.path, name), dir: d}
 	defer d.Close()
 	names, err := d.Names()
 	if err != nil {
@@ -161,11 +164,11 @@ func (l *looker) count(up Dir, name string, p *Place) {
 			return
 		}
 		var e tree.Entry
-		if d.Stat(name, &e) != nil || e.Type == 0 {
+		if l.isShare(n, name) || d.Stat(name, &e) != nil || e.Type == 0 || e.InCloud {
 			continue
 		}
 		if e.Type == tree.Dir {
-			l.count(d, name, p)
+			l.count(n, name, p)
 			continue
 		}
 		p.Files++

@@ -37,6 +37,8 @@ type Options struct {
 	OneFileSystem  bool
 	AllowUnmounted bool // if a disk is not mounted any more, save its mount point as it is now
 
+	Shares Shares // finds the shares below Path, which the scan leaves out; nil: none
+
 	Parent   *tree.Entry // root of the previous snapshot, or nil
 	Touched  []string    // scan only these paths, and take the rest from Parent; nil: scan everything
 	Trees    string      // path of the cache of directories; "": no cache
@@ -117,6 +119,8 @@ type run struct {
 	uids map[uint32]struct{} // owners of files; protected by gate
 	gids map[uint32]struct{}
 
+	shares atomic.Pointer[[]string] // mount points that the scan leaves out
+
 	late   chan lateCall
 	silent map[string]int // see [silentPaths]
 
@@ -187,6 +191,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 func newRun(o *Options) *run {
 	n := &run{o: o, started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
 		unfinished: make(map[*dirNode]struct{}), changes: changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})}}
+	n.findShares()
 	if o.ExcludeDir != "" {
 		if d, err := osfs.Open(o.ExcludeDir); err == nil {
 			_ = d.Stat("", &n.own) // after an error, the inode is 0, and excludes nothing

@@ -48,7 +48,7 @@ func (n *dirNode) statFile(name string) (e tree.Entry, err error) {
 
 // head returns the first 32 bytes of a regular file. In X-wal, they change whenever SQLite begins to overwrite it.
 func (n *dirNode) head(name string) ([]byte, error) {
-	if e, err := n.statFile(name); err != nil || e.Size == 0 {
+	if e, err := n.statFile(name); err != nil || e.Size == 0 || e.InCloud {
 		return nil, err
 	}
 	return readSmall(n.dir, name, 32)

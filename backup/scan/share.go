@@ -1,0 +1,83 @@
+package scan
+
+import (
+	"slices"
+
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+)
+
+// Shares finds mounted network shares and cloud drives. A scan leaves them out, and does not access them.
+type Shares interface {
+	// Below returns the mount points below folder. Each path begins with folder.
+	Below(folder string) []string
+}
+
+// findShares reads the mount points that the scan leaves out.
+func (n *run) findShares() {
+	if n.o.Shares != nil && n.o.Files == nil {
+		n.shares.Store(new(n.o.Shares.Below(n.o.Path)))
+	}
+}
+
+// isShare reports whether the scan leaves out a name in dir, because a share is mounted there.
+func (n *run) isShare(dir *dirNode, name string) bool {
+	shares := n.shares.Load()
+	return shares != nil && len(*shares) > 0 && slices.Contains(*shares, tree.Join(dir.path, name))
+}
+
+// openedShare reports whether a share was mounted on the directory e in parent since the run began. autofs mounts a
+// share when its directory is opened.
+func (s *scanner) openedShare(parent *dirNode, e *tree.Entry, opened Dir) bool {
+	if s.o.Shares == nil || s.o.Files != nil {
+		return false
+	}
+
+	// The scan of the directory reports an error of Stat.
+	var now tree.Entry
+	if opened.Stat("", &now) != nil || now.Device == parent.dev {
+		return false
+	}
+
+	s.findShares()
+	return s.isShare(parent, e.Name)
+}
+
+// leaveShare removes the entry of a share. It reports the share if the last backup has files at its path.
+func (s *scanner) leaveShare(path string, e, old *tree.Entry) {
+	if old != nil && old.Count > 0 {
+		s.log.LeftOut(path)
+	}
+	*e = tree.Entry{}
+}
+
+// cloudOnly handles a file or directory whose content exists only in the cloud, because reading it would download it.
+// If the last backup has a version, this version stays. The report counts the entry unless this version is current.
+func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
+	e := &n.entries[slot]
+	if old == nil || old.Flags&tree.Missing != 0 || e.Type == tree.File && !s.stored(old) {
+		s.log.InCloud()
+		*e = tree.Entry{}
+		return nil
+	}
+
+	if e.Type == tree.Dir {
+		s.log.InCloud()
+		return s.lostDir(n, n.child(slot, e.Name), e, old, noDir{osfs.ErrInCloud})
+	}
+
+	current := e.Size == old.Size && e.Mtime == old.Mtime
+	*e = *old
+	if !current {
+		s.log.InCloud()
+		e.Flags |= tree.Changed
+	}
+
+	s.owner(e)
+	s.files.Add(1)
+	s.allFiles.Add(1)
+	s.doneFiles.Add(1)
+	s.allBytes.Add(e.Size)
+	s.doneBytes.Add(e.Size)
+	return nil
+}
