@@ -23,6 +23,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/machine"
 	"coffer/upstream"
+	"coffer/upstream/share"
 )
 
 func init() { time.Local = time.UTC } // some texts contain times
@@ -30,6 +31,7 @@ func init() { time.Local = time.UTC } // some texts contain times
 // quietStore has the methods of a store other than Backup.
 type quietStore struct {
 	gone      atomic.Bool // its folder is missing
+	silent    atomic.Bool // its share does not answer
 	inspected atomic.Int32
 	holds     atomic.Int64 // counts the beginnings and ends of commands
 }
@@ -44,6 +46,9 @@ func (s *quietStore) Held() (bool, time.Time) {
 func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
 	if s.gone.Load() {
 		return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrAway)
+	}
+	if s.silent.Load() {
+		return nil, share.ErrSilent
 	}
 	return nil, nil
 }
@@ -610,6 +615,25 @@ func TestMissingFolder(t *testing.T) {
 		if saved := b.at(0).Saved; saved.Before(back) {
 			t.Errorf("saved %v, back since %v", saved, back)
 		}
+	})
+}
+
+// The status names a share that does not answer, even if no backup is due. Backups continue when the share is back.
+func TestSilentShare(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		time.Sleep(time.Minute)
+		b.home.silent.Store(true)
+		time.Sleep(2 * problemCheck)
+		wantHeadline(t, b, "waiting", `"home" does not answer`)
+
+		b.change("/docs/a")
+		time.Sleep(2 * time.Hour)
+		wantHeadline(t, b, "problem", `"home" does not answer. Nothing has reached it since`)
+
+		b.home.silent.Store(false)
+		time.Sleep(2 * problemCheck)
+		wantHeadline(t, b, "ok", "Everything is backed up")
 	})
 }
 

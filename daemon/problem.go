@@ -14,6 +14,7 @@ import (
 	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/upstream/share"
 )
 
 // Problem is something that needs the user's attention.
@@ -96,6 +97,12 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	}
 	if t.missing() {
 		p.Text, p.Hint, p.After = fmt.Sprintf("The folder of %q is missing. Nothing has reached it%s.", t.Name, since), t.hint(), failingTold
+		return p, true
+	}
+	if t.Silent {
+		p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
+		p.Hint = share.Hint
+		p.After = failingTold
 		return p, true
 	}
 	if !t.Here {
@@ -181,7 +188,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		b := t.Backups[i]
 		_, savedElsewhere := savedAt(st, f.Name, now)
 		dumpFailed := b.cause == "dump" && (t.Here || !savedElsewhere)
-		failsAlone := t.Here && t.works()
+		failsAlone := t.Here && !t.Silent && t.works()
 		if !dumpFailed && !failsAlone {
 			continue
 		}

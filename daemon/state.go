@@ -27,6 +27,7 @@ type record struct {
 	Bytes      int64       `json:"bytes,omitempty"`
 	Unreadable int         `json:"unreadable,omitempty"` // files
 	InUse      int         `json:"inUse,omitempty"`      // those of them that other programs have locked
+	InCloud    int64       `json:"inCloud,omitempty"`    // files that exist only in the cloud
 	Used       int64       `json:"used,omitempty"`       // bytes that all backups took up at the target
 	Busy       backup.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
 

@@ -46,6 +46,9 @@ type FolderStatus struct {
 	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
+	// InCloud is the number of files that are not backed up, because they exist only in the cloud.
+	InCloud int64 `json:"in_cloud,omitempty"`
+
 	inUse    int // those of the unreadable files that other programs have locked
 	busy     backup.Busy
 	settings config.Folder
@@ -70,6 +73,9 @@ type TargetStatus struct {
 	Seen    time.Time `json:"seen,omitzero"`   // when the disk was last plugged in; absent for other targets
 	Saved   time.Time `json:"saved,omitzero"`  // every folder has a backup here that is at least as new as this
 	Busy    bool      `json:"busy"`            // a backup or a task runs, or is about to start
+
+	// Silent means that the folder is on a share that does not answer.
+	Silent bool `json:"silent,omitempty"`
 
 	// SafeToRemove means that the disk can be unplugged: no part of coffer uses it, everything that coffer wrote is
 	// on the disk, and no backup or task is planned there within a minute.
@@ -176,6 +182,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 		if r := j.record; j.f == f && r.Saved.After(s.Saved) {
 			s.Saved, s.Files, s.Bytes, s.Unreadable, s.busy = r.Saved, r.Files, r.Bytes, r.Unreadable, r.Busy
 			s.inUse = r.InUse
+			s.InCloud = r.InCloud
 		}
 		j.mu.Unlock()
 	}
@@ -193,6 +200,7 @@ func (t *target) status() TargetStatus {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.Here, s.Busy = t.here, t.working > 0 || soon
+	s.Silent = t.silent
 	if t.refused {
 		s.Mount = mountCommand(t.d.c.device(t.c.Disk))
 	}
@@ -308,6 +316,8 @@ func (t TargetStatus) Presence() string {
 		return "not mounted"
 	case t.missing():
 		return "folder is missing"
+	case t.Silent:
+		return "does not answer"
 	case !t.Here:
 		return "not plugged in"
 	case t.SafeToRemove:

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
 
 	"coffer/internal/disk"
+	"coffer/upstream/share"
 )
 
 // errRoom stops a long backup so that another folder gets its turn.
@@ -45,6 +47,7 @@ type target struct {
 
 	mu        sync.Mutex
 	here      bool // the disk is mounted, or the folder existed at the last access
+	silent    bool // the folder is on a share that did not answer the last look
 	connected bool // the disk is plugged in, mounted or not
 	refused   bool // the service cannot mount the disk
 	disk      disk.Disk
@@ -197,11 +200,32 @@ func (t *target) look() {
 		defer t.looking.Unlock()
 		defer func() { t.looked = time.Now() }()
 		_, err := t.store().Open(t.d.ctx)
+		t.heard(!noAnswer(err))
 		t.found(!errors.Is(t.store().Explain(err), disk.ErrAway))
 	}()
 	select {
 	case <-done:
 	case <-time.After(lookLimit):
+	}
+}
+
+// noAnswer reports whether err means that a share does not answer. Some shares have a deadline of their own.
+func noAnswer(err error) bool {
+	causes := []error{share.ErrSilent, syscall.EHOSTDOWN, syscall.ETIMEDOUT, syscall.ENOTCONN}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// heard records whether the share of the target answers. When it answers again, the failed backups are repeated.
+func (t *target) heard(answers bool) {
+	t.mu.Lock()
+	back := t.silent && answers
+	t.silent = !answers
+	t.mu.Unlock()
+
+	if back {
+		for _, j := range t.jobs() {
+			j.retry()
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"coffer/internal/human"
+	"coffer/upstream/share"
 )
 
 // Headline is one sentence about all backups. The command, the page and systemd show the same words.
@@ -164,6 +165,9 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 	for _, t := range st.Targets {
 		if t.missing() {
 			return Headline{State: "waiting", Text: fmt.Sprintf("The folder of %q is missing", t.Name), Hint: t.hint()}, true
+		}
+		if t.Silent {
+			return Headline{State: "waiting", Text: fmt.Sprintf("%q does not answer", t.Name), Hint: share.Hint}, true
 		}
 		for _, b := range t.Backups {
 			if t.Here && b.Failures > 0 {

@@ -28,6 +28,10 @@ var (
 // Create creates the folder or bucket, and returns the id of the target. If there are backups that one of the keys
 // opens, it keeps them.
 func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID, err error) {
+	if err := RefuseCloudFolder(t.Target); err != nil {
+		return id, err
+	}
+
 	c, err := open.FromConfig(t.Target, t.Machine.limits)
 	if err != nil {
 		return id, err
@@ -60,7 +64,7 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID,
 			return id, err
 		}
 	}
-	t.explain()
+	t.explain(ctx)
 	return id, t.Remember(id)
 }
 

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +18,7 @@ import (
 	"coffer"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/upstream/share"
 )
 
 // programsNote is a file in the folder of a target on a disk. It explains the folder. If the folder also contains
@@ -37,13 +39,20 @@ coffer is at ` + coffer.Address + "\n"
 
 // explain writes programsNote to the folder of the target, unless the file exists. It ignores errors, because the
 // backups do not need the file.
-func (t *Target) explain() {
+func (t *Target) explain(ctx context.Context) {
 	dir := t.Dir()
-	note := filepath.Join(dir, programsNote)
-	if dir == "" || disk.Exists(note) {
+	if dir == "" {
 		return
 	}
-	if err := durable.WriteFile(note, []byte(folderNote), 0o600); err != nil {
+
+	err := t.guard.Do(ctx, func() error {
+		note := filepath.Join(dir, programsNote)
+		if disk.Exists(note) {
+			return nil
+		}
+		return durable.WriteFile(note, []byte(folderNote), 0o600)
+	})
+	if err != nil {
 		t.Machine.Log.Warn("the folder has no note for people", zap.String("target", t.Name), zap.Error(err))
 	}
 }
@@ -66,8 +75,11 @@ func Programs() string {
 // TakesPrograms reports whether [Target.AddPrograms] is useful: other systems can read the disk of the target, and this
 // machine has the restore programs.
 func (t *Target) TakesPrograms() bool {
-	return Programs() != "" && disk.Exists(t.Dir()) && disk.Unportable(t.Dir()) == ""
+	return Programs() != "" && t.Answers() && isPortable(t.Dir())
 }
+
+// isPortable reports whether dir exists, and other systems can read its disk.
+func isPortable(dir string) bool { return disk.Exists(dir) && disk.Unportable(dir) == "" }
 
 // AddPrograms copies the restore programs next to the backups. [Target.TakesPrograms] must be true.
 func (t *Target) AddPrograms() error {
@@ -84,8 +96,16 @@ func (t *Target) CheckPrograms() string {
 	if from == "" || dir == "" {
 		return ""
 	}
+
+	// The backups and the status report a share that does not answer.
+	text, _ := share.Ask(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
+	return text
+}
+
+// checkPrograms is [Target.CheckPrograms] for the programs in from, and the folder dir of the target.
+func (t *Target) checkPrograms(from, dir string) string {
 	had, ours := len(programsIn(dir)) > 0, hasPrograms(dir)
-	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !t.TakesPrograms() || !disk.Exists(filepath.Join(dir, "repo"))) {
+	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) || !disk.Exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {

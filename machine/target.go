@@ -28,6 +28,7 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/open"
+	"coffer/upstream/share"
 )
 
 // Target is a disk, folder, bucket or server with backups. Its backups do not depend on other targets. It is safe for
@@ -38,6 +39,7 @@ type Target struct {
 	Machine *Machine
 
 	bucket  open.Storage
+	guard   *share.Guard // for each access to the folder that does not use bucket
 	metrics telemetry.Lease
 
 	mu           sync.Mutex // never held during a request; protects repos
@@ -54,6 +56,7 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 		return nil, err
 	}
 	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Prefix(labels, "store")
+	t.guard = u.Guard
 	t.bucket, err = open.Later(u)
 	return t, err
 }
@@ -133,7 +136,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 	}
 	id, err := findTarget(ctx, t.bucket, t.Machine.Ring.State().All())
 	if err != nil {
-		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(err))
+		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(ctx, err))
 	}
 	return id, t.Remember(id)
 }
@@ -186,7 +189,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 	if err == nil && there == id {
 		return id, nil
 	}
-	if err = t.explainMissing(err); err == nil { // the backups prove more than this public file
+	if err = t.explainMissing(ctx, err); err == nil { // the backups prove more than this public file
 		if found, _, _ := keyring.Open(ctx, t.bucket, t.Machine.Ring.State().Own...); found != id {
 			err = ErrOtherTarget
 		}
@@ -204,11 +207,13 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 
 // explainMissing returns a clearer error than err if the folder of the target does not exist. err is the result of a
 // request.
-func (t *Target) explainMissing(err error) error {
-	if t.Kind() != "folder" {
+func (t *Target) explainMissing(ctx context.Context, err error) error {
+	if t.Kind() != "folder" || errors.Is(err, share.ErrSilent) {
 		return err
 	}
-	_, gone := os.Lstat(t.Path) // err may be another error if the folder was deleted while it was open
+
+	// err may be another error if the folder was deleted while it was open.
+	_, gone := share.Ask(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
 	if errors.Is(gone, fs.ErrNotExist) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist) {
 		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
 		return upstream.WithHint(upstream.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,8 @@ func (a *app) addCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add PATH | --as PATH -- COMMAND",
 		Short: "Back up another folder, or a command's output",
-		Long: `Add backs up another folder or file from now on.
+		Long: `Add backs up another folder or file from now on. A network share or a cloud drive that is
+mounted below a folder is left out until you add it.
 
 It also saves what the apps in the folder store: the volumes of Docker projects, and a dump of
 each running PostgreSQL, MariaDB or MySQL server. Add the folder again to find new ones.
@@ -112,6 +114,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 
 	if all[0].Path == folder.Path {
 		a.noteOverlap(m.Settings, used)
+		a.warn(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), used)))
 		added := used.Name + " is backed up from now on."
 		if next := setup.NextRun(used, time.Now()); !next.IsZero() {
 			added = fmt.Sprintf("Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
@@ -133,7 +136,11 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 func (a *app) noteOverlap(u *config.User, folder config.Folder) {
 	warn := func(inner, outer config.Folder) bool {
 		_, in := config.Within(outer.Path, inner.Path)
-		if in {
+		onShare := slices.ContainsFunc(config.Shares{}.Below(outer.Path), func(share string) bool {
+			_, on := config.Within(share, inner.Path)
+			return on
+		})
+		if in && !onShare {
 			a.note("! %s is in %s, which is backed up, too. If one backup is enough: coffer remove %s",
 				inner.Name, outer.Name, shellPath(inner.Path))
 		}

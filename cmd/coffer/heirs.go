@@ -240,6 +240,10 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files map[string][]byt
 	}
 	dir = filepath.Dir(probe)
 	for _, t := range m.Targets() {
+		if !t.Answers() {
+			continue
+		}
+
 		top, err := filepath.EvalSymlinks(t.Dir())
 		if d, away := disk.Find(t.Disk); away == nil {
 			top = d.Path

@@ -21,16 +21,28 @@ import (
 // files to back up.
 func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int64) (config.Target, error) {
 	if place != "" {
-		return a.newTarget(ctx, place)
+		t, err := a.newTarget(ctx, place)
+		if err != nil {
+			return t, err
+		}
+		return t, machine.RefuseCloudFolder(t)
 	}
 	if yes || !a.interactive() {
 		return config.Target{}, hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
 	}
 	for {
 		t, err := a.askTarget(ctx, "Where to?", need)
-		if err != nil || t.URL == "" || isBucket(t) {
+		if err != nil {
 			return t, err
 		}
+		if err := machine.RefuseCloudFolder(t); err != nil {
+			a.printError(err)
+			continue
+		}
+		if t.URL == "" || isBucket(t) {
+			return t, nil
+		}
+
 		// Try a server now, before the user writes down a paper key.
 		if err = machine.TryAccessKeys(ctx, t, "", ""); err == nil || ctx.Err() != nil {
 			return t, err

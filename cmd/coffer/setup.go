@@ -92,6 +92,8 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err != nil {
 		return err
 	}
+	a.warn(machine.SharesLeftOut(whole.Folders))
+
 	key, err := keyring.FirstKey(whole.StateDir)
 	if err != nil {
 		return err

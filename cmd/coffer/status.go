@@ -57,6 +57,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		s.Findings = checkup.All(ctx, m)
 	} else {
 		s.Findings = append(checkup.Keys(m), checkup.SameDisks(m)...)
+		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
 	// A running service has these findings among its problems.
@@ -119,6 +120,9 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 				size = "missing"
 			} else if !f.Saved.IsZero() {
 				size = human.Size(f.Bytes)
+			}
+			if f.InCloud > 0 {
+				size += fmt.Sprintf(", without %s only in the cloud", human.Count(f.InCloud, "file"))
 			}
 			fmt.Fprintf(t, "  %s\t%s\n", human.Line(f.Name), size)
 		}

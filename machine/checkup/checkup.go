@@ -45,6 +45,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 		f.target(ctx, t)
 	}
 	f.Findings = append(f.Findings, SameDisks(m)...)
+	f.Findings = append(f.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	_, found := vault.Check(ctx, m, 0)
 	f.Findings = append(f.Findings, found...)
 	f.secrets()
@@ -91,6 +92,8 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 		return
 	}
 	switch {
+	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
+		f.Warn("target", "check its connection", "%q does not answer", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
 		f.Warn("target", "plug it in: the backup starts by itself", "%q is not plugged in", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":

@@ -13,10 +13,11 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/machine"
+	"coffer/upstream"
 )
 
-// SameDisks returns a warning for each target that is on the same physical disk as a folder that is backed up. It
-// accesses no network disk.
+// SameDisks returns a warning for each target that is on the same physical disk as a folder that is backed up. A
+// mounted cloud drive counts, too, because its cache is on this machine. SameDisks accesses no network disk.
 func SameDisks(m *machine.Machine) (all []machine.Finding) {
 	for _, t := range m.Targets() {
 		all = append(all, SameDisk(t)...)
@@ -26,6 +27,10 @@ func SameDisks(m *machine.Machine) (all []machine.Finding) {
 
 // SameDisk is [SameDisks] for one target.
 func SameDisk(t *machine.Target) []machine.Finding {
+	if err := machine.RefuseCloudFolder(t.Target); err != nil {
+		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: upstream.Hint(err)}}
+	}
+
 	own := drives(t.Dir())
 	if len(own) == 0 || !machine.HasBackups(t.Dir()) { // an empty mount point is not the disk that belongs there
 		return nil

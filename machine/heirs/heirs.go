@@ -33,7 +33,7 @@ func Disks(m *machine.Machine) (all []*machine.Target, err error) {
 		if t.URL != "" {
 			continue
 		}
-		if !disk.Exists(t.Dir()) {
+		if !t.Answers() || !disk.Exists(t.Dir()) {
 			away = upstream.WithHint(fmt.Errorf("%q is not plugged in", t.Name), "Plug the disk in, and try again.")
 		} else if why := disk.Unportable(t.Dir()); why == "" {
 			all = append(all, t)
@@ -74,7 +74,7 @@ const Outdated = "outdated sheets"
 func Findings(m *machine.Machine) []machine.Finding {
 	f, p, disks := machine.Findings{}, m.Ring.Profile(), 0
 	for _, t := range m.Targets() {
-		usable := t.URL == "" && (!disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
+		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
 		switch current := t.State().Sheets == machine.Sheets(p); {
 		case !current && p.Heirs().Kit == nil:
 			f.Warn(Outdated, "", "%q still accepts the sheets until its next backup", t.Name)

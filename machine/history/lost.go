@@ -245,7 +245,7 @@ func (d destination) missing(files []loss.File, ransomware bool) (missing, older
 // the next backup reports it.
 func hasNoise(name string) bool {
 	info, err := os.Lstat(name)
-	if err != nil || !info.Mode().IsRegular() {
+	if err != nil || !info.Mode().IsRegular() || osfs.InCloud(name) {
 		return false
 	}
 	f, err := os.Open(name)

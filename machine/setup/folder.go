@@ -61,7 +61,7 @@ func Measure(ctx context.Context, f config.Folder) (int64, error) {
 		return 0, err
 	}
 	left, err := backup.Look(ctx, backup.BackupOptions{
-		Source: f.Path, Path: path, Exclude: f.Exclude, ExcludeCaches: f.ExcludeCaches,
+		Source: f.Path, Path: path, Exclude: f.Exclude, ExcludeCaches: f.ExcludeCaches, Shares: config.Shares{},
 	})
 	return left.Size, err
 }

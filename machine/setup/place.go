@@ -15,6 +15,7 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/upstream"
+	"coffer/upstream/share"
 )
 
 // targetFolder is the name of the folder that coffer creates for backups on a disk, or next to other files.
@@ -50,7 +51,13 @@ func NewTarget(address string) (config.Target, error) {
 	if !filepath.IsAbs(address) {
 		return config.Target{}, errors.New("give a folder, or an address such as https://HOST/BUCKET or sftp://HOST/PATH")
 	}
+
 	path := filepath.Clean(address)
+	return share.Ask(context.Background(), share.NewGuard(path), func() (config.Target, error) { return folderTarget(path) })
+}
+
+// folderTarget makes the settings of a target in the folder or on the disk at path.
+func folderTarget(path string) (config.Target, error) {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return config.Target{}, missing(path)

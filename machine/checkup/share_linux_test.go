@@ -1,0 +1,112 @@
+package checkup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/internal/config"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/setup"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// machineWithNAS returns a machine that backs up dir/home to the targets "disk" and "nas", which are in dir.
+func machineWithNAS(t *testing.T) (m *machine.Machine, dir string) {
+	dir = t.TempDir()
+	testfiles.Write(t, dir, "home/letter", "Dear Anna,")
+	settings := &config.User{
+		StateDir: filepath.Join(dir, "state"),
+		CacheDir: filepath.Join(dir, "cache"),
+		Folders:  []config.Folder{{Path: filepath.Join(dir, "home")}},
+		Targets: []config.Target{
+			{Name: "disk", Path: filepath.Join(dir, "disk")},
+			{Name: "nas", Path: filepath.Join(dir, "nas")},
+		},
+	}
+	paper := keyring.Method{Kind: keyring.MethodPaper}
+	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey(), paper)
+	testfiles.Must(t, err)
+	return m, dir
+}
+
+// A NAS that hangs is a target, and is also mounted below the folder. Backup and restore work with the other target.
+func TestBackupAndRestoreNextToDeadShare(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, dir := machineWithNAS(t)
+	f, disk, photos := m.Settings.Folders[0], m.Targets()[0], filepath.Join(dir, "home/photos")
+	testfiles.Write(t, photos, "one", "photo")
+	_, _, err := disk.Backup(t.Context(), f, m.BackupOptions(f))
+	testfiles.Must(t, err)
+
+	testuser.DeadShare(t, filepath.Join(dir, "nas"))
+	testuser.DeadShare(t, photos)
+	_, report, err := disk.Backup(t.Context(), f, m.BackupOptions(f))
+	testfiles.Must(t, err)
+	if !slices.Equal(report.LeftOut, []string{photos}) || len(report.Failed) > 0 {
+		t.Errorf("newly left out: %v; failed: %v", report.LeftOut, report.Failed)
+	}
+	_, err = setup.Measure(t.Context(), f)
+	testfiles.Must(t, err)
+
+	h, err := history.Open(t.Context(), m, history.From{Target: "disk"})
+	testfiles.Must(t, err)
+	_, err = h.Restore(t.Context(), history.RestoreOptions{Path: f.Path, To: filepath.Join(dir, "out")})
+	testfiles.Must(t, err)
+	if got, err := os.ReadFile(filepath.Join(dir, "out/home/letter")); string(got) != "Dear Anna," {
+		t.Errorf("restored %q, %v", got, err)
+	}
+}
+
+// A share is named until the user adds or skips it.
+func TestSharesAreNamed(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	home := t.TempDir()
+	nas, safe := filepath.Join(home, "nas"), filepath.Join(home, "safe")
+	testfiles.Must(t, errors.Join(os.Mkdir(nas, 0o700), os.Mkdir(safe, 0o700)))
+	testuser.DeadShare(t, nas)
+	testuser.DeadMount(t, safe, "fuse.gocryptfs", "/encrypted")
+
+	found := machine.SharesLeftOut([]config.Folder{{Path: home}})
+	if len(found) != 1 || !strings.Contains(found[0].Fix, "coffer add "+nas) {
+		t.Errorf("got %+v", found)
+	}
+	for name, folders := range map[string][]config.Folder{
+		"added":   {{Path: home}, {Path: filepath.Join(nas, "photos")}},
+		"skipped": {{Path: home, Exclude: []string{"/nas"}}},
+	} {
+		if found := machine.SharesLeftOut(folders); len(found) > 0 {
+			t.Errorf("%s: got %+v", name, found)
+		}
+	}
+}
+
+func TestCloudFolderIsNoTarget(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, dir := machineWithNAS(t)
+	drive, link := filepath.Join(dir, "drive"), filepath.Join(dir, "link")
+	testfiles.Must(t, errors.Join(os.Mkdir(drive, 0o700), os.Symlink("drive", link)))
+	testuser.DeadMount(t, drive, "fuse.rclone", "gdrive:anna")
+
+	err := m.AddTarget(t.Context(), config.Target{Name: "cloud", Path: filepath.Join(link, "backups")})
+	if !errors.Is(err, machine.ErrCloudFolder) || !strings.Contains(upstream.Hint(err), "rclone:gdrive:anna/backups") {
+		t.Errorf("got %v, with the hint %q", err, upstream.Hint(err))
+	}
+}

@@ -1,0 +1,95 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"coffer/backup/ignore"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/upstream"
+)
+
+// Answers reports false if the target is a folder on a share that does not answer within a few seconds.
+func (t *Target) Answers() bool { return t.guard.Answers() }
+
+// ErrCloudFolder means that a folder cannot be a target, because a program uploads its files later.
+var ErrCloudFolder = errors.New("is on a cloud drive, which may keep backups only in a cache on this machine")
+
+// RefuseCloudFolder returns [ErrCloudFolder] if t is a folder on a cloud drive. The hint has the address to use
+// instead. It does not access a mounted drive.
+func RefuseCloudFolder(t config.Target) error {
+	dir := t.Dir()
+	if dir == "" {
+		return nil
+	}
+
+	share, real := config.ShareOf(dir)
+	synced := slices.ContainsFunc(syncedFolders(), func(top string) bool {
+		_, inside := config.Within(top, dir)
+		return inside
+	})
+	if !share.Cloud() && !synced {
+		return nil
+	}
+
+	hint := "Run rclone config, and use this address instead: rclone:REMOTE:PATH"
+	if address := share.RcloneAddress(real); address != "" {
+		hint = "Use this address instead: " + human.ShellWord(address)
+	}
+	return upstream.WithHint(fmt.Errorf("%s %w", dir, ErrCloudFolder), hint)
+}
+
+// syncedFolders returns the folders in which Windows and macOS show cloud drives. They are not mount points.
+func syncedFolders() []string {
+	home, _ := os.UserHomeDir() // without a home folder, there are no such folders
+	switch {
+	case home == "":
+		return nil
+	case runtime.GOOS == "darwin":
+		return []string{filepath.Join(home, "Library/CloudStorage"), filepath.Join(home, "Library/Mobile Documents")}
+	case runtime.GOOS == "windows":
+		return []string{cmp.Or(os.Getenv("OneDrive"), filepath.Join(home, "OneDrive")), filepath.Join(home, "iCloudDrive")}
+	}
+	return nil
+}
+
+// SharesLeftOut returns a warning for each share or cloud drive that the backups of folders leave out. There is no
+// warning if the user has skipped the share, or has added it or a folder on it. It does not access any share.
+func SharesLeftOut(folders []config.Folder) (all Findings) {
+	var named []string
+	for _, f := range folders {
+		if !f.OnDisk() || f.OneFileSystem {
+			continue
+		}
+
+		for _, share := range (config.Shares{}).Below(f.Path) {
+			rel, _ := config.Within(f.Path, share)
+			skipped := ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
+			if skipped || hasFolderOn(folders, share) || slices.Contains(named, share) {
+				continue
+			}
+
+			named = append(named, share)
+			name := config.FolderName(share)
+			fix := fmt.Sprintf("Back it up: coffer add %s · Leave it out: coffer skip --folder %s %s",
+				human.ShellPath(name), human.ShellPath(config.FolderName(f.Path)), human.ShellWord(config.Pattern(rel)))
+			all.Warn("share", fix, "%s is a share or a cloud drive, so it is not backed up", name)
+		}
+	}
+	return all
+}
+
+// hasFolderOn reports whether one of the folders is on the share that is mounted at path.
+func hasFolderOn(folders []config.Folder, path string) bool {
+	share, _ := config.ShareOf(path)
+	return slices.ContainsFunc(folders, func(f config.Folder) bool {
+		other, _ := config.ShareOf(f.Path)
+		return f.OnDisk() && other == share
+	})
+}
