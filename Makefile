@@ -87,7 +87,7 @@ need-test:
 
 # Programs for tests and packages. The go.mod files in tools contain their versions.
 .PHONY: tools
-tools: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/nfpm $(TOOLS)/restic $(TOOLS)/s5cmd $(TOOLS)/staticcheck
+tools: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/nfpm $(TOOLS)/rclone $(TOOLS)/restic $(TOOLS)/s5cmd $(TOOLS)/staticcheck
 
 $(TOOLS)/mc: PKG = github.com/minio/mc
 $(TOOLS)/minio: PKG = github.com/minio/minio
@@ -102,10 +102,18 @@ $(TOOLS)/nfpm $(TOOLS)/cyclonedx-gomod: tools/packaging/go.mod
 $(TOOLS)/image: tools/image/go.mod tools/image/main.go
 	@mkdir -p $(TOOLS)
 	cd tools/image && go build -o ../../$@ .
+# A current rclone; Debian's is old. With micromamba, it comes from conda-forge, because the build takes minutes.
 $(TOOLS)/rclone: tools/rclone/go.mod
-	@echo "tools: building rclone (once; some minutes)"
 	@mkdir -p $(TOOLS)
+ifneq ($(shell command -v micromamba),)
+	rm -rf .cache/rclone
+	micromamba create -q -y -p $(CURDIR)/.cache/rclone -c conda-forge rclone
+	install .cache/rclone/bin/rclone $@
+	rm -r .cache/rclone
+else
+	@echo "tools: building rclone (once; some minutes)"
 	cd tools/rclone && go build -o ../../$@ github.com/rclone/rclone
+endif
 # restic has its own go.mod, because MinIO needs older versions of the same modules.
 $(TOOLS)/restic: tools/restic/go.mod
 	@echo "tools: building restic (once; a minute)"

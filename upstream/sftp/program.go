@@ -75,12 +75,16 @@ func refusedLogin(said, login string) error {
 	return nil
 }
 
+// listingAge is how long rclone uses its listing of a folder. Without this cache, rclone lists each folder of a path
+// for each request, and current versions restart a timer for each folder without a pause. See decision 0099.
+const listingAge = 5 * time.Second
+
 // Rclone connects to a cloud drive with "rclone serve sftp". remote is REMOTE:PATH.
 func Rclone(remote string, limits *limit.Limits) Connect {
 	return func() (io.ReadWriteCloser, error) {
-		// Other cache modes confirm a file before it has been uploaded, and a cached list hides the objects of other
-		// machines.
-		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off", "--dir-cache-time=0s", "--", remote)
+		// Other cache modes confirm a file before it has been uploaded.
+		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off",
+			"--dir-cache-time="+listingAge.String(), "--", remote)
 		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, func(string) error { return nil })
 	}
 }

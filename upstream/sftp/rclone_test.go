@@ -3,16 +3,17 @@ package sftp_test
 import (
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
+	"coffer/internal/testrclone"
 	"coffer/internal/testssh"
+	"coffer/internal/testuser"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
 	"coffer/upstream/sftp"
@@ -40,68 +41,81 @@ func create(t *testing.T, remote string, folders ...string) *sftp.Bucket {
 
 var names = []string{"a", "b/c", "A", "..", "a b"}
 
-func TestRcloneMemory(t *testing.T) {
+func TestRcloneMemory(t *testing.T) { testrclone.Each(t, testRcloneMemory) }
+
+func testRcloneMemory(t *testing.T) {
 	var n atomic.Int32
 	buckettest.Run(t, buckettest.Store{
 		Open: func(t *testing.T) upstream.Bucket { return create(t, fmt.Sprintf("mem:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
 
-func TestRcloneWebDAV(t *testing.T) {
+func TestRcloneWebDAV(t *testing.T) { testrclone.Each(t, testRcloneWebDAV) }
+
+func testRcloneWebDAV(t *testing.T) {
 	dir := t.TempDir()
-	t.Setenv("RCLONE_CONFIG_DAV_URL", serveWebDAV(t, dir))
+	t.Setenv("RCLONE_CONFIG_DAV_URL", testrclone.ServeWebDAV(t, dir))
 	var n atomic.Int32
 	buckettest.Run(t, buckettest.Store{
 		Open: func(t *testing.T) upstream.Bucket { return create(t, fmt.Sprintf("dav:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
 
-func serveWebDAV(t *testing.T, dir string) (url string) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	_ = l.Close() // the listener was only needed to find a free port
-	cmd := exec.Command("rclone", "serve", "webdav", "--addr", address, "disk:"+dir)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = errors.Join(cmd.Process.Kill(), cmd.Wait()) })
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			_ = conn.Close() // the server is ready
-			return "http://" + address
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
-// Another machine sees a new object at once.
+// A machine sees the changes of another machine after some seconds. Meanwhile, it gets an old or a new answer, but it
+// never takes an object for damaged, and no request fails.
 func TestTwoMachines(t *testing.T) {
-	remote := "disk:" + t.TempDir()
-	one, other := create(t, remote), open(t, remote)
-	if names := buckettest.List(t, other, "", ""); len(names) != 0 {
-		t.Errorf("an empty bucket lists %q", names)
+	dir := t.TempDir()
+	one := create(t, "disk:"+dir)
+	for _, name := range []string{"replaced", "deleted", "deleted twice"} {
+		buckettest.Put(t, one, name, []byte("old"), upstream.PutOptions{})
 	}
-	buckettest.Put(t, one, "dir/object", []byte("x"), upstream.PutOptions{})
-	if _, err := other.Head(t.Context(), "dir/object"); err != nil {
-		t.Error(err)
+
+	// All machines run at the same time, so that the test waits only once for the listings to expire.
+	var others []*sftp.Bucket
+	for _, version := range testrclone.Versions(t) {
+		t.Setenv("PATH", version.Path)
+		other := open(t, "disk:"+dir)
+		buckettest.List(t, other, "", "")
+		others = append(others, other)
 	}
-	if err := one.Delete(t.Context(), "dir/object"); err != nil {
+
+	buckettest.Put(t, one, "replaced", []byte("longer"), upstream.PutOptions{})
+	buckettest.Put(t, one, "new", []byte("x"), upstream.PutOptions{})
+	if err := errors.Join(one.Delete(t.Context(), "deleted"), one.Delete(t.Context(), "deleted twice")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := other.Head(t.Context(), "dir/object"); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("after Delete: %v", err)
+
+	var requests sync.WaitGroup
+	for _, other := range others {
+		requests.Go(func() {
+			if info, err := other.Head(t.Context(), "replaced"); err != nil || info.Size != int64(len("longer")) {
+				t.Errorf("a replaced object: %+v, %v", info, err)
+			}
+		})
+		requests.Go(func() {
+			if _, err := other.Head(t.Context(), "deleted"); !errors.Is(err, upstream.ErrNotExist) {
+				t.Errorf("a deleted object: %v", err)
+			}
+		})
+		requests.Go(func() {
+			if err := other.Delete(t.Context(), "deleted twice"); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	requests.Wait()
+
+	for _, other := range others {
+		testuser.Eventually(t, "the list has the changes", func() bool {
+			return slices.Equal(buckettest.List(t, other, "", ""), []string{"new", "replaced"})
+		})
 	}
 }
 
 // Only Create makes folders.
-func TestFoldersCreatedOnce(t *testing.T) {
+func TestFoldersCreatedOnce(t *testing.T) { testrclone.Each(t, testFoldersCreatedOnce) }
+
+func testFoldersCreatedOnce(t *testing.T) {
 	dir := t.TempDir()
 	b := create(t, "disk:"+dir, "repo/packs/00", "repo/index")
 	buckettest.Put(t, b, "repo/packs/00/a", []byte("x"), upstream.PutOptions{})
@@ -113,7 +127,9 @@ func TestFoldersCreatedOnce(t *testing.T) {
 	}
 }
 
-func TestRcloneKilled(t *testing.T) {
+func TestRcloneKilled(t *testing.T) { testrclone.Each(t, testRcloneKilled) }
+
+func testRcloneKilled(t *testing.T) {
 	b := create(t, "disk:"+t.TempDir())
 	const size = 20 << 20
 	body := &killer{Reader: strings.NewReader(strings.Repeat("x", size)), kill: func() { testssh.KillChildren(os.Getpid()) }}
@@ -126,7 +142,9 @@ func TestRcloneKilled(t *testing.T) {
 	buckettest.Put(t, b, "object", []byte("x"), upstream.PutOptions{})
 }
 
-func TestRcloneErrors(t *testing.T) {
+func TestRcloneErrors(t *testing.T) { testrclone.Each(t, testRcloneErrors) }
+
+func testRcloneErrors(t *testing.T) {
 	if err := open(t, "nosuch:dir").Open(t.Context()); err == nil || !strings.Contains(err.Error(), "config file") {
 		t.Errorf("unknown remote: %v", err)
 	}

@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -245,6 +246,7 @@ type reader struct {
 	f       *sftp.File
 	length  int64
 	modTime time.Time
+	content []byte // of a small file; otherwise nil
 }
 
 func (s *session) open(ctx context.Context, path string) (*reader, error) {
@@ -257,11 +259,27 @@ func (s *session) open(ctx context.Context, path string) (*reader, error) {
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
-		return &reader{ctx: ctx, s: s, f: f, length: stat.Size(), modTime: stat.ModTime()}, nil
+		r := &reader{ctx: ctx, s: s, f: f, length: stat.Size(), modTime: stat.ModTime()}
+		if r.length <= 0 || r.length > minPiece {
+			return r, nil
+		}
+
+		// A small file is read at once, because rclone sends a new request for each jump in a file.
+		content := make([]byte, r.length)
+		n, err := f.ReadAt(content, 0)
+		if err != nil && err != io.EOF {
+			return nil, errors.Join(err, f.Close())
+		}
+		r.content = content[:n]
+		return r, nil
 	})
 }
 
 func (r *reader) ReadAt(p []byte, off int64) (int, error) {
+	if r.content != nil {
+		return bytes.NewReader(r.content).ReadAt(p, off)
+	}
+
 	data, err := ask(r.ctx, r.s, func() ([]byte, error) {
 		data := make([]byte, len(p))
 		n, err := r.f.ReadAt(data, off)

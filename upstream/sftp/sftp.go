@@ -36,7 +36,8 @@ type Config struct {
 	Path    string // of the folder; relative paths begin at the server's start folder
 
 	// Drive means that rclone stores the files on a cloud drive. rclone needs
-	// the bytes of a file in order, and the drive may list new files late.
+	// the bytes of a file in order, and the drive may list new files late. The
+	// changes of other processes may be invisible for some seconds.
 	Drive bool
 
 	Retry retry.Policy
@@ -314,11 +315,36 @@ func (b *Bucket) describe(ctx context.Context, s *session, name string) (upstrea
 	return info, f.Close()
 }
 
+// confirmFailure calls fn. If a cloud drive refuses the request or returns a damaged file, confirmFailure calls fn
+// again after rclone's listing has expired. Another process may have deleted or replaced the file since this listing.
+func (b *Bucket) confirmFailure(ctx context.Context, fn func() error) error {
+	err := fn()
+	if !b.c.Drive || !isAnswer(err) || errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	select {
+	case <-time.After(listingAge):
+		return fn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // open opens an object and reads its tail.
-func (b *Bucket) open(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
+func (b *Bucket) open(ctx context.Context, s *session, name string) (f *reader, info upstream.Info, err error) {
 	if err := upstream.CheckName(name); err != nil {
 		return nil, upstream.Info{}, err
 	}
+
+	err = b.confirmFailure(ctx, func() error {
+		f, info, err = b.openOnce(ctx, s, name)
+		return err
+	})
+	return f, info, err
+}
+
+func (b *Bucket) openOnce(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
 	f, err := s.open(ctx, b.path(layout.Path(name)))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(b.mounted(ctx, s), upstream.ErrNotExist)
@@ -371,7 +397,8 @@ func (b *Bucket) readDir(ctx context.Context, s *session, dir string) ([]fs.DirE
 	return entries, err
 }
 
-// maxCopies limits the files of one name that Delete removes.
+// maxCopies limits the files of one name that Delete removes. rclone shows a second file only after its listing has
+// expired, so this file may stay until the next prune.
 const maxCopies = 100
 
 func (b *Bucket) Delete(ctx context.Context, name string) error {
@@ -380,7 +407,7 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 			return err
 		}
 		for range maxCopies {
-			err := s.remove(ctx, b.path(layout.Path(name)))
+			err := b.confirmFailure(ctx, func() error { return s.remove(ctx, b.path(layout.Path(name))) })
 			if errors.Is(err, fs.ErrNotExist) {
 				return b.mounted(ctx, s)
 			}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"sync/atomic"
+	"testing"
+
+	"coffer/internal/testrclone"
+)
+
+// Setup ends with each version of rclone, and one small change costs few requests.
+func TestCloudDriveRequests(t *testing.T) {
+	// Without rclone's cache of listings, a change costs 164 requests. With the cache, it costs 42, and on a busy
+	// machine a few more each time that the cache expires.
+	const limit = 82
+
+	for _, version := range testrclone.Versions(t) {
+		t.Run(version.Name, func(t *testing.T) {
+			t.Parallel()
+			address, requests := countingWebDAV(t)
+			p := newPerson(t)
+			p.env = []string{"PATH=" + version.Path, "RCLONE_CONFIG_DRIVE_TYPE=webdav", "RCLONE_CONFIG_DRIVE_URL=" + address}
+			p.write("files/letter", "Dear Anna,")
+			p.run(exitOK, "setup", "--yes", "--folder", p.path("files"), "--target", "rclone:drive:backup", "--paper-key", p.path("key"))
+			p.run(exitOK, "backup")
+
+			p.write("files/letter", "Dear Anna, how are you?")
+			requests.Store(0)
+			p.run(exitOK, "backup")
+			n := requests.Load()
+			t.Logf("%d requests", n)
+			if n > limit {
+				t.Errorf("one change costs more than %d requests", limit)
+			}
+			p.sees("Dear Anna, how are you?", "restore", p.path("files/letter"), "--to", "-")
+		})
+	}
+}
+
+// countingWebDAV starts an empty WebDAV server that counts its requests.
+func countingWebDAV(t *testing.T) (address string, requests *atomic.Int64) {
+	server, err := url.Parse(testrclone.ServeWebDAV(t, t.TempDir()))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	requests = new(atomic.Int64)
+	proxy := httputil.NewSingleHostReverseProxy(server)
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(front.Close)
+	return front.URL, requests
+}
