@@ -53,6 +53,14 @@ test-all: need-test tools .cache/debian.tar ## the race detector, the long searc
 	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./proxy ./vault/...
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
 
+.PHONY: test-mysql
+test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump; needs micromamba, because Debian has only MariaDB
+	go test -tags exhaustive -count=1 -run TestMySQL ./machine/apps
+
+.cache/mysql/bin/mysqld:
+	rm -rf .cache/mysql
+	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
+
 # the files of a newly installed Debian, in which a test installs coffer's packages
 .cache/debian.tar:
 	@.ci/need debootstrap

@@ -31,13 +31,20 @@ type Kind struct {
 
 const mysqlDump = " -u root --single-transaction --all-databases --routines --events --flush-privileges"
 
+// withoutGTIDs keeps the IDs of past transactions out of a dump of MySQL, because a server that has these IDs refuses
+// the dump. With "loose", MariaDB's mysqldump ignores the option.
+const withoutGTIDs = " --loose-set-gtid-purged=OFF"
+
+// whereMariaDB prints nothing for a MySQL server, which answers MariaDB's client, too.
+const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%';"
+
 var kinds = []*Kind{
 	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
 		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres", tryPostgres},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
-		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", "select @@datadir;", "mysql", tryMariaDB},
+		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", whereMariaDB, "mysql", tryMariaDB},
 	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
-		"mysqldump" + mysqlDump, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
+		"mysqldump" + mysqlDump + withoutGTIDs, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
 }
 
 // Server is a database server on this machine.
