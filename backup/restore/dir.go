@@ -190,6 +190,8 @@ type decision struct {
 	write bool // write the entry; otherwise, the existing file stays
 	isNew bool // there is no existing file
 	same  bool // the existing file has the right content, and stays
+
+	existing fileVersion
 }
 
 // decide compares an entry with an existing file of the same name.
@@ -207,6 +209,7 @@ func (x *restorer) decide(d *outDir, e *tree.Entry) (c decision, err error) {
 	case x.isOwn(&old):
 		return c, nil
 	}
+	c.existing = versionOf(&old)
 	c.same = x.same(d, e, &old)
 	equal := c.same && d.Details(e.Name, &old) == nil && alike(e, &old)
 	c.same = c.same && x.mayStay(&old, equal)
@@ -273,17 +276,22 @@ func sameTime(set, now tree.Time) bool {
 
 // special makes a symlink, device or FIFO.
 func (x *restorer) special(d *outDir, e *tree.Entry) {
-	path := tree.Join(d.path, e.Name)
 	x.others.Add(1)
 	if first := x.linkOf(e); first != nil {
 		x.further(first, d, e)
 		return
 	}
+	x.makeSpecial(d, e)
+}
+
+// makeSpecial makes a symlink, device or FIFO that is not a hard link to an earlier one.
+func (x *restorer) makeSpecial(d *outDir, e *tree.Entry) {
+	path := tree.Join(d.path, e.Name)
 	only := *e // do not keep the whole list of entries in memory
 	f := &outFile{x: x, dir: d, e: &only}
 	c, err := x.decide(d, e)
 	if err == nil && c.write {
-		err = x.create(d, e.Name, func(name string) error {
+		err = x.create(d, e.Name, fileVersion{}, func(name string) error {
 			named := *e
 			named.Name = name
 			if err := d.Make(&named); err != nil {

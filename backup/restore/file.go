@@ -26,6 +26,8 @@ type outFile struct {
 	made   bool
 	ino    uint64 // inode of the file with the tempName, while it is closed
 
+	replaces fileVersion // the existing file when this file was planned
+
 	recorded bool // the record for Undo contains this file
 	waits    bool // it belongs to a database, and keeps its tempName when it is complete
 }
@@ -98,7 +100,7 @@ func (f *outFile) complete(file *osfs.File) {
 		if f.waits {
 			return
 		}
-		err = f.x.place(f.dir, f.e, f.recorded)
+		err = f.x.place(f.dir, f.e, f.replaces, f.recorded)
 	}
 	if err != nil {
 		f.giveUp(err)

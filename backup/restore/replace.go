@@ -163,28 +163,43 @@ func (x *restorer) replace(d *outDir, old *tree.Entry) error {
 	s := creation(&e)
 	s.New = e.Inode
 	kept, err := x.prepare(d, old, s)
-	if err == nil {
-		err = move((*osfs.Dir).MoveAway, d.Dir, temp, kept.Dir, name)
-	}
 	if err != nil {
 		return err
 	}
-	if move((*osfs.Dir).Exchange, d.Dir, name, kept.Dir, name) == nil {
+
+	moved, err := swap(d.Dir, name, kept.Dir, name)
+	if moved {
 		x.moved(d, name, kept)
-		return nil
-	}
-	// The file system cannot exchange, or the existing file has vanished.
-	if err := move((*osfs.Dir).MoveAway, kept.Dir, name, d.Dir, temp); err != nil {
-		return err
-	}
-	if err := unlessGone(x.moveAway(d, name, kept)); err != nil {
-		return err
-	}
-	err = move((*osfs.Dir).Move, d.Dir, temp, d.Dir, name)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("another program has just saved it, so it stays; the earlier file is in %s", Replaced)
 	}
 	return err
+}
+
+// swap gives name to the complete file with its tempName. The existing file moves to the directory to, where it gets
+// the free name as. If moved is true, the existing file is there now, even after an error.
+func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err error) {
+	temp := tempName(name)
+	if err := move((*osfs.Dir).MoveAway, d, temp, to, as); err != nil {
+		return false, err
+	}
+	if move((*osfs.Dir).Exchange, d, name, to, as) == nil {
+		return true, nil
+	}
+
+	// The file system cannot exchange, or the existing file has vanished.
+	if err := move((*osfs.Dir).MoveAway, to, as, d, temp); err != nil {
+		return false, err
+	}
+	err = move((*osfs.Dir).MoveAway, d, name, to, as)
+	if unlessGone(err) != nil {
+		return false, fmt.Errorf("moving the existing file away: %w", err)
+	}
+	moved = err == nil
+
+	err = move((*osfs.Dir).Move, d, temp, d, name)
+	if errors.Is(err, fs.ErrExist) {
+		return moved, fmt.Errorf("another program has just saved it, so it stays; the earlier file is in %s", Replaced)
+	}
+	return moved, err
 }
 
 // beforeMove lets tests save a file, or stop, between any two steps.
@@ -226,8 +241,9 @@ const tempPrefix = ".coffer-restore-"
 // isTemp reports whether a name is a result of tempName.
 func isTemp(name string) bool { return strings.HasPrefix(name, tempPrefix) }
 
-// create calls make to create a file under a temporary name, and then renames the file to name.
-func (x *restorer) create(d *outDir, name string, make func(name string) error) error {
+// create calls make to create a file under a temporary name, and then renames the file to name. For replaces, see
+// [restorer.place].
+func (x *restorer) create(d *outDir, name string, replaces fileVersion, make func(name string) error) error {
 	x.touch(d)
 	temp := tempName(name)
 	err := d.Remove(temp)
@@ -240,7 +256,7 @@ func (x *restorer) create(d *outDir, name string, make func(name string) error) 
 	}
 	if err == nil {
 		e.Name = name
-		err = x.place(d, &e, false)
+		err = x.place(d, &e, replaces, false)
 	}
 	if err != nil {
 		err = errors.Join(err, d.Remove(temp))
@@ -249,8 +265,9 @@ func (x *restorer) create(d *outDir, name string, make func(name string) error) 
 }
 
 // place renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has
-// appeared a moment ago. recorded means that the record for Undo already contains the new file.
-func (x *restorer) place(d *outDir, e *tree.Entry, recorded bool) error {
+// appeared a moment ago. With Options.Discard, the existing file is deleted if it still has the version replaces.
+// recorded means that the record for Undo already contains the new file.
+func (x *restorer) place(d *outDir, e *tree.Entry, replaces fileVersion, recorded bool) error {
 	temp, made := tempName(e.Name), creation(e)
 	var old tree.Entry
 	if d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist) {
@@ -264,10 +281,8 @@ func (x *restorer) place(d *outDir, e *tree.Entry, recorded bool) error {
 	if err := d.Stat(e.Name, &old); err != nil {
 		return fmt.Errorf("examining the existing file: %w", err)
 	}
-	if x.o.Discard && old.Type == tree.File && e.Type == tree.File {
-		made.Discarded = true
-		x.record.add(d.below(e.Name), made)
-		return d.Rename(temp, d.Dir, e.Name)
+	if x.o.Discard && old.Type == tree.File && e.Type == tree.File && versionOf(&old) == replaces {
+		return x.discard(d, e, &old)
 	}
 	return x.replace(d, &old)
 }

@@ -44,7 +44,7 @@ type Options struct {
 	Paths       []string // files and directories in the snapshot; none: everything
 	Exclude     []string // gitignore patterns of files to leave out
 	Strip       bool     // put the content of each path directly into To, not below the full path
-	Discard     bool     // delete replaced files instead of moving them to Replaced
+	Discard     bool     // delete replaced files instead of moving them to Replaced, unless they change meanwhile
 	Own         []string // absolute paths of coffer's files and folders, which stay as they are
 	Record      string   // file for Undo; "": no undo
 	Command     string   // Undo undoes all restores of the same command together; "": only this restore
@@ -130,12 +130,15 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	if x.top != nil && x.top.Dir != nil {
 		x.top.Close()
 	}
-	if rerr := x.record.close(err == nil); rerr != nil { // not fatal: only the disk with the record may be full
-		x.log.Failed(x.o.Record, rerr)
-	}
+	recordErr := x.record.close(err == nil)
 	rep := x.log.Report(report.Statistics{Files: x.doneFiles.Load(), Bytes: x.doneBytes.Load(), Dirs: x.nDirs.Load(),
 		Others: x.others.Load(), Unchanged: x.kept.Load(), Read: x.received.Load()})
 	rep.Took, rep.Unowned = time.Since(x.started), !osfs.HasOwners && len(s.Users) > 0
+
+	// The disk with the record may be full or read-only, although all files have arrived on another disk.
+	if recordErr != nil {
+		rep.NoUndo = recordErr.Error()
+	}
 	return rep, err
 }
 
@@ -154,7 +157,9 @@ func (x *restorer) run(ctx context.Context) error {
 	if err := x.finishBatch(ctx); err != nil {
 		return err
 	}
-	x.link()
+	if err := x.link(ctx); err != nil {
+		return err
+	}
 	x.finishDirs()
 	for _, d := range x.all {
 		if d != x.top && !d.mounted {
@@ -381,9 +386,8 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 	}
 }
 
-// file plans a file. If it is empty, file creates it at once.
+// file plans a file, or a hard link to an earlier file.
 func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
-	path := tree.Join(d.path, e.Name)
 	x.allFiles.Add(1)
 	if e.Flags&tree.Linked != 0 {
 		if first := x.linkOf(e); first != nil {
@@ -393,11 +397,16 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 		only := *e // do not keep the whole list of entries in memory
 		e = &only
 	}
+	return x.planFile(ctx, d, e)
+}
+
+// planFile plans a file with its own content. If it is empty, planFile creates it at once.
+func (x *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error {
 	f := &outFile{x: x, dir: d, e: e}
 	x.allBytes.Add(e.Size)
 	c, err := x.decide(d, e)
 	if err != nil {
-		x.log.Failed(path, err)
+		x.log.Failed(tree.Join(d.path, e.Name), err)
 		return nil
 	}
 	if !c.write {
@@ -408,6 +417,7 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 		x.doneFiles.Add(1)
 		return nil
 	}
+	f.replaces = c.existing
 	return x.planContent(ctx, f, c.isNew)
 }
 

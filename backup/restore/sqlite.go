@@ -21,6 +21,19 @@ type database struct {
 	dir   *outDir
 	name  string
 	files []*outFile // the logs, then the database
+
+	replaces map[string]fileVersion // the existing files when the database was planned
+}
+
+// existing returns the versions of the existing files of a database, by their suffixes. It leaves out the shared
+// memory, which readers change, too.
+func (db *database) existing() map[string]fileVersion {
+	versions := make(map[string]fileVersion)
+	for _, suffix := range []string{"", osfs.WAL, osfs.Journal} {
+		file := db.dir.regular(db.name + suffix)
+		versions[suffix] = versionOf(&file)
+	}
+	return versions
 }
 
 // logs contains the entries of a directory that have the names of logs, by name.
@@ -135,6 +148,7 @@ func (x *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	for _, f := range db.files {
 		f.left.Store(1) // not complete, although it is not planned yet
 	}
+	db.replaces = db.existing()
 	x.waitingDatabases = append(x.waitingDatabases, db)
 	for _, f := range db.files {
 		if err := x.planContent(x.ctx, f, false); err != nil {
@@ -172,28 +186,29 @@ func (x *restorer) placeDatabases(last bool) {
 // killed leaves no database instead of a wrong one.
 func (x *restorer) placeDatabase(db *database) error {
 	d, files := db.dir, make(map[string]step)
-	discard := x.o.Discard && d.regular(db.name).Type != 0
+	discard := x.o.Discard && maps.Equal(db.existing(), db.replaces)
+	existed := d.regular(db.name).Type != 0
 	for _, suffix := range append([]string{""}, osfs.Logs...) {
 		var s step
 		if i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.e.Name == db.name+suffix }); i >= 0 {
 			s = creation(db.files[i].e)
 		}
-		if !x.o.Discard {
+		if !discard {
 			s.Old = d.regular(db.name + suffix).Inode
 		}
 		files[suffix] = s
 	}
 	x.record.add(d.below(db.name), step{Database: files})
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
-		if err := x.remove(d, db.name+suffix, suffix != ""); unlessGone(err) != nil {
+		if err := x.remove(d, db.name+suffix, suffix != "", discard); unlessGone(err) != nil {
 			return err
 		}
 	}
 	for _, f := range db.files {
 		made := creation(f.e)
-		made.Discarded = discard
+		made.Discarded = discard && existed
 		x.record.add(d.below(f.e.Name), made)
-		if err := x.place(d, f.e, true); err != nil {
+		if err := x.place(d, f.e, fileVersion{}, true); err != nil {
 			return err
 		}
 	}
@@ -201,12 +216,12 @@ func (x *restorer) placeDatabase(db *database) error {
 }
 
 // remove moves a file of a database to Replaced, or discards it. Reports do not list logs.
-func (x *restorer) remove(d *outDir, name string, isLog bool) error {
+func (x *restorer) remove(d *outDir, name string, isLog, discard bool) error {
 	old := d.regular(name)
 	switch {
 	case old.Type == 0:
 		return nil
-	case x.o.Discard:
+	case discard:
 		return d.Remove(name)
 	case !isLog:
 		return x.putAside(d, &old)

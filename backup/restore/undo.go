@@ -160,9 +160,8 @@ func (r *record) close(done bool) error {
 	}
 	if err != nil {
 		_ = osfs.RemoveFile(r.o.Record) // an incomplete record would undo only a part
-		return fmt.Errorf("this restore cannot be undone: %w", err)
 	}
-	return nil
+	return err
 }
 
 // ErrNoUndo means that there is no restore to undo.
@@ -288,7 +287,7 @@ func (u *undoer) undo(s *step) error {
 		return unlessGone(err)
 	case len(s.Was) > 0:
 		return reset(d.Dir, name, s, &now)
-	case s.Discarded:
+	case s.Discarded && !u.back[p]:
 		return errors.New("it stays, because the restore did not keep the earlier file")
 	case !s.left(&now) && u.back[p]: // the name was free when the restore planned the file, but not later
 		return nil

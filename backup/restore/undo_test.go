@@ -285,7 +285,7 @@ func TestUndoWithoutRecord(t *testing.T) {
 	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
 	defer func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) }()
 	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: to, Record: filepath.Join(disk, "record")})
-	if err != nil || rep.Files != 50 || len(rep.Failed) != 1 || !strings.Contains(rep.Failed[0].Err, "cannot be undone") {
+	if err != nil || rep.Files != 50 || len(rep.Failed) > 0 || !strings.Contains(rep.NoUndo, "no space left") {
 		t.Errorf("%d files, failed %+v, %v", rep.Files, rep.Failed, err)
 	}
 	if _, err := Undo(filepath.Join(disk, "record")); !errors.Is(err, ErrNoUndo) {

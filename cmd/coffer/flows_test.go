@@ -743,6 +743,19 @@ func TestRecoverMovedTarget(t *testing.T) {
 	other.sees("target  folder  "+p.path("moved"), "target")
 }
 
+// If the record for --undo cannot be written, the restore is complete nevertheless, and says that --undo will not work.
+func TestRestoreWithoutRecord(t *testing.T) {
+	p := ready(t)
+	p.write("letter", "Dear Anna,")
+	p.run(exitOK, "backup")
+	p.write(".local/state/coffer/last-restore/in the way", "")
+
+	got := p.run(exitOK, "restore", p.path("letter"), "--to", p.path("out"))
+	if !strings.Contains(got, "✓") || !strings.Contains(got, "--undo will not work") {
+		t.Errorf("got %s", got)
+	}
+}
+
 // A restore names a program that still has the replaced file open. It never prints a database without its log.
 func TestRestoreInUse(t *testing.T) {
 	p := ready(t)

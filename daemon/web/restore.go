@@ -2,6 +2,7 @@ package web
 
 import (
 	"archive/zip"
+	"cmp"
 	"compress/flate"
 	"context"
 	"crypto/rand"
@@ -40,6 +41,14 @@ type restoredView struct {
 	Undo   bool
 }
 
+// withoutUndo replaces the button "Undo" by the reason why it would not work. An empty reason changes nothing.
+func (b *restoredView) withoutUndo(reason string) {
+	if reason != "" {
+		b.Undo = false
+		b.Notes = append(b.Notes, "This restore cannot be undone: "+reason)
+	}
+}
+
 // putBack restores files and folders. One undo reverses all of them.
 func (w *Web) putBack(r *http.Request) (page, error) {
 	all, err := w.picked(r)
@@ -55,6 +64,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	}
 	b := restoredView{Folder: all[0].Up().Then(time.Time{})}
 	failed := 0
+	noUndo := ""
 	for i, v := range all {
 		o.Path, o.At, o.More = v.whole(), v.At, i < len(all)-1
 		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
@@ -68,6 +78,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
 		}
 		failed += len(got.Failed)
+		noUndo = cmp.Or(noUndo, got.NoUndo)
 		b.Gaps = append(b.Gaps, got.Gaps...)
 		b.Undo = b.Undo || (err == nil && !got.Unchanged())
 	}
@@ -92,6 +103,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	default:
 		b.Text = fmt.Sprintf("%s back, as of %s", what, as)
 	}
+	b.withoutUndo(noUndo)
 	w.c.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
 }

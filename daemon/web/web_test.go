@@ -143,6 +143,20 @@ func TestStolenCookie(t *testing.T) {
 	}
 }
 
+// If the record for Undo cannot be written, the page says so, and has no button for it.
+func TestRestoreWithoutUndo(t *testing.T) {
+	s := newSite(t)
+	record := filepath.Join(s.Machine().Settings.StateDir, "last-restore")
+	if err := os.MkdirAll(filepath.Join(record, "in the way"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Recipes/cake.md"}, "to": {"~/Desktop"}})
+	if !strings.Contains(body, `data-state="ok"`) || !strings.Contains(body, "cannot be undone") || strings.Contains(body, "/restore/undo") {
+		t.Error(body)
+	}
+}
+
 // TestForms: each form does what its button says.
 func TestForms(t *testing.T) {
 	s := newSite(t)

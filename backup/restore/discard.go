@@ -1,0 +1,67 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+)
+
+// fileVersion changes when a program saves a file. Its zero value means that there is no file.
+type fileVersion struct {
+	kind  tree.Type
+	inode uint64
+	size  int64
+	mtime tree.Time
+}
+
+func versionOf(e *tree.Entry) fileVersion {
+	return fileVersion{kind: e.Type, inode: e.Inode, size: e.Size, mtime: e.Mtime}
+}
+
+// discardName returns the name under which a restore examines a file before it deletes it. Unlike a file with a
+// tempName, this file may be the only copy of an edit.
+func discardName(name string) string { return ".coffer-discard-" + tempName(name)[len(tempPrefix):] }
+
+// discard gives the name of old to the complete file e, and deletes old. If a program has just saved old, it moves to
+// Replaced instead.
+func (x *restorer) discard(d *outDir, e, old *tree.Entry) error {
+	// A restore that was killed may have left an edit under this name.
+	aside := discardName(old.Name)
+	var left tree.Entry
+	if d.Stat(aside, &left) == nil {
+		if err := x.putAside(d, &left); err != nil {
+			return err
+		}
+	}
+
+	made := creation(e)
+	made.Discarded = true
+	x.record.add(d.below(old.Name), made)
+	moved, err := swap(d.Dir, old.Name, d.Dir, aside)
+	if !moved {
+		return err
+	}
+
+	var now tree.Entry
+	if err == nil && d.Stat(aside, &now) == nil && versionOf(&now) == versionOf(old) {
+		return d.Remove(aside)
+	}
+	return errors.Join(err, x.keepEdit(d, e, old))
+}
+
+// keepEdit moves the file with the discardName of old to Replaced. e is the restored file.
+func (x *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
+	aside := discardName(old.Name)
+	kept, err := x.prepare(d, old, creation(e))
+	if err == nil {
+		err = move((*osfs.Dir).MoveAway, d.Dir, aside, kept.Dir, old.Name)
+	}
+	if err != nil {
+		return fmt.Errorf("a program has just saved it, and this version is now called %s: %w", aside, err)
+	}
+
+	x.moved(d, old.Name, kept)
+	return nil
+}
