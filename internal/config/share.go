@@ -75,11 +75,11 @@ type Shares struct{}
 func (Shares) Below(folder string) (paths []string) {
 	shares := disk.Shares()
 	own, real := shareAmong(shares, folder)
-	added := own.Remote() || own.Kind == "autofs" && own.Path == real
+	added := own.Remote() || (own.Kind == "autofs" && own.Path == real)
 
 	for _, s := range shares {
 		rel, below := strings.CutPrefix(s.Path, strings.TrimSuffix(real, "/")+"/")
-		leftOut := s.Cloud() || s.Remote() && !added
+		leftOut := s.Cloud() || (s.Remote() && !added)
 		if below && leftOut {
 			paths = append(paths, filepath.Join(folder, rel))
 		}

@@ -53,7 +53,8 @@ func NewTarget(address string) (config.Target, error) {
 	}
 
 	path := filepath.Clean(address)
-	return share.Ask(context.Background(), share.NewGuard(path), func() (config.Target, error) { return folderTarget(path) })
+	guard := share.NewGuard(path)
+	return share.Ask(context.Background(), guard, func() (config.Target, error) { return folderTarget(path) })
 }
 
 // folderTarget makes the settings of a target in the folder or on the disk at path.
