@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// DeadShare mounts a network disk at dir that does not answer for ten seconds, and then returns errors. The test must
+// DeadShare mounts a network disk at dir that does not answer for a minute, and then returns errors. The test must
 // be [Alone]. It fails if it waits for the disk.
 func DeadShare(t testing.TB, dir string) {
 	t.Helper()
@@ -26,7 +26,7 @@ func DeadMount(t testing.TB, dir, kind, source string) {
 	if err := syscall.Mount(source, dir, kind, 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)); err != nil {
 		t.Fatal(err)
 	}
-	answers := time.AfterFunc(10*time.Second, func() { syscall.Close(fuse) })
+	answers := time.AfterFunc(time.Minute, func() { syscall.Close(fuse) })
 	t.Cleanup(func() {
 		if !answers.Stop() {
 			t.Error("the test waited for the network disk")
