@@ -16,6 +16,7 @@ type Dir struct {
 	name   string
 	dev    uint64
 	ino    uint64
+	kind   Kind
 
 	// The mutex of the pool protects these fields.
 	fd     handle // or closed
@@ -44,16 +45,23 @@ func Open(path string) (*Dir, error) {
 		closeDir(fd)
 		return nil, err
 	}
+	d.kind = kindOf(fd, d.dev)
 	return d, nil
 }
 
 // Dir opens a directory.
 func (d *Dir) Dir(name string) (*Dir, error) {
 	sub := &Dir{pool: d.pool, parent: d, name: name, fd: closed}
-	if _, err := sub.acquire(); err != nil {
+	fd, err := sub.acquire()
+	if err != nil {
 		return nil, err
 	}
-	sub.release()
+	defer sub.release()
+
+	sub.kind = d.kind
+	if sub.dev != d.Device() {
+		sub.kind = kindOf(fd, sub.dev)
+	}
 	return sub, nil
 }
 

@@ -46,6 +46,8 @@ const maxLists = 4
 //
 // Linux locks a directory only during one system call. On btrfs and tmpfs, a file that is replaced meanwhile can be
 // missing in the list. So if the directory has changed, Names lists it again, and returns the names of all lists.
+//
+// If a part of a FAT directory cannot be read, Names returns the other names with the error.
 func (d *Dir) Names() ([]string, error) {
 	fd, err := d.acquire()
 	if err != nil {
@@ -64,8 +66,12 @@ func (d *Dir) Names() ([]string, error) {
 			break
 		}
 	}
+
+	if d.kind == FAT {
+		err = checkSectors(fd, buf[:])
+	}
 	slices.Sort(names)
-	return slices.Compact(names), nil
+	return slices.Compact(names), err
 }
 
 // list appends the names in a directory to names.

@@ -22,6 +22,7 @@ func openDir(handle, string) (handle, error)  { return closed, errNone }
 func closeDir(handle)                         {}
 func identify(handle) (uint64, uint64, error) { return 0, 0, errNone }
 func Snapshots(string, uint64) bool           { return false }
+func kindOf(handle, uint64) Kind              { return Local }
 func InUse(error) bool                        { return false }
 
 func (*Dir) File(string) (*File, error)          { return nil, errNone }

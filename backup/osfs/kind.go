@@ -1,0 +1,46 @@
+package osfs
+
+import "strings"
+
+// Kind is a group of file systems whose metadata has the same limits.
+type Kind uint8
+
+// The kinds of file systems.
+const (
+	Local     Kind = iota // ext4, APFS, NTFS and all others that are not named here
+	NFS                   // has the metadata of the server's disk
+	FAT                   // FAT and exFAT: the change time is a copy of the modification time, and inode numbers are invented
+	FUSEDisk              // a program drives a disk, which may have exFAT
+	Emulation             // SMB, other FUSE file systems, and the shared folders of virtual machines
+)
+
+// HasChangeTime reports whether each write to a file gives it a new change time, which programs cannot set back.
+func (k Kind) HasChangeTime() bool { return k == Local || k == NFS }
+
+// KeepsInodes reports whether a file has the same inode number after its disk is mounted again.
+func (k Kind) KeepsInodes() bool { return k != FAT && k != FUSEDisk }
+
+// Kind returns the kind of the file system that contains the directory.
+func (d *Dir) Kind() Kind { return d.kind }
+
+// Device returns the number of the file system that contains the directory. If opening the directory has made autofs
+// mount something, the number differs from the one that [Dir.Stat] reported before.
+func (d *Dir) Device() uint64 {
+	d.pool.mu.Lock()
+	defer d.pool.mu.Unlock()
+	return d.dev
+}
+
+// kindByName returns the kind of a file system that macOS, FreeBSD or Windows has named.
+func kindByName(name string) Kind {
+	name = strings.ToLower(name)
+	switch {
+	case name == "nfs":
+		return NFS
+	case strings.Contains(name, "fat"), strings.HasPrefix(name, "msdos"):
+		return FAT
+	case strings.Contains(name, "fuse"), name == "smbfs", name == "afpfs", name == "webdav":
+		return Emulation
+	}
+	return Local
+}

@@ -1,0 +1,112 @@
+package osfs
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/backup/tree"
+)
+
+const virtualBoxMagic = 0x786f4256
+
+// kindOf returns the kind of an open directory on the device dev. If it is unknown, the metadata is not trusted.
+func kindOf(fd handle, dev uint64) Kind {
+	var st unix.Statfs_t
+	if unix.Fstatfs(fd, &st) != nil {
+		return Emulation
+	}
+
+	switch uint32(st.Type) {
+	case unix.NFS_SUPER_MAGIC:
+		return NFS
+	case unix.MSDOS_SUPER_MAGIC, unix.EXFAT_SUPER_MAGIC:
+		return FAT
+	case unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.V9FS_MAGIC, virtualBoxMagic:
+		return Emulation
+	case unix.FUSE_SUPER_MAGIC:
+		if unix.Major(dev) != 0 {
+			return FUSEDisk
+		}
+		return Emulation
+	}
+	return Local
+}
+
+var errBadSector = errors.New("a part of this directory cannot be read: its disk may have a bad sector")
+
+// checkSectors returns an error if a FAT directory that was just listed has a sector that cannot be read.
+//
+// Linux skips such a sector without an error. But it caches only the sound sectors, so each further listing of a damaged
+// directory reads from the disk again.
+func checkSectors(fd int, buf []byte) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+
+	// A single read proves nothing, because the kernel may have dropped a page of the cache or of this program.
+	const listings = 3
+	for range listings {
+		before := blocksRead()
+		if err := list(fd, buf, new([]string)); err != nil {
+			return err
+		}
+		if blocksRead() == before {
+			return nil
+		}
+	}
+	return errBadSector
+}
+
+// blocksRead returns how many blocks this thread has requested from disks, or 0 if the kernel does not count them.
+func blocksRead() int64 {
+	var usage unix.Rusage
+	if unix.Getrusage(unix.RUSAGE_THREAD, &usage) != nil {
+		return 0
+	}
+	return int64(usage.Inblock)
+}
+
+// MayHideFiles reports whether files that are missing in the directory at path are out of reach, and not deleted. A
+// backup that began at the time since described the directory as old.
+//
+// A pool of disks shows no error if a disk is missing, also through NFS. A deletion would have changed the times of the
+// directory. On other file systems, the result is false: they report errors, or deletions may leave their times alone.
+func MayHideFiles(path string, old *tree.Entry, since time.Time) bool {
+	d, err := Open(path)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+
+	// mergerfs shows the times of the first disk, even after a deletion on another one.
+	if branches := poolBranches(d.fd); branches != nil {
+		return unchangedSince(branches, since)
+	}
+
+	var now tree.Entry
+	return d.kind == NFS && d.Stat("", &now) == nil && now.Mtime == old.Mtime && now.Ctime == old.Ctime
+}
+
+// poolBranches returns the paths that a directory of mergerfs has on the disks of its pool, or nil.
+func poolBranches(fd int) []string {
+	buf := make([]byte, 64<<10)
+	n, err := unix.Fgetxattr(fd, "user.mergerfs.allpaths", buf)
+	if err != nil || n == 0 {
+		return nil
+	}
+	return strings.Split(strings.TrimSuffix(string(buf[:n]), "\x00"), "\x00")
+}
+
+// unchangedSince reports whether none of the paths is known to have changed since a time.
+func unchangedSince(paths []string, since time.Time) bool {
+	for _, path := range paths {
+		var st unix.Stat_t
+		if unix.Stat(path, &st) == nil && !time.Unix(st.Ctim.Unix()).Before(since) {
+			return false
+		}
+	}
+	return true
+}

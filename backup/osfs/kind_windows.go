@@ -1,0 +1,25 @@
+package osfs
+
+import (
+	"strings"
+
+	"golang.org/x/sys/windows"
+)
+
+func kindOf(h handle, _ uint64) Kind {
+	if h == drives {
+		return Local
+	}
+
+	// Samba calls its file system NTFS.
+	path, err := pathOf(h)
+	if err != nil || strings.HasPrefix(path, `\\?\UNC\`) {
+		return Emulation
+	}
+
+	var name [windows.MAX_PATH + 1]uint16
+	if windows.GetVolumeInformationByHandle(h, nil, 0, nil, nil, nil, &name[0], uint32(len(name))) != nil {
+		return Emulation
+	}
+	return kindByName(windows.UTF16ToString(name[:]))
+}
