@@ -1,0 +1,291 @@
+// Package reread chooses the files that a backup reads again, although their metadata has not changed.
+//
+// Each file has a fixed point on a circle. Each file system of a source has a position on this circle, and each scan
+// moves it on and reads the files that it passes. A full turn is a round. The positions are kept in one small file for
+// each source and repository. If this file is lost, the rounds begin again.
+package reread
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+)
+
+// The limits. docs/OPERATIONS.md states them for users.
+const (
+	day   = 24 * time.Hour
+	Month = 30 * day  // the round of a file system without a real change time
+	Year  = 365 * day // the round of other file systems
+
+	leastPerScan = 16 << 20 // bytes, on a file system without a real change time
+	mostPerDay   = 10 << 30 // bytes; also the limit for one scan
+
+	mostFound = 10_000 // differences that a state remembers
+)
+
+// Round describes the rereading of one file system.
+type Round struct {
+	Weak     bool          `json:"weak"`     // the file system has no real change time
+	Bytes    int64         `json:"bytes"`    // size of its files in the last scan
+	Scanned  time.Time     `json:"scanned"`  // when this scan began
+	Position float64       `json:"position"` // from 0 to 1
+	Length   time.Duration `json:"length"`   // the longest time for a round, if scans stay as frequent as they are
+}
+
+// advance moves the position for a scan that begins now, and returns the share of the files that it has passed.
+func (r *Round) advance(now time.Time) (share float64) {
+	period := Year
+	if r.Weak {
+		period = Month
+	}
+
+	elapsed := max(now.Sub(r.Scanned), 0)
+	pause := max(elapsed, day)
+	fastest := float64(r.Bytes) / mostPerDay * float64(pause)
+	r.Length = max(period, time.Duration(min(fastest, float64(100*Year))))
+	r.Scanned = now
+	if r.Bytes == 0 {
+		return 0
+	}
+
+	share = float64(elapsed) / max(float64(period), fastest)
+	if r.Weak {
+		share = max(share, leastPerScan/float64(r.Bytes))
+	}
+	share = min(share, 1)
+	r.Position = math.Mod(r.Position+share, 1)
+	return share
+}
+
+// State is what the backups of a source to one repository remember. Its paths are absolute.
+type State struct {
+	Scanned time.Time            `json:"scanned"` // when the last finished scan began
+	Rounds  map[string]Round     `json:"rounds"`  // by the top directory of each file system
+	Found   map[string]time.Time `json:"found"`   // files that differed, and when this was recorded
+
+	// Stopped means that the last scan read files again, and did not finish. The next scan leaves the rounds alone, so
+	// that rereading cannot keep a backup from ever finishing.
+	Stopped bool `json:"stopped,omitempty"`
+}
+
+// States returns the states in the folder of a source, by their repository. After an error, it returns the others.
+func States(dir string) (map[string]State, error) {
+	files, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+
+	states := make(map[string]State)
+	for _, file := range files {
+		if filepath.Ext(file.Name()) == unfinished {
+			continue
+		}
+		state, loadErr := load(filepath.Join(dir, file.Name()))
+		if loadErr != nil {
+			err = errors.Join(err, loadErr)
+			continue
+		}
+		states[file.Name()] = state
+	}
+	return states, err
+}
+
+func load(path string) (state State, err error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return state, err
+	}
+	if err := json.Unmarshal(data, &state); err != nil {
+		return state, fmt.Errorf("reading %s: %w", path, err)
+	}
+	return state, nil
+}
+
+// unfinished is the extension of a state that is being written.
+const unfinished = ".new"
+
+// Options describe the [Plan] of one backup.
+type Options struct {
+	Dir        string    // contains the states of this source for all repositories; empty: there are no rounds
+	Repository string    // name of the state in Dir
+	All        bool      // read all files
+	Now        time.Time // when the backup began
+}
+
+// Plan decides which files one backup reads again. It is safe for concurrent use.
+type Plan struct {
+	o        Options
+	last     State
+	suspects map[string]bool // files in which a backup to another repository has found a difference
+
+	mu      sync.Mutex
+	volumes map[string]*Volume
+	found   []string
+}
+
+// NewPlan returns the plan for a backup. The plan is usable after an error, too.
+func NewPlan(o Options) (*Plan, error) {
+	p := &Plan{o: o, suspects: make(map[string]bool), volumes: make(map[string]*Volume)}
+	if o.Dir == "" {
+		return p, nil
+	}
+
+	states, err := States(o.Dir)
+	p.last = states[o.Repository]
+	delete(states, o.Repository)
+	for _, other := range states {
+		for path, recorded := range other.Found {
+			if !recorded.Before(p.last.Scanned) {
+				p.suspects[path] = true
+			}
+		}
+	}
+	return p, err
+}
+
+// asText returns a path as JSON stores it.
+func asText(path string) string { return string([]rune(path)) }
+
+// Volume is the part of a [Plan] for one file system. Only one goroutine may use it.
+type Volume struct {
+	plan        *Plan
+	round       Round
+	from, share float64
+	bytes       int64
+	rereads     bool
+}
+
+// Volume begins the scan of a file system. top is its highest directory in the source. weak says that it has no real
+// change time. A nil Plan returns a nil Volume, which chooses no file.
+func (p *Plan) Volume(top string, weak bool) *Volume {
+	if p == nil {
+		return nil
+	}
+
+	top = asText(top)
+	v := &Volume{plan: p, round: p.last.Rounds[top]}
+	v.round.Weak = weak
+	v.from = v.round.Position
+	if !p.last.Stopped {
+		v.share = v.round.advance(p.o.Now)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.volumes[top] = v
+	return v
+}
+
+// Count adds a file to the size of the volume. Call it for each file, changed or not.
+func (v *Volume) Count(size int64) {
+	if v != nil {
+		v.bytes = min(v.bytes, math.MaxInt64-size) + size
+	}
+}
+
+// Due reports whether the scan must read an unchanged file. id determines its place in the round.
+func (v *Volume) Due(path, id string) bool {
+	if v == nil {
+		return false
+	}
+	if v.plan.o.All || len(v.plan.suspects) > 0 && v.plan.suspects[asText(path)] {
+		return true
+	}
+
+	distance := point(id) - v.from
+	if distance < 0 {
+		distance++
+	}
+	if distance >= v.share {
+		return false
+	}
+
+	v.plan.mu.Lock()
+	defer v.plan.mu.Unlock()
+	v.rereads = true
+	return true
+}
+
+// point returns a number from 0 to 1. Simpler hashes would give similar names similar numbers.
+func point(id string) float64 {
+	sum := sha256.Sum256([]byte(id))
+	return float64(binary.BigEndian.Uint64(sum[:])>>11) / (1 << 53)
+}
+
+// Differs records that a file had another content than in the last backup.
+func (p *Plan) Differs(path string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.found = append(p.found, path)
+}
+
+// Save records the result of the backup, which has ended at the time now. Only a finished backup moves the rounds on.
+func (p *Plan) Save(finished bool, now time.Time) error {
+	if p.o.Dir == "" {
+		return nil
+	}
+
+	data, err := json.Marshal(p.next(finished, now))
+	if err != nil {
+		return fmt.Errorf("encoding the state of rereading: %w", err)
+	}
+	if err := os.MkdirAll(p.o.Dir, 0o700); err != nil {
+		return err
+	}
+
+	// The file is not synced, because each scan writes it, and its loss only restarts the rounds.
+	path := filepath.Join(p.o.Dir, p.o.Repository)
+	if err := os.WriteFile(path+unfinished, data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+unfinished, path)
+}
+
+// next returns the state after the backup.
+func (p *Plan) next(finished bool, now time.Time) State {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	state := State{Scanned: p.last.Scanned, Rounds: make(map[string]Round), Found: make(map[string]time.Time)}
+	maps.Copy(state.Rounds, p.last.Rounds)
+	maps.DeleteFunc(state.Rounds, func(_ string, r Round) bool { return now.Sub(r.Scanned) > Year })
+
+	for _, path := range p.found[:min(len(p.found), mostFound)] {
+		state.Found[asText(path)] = now
+	}
+	for path, recorded := range p.last.Found {
+		if _, again := state.Found[path]; !again && len(state.Found) < mostFound && now.Sub(recorded) < Year {
+			state.Found[path] = recorded
+		}
+	}
+
+	if !finished {
+		state.Stopped = p.last.Stopped
+		for _, v := range p.volumes {
+			state.Stopped = state.Stopped || v.rereads
+		}
+		return state
+	}
+
+	state.Scanned = p.o.Now
+	for top, v := range p.volumes {
+		v.round.Bytes = v.bytes
+		if v.bytes > 0 && !p.last.Stopped {
+			// A step of no time computes the length for the new size.
+			resized := v.round
+			resized.advance(p.o.Now)
+			v.round.Length = max(v.round.Length, resized.Length)
+			state.Rounds[top] = v.round
+		}
+	}
+	return state
+}
