@@ -20,7 +20,7 @@ const (
 	Edited  Kind = iota + 1 // an ordinary new version has replaced it
 	Deleted                 // it is missing or empty
 	Garbled                 // it had no noise, and noise has replaced it, under its name or under a new name next to it
-	Absent                  // the user cannot have deleted it: this machine never had it, or its mount has gone
+	Absent                  // the user cannot have deleted it: this machine never had it, or its disk is out of reach
 )
 
 // Gone is an entry of an old backup that a new backup lacks.
@@ -76,6 +76,9 @@ type comparison struct {
 	visits      func(dir string) bool // nil: all directories
 	compared    map[directory]bool    // if not nil: old directories that other comparisons with fresh have visited
 	known       *differences          // may be nil
+
+	// hidden reports whether the files that a directory has lost are out of reach, and not deleted. It may be nil.
+	hidden func(dir string, old, fresh *tree.Entry) bool
 
 	gone     []Gone    // includes files that have moved
 	arrivals []arrival // entries of fresh that old does not have at this path
@@ -147,15 +150,29 @@ func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) 
 		}
 	}
 
+	hides := at.counted && isDir(fresh) && c.hidden != nil && countVanished(olds, news) >= few && c.hidden(at.path, old, fresh)
 	for before, now := range tree.Pairs(olds, news) {
 		if before != nil && isLog(before.Name, olds) {
 			continue
 		}
-		if err := c.entry(ctx, at, before, now); err != nil {
+
+		in := at
+		in.absent = at.absent || (hides && now == nil)
+		if err := c.entry(ctx, in, before, now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// countVanished returns the number of entries at and below the names that only olds has.
+func countVanished(olds, news []tree.Entry) (n uint64) {
+	for before, now := range tree.Pairs(olds, news) {
+		if now == nil {
+			n += 1 + before.Count
+		}
+	}
+	return n
 }
 
 // enters reports whether the comparison must look at an old directory.

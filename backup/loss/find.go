@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 )
 
 // Query asks for the files of a loss. Loss, Backups and Now are required.
@@ -220,6 +221,14 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 
 	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
 	c.mayBeStale = f.Loss.Garbled && b.History != f.Now.History
+
+	// Only the backup that opened the loss could ask the disk.
+	if f.Loss.Absent {
+		c.hidden = func(_ string, old, fresh *tree.Entry) bool {
+			return old.Mtime == fresh.Mtime && old.Ctime == fresh.Ctime
+		}
+	}
+
 	err := c.run(ctx)
 	if err != nil && f.failed == nil {
 		f.failed = fmt.Errorf("comparing backup %.8s: %w", b.ID, err)

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 )
 
 // Judgment is what a [Watch] finds out about one snapshot.
@@ -166,6 +167,9 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.w.o.MountsMayGo}
 	c.known = &j.w.scanned
+	if hidden := j.w.o.Hidden; hidden != nil && !inherited {
+		c.hidden = func(dir string, before, _ *tree.Entry) bool { return hidden(dir, before, old.Time) }
+	}
 	err := c.run(ctx)
 
 	// With another key, only the comparison can tell whether the files are the same.

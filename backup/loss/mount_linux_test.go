@@ -19,8 +19,8 @@ func (m *machine) mount(name string) {
 
 func (m *machine) unmount(name string) { m.check(unix.Unmount(m.path(name), unix.MNT_DETACH)) }
 
-// A desktop deletes the mount point when the disk is ejected. Three deleted files would be no loss.
-func TestDiskGoesWithItsMountPoint(t *testing.T) {
+// A new repository cannot keep the files of a disk that is gone. Three deleted files would be no loss.
+func TestNewRepositoryMissesDisk(t *testing.T) {
 	if !testuser.Alone(t) {
 		return
 	}
@@ -33,7 +33,8 @@ func TestDiskGoesWithItsMountPoint(t *testing.T) {
 
 	m.unmount("files/disk")
 	m.remove("files/disk")
-	m.hasLoss(m.backUp(), 3)
+	m.hasLoss(m.backUp(), 0)
+	m.hasLoss(m.backUpTo(m.addTarget()), 3)
 }
 
 func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {

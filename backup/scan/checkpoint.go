@@ -202,6 +202,7 @@ func (n *run) refresh(ctx context.Context, r *Result, paths []string) error {
 		o.Parent = nil
 	}
 	o.Trees, o.Checkpoint, o.Changed, o.Stop, o.Progress = "", nil, nil, nil, nil
+	o.Reread = nil
 	o.outer = n
 	now, err := Run(ctx, n.st, o)
 	defer now.Abort()

@@ -79,8 +79,8 @@ func Totals(entries []tree.Entry) (size int64, count uint64) {
 // content collects the ids of a file's chunks during one attempt to read the file. Workers write the ids through
 // pointers, so a block of ids must never move in memory.
 type content struct {
-	n      *dirNode
-	slot   int
+	task
+	link   *link       // if not nil, other names of the file wait for this content
 	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks [][]chunk.ID
 	holes  []tree.Hole
@@ -90,7 +90,7 @@ type content struct {
 }
 
 func newContent(t task) *content {
-	c := &content{n: t.n, slot: t.slot}
+	c := &content{task: t}
 	c.left.Store(1)
 	return c
 }
@@ -145,6 +145,15 @@ func (n *run) fileDone(c *content) error {
 	if c.log != nil {
 		return c.n.childDone()
 	}
+
+	if c.link != nil {
+		for _, follower := range c.link.complete(e) {
+			if err := n.copyLink(c.link, follower); err != nil {
+				return err
+			}
+		}
+	}
+	n.compareReread(c.task)
 	return n.finish(c.n, c.slot)
 }
 

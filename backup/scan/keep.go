@@ -13,7 +13,11 @@ import (
 // permission or a missing mount would look like deleted files, and retention would delete their last
 // copies.
 
-var errUnmounted = errors.New("is not a mount point any more; it stays as in the last backup")
+var (
+	errUnmounted   = errors.New("is not a mount point any more; it stays as in the last backup")
+	errUnreachable = errors.New("cannot be mounted: its server or disk may be offline; it stays as in the last backup")
+	errMountGone   = errors.New("was a mount point, and is gone; it stays as in the last backup. If it is gone for good: coffer backup --accept")
+)
 
 // asBefore gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
 func (n *run) asBefore(e, old *tree.Entry) {
@@ -28,7 +32,57 @@ func (n *run) asBefore(e, old *tree.Entry) {
 
 // unmounted reports whether e was a mount point and is not one any more.
 func (s *scanner) unmounted(e, old *tree.Entry) bool {
-	return old != nil && old.Flags&tree.Mounted != 0 && e.Flags&tree.Mounted == 0 && !s.o.AllowUnmounted && !s.o.OneFileSystem
+	return s.mustStay(old) && e.Flags&tree.Mounted == 0
+}
+
+// mustStay reports whether old is a mount point whose files stay in the backup while they are out of reach. For such a
+// directory, [fs.ErrNotExist] does not mean that it was deleted: autofs returns this error if its server is off.
+func (s *scanner) mustStay(old *tree.Entry) bool {
+	wasMounted := old != nil && old.Type == tree.Dir && old.Flags&tree.Mounted != 0
+	return wasMounted && !s.o.AllowUnmounted && !s.o.OneFileSystem
+}
+
+// withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs delete
+// a mount point when its disk has gone.
+func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
+	for i := range n.previous {
+		old := &n.previous[i]
+		if !s.mustStay(old) {
+			continue
+		}
+		if at, listed := slices.BinarySearch(names, old.Name); !listed {
+			names = slices.Insert(names, at, old.Name)
+		}
+	}
+	return names
+}
+
+// vanished handles a name that does not exist any more. This is an error only for a mount point with content.
+func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
+	if !s.mustStay(old) || old.Count == 0 {
+		return nil
+	}
+	if s.o.DropGoneMounts || n.rules.Match(tree.Join(n.rel, name), true) {
+		s.log.LeftOut(tree.Join(n.path, name))
+		return nil
+	}
+	return s.keep(n, slot, name, old, errMountGone)
+}
+
+// automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened. If
+// autofs has mounted something there since, automounted describes e again.
+func automounted(n *dirNode, dir Dir, e *tree.Entry, dev uint64) uint64 {
+	disk, ok := diskOf(dir)
+	if !ok || disk.Device() == dev {
+		return dev
+	}
+
+	var now tree.Entry
+	if n.dir.Stat(e.Name, &now) == nil && now.Type == tree.Dir {
+		now.Device = e.Device
+		*e = now
+	}
+	return disk.Device()
 }
 
 // ErrUnmounted means that the path is suddenly empty, or is not a mount point any more.

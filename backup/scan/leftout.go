@@ -87,6 +87,10 @@ func (l *looker) look(n *dirNode) {
 	if err != nil {
 		return
 	}
+	if n.parent != nil && isZFSControl(n.path, all) {
+		l.all.Snapshots = append(l.all.Snapshots, n.path)
+		return
+	}
 	kept, err := l.names(n)
 	if err != nil {
 		return

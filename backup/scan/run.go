@@ -20,6 +20,7 @@ import (
 	"coffer/backup/local"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/backup/reread"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 )
@@ -36,6 +37,9 @@ type Options struct {
 	Targets        []string // ids of targets, which are never scanned
 	OneFileSystem  bool
 	AllowUnmounted bool // if a disk is not mounted any more, save its mount point as it is now
+	DropGoneMounts bool // leave out the mount points of Parent that do not exist any more
+
+	Reread *reread.Plan // chooses unchanged files that are read again; nil: none
 
 	Shares Shares // finds the shares below Path, which the scan leaves out; nil: none
 
@@ -133,6 +137,7 @@ type run struct {
 	unfinished map[*dirNode]struct{} // directories that are not complete
 
 	changes changes
+	links   links
 }
 
 // Run scans the path and stores new data. Commit or abort the Result, also after an error. Run leaves out a mounted

@@ -267,7 +267,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 	began := time.Now()
 	for i := 0; i < len(dbFiles) && (c.sound || force); i++ {
 		e := &c.files[i]
-		if e.Type == 0 || i == 0 && t.old != nil && r.unchanged(e, t.old) {
+		if e.Type == 0 || i == 0 && t.old != nil && !t.reread && r.unchanged(e, t.old) {
 			continue
 		}
 		e.Name, c.content[i] = name+dbFiles[i], newContent(t)
@@ -340,6 +340,7 @@ func (r *reader) accept(t task, c *dbCopy) (err error) {
 	}
 	t.n.logs.Store(e.Name, logs)
 	r.describe(e, &c.files[0], c.files[0].Size)
+	t.n.volume.forgetInode(e)
 	if c.content[0] == nil {
 		reuse(e, t.old)
 		return errors.Join(err, r.finish(t.n, t.slot))

@@ -61,6 +61,7 @@ var verbs = map[string]func(w *world, n int){
 	"rot":     (*world).rot,
 	"unmount": (*world).togglePics,
 	"card":    (*world).toggleCard,
+	"eject":   (*world).ejectCard,
 
 	// Accidents happen.
 	"kill":     (*world).killCommand,
@@ -568,6 +569,14 @@ func (w *world) toggleCard(int) {
 		w.massChange = true
 		w.cardWasAway = true
 		w.swapMount(card, &w.cardAway)
+	}
+}
+
+// ejectCard is like toggleCard, but the mount point disappears with the disk.
+func (w *world) ejectCard(n int) {
+	w.toggleCard(n)
+	if w.cardAway && !w.picsAway {
+		w.must(os.RemoveAll(filepath.Join(w.pc.home, card)))
 	}
 }
 

@@ -1,0 +1,187 @@
+package backup
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// mount runs a program that mounts a file system on dir. The test must run in its own namespace.
+func mount(t *testing.T, dir, program string, args ...string) {
+	t.Helper()
+	must(t, os.MkdirAll(dir, 0o755))
+	if out, err := exec.Command(program, append(args, dir)...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+
+	// The test may have unmounted it.
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+}
+
+func (f *fixture) wantFile(s *Snapshot, name, want string) {
+	f.tb.Helper()
+	if got := string(readAll(f.tb, f.repo, s, name, 0, -1)); got != want {
+		f.tb.Errorf("%s has %.40q, want %.40q", name, got, want)
+	}
+}
+
+// A desktop deletes the mount point when the disk is ejected.
+func TestMountPointDisappears(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	f := newFixture(t)
+	disk := filepath.Join(f.src, "disk")
+	mount(t, disk, "mount", "-t", "tmpfs", "disk")
+	f.write("letter", []byte("dear"))
+	f.write("disk/photos/one", []byte("photo"))
+	f.backup()
+
+	must(t, unix.Unmount(disk, 0))
+	must(t, os.Remove(disk))
+	for range 2 {
+		s, rep := f.backup()
+		f.wantFile(s, "disk/photos/one", "photo")
+		if len(rep.Failed) != 1 || rep.Failed[0].Path != disk || rep.Loss != nil {
+			t.Errorf("the backup reports %v and the loss %v, want only the disk", rep.Failed, rep.Loss)
+		}
+	}
+
+	s, rep := f.backup(func(o *BackupOptions) { o.Losses.Accept = true })
+	if rep.Files != 1 || len(rep.Failed) > 0 || rep.Loss != nil || s.Pin.IsZero() {
+		t.Errorf("after the user has accepted it: pin %v, %+v", s.Pin, rep)
+	}
+}
+
+func TestPoolLosesDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	for _, missing := range []int{0, 1} {
+		f := newFixture(t)
+		disks := []string{t.TempDir(), t.TempDir()}
+		for d, disk := range disks {
+			mount(t, disk, "mount", "-t", "tmpfs", "disk")
+			for i := range 40 {
+				name := fmt.Sprintf("photos/%d-%d", d, i)
+				testfiles.Write(t, disk, name, name)
+			}
+		}
+		mount(t, f.src, "mergerfs", "-o", "cache.attr=0,cache.entry=0", disks[0]+":"+disks[1])
+		f.backup()
+
+		// The pool shows the times of the first disk, so this deletion leaves them alone.
+		f.settle()
+		for i := range 12 {
+			must(t, os.Remove(filepath.Join(f.src, fmt.Sprintf("photos/1-%d", i))))
+		}
+		if _, rep := f.backup(); rep.Loss != nil {
+			t.Fatalf("an ordinary deletion: %v", rep.Loss)
+		}
+
+		must(t, unix.Unmount(disks[missing], unix.MNT_DETACH))
+		want := []int64{40, 28}[missing]
+		if s, rep := f.backup(); rep.Loss == nil || !s.Loss.Absent || s.Loss.Files != want {
+			t.Errorf("without disk %d, the loss is %+v, want %d absent files", missing, s.Loss, want)
+		}
+	}
+}
+
+// overwrite changes a file and sets its time back, as VeraCrypt does.
+func overwrite(t *testing.T, dir, name, content string) {
+	t.Helper()
+	testfiles.Write(t, dir, name, content)
+	past := time.Unix(1_700_000_000, 500)
+	must(t, os.Chtimes(filepath.Join(dir, name), past, past))
+}
+
+func TestChangeWithoutNewTime(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	f := newFixture(t)
+	server := t.TempDir()
+	overwrite(t, server, "vault", "first")
+	overwrite(t, server, "other", "stays")
+	mount(t, f.src, "bindfs", "--no-allow-other", "--ctime-from-mtime", server)
+
+	state := t.TempDir()
+	rounds := func(o *BackupOptions) {
+		o.RereadDir = state
+		o.SkipUnchanged = true
+	}
+	first, _ := f.backup(rounds)
+	if s, rep := f.backup(rounds); s.ID != first.ID || rep.Unchanged != 2 || rep.Changed != 0 || rep.Differed != nil {
+		t.Errorf("without a change: %+v", rep)
+	}
+
+	found := func(content string, option func(*BackupOptions)) {
+		t.Helper()
+		overwrite(t, server, "vault", content)
+		s, rep := f.backup(option)
+		f.wantFile(s, "vault", content)
+		if rep.Changed != 1 || !slices.Equal(rep.Differed, []string{filepath.Join(f.src, "vault")}) {
+			t.Errorf("the report is %+v", rep)
+		}
+	}
+	found("again", rounds)
+	found("third", func(o *BackupOptions) { o.RereadAll = true })
+}
+
+func TestReadsLinkedFileOnce(t *testing.T) {
+	f := newFixture(t)
+	files := map[string][]byte{"small": []byte("a few bytes"), "large": random(1, 300_000)}
+	var size int64
+	for name, content := range files {
+		f.write("0/"+name, content)
+		size += int64(len(content))
+	}
+	const days = 30
+	for day := 1; day < days; day++ {
+		dir := filepath.Join(f.src, fmt.Sprint(day))
+		must(t, os.Mkdir(dir, 0o755))
+		for name := range files {
+			must(t, os.Link(filepath.Join(f.src, "0", name), filepath.Join(dir, name)))
+		}
+	}
+	f.settle()
+
+	for _, all := range []bool{false, true} {
+		s, rep := f.backup(func(o *BackupOptions) { o.RereadAll = all })
+		if rep.Read != size || rep.Files != 2*days || rep.Changed != 0 {
+			t.Errorf("want %d bytes read: %+v", size, rep)
+		}
+		for day := range days {
+			for name, content := range files {
+				f.wantFile(s, fmt.Sprintf("%d/%s", day, name), string(content))
+			}
+		}
+	}
+}
+
+func TestLeavesOutZFSSnapshots(t *testing.T) {
+	f := newFixture(t)
+	f.write("tank/letter", []byte("new"))
+	f.write("tank/.zfs/snapshot/monday/letter", []byte("old"))
+	f.write("notes/.zfs/commands", []byte("an ordinary folder"))
+
+	s, rep := f.backup()
+	f.wantFile(s, "notes/.zfs/commands", "an ordinary folder")
+	left, err := Look(t.Context(), BackupOptions{Source: "src", Path: f.src})
+	must(t, err)
+	if rep.Files != 2 || left.Saved != 2 || !slices.Equal(left.Snapshots, []string{filepath.Join(f.src, "tank/.zfs")}) {
+		t.Errorf("%d files are saved; the preview is %+v", rep.Files, left)
+	}
+}
