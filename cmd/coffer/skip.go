@@ -21,7 +21,7 @@ func (a *app) skipCommand() *cobra.Command {
 		Short: "Leave files out, or show which files are left out and which are largest",
 		Long: `Skip leaves out files that match a PATTERN, as in .gitignore: "*.iso" anywhere, "/scratch"
 at the top of a folder, "node_modules/" for folders. Existing backups keep these files.
-Snapper's .snapshots and read-only btrfs snapshots are always left out.
+Snapper's .snapshots, read-only btrfs snapshots and the folder .zfs are always left out.
 
 Without a PATTERN, it shows what is left out.`,
 		Example: "  coffer skip\n  coffer skip '*.iso' node_modules/\n  coffer skip --undo '*.iso'",

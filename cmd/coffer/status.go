@@ -60,6 +60,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
+	s.Findings = append(s.Findings, checkup.Differed(m)...)
 	// A running service has these findings among its problems.
 	if s.Service == nil {
 		for _, t := range m.Targets() {

@@ -48,6 +48,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	f.Findings = append(f.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	_, found := vault.Check(ctx, m, 0)
 	f.Findings = append(f.Findings, found...)
+	f.Findings = append(f.Findings, Rounds(m)...)
 	f.secrets()
 	f.room()
 	f.memory()

@@ -1,0 +1,25 @@
+package e2e
+
+import "testing"
+
+// The folder has no real change time, like a Samba share.
+func TestRereadThroughService(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh(`mkdir server share disk; echo first >server/vault; touch -d 2024-01-01 server/vault
+		bindfs --ctime-from-mtime server share`)
+	t.Cleanup(func() { m.Run("umount", "-l", "share") })
+	m.Write("docs/letter", "Dear Anna,")
+	m.Must("coffer", "setup", "--yes", "--folder", m.Path("docs"), "--folder", m.Path("share"),
+		"--target", m.Path("disk"), "--paper-key", m.Path("paper.key"))
+
+	service := m.Start("cofferd")
+	service.Until("the first backups", func() bool { return m.Succeeds("coffer", "status") })
+	m.Must("coffer", "backup")
+	m.Shows(0, `"read": 10,`, "coffer", "backup", "--reread", "--json", m.Path("docs"))
+
+	m.Sh("echo other >server/vault; touch -d 2024-01-01 server/vault; coffer backup")
+	m.Shows(0, "~/share/vault changed without a new size or time", "coffer", "status")
+	m.Sh(`coffer restore share/vault --to out; cmp out/vault server/vault
+		{ coffer status --full || true; } | grep 'all files of ~/share again within 30 days'`)
+}
