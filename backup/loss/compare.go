@@ -150,7 +150,19 @@ func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) 
 		}
 	}
 
-	hides := at.counted && isDir(fresh) && c.hidden != nil && countVanished(olds, news) >= few && c.hidden(at.path, old, fresh)
+	return c.entries(ctx, at, olds, news, c.hides(at, old, fresh, olds, news))
+}
+
+// hides reports whether the entries that a directory has lost are out of reach, and not deleted.
+func (c *comparison) hides(at place, old, fresh *tree.Entry, olds, news []tree.Entry) bool {
+	if c.hidden == nil || !at.counted || !isDir(fresh) {
+		return false
+	}
+	return countVanished(olds, news) >= few && c.hidden(at.path, old, fresh)
+}
+
+// entries compares two states of a directory. If hides is true, the names that only olds has are absent.
+func (c *comparison) entries(ctx context.Context, at place, olds, news []tree.Entry, hides bool) error {
 	for before, now := range tree.Pairs(olds, news) {
 		if before != nil && isLog(before.Name, olds) {
 			continue

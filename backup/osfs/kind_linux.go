@@ -40,8 +40,8 @@ var errBadSector = errors.New("a part of this directory cannot be read: its disk
 
 // checkSectors returns an error if a FAT directory that was just listed has a sector that cannot be read.
 //
-// Linux skips such a sector without an error. But it caches only the sound sectors, so each further listing of a damaged
-// directory reads from the disk again.
+// Linux skips such a sector without an error. But it caches only the sound sectors, so each further listing of a
+// damaged directory reads from the disk again.
 func checkSectors(fd int, buf []byte) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

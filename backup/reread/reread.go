@@ -197,7 +197,8 @@ func (v *Volume) Due(path, id string) bool {
 	if v == nil {
 		return false
 	}
-	if v.plan.o.All || len(v.plan.suspects) > 0 && v.plan.suspects[asText(path)] {
+	suspect := len(v.plan.suspects) > 0 && v.plan.suspects[asText(path)]
+	if suspect || v.plan.o.All {
 		return true
 	}
 

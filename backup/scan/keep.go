@@ -42,8 +42,8 @@ func (s *scanner) mustStay(old *tree.Entry) bool {
 	return wasMounted && !s.o.AllowUnmounted && !s.o.OneFileSystem
 }
 
-// withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs delete
-// a mount point when its disk has gone.
+// withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs
+// delete a mount point when its disk has gone.
 func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 	for i := range n.previous {
 		old := &n.previous[i]
@@ -69,8 +69,8 @@ func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) e
 	return s.keep(n, slot, name, old, errMountGone)
 }
 
-// automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened. If
-// autofs has mounted something there since, automounted describes e again.
+// automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened.
+// If autofs has mounted something there since, automounted describes e again.
 func automounted(n *dirNode, dir Dir, e *tree.Entry, dev uint64) uint64 {
 	disk, ok := diskOf(dir)
 	if !ok || disk.Device() == dev {

@@ -41,8 +41,8 @@ type link struct {
 	followers []task      // wait for entry
 }
 
-// join returns the link of a file, or nil if its content is not shared. If first is true, the caller must read the file,
-// and then close the channel of the link.
+// join returns the link of a file, or nil if its content is not shared. If first is true, the caller must read the
+// file, and then close the channel of the link.
 func (l *links) join(e *tree.Entry) (_ *link, first bool) {
 	if !isLinked(e) || e.Inode == 0 {
 		return nil, false

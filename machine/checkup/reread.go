@@ -47,8 +47,8 @@ func Rounds(m *machine.Machine) (found machine.Findings) {
 	return found
 }
 
-// shortestRounds returns the shortest round of each file system that a recent scan has seen. One target is enough to find
-// a difference, because the backups to the others then read the file, too.
+// shortestRounds returns the shortest round of each file system that a recent scan has seen. One target is enough to
+// find a difference, because the backups to the others then read the file, too.
 func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 	rounds := make(map[string]reread.Round)
 	for _, state := range states {
@@ -62,8 +62,8 @@ func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 	return rounds
 }
 
-// Differed returns a warning for each folder in which files have recently changed, although their size and times have
-// not. It makes no request.
+// Differed returns a warning for each folder in which files have recently changed without a new size or time.
+// It makes no request.
 func Differed(m *machine.Machine) (found machine.Findings) {
 	for _, f := range m.Settings.Folders {
 		// Rounds reports the error.
