@@ -72,7 +72,7 @@ func TestScenes(t *testing.T) {
 		{name: "hidden state", want: nothing, step: remove("files/.config/app")},
 		{name: "tag photos", want: pin, step: all(album, func(m *machine, name string) { m.write(name, m.read(name)+"tag") })},
 		{name: "compress letters", want: deletion, step: all(letters, func(m *machine, name string) {
-			m.write(name+".gz", "\x1f\x8b"+m.noise(300))
+			m.write(name+".gz", "\x1f\x8b\x08"+m.noise(300))
 			m.remove(name)
 		})},
 		{name: "delete an album", want: deletion, step: remove("files/Photos/2024")},
