@@ -45,6 +45,11 @@ func (s *scanner) mustStay(old *tree.Entry) bool {
 // withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs
 // delete a mount point when its disk has gone.
 func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
+	// An empty source must stay empty, so that the backup refuses it: its own disk may be missing.
+	if n.parent == nil && len(names) == 0 {
+		return names
+	}
+
 	for i := range n.previous {
 		old := &n.previous[i]
 		if !s.mustStay(old) {
