@@ -24,7 +24,7 @@ import (
 type Bucket interface {
 	// Put stores size bytes of body as an object called name. If size is -1, it stores
 	// the whole body. The object appears completely or not at all, and it is
-	// durable when Put returns nil. A body that is longer or shorter than size is
+	// durable when Put returns nil, unless o.Deferred is set. A body that is longer or shorter than size is
 	// an error. Put does not read the body after it returns. If the error is
 	// ErrUnavailable, the object may exist.
 	Put(ctx context.Context, name string, body io.Reader, size int64, o PutOptions) (Info, error)
@@ -146,6 +146,10 @@ type PutOptions struct {
 	// Reserve lets a write to a full disk use the space that a folder has reserved. Set it only for small objects that
 	// must be written before others can be deleted.
 	Reserve bool
+
+	// Deferred lets a disk delay the work that makes the object durable. The next Put without this option, or the next
+	// Delete, does that work first. Until then, a power cut may remove the object, or leave it empty.
+	Deferred bool
 }
 
 // Part names an uploaded part by its number and the ETag that PutPart returned.

@@ -73,7 +73,10 @@ func (p *openPack) seal(keys *seal.Keys) error {
 
 func (s *Store) putPack(ctx context.Context, n pack.Name, sealed []byte) error {
 	name := PackName(n)
-	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{}); err != nil {
+
+	// Nothing relies on a pack before an index object describes it.
+	o := upstream.PutOptions{Deferred: true}
+	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil

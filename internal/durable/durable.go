@@ -70,7 +70,19 @@ func SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(SyncNames(f), f.Close())
+	return errors.Join(Flush(f), SyncNames(f), f.Close())
+}
+
+// Flush writes all changes in the file system of f to the disk, if [NeedsFlush] says so. That can take minutes. It may
+// not reach the driver of a FUSE file system, so sync files and folders, too.
+func Flush(f *os.File) error {
+	if !NeedsFlush(f) {
+		return nil
+	}
+	if err := syncFS(f); err != nil {
+		return &os.PathError{Op: "flush", Path: f.Name(), Err: err}
+	}
+	return nil
 }
 
 // MkdirAll creates dir and its parents, and makes their names durable.

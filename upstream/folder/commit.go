@@ -28,7 +28,7 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, 
 	}
 	defer func() {
 		if err = errors.Join(err, w.Close()); err != nil {
-			_ = f.root.Remove(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+			_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
 		}
 	}()
 	size, err := fill(w)
@@ -37,6 +37,9 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, 
 	}
 	frame, etag := layout.NewTail(size, meta)
 	if _, err := w.WriteAt(frame, size); err != nil {
+		return "", upstream.Info{}, err
+	}
+	if err := f.syncTmp(); err != nil {
 		return "", upstream.Info{}, err
 	}
 	if err := w.Sync(); err != nil {
@@ -53,8 +56,17 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, 
 }
 
 // commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable
-// when commit returns nil.
+// when commit returns nil, unless it is deferred.
 func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
+	if !o.Deferred {
+		if err := f.barrier(); err != nil {
+			return err
+		}
+	}
+
+	// The new object may replace an old one.
+	defer f.hold(layout.Path(name))()
+
 	dir, base := path.Split(layout.Path(name))
 	for range 100 { // a concurrent Delete may remove the empty folder
 		d, err := f.dirs.open(dir)
@@ -63,7 +75,7 @@ func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOp
 		}
 		err = f.rename(ctx, temp, d, base, name, o)
 		if err == nil {
-			err = durable.SyncNames(d)
+			err = f.syncRenamed(d, o.Deferred)
 		}
 		gone := errors.Is(err, fs.ErrNotExist) && removed(d)
 		if err = errors.Join(err, d.Close()); !gone {
@@ -71,6 +83,20 @@ func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOp
 		}
 	}
 	return fmt.Errorf("folder %q is removed again and again: %w", dir, upstream.ErrUnavailable)
+}
+
+// syncRenamed makes a file durable that was moved to the folder d.
+func (f *Bucket) syncRenamed(d *os.File, deferred bool) error {
+	f.flushed.Store(false)
+	if err := f.syncTmp(); err != nil {
+		return err
+	}
+	if !deferred {
+		if err := f.barrier(); err != nil {
+			return err
+		}
+	}
+	return durable.SyncNames(d)
 }
 
 // rename replaces the object atomically.
@@ -100,6 +126,11 @@ func (f *Bucket) condition(ctx context.Context, name string, o upstream.PutOptio
 
 // remove deletes p, the file of an object, and the folders that are then empty.
 func (f *Bucket) remove(p, name string) error {
+	if err := f.barrier(); err != nil {
+		return err
+	}
+	defer f.hold(p)()
+
 	dir := path.Dir(p)
 	d, err := f.root.Open(dir)
 	if err != nil {
@@ -113,7 +144,10 @@ func (f *Bucket) remove(p, name string) error {
 	if err == nil {
 		err = durable.SyncNames(d)
 	}
-	if err = errors.Join(err, d.Close()); err == nil {
+	err = errors.Join(err, d.Close())
+
+	// An empty folder is harmless, but its removal has no safe order on FAT.
+	if err == nil && !f.fragile {
 		f.dirs.prune(dir)
 	}
 	return err
@@ -132,7 +166,7 @@ func (f *Bucket) sweep() error {
 			if err != nil || time.Since(info.ModTime()) < age {
 				continue // gone, or in use
 			}
-			if err := f.root.RemoveAll(sub + "/" + e.Name()); err != nil {
+			if err := f.discard(sub + "/" + e.Name()); err != nil {
 				return err
 			}
 		}

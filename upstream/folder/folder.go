@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -39,6 +40,10 @@ type Bucket struct {
 	swept atomic.Int64 // time of the last sweep, Unix seconds
 
 	reserved atomic.Bool // the reserve is complete
+
+	fragile  bool        // the file system needs the steps in barrier.go
+	flushing sync.Mutex  // held during a barrier
+	flushed  atomic.Bool // no object was renamed since the last barrier began
 }
 
 // Create opens the folder dir as a bucket and first creates what is missing: dir, its
@@ -108,6 +113,10 @@ func open(dir string, m mode) (*Bucket, error) {
 func (f *Bucket) prepare(m mode) error {
 	create := m == creating
 	mark, err := f.root.ReadFile(layout.Marker)
+	if err == nil && len(mark) == 0 {
+		// A power cut has interrupted its write.
+		err = fs.ErrNotExist
+	}
 	isNew := errors.Is(err, fs.ErrNotExist) && (create || f.alive() == nil)
 	if err != nil && !isNew {
 		return err
@@ -140,6 +149,7 @@ func (f *Bucket) prepare(m mode) error {
 	if f.tmp, err = f.root.Open(layout.Tmp); err != nil {
 		return err
 	}
+	f.fragile = durable.NeedsFlush(f.tmp)
 	if _, err = f.locks.open(f.root); err != nil {
 		if canRead(err) {
 			return nil // the bucket can still be read
@@ -206,7 +216,7 @@ func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fi
 		return upstream.Info{}, folderError(err)
 	}
 	if err = f.commit(ctx, temp, name, o); err != nil {
-		_ = f.root.Remove(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+		_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
 		return upstream.Info{}, folderError(err)
 	}
 	info.Name = name

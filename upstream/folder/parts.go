@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/internal/durable"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )
@@ -51,12 +50,12 @@ func (f *Bucket) moveIn(temp, id, base string) error {
 	if err == nil {
 		err = f.move(temp, d, base, false)
 		if err == nil {
-			err = durable.SyncNames(d)
+			err = f.syncRenamed(d, true)
 		}
 		err = errors.Join(err, d.Close())
 	}
 	if err != nil {
-		_ = f.root.Remove(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+		_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("upload is gone: %w", upstream.ErrNotExist)
@@ -125,7 +124,7 @@ func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts [
 		return total, nil
 	})
 	if err == nil {
-		_ = f.root.RemoveAll(partsDir(id)) // the object is stored; on an error, sweep removes the parts later
+		_ = f.discard(partsDir(id)) // the object is stored; on an error, sweep removes the parts later
 	}
 	return info, err
 }
@@ -149,7 +148,7 @@ func (f *Bucket) copyPart(ctx context.Context, w io.Writer, id string, p upstrea
 func (f *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
 	_, err := f.uploadOf(name, id)
 	if err == nil {
-		err = f.root.RemoveAll(partsDir(id))
+		err = f.discard(partsDir(id))
 	}
 	if err = errors.Join(err, ctx.Err()); err != nil && !errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("aborting upload of %q: %w", name, folderError(err))

@@ -1,0 +1,66 @@
+package folder
+
+import (
+	"errors"
+	"os"
+	"path"
+
+	"coffer/internal/durable"
+)
+
+// A file system without a journal, such as FAT, needs two things that ext4 does not need.
+//
+// First, a barrier. It stores the size of a renamed file only with a flush of the whole file system. That is slow, so an
+// object with [upstream.PutOptions.Deferred] waits for the flush of the next other change.
+//
+// Second, an order. Directories and the table of clusters reach the disk one after the other. A cut between them must
+// never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters of
+// another object. So clusters are stored before a name refers to them, and freed after the name is gone.
+
+// barrier makes all earlier changes durable, including those of other processes. It does nothing if this is known to
+// be so.
+func (f *Bucket) barrier() error {
+	f.flushing.Lock()
+	defer f.flushing.Unlock()
+	if !f.fragile || f.flushed.Swap(true) {
+		return nil
+	}
+
+	err := durable.Flush(f.tmp)
+	if err != nil {
+		f.flushed.Store(false)
+	}
+	return err
+}
+
+// syncTmp makes the allocation of clusters durable, and also the names that have left .coffer/tmp.
+func (f *Bucket) syncTmp() error {
+	if !f.fragile {
+		return nil
+	}
+	return durable.SyncNames(f.tmp)
+}
+
+// hold keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
+func (f *Bucket) hold(p string) (release func()) {
+	if !f.fragile {
+		return func() {}
+	}
+
+	// A file that cannot be opened is usually absent. Otherwise, the caller gets the error when it changes the file.
+	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
+	if err != nil {
+		return func() {}
+	}
+	return func() { _ = file.Close() }
+}
+
+// discard removes a file or a folder that is no object.
+func (f *Bucket) discard(p string) error {
+	if !f.fragile {
+		return f.root.RemoveAll(p)
+	}
+
+	defer f.hold(p)()
+	return errors.Join(f.root.RemoveAll(p), f.dirs.sync(path.Dir(p)))
+}
