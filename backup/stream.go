@@ -28,7 +28,7 @@ func (e *ShrunkError) Error() string {
 }
 
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
-// part of o.Source. It only uses Source, Host, Tags, Time, Settings, Sources and AllowUnmounted of o. If
+// part of o.Source. It only uses Source, Host, Tags, Time, Settings, Sources, Doubted and AllowUnmounted of o. If
 // body returns an error, there is no snapshot, because the content may be incomplete.
 func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*Snapshot, Report, error) {
 	name := path.Base(o.Source)
@@ -49,6 +49,7 @@ func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader
 }
 
 func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*Snapshot, Report, error) {
+	r.Store.Doubt(o.Doubted)
 	run, err := r.Begin(ctx)
 	if err != nil {
 		return nil, Report{}, err

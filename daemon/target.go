@@ -51,6 +51,7 @@ type target struct {
 	connected bool // the disk is plugged in, mounted or not
 	refused   bool // the service cannot mount the disk
 	disk      disk.Disk
+	doubted   time.Time // see [backup.BackupOptions]
 	came      time.Time // when the disk was plugged in; zero: no message about it is due
 	told      bool      // the user was told to keep the disk plugged in
 	working   int       // number of backups and tasks that run or wait for their turn
@@ -164,8 +165,22 @@ func (t *target) returned() {
 		e.Result = fmt.Sprintf("The folder of %q is back", t.c.Name)
 	}
 	t.d.events.publish(e)
+	t.doubt()
 	t.inspect()
 	t.catchUp(0)
+}
+
+// doubt makes the next backup look for data that the target has lost while it was away or failing.
+func (t *target) doubt() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.doubted = time.Now()
+}
+
+func (t *target) lastDoubt() time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.doubted
 }
 
 // inspect checks the restore programs in the background, even during a pause. Until it ends,
@@ -223,6 +238,7 @@ func (t *target) heard(answers bool) {
 	t.mu.Unlock()
 
 	if back {
+		t.doubt()
 		for _, j := range t.jobs() {
 			j.retry()
 		}

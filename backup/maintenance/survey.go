@@ -132,6 +132,13 @@ func (v *survey) readFooters(ctx context.Context) error {
 		if _, known := v.table.Number(n); known {
 			continue
 		}
+
+		// A power cut has interrupted its write, so nothing relies on it. The next backup deletes it.
+		if i.Size == 0 {
+			delete(v.packs, n)
+			continue
+		}
+
 		rec, err := v.m.st.Footer(ctx, n, i)
 		switch {
 		case err == nil:

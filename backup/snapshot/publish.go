@@ -43,21 +43,35 @@ type Publisher struct {
 	later      time.Duration // for the next snapshot; see [Snapshot.Order]
 }
 
-// Begin reads the removals, the snapshots and the index.
+// Begin reads the removals, the snapshots and the index, and mends torn objects. It also calls
+// [store.Store.ComparePacks].
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	p := &Publisher{c: c, drafts: -1} // a checkpoint may contain directories that the run has not read
-	l, err := c.Listing(ctx)          // reads the removals first
+	l, err := c.readAll(ctx)
+	if err == nil && c.Store.MendTorn(ctx) {
+		c.Store.Doubt(time.Now())
+		l, err = c.readAll(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if err := l.Problem(); err != nil { // a damaged snapshot must not stop new backups
 		c.Log.Warn("some snapshots cannot be read", zap.Error(err))
 	}
+	p.complete, p.All = c.Store.Losses(), l.Counted
+	return p, p.join(ctx)
+}
+
+// readAll reads the removals first, because they decide which snapshots and packs count.
+func (c *Catalog) readAll(ctx context.Context) (*Listing, error) {
+	l, err := c.Listing(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if err := c.Store.Refresh(ctx); err != nil {
 		return nil, err
 	}
-	p.complete, p.All = c.Store.Losses(), l.Counted
-	return p, p.join(ctx)
+	return l, c.Store.ComparePacks(ctx)
 }
 
 // Stamp gives s the History and the [Snapshot.Order] that the next call of [Publisher.Save] will give it.
@@ -169,7 +183,7 @@ func (p *Publisher) look(ctx context.Context, s *Snapshot) (whole bool, missing 
 		return false, nil, err
 	}
 	_, err = c.Store.Bucket().Head(ctx, store.SnapshotDir+s.ID)
-	gone := errors.Is(err, upstream.ErrNotExist)
+	gone := errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
 	if err != nil && !gone {
 		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)
 	}

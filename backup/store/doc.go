@@ -114,7 +114,7 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 // CachedDoc is like GetDoc, but uses the cache if possible, and adds the document to it.
 func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte, error) {
 	name, kind := dir+n.String(), path.Base(dir)
-	if sealed, ok := s.Kept(kind, n); ok {
+	if sealed, ok := s.Kept(kind, n); ok && !s.Torn(name) {
 		if payload, err := s.OpenDoc(name, sealed); err == nil {
 			return payload, nil
 		}

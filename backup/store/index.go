@@ -36,6 +36,7 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 			s.log.Warn("a foreign object is in the repository", zap.String("object", i.Name))
 			return nil
 		}
+		s.noteListed(dir, n, i)
 		fn(n, i)
 		return nil
 	})
@@ -67,13 +68,14 @@ func (s *Store) Refresh(ctx context.Context) error {
 	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
-		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] })
+		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.Torn(IndexDir+n.String()) })
 		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err != nil {
 				s.log.Warn("an index object cannot be used", zap.String("object", n.String()), zap.Error(err))
 				s.broken[n] = err
+				delete(s.covered, n)
 				return nil
 			}
 			delete(s.broken, n)
