@@ -11,6 +11,7 @@ import (
 	"coffer/backup"
 	"coffer/daemon/notify"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/human"
 )
 
@@ -68,11 +69,12 @@ type TargetStatus struct {
 	Name    string    `json:"name"`
 	Kind    string    `json:"kind"` // "USB disk", "folder", "bucket" and so on
 	Address string    `json:"address"`
-	Here    bool      `json:"here"`            // false: the disk is not mounted, or the folder is missing
-	Mount   string    `json:"mount,omitempty"` // command for mounting the disk, if the service cannot do it
-	Seen    time.Time `json:"seen,omitzero"`   // when the disk was last plugged in; absent for other targets
-	Saved   time.Time `json:"saved,omitzero"`  // every folder has a backup here that is at least as new as this
-	Busy    bool      `json:"busy"`            // a backup or a task runs, or is about to start
+	Here    bool      `json:"here"`             // false: the disk is not mounted, or the folder is missing
+	Mount   string    `json:"mount,omitempty"`  // command for mounting the disk, if the service cannot do it
+	Locked  bool      `json:"locked,omitempty"` // the disk is away, and an encrypted disk is plugged in and locked
+	Seen    time.Time `json:"seen,omitzero"`    // when the disk was last plugged in; absent for other targets
+	Saved   time.Time `json:"saved,omitzero"`   // every folder has a backup here that is at least as new as this
+	Busy    bool      `json:"busy"`             // a backup or a task runs, or is about to start
 
 	// Silent means that the folder is on a share that does not answer.
 	Silent bool `json:"silent,omitempty"`
@@ -201,6 +203,7 @@ func (t *target) status() TargetStatus {
 	defer t.mu.Unlock()
 	s.Here, s.Busy = t.here, t.working > 0 || soon
 	s.Silent = t.silent
+	s.Locked = t.c.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
 	if t.refused {
 		s.Mount = mountCommand(t.d.c.device(t.c.Disk))
 	}
@@ -293,6 +296,9 @@ func (t *TargetStatus) hint() string {
 	if t.missing() {
 		return human.MissingFolder(t.Name, t.Address)
 	}
+	if t.Locked {
+		return "Unlock the encrypted disk: the backup starts by itself."
+	}
 	return plugIn
 }
 
@@ -319,7 +325,7 @@ func (t TargetStatus) Presence() string {
 	case t.Silent:
 		return "does not answer"
 	case !t.Here:
-		return "not plugged in"
+		return disk.Absence(t.Locked)
 	case t.SafeToRemove:
 		return "safe to remove"
 	case !t.Seen.IsZero():

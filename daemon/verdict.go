@@ -231,7 +231,7 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	case away != nil:
 		h.Text, h.Hint = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name), away.hint()
 		if h.Detail = "which is not mounted"; away.Mount == "" {
-			h.Detail = "not plugged in since " + human.When(away.Seen, now)
+			h.Detail = away.Presence() + " since " + human.When(away.Seen, now)
 		}
 	case st.Hold != "":
 		h.Text, h.Hint = "Backups wait: "+st.Hold, "Start one now: coffer backup"

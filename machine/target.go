@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -279,6 +280,14 @@ func (t *Target) Unplugged() bool {
 	return err != nil
 }
 
+// away returns [disk.ErrAway], and says so if the disk seems to be locked.
+func away() error {
+	if !disk.AnyLocked() {
+		return disk.ErrAway
+	}
+	return upstream.WithHint(upstream.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, and try again.")
+}
+
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is
 // [disk.ErrAway].
 func (t *Target) Explain(err error) error {
@@ -289,8 +298,9 @@ func (t *Target) Explain(err error) error {
 		return upstream.WithHint(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
 	case errors.Is(err, upstream.ErrFull):
 		return upstream.WithHint(err, FullHint)
-	case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-		return disk.ErrAway
+	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
+		// The file system of a pulled disk becomes read-only, like that of a failing one.
+		return away()
 	case errors.Is(err, backup.ErrUnconfirmed):
 		return upstream.WithHint(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):

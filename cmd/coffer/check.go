@@ -80,7 +80,7 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 		}
 		repos, err := t.Writable(ctx)
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
-			err = upstream.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it is not plugged in", t.Name))
+			err = upstream.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it %s", t.Name, silence(t)))
 		}
 		if err != nil {
 			all = append(all, checked{Target: t.Name, Error: err.Error()})

@@ -108,7 +108,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		case errors.Is(err, backup.ErrNoSnapshot):
 			unknown, without = err, append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-			failed = errors.Join(failed, upstream.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it is not plugged in", t.Name)))
+			failed = errors.Join(failed, upstream.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))))
 		case err != nil: // one target does not stop the others
 			failed = errors.Join(failed, err)
 		default:

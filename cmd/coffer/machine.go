@@ -206,7 +206,7 @@ func explainAway(m *machine.Machine, target string, err error) error {
 		}
 		names = append(names, strconv.Quote(t.Name))
 	}
-	return upstream.Reword(disk.ErrAway, "the backups are on "+strings.Join(names, " and ")+", not plugged in")
+	return upstream.Reword(disk.ErrAway, "the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
 }
 
 // absolute makes a path from the command line absolute. An empty path stays empty.

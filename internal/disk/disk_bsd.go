@@ -84,3 +84,6 @@ func Unportable(path string) string {
 		return "it has the file system " + kind
 	}
 }
+
+// AnyLocked returns false, because coffer recognises locked disks only on Linux.
+func AnyLocked() bool { return false }

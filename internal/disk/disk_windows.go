@@ -108,3 +108,6 @@ func IsNetworkVolume(volume string) bool {
 	root, err := windows.UTF16PtrFromString(volume + `\`)
 	return err == nil && windows.GetDriveType(root) == windows.DRIVE_REMOTE
 }
+
+// AnyLocked returns false, because coffer recognises locked disks only on Linux.
+func AnyLocked() bool { return false }

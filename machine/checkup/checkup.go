@@ -96,7 +96,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
 		f.Warn("target", "check its connection", "%q does not answer", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
-		f.Warn("target", "plug it in: the backup starts by itself", "%q is not plugged in", t.Name)
+		f.Warn("target", "plug it in: the backup starts by itself", "%q is %s", t.Name, disk.Absence(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
 		f.Warn("target", cmp.Or(upstream.Hint(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing", t.Name)
 	case err != nil:
