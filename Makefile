@@ -47,8 +47,8 @@ test: need-test tools check-fast ## all tests, with short searches
 SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: need-test tools .cache/debian.tar ## the race detector, the long searches, and all client programs of the gateway
-	go vet -tags exhaustive ./...
+test-all: need-test tools .cache/debian.tar test-kernel ## the race detector, the long searches, and all client programs of the gateway
+	go vet -tags exhaustive,kernel ./...
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./proxy ./vault/...
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
@@ -60,6 +60,17 @@ test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump;
 .cache/mysql/bin/mysqld:
 	rm -rf .cache/mysql
 	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
+
+.PHONY: test-kernel
+test-kernel: CUTS ?= 2
+test-kernel: SEED ?= 1
+test-kernel: .cache/guest/root.img ## pulled disks, power cuts and shares, in a guest with a real kernel (CUTS=40 SEED=n; ACCEL=kvm)
+	@.ci/need qemu-system-x86
+	go test -tags kernel -count=1 -timeout 0 -v ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED)
+
+.cache/guest/root.img: internal/kernel/build.sh
+	@.ci/need cpio e2fsprogs kmod
+	internal/kernel/build.sh .cache/guest
 
 # the files of a newly installed Debian, in which a test installs coffer's packages
 .cache/debian.tar:

@@ -178,7 +178,7 @@ func TestTree(t *testing.T) {
 
 func checkImports(t *testing.T, pkg, path string, imports []*ast.ImportSpec) {
 	inner := strings.HasPrefix(pkg, "internal/")
-	driver := pkg == "internal/chaos" || pkg == "internal/e2e" || strings.HasPrefix(pkg, "bench")
+	driver := pkg == "internal/chaos" || pkg == "internal/e2e" || pkg == "internal/kernel" || strings.HasPrefix(pkg, "bench")
 	allowed, known := mayImport[pkg]
 	if !known && !inner && !driver {
 		t.Errorf("%s: %s has no row in mayImport", path, pkg)
