@@ -77,6 +77,7 @@ func parse(t *testing.T, lines []string) []Backup {
 		repo := repos[words[0]]
 		source := words[1]
 		s := &snapshot.Snapshot{ID: strconv.Itoa(i + 1), Time: day(i + 1), Source: source, Path: source, Sources: []string{source}}
+		s.Root.Subtree[0] = byte(i)
 		b := Backup{Snapshot: s, Top: filepath.FromSlash(source), Repo: repo}
 		repo.files[s] = make(map[string]browse.Entry)
 

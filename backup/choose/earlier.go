@@ -33,7 +33,9 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 			continue
 		}
 
-		if b.Order().After(seen) {
+		// Another target may have a backup with the same files.
+		isSeen := func(o Backup) bool { return !o.Order().After(seen) && o.Root.Subtree == b.Root.Subtree }
+		if !slices.ContainsFunc(c.all, isSeen) {
 			c.noteAhead(ctx, p, b, p.Path, true)
 		}
 		if !b.Incomplete {

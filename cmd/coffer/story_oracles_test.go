@@ -70,7 +70,7 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	case "no backup":
 		return w.lacksBackup()
 	case "newer":
-		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || w.cardWasAway || w.diskWasUnseen
+		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || w.cardWasAway || w.partlyRecovered
 	case "offline":
 		return w.anyDrive((*drive).inDrawer)
 	case "never saved":

@@ -39,9 +39,9 @@ type happened struct {
 	copiedDamage bool // a new target has got copies of damaged backups, which lack files
 	theft        bool
 
-	forked         bool // a third machine may have replaced the first, because the second one's backups were in the drawer
-	diskWasUnseen  bool // a new machine has begun without one of the disks
-	lastBackupGone bool // the only disk with the last backup was removed from the settings
+	forked          bool // a third machine may have replaced the first, because the second one's backups were in the drawer
+	partlyRecovered bool // a new machine has begun without its files, or without one of the disks
+	lastBackupGone  bool // the only disk with the last backup was removed from the settings
 }
 
 func newRecord() record {

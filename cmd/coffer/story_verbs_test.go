@@ -713,7 +713,7 @@ func (w *world) takeOver(flags ...string) bool {
 	}
 
 	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
-	w.diskWasUnseen = w.diskWasUnseen || w.anyDrive((*drive).inDrawer)
+	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || slices.Contains(flags, "--no-files")
 	w.retired = w.pc
 	w.pc = p
 	w.picsAway = false
