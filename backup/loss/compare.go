@@ -354,11 +354,18 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 	return nil
 }
 
-// newNoise returns the paths of the files with noise that have a new name and a new content, by their directory.
+// newNoise returns the paths of the files with noise that have a new name and a new content, by their directory. A second
+// attack overwrites the files of the first one, so a name also counts as new if it extends the name of a missing file.
 func (c *comparison) newNoise() map[string][]string {
+	missing := make(map[string]bool)
+	for _, g := range c.gone {
+		missing[g.Path] = g.missing
+	}
+
 	var fresh []*arrival
 	for i := range c.arrivals {
-		if a := &c.arrivals[i]; a.newName && hasNoise(&a.entry) {
+		a := &c.arrivals[i]
+		if hasNoise(&a.entry) && (a.newName || missing[strings.TrimSuffix(a.path, path.Ext(a.path))]) {
 			fresh = append(fresh, a)
 		}
 	}
