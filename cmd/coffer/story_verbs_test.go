@@ -723,13 +723,16 @@ func (w *world) takeOver(flags ...string) bool {
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
 
-	// The new machine may lack files of a backup that it has not restored.
+	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
 	complete := w.adopt()
-	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) {
+	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) || w.interrupted {
 		w.accident = true
 		w.massChange = true
 	}
-	if w.anyDrive((*drive).isDamaged) || w.twin {
+
+	// With a wrong clock, the advice may have taken an old version for the newer one.
+	misled := w.clockBack && r.status != exitOK
+	if w.anyDrive((*drive).isDamaged) || w.twin || misled {
 		w.giveUp()
 	}
 	for _, path := range anchors {
