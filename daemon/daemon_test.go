@@ -78,6 +78,7 @@ type fakeRepo struct {
 	takes   map[string]time.Duration
 	fault   error
 	failed  []backup.FileError
+	doubted time.Time // in the options of the last backup
 }
 
 func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
@@ -86,6 +87,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 		r.running = make(map[string]int)
 	}
 	r.begun, r.folders = append(r.begun, time.Now()), append(r.folders, f.Name)
+	r.doubted = o.Doubted
 	r.running[f.Name]++
 	if r.running[f.Name] > 1 {
 		panic("two backups of one folder")
@@ -634,6 +636,26 @@ func TestSilentShare(t *testing.T) {
 		b.home.silent.Store(false)
 		time.Sleep(2 * problemCheck)
 		wantHeadline(t, b, "ok", "Everything is backed up")
+	})
+}
+
+// A backup that a person asks for compares the packs with the index, as it does without the service.
+func TestAskedBackupComparesPacks(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		time.Sleep(time.Minute)
+
+		asked := time.Now()
+		if _, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil {
+			t.Fatal(err)
+		}
+		b.change("/docs/a")
+		time.Sleep(10 * time.Minute)
+		b.home.set(func() {
+			if !b.home.doubted.Equal(asked) {
+				t.Errorf("the target is doubted until %v, want %v", b.home.doubted, asked)
+			}
+		})
 	})
 }
 
