@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -113,7 +114,7 @@ func open(dir string, m mode) (*Bucket, error) {
 func (f *Bucket) prepare(m mode) error {
 	create := m == creating
 	mark, err := f.root.ReadFile(layout.Marker)
-	if err == nil && len(mark) == 0 {
+	if err == nil && len(mark) < len(layout.Version) && strings.HasPrefix(layout.Version, string(mark)) {
 		// A power cut has interrupted its write.
 		err = fs.ErrNotExist
 	}

@@ -246,6 +246,26 @@ func TestFolderVersion(t *testing.T) {
 	}
 }
 
+// A marker that is too short is not that of a newer version. Opening the folder writes it again.
+func TestTornMarker(t *testing.T) {
+	_, dir := newTestFolder(t)
+	marker := filepath.Join(dir, layout.Marker)
+	for _, size := range []int64{0, 8} {
+		if err := os.Truncate(marker, size); err != nil {
+			t.Fatal(err)
+		}
+
+		f, err := open(dir, writing)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := os.ReadFile(marker)
+		if err := errors.Join(err, f.Close()); err != nil || string(got) != layout.Version {
+			t.Errorf("after a cut to %d bytes: %q, %v", size, got, err)
+		}
+	}
+}
+
 // Folders appear and disappear with their objects. No object may be lost meanwhile.
 func TestFolderChurn(t *testing.T) {
 	f, dir := newTestFolder(t)
