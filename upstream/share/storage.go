@@ -54,9 +54,9 @@ func (s *Storage) Delete(ctx context.Context, name string) error {
 }
 
 func (s *Storage) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	body, end := s.lendBody(body)
-	defer end()
-	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Put(ctx, name, body, size, o) })
+	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
+		return s.folder.Put(ctx, name, body, size, o)
+	})
 }
 
 func (s *Storage) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
@@ -89,9 +89,9 @@ func (s *Storage) StartMultipart(ctx context.Context, name string, o upstream.Pu
 }
 
 func (s *Storage) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
-	body, end := s.lendBody(body)
-	defer end()
-	return Ask(ctx, s.guard, func() (string, error) { return s.folder.PutPart(ctx, name, id, number, body, size) })
+	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
+		return s.folder.PutPart(ctx, name, id, number, body, size)
+	})
 }
 
 func (s *Storage) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
@@ -184,14 +184,15 @@ func lendFunc[T any](l *loan, fn func(T) error) func(T) error {
 	}
 }
 
-// lendBody returns a reader that reads body until end is called.
-func (s *Storage) lendBody(body io.Reader) (lent io.Reader, end func()) {
-	if !s.guard.active() {
-		return body, func() {}
+// write returns the results of fn, which reads body. After write has returned, fn cannot read body any more.
+func write[T any](ctx context.Context, g *Guard, body io.Reader, fn func(io.Reader) (T, error)) (T, error) {
+	if !g.active() {
+		return fn(body)
 	}
 
-	b := &lentBody{body: body}
-	return b, b.end
+	lent := &lentBody{body: body}
+	defer lent.end()
+	return Ask(ctx, g, func() (T, error) { return fn(lent) })
 }
 
 // lentBody is the body of a write that may be abandoned.
