@@ -50,9 +50,8 @@ func testRcloneMemory(t *testing.T) {
 	})
 }
 
-func TestRcloneWebDAV(t *testing.T) { testrclone.Each(t, testRcloneWebDAV) }
-
-func testRcloneWebDAV(t *testing.T) {
+// This test takes 15 seconds, so it uses only one version. TestCloudDriveRequests in cmd/coffer uses WebDAV with each.
+func TestRcloneWebDAV(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("RCLONE_CONFIG_DAV_URL", testrclone.ServeWebDAV(t, dir))
 	var n atomic.Int32
@@ -66,7 +65,7 @@ func testRcloneWebDAV(t *testing.T) {
 func TestTwoMachines(t *testing.T) {
 	dir := t.TempDir()
 	one := create(t, "disk:"+dir)
-	for _, name := range []string{"replaced", "deleted", "deleted twice"} {
+	for _, name := range []string{"replaced", "shortened", "deleted", "deleted twice"} {
 		buckettest.Put(t, one, name, []byte("old"), upstream.PutOptions{})
 	}
 
@@ -80,6 +79,7 @@ func TestTwoMachines(t *testing.T) {
 	}
 
 	buckettest.Put(t, one, "replaced", []byte("longer"), upstream.PutOptions{})
+	buckettest.Put(t, one, "shortened", []byte("x"), upstream.PutOptions{})
 	buckettest.Put(t, one, "new", []byte("x"), upstream.PutOptions{})
 	if err := errors.Join(one.Delete(t.Context(), "deleted"), one.Delete(t.Context(), "deleted twice")); err != nil {
 		t.Fatal(err)
@@ -90,6 +90,11 @@ func TestTwoMachines(t *testing.T) {
 		requests.Go(func() {
 			if info, err := other.Head(t.Context(), "replaced"); err != nil || info.Size != int64(len("longer")) {
 				t.Errorf("a replaced object: %+v, %v", info, err)
+			}
+		})
+		requests.Go(func() {
+			if info, err := other.Head(t.Context(), "shortened"); err != nil || info.Size != 1 {
+				t.Errorf("a shortened object: %+v, %v", info, err)
 			}
 		})
 		requests.Go(func() {
@@ -107,7 +112,7 @@ func TestTwoMachines(t *testing.T) {
 
 	for _, other := range others {
 		testuser.Eventually(t, "the list has the changes", func() bool {
-			return slices.Equal(buckettest.List(t, other, "", ""), []string{"new", "replaced"})
+			return slices.Equal(buckettest.List(t, other, "", ""), []string{"new", "replaced", "shortened"})
 		})
 	}
 }
