@@ -185,3 +185,18 @@ func TestLeavesOutZFSSnapshots(t *testing.T) {
 		t.Errorf("%d files are saved; the preview is %+v", rep.Files, left)
 	}
 }
+
+// Removing a directory in .zfs/snapshot destroys this snapshot.
+func TestExactRestoreSparesZFSSnapshots(t *testing.T) {
+	f := newFixture(t)
+	f.write("tank/.zfs/snapshot/monday/letter", []byte("old"))
+	s, _ := f.backup()
+
+	f.write("later/.zfs/snapshot/monday/letter", []byte("old"))
+	_, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true})
+	must(t, err)
+	for _, dataset := range []string{"tank", "later"} {
+		_, err := os.Stat(filepath.Join(f.src, dataset, ".zfs/snapshot/monday/letter"))
+		must(t, err)
+	}
+}

@@ -352,6 +352,21 @@ func (w *watcher) watchOne(dir string) error {
 	return w.fs.Add(dir)
 }
 
+// isZFSControl reports whether dir shows the snapshots of ZFS. Entering them would mount each one.
+func isZFSControl(dir string) bool {
+	if filepath.Base(dir) != osfs.ZFSControl {
+		return false
+	}
+
+	d, err := osfs.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	names, err := d.Names()
+	return err == nil && osfs.IsZFSControl(osfs.ZFSControl, names)
+}
+
 // list appends to queue the directories in dir that need a watch.
 func (w *watcher) list(dir string, queue []string) []string {
 	f, err := os.Open(dir)
@@ -368,7 +383,7 @@ func (w *watcher) list(dir string, queue []string) []string {
 		for _, e := range entries {
 			full := filepath.Join(dir, e.Name())
 			rel, ok := below(w.root, full)
-			if !e.IsDir() || !ok || w.shares[full] || w.f.ignore.Match(rel, true) {
+			if !e.IsDir() || !ok || w.shares[full] || w.f.ignore.Match(rel, true) || isZFSControl(full) {
 				continue
 			}
 			info, err := e.Info()

@@ -437,6 +437,13 @@ func TestWatchLeavesShares(t *testing.T) {
 	}
 }
 
+func TestWatchLeavesZFSSnapshots(t *testing.T) {
+	root := t.TempDir()
+	mkdir(t, filepath.Join(root, ".zfs/snapshot/monday/docs"))
+	mkdir(t, filepath.Join(root, "notes/.zfs"))
+	watch(t, root, nil).wantDirectories(t, 3)
+}
+
 // TestPrivatePattern: the pattern for a folder of the service matches no other folder.
 func TestPrivatePattern(t *testing.T) {
 	for _, rel := range []string{"a", "a b ", "[x]", "a*", `a\b`, "?", "#a", "!a", "a/b c"} {

@@ -36,6 +36,18 @@ func InCloud(path string) bool {
 	return err == nil && e.InCloud
 }
 
+// ZFSControl is the name of the directory in which ZFS shows all snapshots of a dataset.
+const ZFSControl = ".zfs"
+
+// IsZFSControl reports whether a directory with this name and these sorted children is the [ZFSControl] of a dataset.
+// Only the names identify it, because shares show it, too.
+func IsZFSControl(name string, children []string) bool {
+	if name != ZFSControl {
+		return false
+	}
+	return slices.Equal(children, []string{"snapshot"}) || slices.Equal(children, []string{"shares", "snapshot"})
+}
+
 // UnknownID stands for an owner that the kernel does not reveal.
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)

@@ -14,6 +14,10 @@ func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		return
 	}
 	names, err := d.Names()
+	if osfs.IsZFSControl(d.name, names) {
+		return
+	}
+
 	saved := make(map[string]bool, len(entries))
 	naming := x.naming()
 	for _, n := range x.fit(entries) {
@@ -83,6 +87,9 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	}
 	dir := e.Type == tree.Dir
 	all = e.Type == 0 || dir && e.Flags&tree.Mounted != 0 || x.isOwn(&e) || x.rules.Match(rel, dir) || x.o.Spare != nil && x.o.Spare(rel, dir, e.Size)
+
+	// Backups lack a file that exists only in the cloud, and its removal would reach the cloud.
+	all = all || e.InCloud
 	if all || !dir {
 		return all, all, nil
 	}
@@ -95,6 +102,10 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	if err != nil {
 		return false, false, err
 	}
+	if osfs.IsZFSControl(name, names) {
+		return true, true, nil
+	}
+
 	for _, n := range names {
 		if x.o.SpareCaches && n == osfs.CacheTag && isCache(d) || osfs.IsTargetFile(n) && x.isTarget(d, n) {
 			return true, true, nil

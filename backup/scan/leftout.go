@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 
 	"coffer/backup/osfs"
@@ -87,7 +88,7 @@ func (l *looker) look(n *dirNode) {
 	if err != nil {
 		return
 	}
-	if n.parent != nil && isZFSControl(n.path, all) {
+	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), all) {
 		l.all.Snapshots = append(l.all.Snapshots, n.path)
 		return
 	}
