@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -95,6 +96,39 @@ func TestPoolLosesDisk(t *testing.T) {
 		if s, rep := f.backup(); rep.Loss == nil || !s.Loss.Absent || s.Loss.Files != want {
 			t.Errorf("without disk %d, the loss is %+v, want %d absent files", missing, s.Loss, want)
 		}
+	}
+}
+
+// A container sees a pool, but not its disks.
+func TestDeletionOnPoolWithInvisibleDisks(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	f := newFixture(t)
+	disk := t.TempDir()
+	for i := range 40 {
+		testfiles.Write(t, disk, fmt.Sprint("photos/", i), fmt.Sprint(i))
+	}
+
+	// Only the mount on f.src comes back from the namespace of mergerfs.
+	host := fmt.Sprintf("mount --bind %s %s && mergerfs %[2]s %s", disk, t.TempDir(), f.src)
+	must(t, unix.Mount(f.src, f.src, "", unix.MS_BIND, ""))
+	must(t, unix.Mount("", f.src, "", unix.MS_SHARED, ""))
+	pool := exec.Command("unshare", "--mount", "--propagation", "unchanged", "sh", "-c", host)
+	if out, err := pool.CombinedOutput(); err != nil {
+		t.Fatalf("mounting the pool: %v: %s", err, out)
+	}
+	t.Cleanup(func() {
+		must(t, errors.Join(unix.Unmount(f.src, unix.MNT_DETACH), unix.Unmount(f.src, unix.MNT_DETACH)))
+	})
+	f.backup()
+
+	for i := range 12 {
+		must(t, os.Remove(filepath.Join(f.src, fmt.Sprint("photos/", i))))
+	}
+	if _, rep := f.backup(); rep.Loss != nil || rep.Files != 28 {
+		t.Errorf("%d files are left, and the loss is %v", rep.Files, rep.Loss)
 	}
 }
 

@@ -100,11 +100,12 @@ func poolBranches(fd int) []string {
 	return strings.Split(strings.TrimSuffix(string(buf[:n]), "\x00"), "\x00")
 }
 
-// unchangedSince reports whether none of the paths is known to have changed since a time.
+// unchangedSince reports whether all paths are known to be unchanged since a time. A container may see a pool without
+// its disks.
 func unchangedSince(paths []string, since time.Time) bool {
 	for _, path := range paths {
 		var st unix.Stat_t
-		if unix.Stat(path, &st) == nil && !time.Unix(st.Ctim.Unix()).Before(since) {
+		if unix.Stat(path, &st) != nil || !time.Unix(st.Ctim.Unix()).Before(since) {
 			return false
 		}
 	}
