@@ -1024,6 +1024,32 @@ func TestBackupNow(t *testing.T) {
 	})
 }
 
+// A backup that reads all files again counts as running, and does not make room for other folders.
+func TestRereadRunsToItsEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"), testFolder("pics"), testFolder("films"))
+		time.Sleep(time.Minute)
+		b.home.set(func() { b.home.takes["docs"], b.home.takes["pics"] = 5*time.Minute, 5*time.Minute })
+		before := len(b.home.runs())
+
+		go func() {
+			time.Sleep(time.Minute)
+			if !b.Busy() {
+				t.Error("the service says that no backup runs")
+			}
+			b.change("/films/a")
+		}()
+		if _, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"docs", "pics"}, Reread: true}, nil); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(time.Minute)
+		if got := len(b.home.runs()) - before; got != 3 {
+			t.Errorf("%d backups ran, want one of each folder", got)
+		}
+	})
+}
+
 // TestReload: unchanged folders and targets continue without interruption.
 func TestReload(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {

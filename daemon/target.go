@@ -468,6 +468,8 @@ func (t *target) makeRoom(forLong bool) {
 		case long != forLong:
 		case stopping:
 			return // this backup will make room
+		case j.rereadsAll():
+			// Its next turn would start from the first file.
 		case ran >= age:
 			longest, age = j, ran
 		}
