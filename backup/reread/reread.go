@@ -16,6 +16,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 )
@@ -30,6 +31,7 @@ const (
 	mostPerDay   = 10 << 30 // bytes; also the limit for one scan
 
 	mostFound = 10_000 // differences that a state remembers
+	mostStops = 2      // unfinished scans in a row, after which the next scan leaves the rounds alone
 )
 
 // Round describes the rereading of one file system.
@@ -66,16 +68,30 @@ func (r *Round) advance(now time.Time) (share float64) {
 	return share
 }
 
+// postpone gives up the time since the last scan. Otherwise, each interruption would make the next attempt larger.
+func (r *Round) postpone(now time.Time) {
+	if !r.Scanned.IsZero() {
+		r.Length += max(now.Sub(r.Scanned), 0)
+	}
+	r.Scanned = now
+}
+
 // State is what the backups of a source to one repository remember. Its paths are absolute.
 type State struct {
 	Scanned time.Time            `json:"scanned"` // when the last finished scan began
 	Rounds  map[string]Round     `json:"rounds"`  // by the top directory of each file system
 	Found   map[string]time.Time `json:"found"`   // files that differed, and when this was recorded
 
-	// Stopped means that the last scan read files again, and did not finish. The next scan leaves the rounds alone, so
-	// that rereading cannot keep a backup from ever finishing.
-	Stopped bool `json:"stopped,omitempty"`
+	// Unsaved contains the files of Found whose scan has not finished. The next scan reads them.
+	Unsaved map[string]bool `json:"unsaved,omitempty"`
+
+	// Stops counts the scans in a row that read files again, and did not finish. One stop is common, because the service
+	// moves a backup that takes some seconds to its place for long backups.
+	Stops int `json:"stops,omitempty"`
 }
+
+// rests reports whether the next scan leaves the rounds alone, so that rereading cannot keep a backup from finishing.
+func (s *State) rests() bool { return s.Stops >= mostStops }
 
 // States returns the states in the folder of a source, by their repository. After an error, it returns the others.
 func States(dir string) (map[string]State, error) {
@@ -125,7 +141,7 @@ type Options struct {
 type Plan struct {
 	o        Options
 	last     State
-	suspects map[string]bool // files in which a backup to another repository has found a difference
+	suspects map[string]bool // files with a known difference that this repository may lack
 
 	mu      sync.Mutex
 	volumes map[string]*Volume
@@ -141,6 +157,7 @@ func NewPlan(o Options) (*Plan, error) {
 
 	states, err := States(o.Dir)
 	p.last = states[o.Repository]
+	maps.Copy(p.suspects, p.last.Unsaved)
 	delete(states, o.Repository)
 	for _, other := range states {
 		for path, recorded := range other.Found {
@@ -175,7 +192,9 @@ func (p *Plan) Volume(top string, weak bool) *Volume {
 	v := &Volume{plan: p, round: p.last.Rounds[top]}
 	v.round.Weak = weak
 	v.from = v.round.Position
-	if !p.last.Stopped {
+	if p.last.rests() {
+		v.round.postpone(p.o.Now)
+	} else {
 		v.share = v.round.advance(p.o.Now)
 	}
 
@@ -270,9 +289,10 @@ func (p *Plan) next(finished bool, now time.Time) State {
 	}
 
 	if !finished {
-		state.Stopped = p.last.Stopped
-		for _, v := range p.volumes {
-			state.Stopped = state.Stopped || v.rereads
+		state.Unsaved = p.unsaved(state.Found)
+		state.Stops = p.last.Stops
+		if slices.ContainsFunc(slices.Collect(maps.Values(p.volumes)), func(v *Volume) bool { return v.rereads }) {
+			state.Stops++
 		}
 		return state
 	}
@@ -280,7 +300,7 @@ func (p *Plan) next(finished bool, now time.Time) State {
 	state.Scanned = p.o.Now
 	for top, v := range p.volumes {
 		v.round.Bytes = v.bytes
-		if v.bytes > 0 && !p.last.Stopped {
+		if v.bytes > 0 {
 			// A step of no time computes the length for the new size.
 			resized := v.round
 			resized.advance(p.o.Now)
@@ -289,4 +309,15 @@ func (p *Plan) next(finished bool, now time.Time) State {
 		}
 	}
 	return state
+}
+
+// unsaved returns the files of found that no finished scan has saved. The caller holds mu.
+func (p *Plan) unsaved(found map[string]time.Time) map[string]bool {
+	unsaved := make(map[string]bool)
+	for path, recorded := range found {
+		if p.last.Unsaved[path] || !recorded.Equal(p.last.Found[path]) {
+			unsaved[path] = true
+		}
+	}
+	return unsaved
 }

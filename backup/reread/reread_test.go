@@ -108,12 +108,66 @@ func TestDifferenceReachesOtherTargets(t *testing.T) {
 func TestStoppedBackupFinishesWithoutRereading(t *testing.T) {
 	s := newSource(t, 1<<20, true)
 	s.scan("disk", 0)
-	p, _ := s.begin("disk", time.Hour)
-	s.end(p, false)
+	for range mostStops {
+		p, _ := s.begin("disk", time.Hour)
+		s.end(p, false)
+	}
 
 	for _, want := range []int{0, files} {
 		if got := len(s.scan("disk", time.Hour)); got != want {
 			t.Errorf("the backup reads %d files, want %d", got, want)
+		}
+	}
+}
+
+// The service stops each backup that takes some seconds, if other folders are waiting, and then continues it.
+func TestRoundSurvivesStops(t *testing.T) {
+	s := newSource(t, 100<<30, true)
+	s.scan("disk", 0)
+
+	reads := 0
+	for range 30 {
+		p, _ := s.begin("disk", day)
+		s.end(p, false)
+		reads += len(s.scan("disk", 0))
+	}
+	if reads != files {
+		t.Errorf("a month has read %d files, want %d", reads, files)
+	}
+}
+
+// A laptop was off for a week, and never runs long enough to catch up.
+func TestRoundContinuesWithSmallSteps(t *testing.T) {
+	s := newSource(t, 100<<30, true)
+	s.scan("disk", 0)
+	s.now = s.now.Add(7 * day)
+
+	reads := 0
+	for range 48 {
+		p, due := s.begin("disk", time.Hour)
+		finished := len(due) < 10
+		s.end(p, finished)
+		if finished {
+			reads += len(due)
+		}
+	}
+	if reads == 0 {
+		t.Error("the round has not moved in two days")
+	}
+}
+
+func TestDifferenceOutlastsFailedBackup(t *testing.T) {
+	s := newSource(t, 1<<20, false)
+	s.scan("disk", 0)
+	p, _ := s.begin("disk", time.Second)
+	p.Differs("/7")
+	s.end(p, false)
+	p, _ = s.begin("disk", time.Second)
+	s.end(p, false)
+
+	for _, want := range []string{"[/7]", "[]"} {
+		if got := fmt.Sprint(s.scan("disk", time.Second)); got != want {
+			t.Errorf("the backup reads %s, want %s", got, want)
 		}
 	}
 }

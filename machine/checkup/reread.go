@@ -72,7 +72,7 @@ func Differed(m *machine.Machine) (found machine.Findings) {
 		recent := make(map[string]bool)
 		for _, state := range states {
 			for path, recorded := range state.Found {
-				if time.Since(recorded) < differedShown {
+				if time.Since(recorded) < differedShown && !state.Unsaved[path] {
 					recent[path] = true
 				}
 			}
