@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coffer/backup/maintenance"
@@ -70,4 +73,67 @@ func TestWaitForOwnClock(t *testing.T) {
 	if f.count(store.SnapshotDir) != 0 {
 		t.Error("the snapshot was never deleted")
 	}
+}
+
+// cachingBucket hides some objects until a time, as rclone does with the new objects of other processes.
+type cachingBucket struct {
+	lateBucket
+	hiddenUntil map[string]time.Time
+}
+
+func (b cachingBucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return b.Bucket.List(ctx, prefix, after, func(i upstream.Info) error {
+		if time.Now().Before(b.hiddenUntil[i.Name]) {
+			return nil
+		}
+		return fn(i)
+	})
+}
+
+func (b cachingBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if time.Now().Before(b.hiddenUntil[name]) {
+		return nil, upstream.Info{}, upstream.ErrNotExist
+	}
+	return b.Bucket.Get(ctx, name, off, n)
+}
+
+// A command changes the snapshots on a cloud drive, and the service has an old listing. The service must neither take
+// itself for a clone, nor miss a snapshot.
+func TestCommandNextToService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		command := f.repo
+		drive := cachingBucket{lateBucket{f.bucket}, make(map[string]time.Time)}
+		f.conf.Bucket = drive
+		f.reopen()
+		hiding := func(change func() error) {
+			before := f.all()
+			must(t, change())
+			for name := range f.all() {
+				if _, old := before[name]; !old {
+					drive.hiddenUntil[name] = time.Now().Add(upstream.CacheAge)
+				}
+			}
+		}
+
+		f.write("letter", []byte("dear"))
+		first, _ := f.backup()
+		hiding(func() error {
+			_, err := command.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+			return err
+		})
+		if second, _ := f.backup(); second.History != first.History {
+			t.Error("the machine has begun a new history")
+		}
+
+		hiding(func() error {
+			_, err := command.Unforget(t.Context(), []string{first.ID})
+			return err
+		})
+		listing, err := f.repo.Listing(t.Context())
+		must(t, err)
+		if err := listing.Problem(); err != nil {
+			t.Error(err)
+		}
+	})
 }

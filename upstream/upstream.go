@@ -16,6 +16,10 @@ import (
 	"time"
 )
 
+// CacheAge is how long a bucket that lists late may answer any request as if the changes of other processes had not
+// happened.
+const CacheAge = 5 * time.Second
+
 // Bucket stores objects by name. A name has 1 to [MaxName] bytes and uses "/" as
 // its separator. Every store accepts names of "a" to "z", "0" to "9", "-", "_",
 // "." and "/", without empty segments and without segments that begin with ".".

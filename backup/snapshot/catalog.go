@@ -201,6 +201,20 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 	return nil
 }
 
+// awaitChanges waits until the storage shows what other processes have changed so far.
+func (c *Catalog) awaitChanges(ctx context.Context) error {
+	if !c.Store.Bucket().ListsLate() {
+		return nil
+	}
+
+	select {
+	case <-time.After(upstream.CacheAge):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // findMissing looks for snapshots that this machine has seen, but that the storage did not list. Another machine may
 // have removed them just now. If not, findMissing requests each by its name, because the list may be late.
 func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
@@ -213,6 +227,13 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 	})
 	if len(l.Missing) == 0 {
 		return nil
+	}
+
+	// Another process of this machine may have written or seen a snapshot just now.
+	if slices.ContainsFunc(l.Missing, func(o SeenObject) bool { return !o.Missing }) {
+		if err := c.awaitChanges(ctx); err != nil {
+			return err
+		}
 	}
 	if err := c.NoteRemovals(ctx); err != nil {
 		return err

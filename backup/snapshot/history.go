@@ -32,6 +32,9 @@ func (p *Publisher) join(ctx context.Context) error {
 		})
 	})
 	if len(strangers) > 0 { // another process of this machine may have forgotten them just now
+		if err := p.c.awaitChanges(ctx); err != nil {
+			return err
+		}
 		if err := p.c.NoteRemovals(ctx); err != nil {
 			return err
 		}

@@ -77,7 +77,7 @@ func refusedLogin(said, login string) error {
 
 // listingAge is how long rclone uses its listing of a folder. Without this cache, rclone lists each folder of a path
 // for each request, and current versions restart a timer for each folder without a pause. See decision 0099.
-const listingAge = 5 * time.Second
+const listingAge = upstream.CacheAge
 
 // Rclone connects to a cloud drive with "rclone serve sftp". remote is REMOTE:PATH.
 func Rclone(remote string, limits *limit.Limits) Connect {
