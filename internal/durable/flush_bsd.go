@@ -5,18 +5,27 @@ package durable
 import (
 	"os"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
 // NeedsFlush reports whether a power cut can undo a rename in the file system of f, although the file and its folder
-// were synced. Unknown file systems need a flush, too.
+// were synced.
 func NeedsFlush(f *os.File) bool {
+	return OnFUSE(f) || slices.Contains([]string{"msdos", "msdosfs", "exfat", "ntfs", "udf", ""}, kind(f))
+}
+
+// OnFUSE reports whether a program provides the file system of f.
+func OnFUSE(f *os.File) bool { return strings.Contains(kind(f), "fuse") }
+
+// kind returns the name of the file system of f, or "" if it is unknown.
+func kind(f *os.File) string {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(int(f.Fd()), &fs) != nil {
-		return true
+		return ""
 	}
-	return !slices.Contains([]string{"apfs", "hfs", "zfs", "ufs", "tmpfs", "nfs", "smbfs"}, unix.ByteSliceToString(fs.Fstypename[:]))
+	return unix.ByteSliceToString(fs.Fstypename[:])
 }
 
 // syncFS flushes all file systems, because there is no system call for a single one.

@@ -8,4 +8,7 @@ import "os"
 // to a removable disk.
 func NeedsFlush(*os.File) bool { return false }
 
+// OnFUSE returns false, because these systems have no FUSE.
+func OnFUSE(*os.File) bool { return false }
+
 func syncFS(*os.File) error { return nil }

@@ -141,13 +141,18 @@ func (s *series) status(d *disk) string {
 	return strings.TrimSpace(string(text))
 }
 
-// due waits until some of the disks have ended their jobs, or have reached their limit of writes.
+// due waits until some of the disks have ended their jobs, or have reached their limit of writes. After the cut, limits
+// is nil, and the jobs may fail.
 func (s *series) due(disks []*disk, limits map[*disk]int) []*disk {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(200 * time.Microsecond) {
 		writes := s.writes()
 		due := slices.DeleteFunc(slices.Clone(disks), func(d *disk) bool {
 			reached := limits[d] > 0 && writes[d.name] >= limits[d]
-			return !reached && s.status(d) == ""
+			status := s.status(d)
+			if status != "" && status != "0" && limits != nil {
+				s.t.Fatalf("%s: %s fails before the cut:\n%s", d.name, d.job, s.run("cat /host/%s.log", d.name))
+			}
+			return !reached && status == ""
 		})
 		if len(due) > 0 {
 			return due

@@ -1,11 +1,13 @@
 package folder
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path"
 
 	"coffer/internal/durable"
+	"coffer/upstream/layout"
 )
 
 // A file system without a journal, such as FAT, needs two things that ext4 does not need.
@@ -17,8 +19,8 @@ import (
 // never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters of
 // another object. So clusters are stored before a name refers to them, and freed after the name is gone.
 
-// barrier makes all earlier changes durable, including those of other processes. It does nothing if this is known to
-// be so.
+// barrier makes all earlier changes durable. The first one of a Bucket always flushes, because another process may have
+// been killed before its own barrier.
 func (f *Bucket) barrier() error {
 	f.flushing.Lock()
 	defer f.flushing.Unlock()
@@ -33,6 +35,26 @@ func (f *Bucket) barrier() error {
 	return err
 }
 
+// CreateFolders creates folders in advance, if the file system has no journal. There, a cut while a folder is created
+// can damage it, and the kernel then makes the whole disk read-only. No order of calls prevents this.
+func (f *Bucket) CreateFolders(ctx context.Context, names []string) (err error) {
+	defer explain(&err, "creating folders")
+	if !f.fragile {
+		return nil
+	}
+
+	for _, name := range names {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := f.root.MkdirAll(layout.Dir(name+"/"), 0o700); err != nil {
+			return err
+		}
+	}
+	f.flushed.Store(false)
+	return errors.Join(f.barrier(), f.syncTmp())
+}
+
 // syncTmp makes the allocation of clusters durable, and also the names that have left .coffer/tmp.
 func (f *Bucket) syncTmp() error {
 	if !f.fragile {
@@ -43,7 +65,8 @@ func (f *Bucket) syncTmp() error {
 
 // hold keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
 func (f *Bucket) hold(p string) (release func()) {
-	if !f.fragile {
+	// FUSE would rename an open file to a hidden name, which a cut leaves behind.
+	if !f.fragile || durable.OnFUSE(f.tmp) {
 		return func() {}
 	}
 

@@ -115,6 +115,11 @@ func (l *Later) do(fn func(*Bucket) error) error {
 	return err
 }
 
+// CreateFolders is [Bucket.CreateFolders].
+func (l *Later) CreateFolders(ctx context.Context, names []string) error {
+	return l.do(func(b *Bucket) error { return b.CreateFolders(ctx, names) })
+}
+
 func (l *Later) Free(ctx context.Context) (int64, error) {
 	return with(l, func(b *Bucket) (int64, error) { return b.Free(ctx) })
 }

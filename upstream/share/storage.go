@@ -14,6 +14,7 @@ type Folder interface {
 	upstream.ObjectStore
 	Open(ctx context.Context) error
 	Create(ctx context.Context) error
+	CreateFolders(ctx context.Context, names []string) error
 }
 
 // Storage makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
@@ -36,6 +37,10 @@ func (s *Storage) Open(ctx context.Context) error {
 
 func (s *Storage) Create(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
+}
+
+func (s *Storage) CreateFolders(ctx context.Context, names []string) error {
+	return s.guard.Do(ctx, func() error { return s.folder.CreateFolders(ctx, names) })
 }
 
 // Close waits only a few seconds for a share that does not answer, because the program may be stopping.
