@@ -65,7 +65,7 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	name@3!      the same file, which the backup could not read and has kept
 //	=2           made by machine 2
 //	seen1        this machine has seen backup 1 of an earlier one
-//	checkpoint, damaged, offline, dump, moved (the source had another path)
+//	checkpoint, damaged, offline, dump, moved (the source had another path), twin (of the backup before)
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
 	repos := make(map[string]*repository)
@@ -77,6 +77,7 @@ func parse(t *testing.T, lines []string) []Backup {
 		repo := repos[words[0]]
 		source := words[1]
 		s := &snapshot.Snapshot{ID: strconv.Itoa(i + 1), Time: day(i + 1), Source: source, Path: source, Sources: []string{source}}
+		s.End = s.Time
 		s.Root.Subtree[0] = byte(i)
 		b := Backup{Snapshot: s, Top: filepath.FromSlash(source), Repo: repo}
 		repo.files[s] = make(map[string]browse.Entry)
@@ -98,6 +99,8 @@ func parse(t *testing.T, lines []string) []Backup {
 				b.Top = filepath.Dir(b.Top)
 			case word[0] == '+':
 				s.Sources = append(s.Sources, word[1:])
+			case word == "twin":
+				s.Root = all[i-1].Root
 			case word[0] == '=':
 				s.History = word
 			case strings.HasPrefix(word, "seen"):
@@ -223,6 +226,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen1 f@1"}},
 		{name: "gap/new machine has seen the newer file", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen2 f@1"}},
+		{name: "gap/new machine has seen a twin", path: "/h", want: "/h=3",
+			backups: []string{"A /h f@1 g@1", "B /h twin f@1 g@1", "A /h =2 seen1 f@1"}},
 		{name: "gap/machine in between has not seen it", path: "/h", want: "/h=4 !newer 2",
 			backups: []string{"A /h f@1", "B /h f@1 g@2", "A /h =2 seen1 f@1", "A /h =3 seen3 f@1"}},
 		{name: "gap/kept file is newer elsewhere", path: "/h", want: "/h=3 !newer 2",

@@ -123,7 +123,7 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 		return
 	}
 
-	g := newGap(Newer, "An earlier backup%s has newer versions of %s.", b.where(), human.Count(files, "file"))
+	g := newGap(Newer, "Another backup%s has newer versions of %s.", b.where(), human.Count(files, "file"))
 	g.Path = path
 	g.Other = b
 	c.gaps = append(c.gaps, g)
@@ -147,7 +147,10 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 	}
 
 	err = b.Repo.Walk(ctx, b.Snapshot, top.Name, func(name string, e browse.Entry) error {
-		s.changed = later(s.changed, e.ModTime)
+		// A camera with a wrong clock must not hide all real changes.
+		if e.ModTime.Before(b.End.Add(coarseTime)) {
+			s.changed = later(s.changed, e.ModTime)
+		}
 		if e.Type == "file" && !e.Missing {
 			s.files[filepath.Join(b.Top, name)] = version{size: e.Size, modified: e.ModTime}
 		}

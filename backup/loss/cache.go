@@ -68,7 +68,8 @@ func (r *record) includeEarlier(all []*snapshot.Snapshot) {
 	from := r.Loss.From
 	for _, s := range all {
 		endsInside := s.Loss.To.After(from) && s.Loss.To.Before(r.Loss.To)
-		if !s.Loss.Open() || !endsInside {
+		closes := func(o *snapshot.Snapshot) bool { return !o.Loss.Open() && o.Loss.From.Equal(s.Loss.From) }
+		if !s.Loss.Open() || !endsInside || slices.ContainsFunc(all, closes) {
 			continue
 		}
 

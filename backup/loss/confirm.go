@@ -54,9 +54,11 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	s := newSearch(onDisk)
 	copied := make(map[content]bool)
 	keys := make(map[Key]bool)
+	written := make(map[content]int64) // the time of the original, in Unix seconds
 	for _, g := range deleted {
 		s.want(g.content)
 		copied[copyOf(g.content, g.content.Key)] = false
+		written[copyOf(g.content, g.content.Key)] = g.content.Mtime.Sec
 		keys[g.content.Key] = true
 	}
 
@@ -90,7 +92,11 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 			s.see(e.Name, e)
 			for key := range keys {
 				c := copyOf(contentOf(e, onDisk), key)
-				if _, wanted := copied[c]; wanted && !different[version{file: c, mtime: e.Mtime}] {
+				_, wanted := copied[c]
+
+				// With another key, only its age shows that a file is no copy.
+				tooOld := key != j.now.Key && e.Mtime.Sec < written[c]
+				if wanted && !tooOld && !different[version{file: c, mtime: e.Mtime}] {
 					copied[c] = true
 				}
 			}

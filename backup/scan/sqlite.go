@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/tree"
@@ -120,6 +121,7 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 		}
 		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
 			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
+			n.before = chunk.ID{}
 		}
 		n.logs.Store(db, logs)
 	}

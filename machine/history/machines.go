@@ -39,8 +39,8 @@ func (h *History) Machines() (found []*History) {
 	return found
 }
 
-// Rivals reports whether other may have newer files of the same machine: one of the two has replaced the other, and
-// both have made backups since. The backups of a thief do not count.
+// Rivals reports whether other may have newer files of the same machine: both continue the same backups, and have
+// made their own since. The backups of a thief do not count.
 func (h *History) Rivals(other *History) bool {
 	return h.newest().Related(other.newest()) && !h.newest().KnowsStolen(other.newest())
 }
