@@ -211,6 +211,8 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		gaps = append(gaps, more...)
 	}
 
+	w.comparedTimes = hasGap(gaps, "older", "newer")
+
 	// Only the user can choose between two machines. No advice can bring back what is damaged.
 	if hasGap(gaps, "other machine", "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
 		return

@@ -33,6 +33,7 @@ type happened struct {
 	accident     bool // files may be missing or garbled, and the user has neither restored them nor accepted it
 	massChange   bool // an accident or an edit of many files may have set a pin
 	interrupted  bool // a backup was killed or stopped
+	checkpoint   bool // a stopped backup has written a checkpoint
 	clockBack    bool
 	twin         bool // a replaced machine has made another backup
 	cardWasAway  bool
@@ -41,6 +42,7 @@ type happened struct {
 
 	forked          bool // a third machine may have replaced the first, because the second one's backups were in the drawer
 	partlyRecovered bool // a new machine has begun without its files, or without one of the disks
+	comparedTimes   bool // the last restore has advised to take versions with later times
 	lastBackupGone  bool // the only disk with the last backup was removed from the settings
 }
 

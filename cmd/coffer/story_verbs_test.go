@@ -593,6 +593,7 @@ func (w *world) killCommand(n int) {
 func (w *world) shutDownDuringBackup(n int) {
 	w.stopService()
 	w.interrupted = true
+	w.checkpoint = true
 	w.edit(pick(n, "docs/big", "docs/big", "docs/inner/big"))
 	w.sim.locked(func() { w.sim.slowFile = "big" })
 	w.startService()
@@ -699,6 +700,7 @@ func (w *world) drill() (r reply) {
 
 // takeOver lets a new machine replace the user's machine. It reports whether the recovery has given it settings.
 func (w *world) takeOver(flags ...string) bool {
+	w.comparedTimes = false
 	p, r := w.recover(flags...)
 	if slices.Contains(flags, "--no-files") {
 		w.judgeGaps(r)
@@ -725,13 +727,13 @@ func (w *world) takeOver(flags ...string) bool {
 
 	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
 	complete := w.adopt()
-	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) || w.interrupted {
+	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) || w.checkpoint {
 		w.accident = true
 		w.massChange = true
 	}
 
 	// With a wrong clock, the advice may have taken an old version for the newer one.
-	misled := w.clockBack && r.status != exitOK
+	misled := w.clockBack && w.comparedTimes
 	if w.anyDrive((*drive).isDamaged) || w.twin || misled {
 		w.giveUp()
 	}
