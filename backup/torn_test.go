@@ -1,15 +1,20 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"coffer/backup/pack"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
+	"coffer/upstream"
 )
 
 // tear cuts each object whose name begins with prefix to a part of its size.
@@ -79,18 +84,99 @@ func TestInterruptedWrites(t *testing.T) {
 	f.write("letter", []byte("dear"))
 	f.backup()
 
-	name := pack.NewName(nil)
-	f.put(store.PackName(name), nil)
-	f.sound(f.src)
+	for _, dir := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.RemovalDir} {
+		f.write("letter", []byte("dear "+dir))
+		f.conf.Bucket = pulledStick{Bucket: f.bucket, during: dir}
+		f.reopen()
+		_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
+		if dir == store.RemovalDir {
+			err = f.repo.Remove(t.Context(), []pack.Name{pack.NewName(nil)}, nil)
+		}
+		if !errors.Is(err, upstream.ErrUnavailable) {
+			t.Fatalf("%s: %v", dir, err)
+		}
 
-	for _, dir := range []string{store.IndexDir, store.SnapshotDir, store.RemovalDir} {
-		f.put(dir+name.String(), nil)
+		f.conf.Bucket = f.bucket
+		f.reopen()
+		if _, report := f.backup(); report.LostPacks > 0 {
+			t.Errorf("%s: no backup has relied on the %d lost packs", dir, report.LostPacks)
+		}
+		f.sound(f.src)
 	}
-	if _, err := f.reopen().Snapshots(t.Context()); !errors.Is(err, snapshot.ErrBadSnapshot) {
-		t.Errorf("a reader cannot know that the empty snapshot was never confirmed, but its error is %v", err)
+}
+
+// pulledStick leaves an empty object when something is written to the folder during.
+type pulledStick struct {
+	Bucket
+	during string
+}
+
+func (p pulledStick) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if !strings.HasPrefix(name, p.during) {
+		return p.Bucket.Put(ctx, name, body, size, o)
 	}
 
-	f.write("letter", []byte("dear Anna"))
+	_, err := p.Bucket.Put(ctx, name, strings.NewReader(""), 0, o)
+	return upstream.Info{}, errors.Join(err, upstream.ErrUnavailable)
+}
+
+// Only the machine that has a copy may touch a torn snapshot. Until then, it reads its copies.
+func TestTornSnapshotOfAnotherMachine(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", []byte("dear"))
 	f.backup()
+	f.tear(store.SnapshotDir, 0)
+	f.tear(store.IndexDir, 0)
+
+	other := &fixture{tb: t, conf: f.conf, src: t.TempDir()}
+	other.conf.CacheDir = t.TempDir()
+	other.conf.StateDir = t.TempDir()
+	other.reopen()
+	other.backup(func(o *BackupOptions) { o.Time = time.Now().Add(-time.Hour) })
+	if _, err := other.repo.Snapshots(t.Context()); !errors.Is(err, snapshot.ErrBadSnapshot) {
+		t.Errorf("the other machine hides the damage: %v", err)
+	}
+
+	f.reopen()
+	out, _ := f.restore()
+	same(t, out, f.src)
+	f.backup(skipUnchanged)
 	f.sound(f.src)
+}
+
+// badFolder cannot read the folder of one pack.
+type badFolder struct {
+	Bucket
+	pack string
+}
+
+func (b badFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if prefix == store.PackDir {
+		return &fs.PathError{Op: "open", Path: b.pack, Err: syscall.EIO}
+	}
+	return b.Bucket.List(ctx, prefix, after, fn)
+}
+
+func (b badFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
+	if name == b.pack {
+		return upstream.Info{}, &fs.PathError{Op: "open", Path: b.pack, Err: syscall.EIO}
+	}
+	return b.Bucket.Head(ctx, name)
+}
+
+func TestUnreadableFolderOfPacks(t *testing.T) {
+	f := newFixture(t)
+	f.write("photo", random(1, 200<<10))
+	f.settle()
+	f.backup()
+
+	for name := range f.all() {
+		if strings.HasPrefix(name, store.PackDir) {
+			f.conf.Bucket = badFolder{Bucket: f.bucket, pack: name}
+		}
+	}
+	f.reopen()
+	if _, report := f.backup(); report.LostPacks != 1 || report.Added == 0 {
+		t.Errorf("%d lost packs, %d bytes stored again", report.LostPacks, report.Added)
+	}
 }

@@ -297,7 +297,7 @@ func (t *TargetStatus) hint() string {
 		return human.MissingFolder(t.Name, t.Address)
 	}
 	if t.Locked {
-		return "Unlock the encrypted disk: the backup starts by itself."
+		return "Unlock the encrypted disk, or plug it in: the backup starts by itself."
 	}
 	return plugIn
 }

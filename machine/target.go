@@ -285,7 +285,7 @@ func away() error {
 	if !disk.AnyLocked() {
 		return disk.ErrAway
 	}
-	return upstream.WithHint(upstream.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, and try again.")
+	return upstream.WithHint(upstream.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, or plug it in. Then try again.")
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is

@@ -29,7 +29,8 @@ const Attempts = 10
 
 // Publisher publishes the snapshots of one run. It is not safe for concurrent use.
 type Publisher struct {
-	All []*Snapshot // snapshots that existed at the beginning, and those of this run
+	All       []*Snapshot // snapshots that existed at the beginning, and those of this run
+	LostPacks int         // number of packs of the index that were found missing or torn at the beginning
 
 	c *Catalog
 	// complete and drafts are [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
@@ -47,14 +48,22 @@ type Publisher struct {
 // [store.Store.ComparePacks].
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	p := &Publisher{c: c, drafts: -1} // a checkpoint may contain directories that the run has not read
-	l, err := c.readAll(ctx)
-	if err == nil && c.Store.MendTorn(ctx) {
-		c.Store.Doubt(time.Now())
-		l, err = c.readAll(ctx)
-	}
+	l, err := p.readAll(ctx)
 	if err != nil {
 		return nil, err
 	}
+	mended, err := c.Store.MendTorn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if mended {
+		c.Store.Doubt(time.Now())
+		l, err = p.readAll(ctx)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	if err := l.Problem(); err != nil { // a damaged snapshot must not stop new backups
 		c.Log.Warn("some snapshots cannot be read", zap.Error(err))
 	}
@@ -63,7 +72,8 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 }
 
 // readAll reads the removals first, because they decide which snapshots and packs count.
-func (c *Catalog) readAll(ctx context.Context) (*Listing, error) {
+func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
+	c := p.c
 	l, err := c.Listing(ctx)
 	if err != nil {
 		return nil, err
@@ -71,7 +81,13 @@ func (c *Catalog) readAll(ctx context.Context) (*Listing, error) {
 	if err := c.Store.Refresh(ctx); err != nil {
 		return nil, err
 	}
-	return l, c.Store.ComparePacks(ctx)
+
+	lost, err := c.Store.ComparePacks(ctx)
+	if lost > 0 {
+		c.Log.Warn("packs are missing or torn, so their files are stored again", zap.Int("packs", lost))
+	}
+	p.LostPacks += lost
+	return l, err
 }
 
 // Stamp gives s the History and the [Snapshot.Order] that the next call of [Publisher.Save] will give it.

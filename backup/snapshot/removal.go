@@ -74,7 +74,7 @@ func (c *Catalog) ReadRemovals(ctx context.Context) (all []*Removal, err error) 
 	known := make(map[pack.Name]*Removal, len(listed))
 	for n, i := range listed {
 		x := c.removals.read[n]
-		if x == nil || c.Store.Torn(i.Name) {
+		if x == nil {
 			b, rerr := c.Store.CachedDoc(ctx, store.RemovalDir, n)
 			if errors.Is(rerr, store.ErrNotExist) { // a prune replaced it by another one
 				continue

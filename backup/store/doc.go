@@ -92,9 +92,11 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 		return fmt.Errorf("writing %d bytes that a reader would refuse: %v", len(sealed), err)
 	}
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, RemovalDir)}
+	done := s.noteWriting(name, sealed)
 	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
+	done()
 	return nil
 }
 
@@ -114,7 +116,7 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 // CachedDoc is like GetDoc, but uses the cache if possible, and adds the document to it.
 func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte, error) {
 	name, kind := dir+n.String(), path.Base(dir)
-	if sealed, ok := s.Kept(kind, n); ok && !s.Torn(name) {
+	if sealed, ok := s.Kept(kind, n); ok {
 		if payload, err := s.OpenDoc(name, sealed); err == nil {
 			return payload, nil
 		}

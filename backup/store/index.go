@@ -68,14 +68,13 @@ func (s *Store) Refresh(ctx context.Context) error {
 	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
-		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.Torn(IndexDir+n.String()) })
+		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] })
 		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err != nil {
 				s.log.Warn("an index object cannot be used", zap.String("object", n.String()), zap.Error(err))
 				s.broken[n] = err
-				delete(s.covered, n)
 				return nil
 			}
 			delete(s.broken, n)

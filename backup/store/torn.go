@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -15,91 +16,118 @@ import (
 
 	"coffer/backup/pack"
 	"coffer/backup/table"
+	"coffer/internal/durable"
 	"coffer/seal"
 	"coffer/upstream"
 )
 
 // A name does not prove an object. A stick that is pulled, or a NAS that loses power, can leave a file that is empty or
-// too short. Such an object is torn. Neither the cache nor the index may vouch for it.
+// too short. Such an object is torn. Readers may use its copy in the cache, but a writer must not build on it.
 
-// noteListed records whether a listed object is torn: it is empty, or it is a document that has another size in the cache.
+const (
+	// writing is the folder of the cache with the documents whose writes have not succeeded yet.
+	writing = "writing"
+
+	// longestWrite is the time after which a write has certainly ended.
+	longestWrite = 24 * time.Hour
+)
+
+// noteWriting keeps a document until done is called, so that [Store.MendTorn] can complete an interrupted write.
+func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
+	if s.cache == "" {
+		return func() {}
+	}
+
+	file := s.CacheFile(writing, path.Base(object))
+	if err := durable.WriteFile(file, sealed, 0o600); err != nil {
+		s.log.Warn("if this write is interrupted, the target may need a repair", zap.String("object", object), zap.Error(err))
+	}
+	return func() { _ = os.Remove(file) } // MendTorn removes it otherwise
+}
+
+// noteListed records whether a listed object may be torn: it is empty, or the cache has it with another size.
 func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	torn := listed.Size == 0
 	if !torn && dir != PackDir && s.cache != "" {
 		kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
 		torn = err == nil && kept.Size() != listed.Size
 	}
+	if !torn {
+		return
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if torn {
-		s.torn[listed.Name] = listed.Size
-	} else {
-		delete(s.torn, listed.Name)
-	}
+	s.torn[listed.Name] = n
 }
 
-// Torn reports whether the last listing showed an object as empty, or with another size than the cache has.
-func (s *Store) Torn(object string) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	_, torn := s.torn[object]
-	return torn
-}
-
-// MendTorn replaces the torn documents of the last listings by their copies in the cache, and deletes other empty
-// objects. It reports whether it has changed the bucket. It only logs errors, because readers report the damage.
-func (s *Store) MendTorn(ctx context.Context) (changed bool) {
-	s.mu.RLock()
+// MendTorn writes the torn documents of the last listings again, if this machine has a copy. It also deletes empty packs.
+// It reports whether it has written a document. Other torn documents stay, because another machine may have a copy.
+func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
+	s.mu.Lock()
 	torn := maps.Clone(s.torn)
-	s.mu.RUnlock()
+	s.mu.Unlock()
 
-	for object, size := range torn {
-		mended, err := s.mend(ctx, object, size)
-		if err != nil {
-			s.log.Warn("a torn object cannot be mended", zap.String("object", object), zap.Error(err))
-			continue
-		}
-		if mended {
-			s.log.Warn("a torn object was mended", zap.String("object", object), zap.Int64("size", size))
-			changed = true
+	for object, n := range torn {
+		if strings.HasPrefix(object, PackDir) {
+			s.deleteEmpty(ctx, object)
+		} else {
+			mended, err := s.writeAgain(ctx, object, n)
+			if err != nil {
+				return written, fmt.Errorf("mending %s: %w", object, err)
+			}
+			written = written || mended
 		}
 
 		s.mu.Lock()
-		if mended || size == 0 {
-			delete(s.torn, object)
-		}
+		delete(s.torn, object)
 		s.mu.Unlock()
 	}
-	return changed
+
+	for _, n := range s.KeptNames(writing) {
+		if s.KeptFor(writing, n) > longestWrite {
+			_ = os.Remove(s.CacheFile(writing, n.String())) // the next call tries again
+		}
+	}
+	return written, nil
 }
 
-// mend repairs one object, which had size in the listing.
-func (s *Store) mend(ctx context.Context, object string, size int64) (mended bool, err error) {
-	// A cloud drive may show an object while another machine still writes it.
+// writeAgain replaces a document by this machine's copy, if the bucket has it with another size.
+func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
+	for _, kind := range []string{path.Dir(object), writing} {
+		sealed, _ := s.Kept(kind, n)
+		if _, err := s.OpenDoc(object, sealed); err != nil {
+			continue
+		}
+
+		info, err := s.bucket.Head(ctx, object)
+		switch {
+		case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
+			return false, nil
+		case err != nil && !errors.Is(err, upstream.ErrDamaged):
+			return false, err
+		}
+
+		s.log.Warn("a torn object is written again", zap.String("object", object))
+		return true, s.PutSealed(ctx, object, sealed)
+	}
+	return false, nil
+}
+
+// deleteEmpty deletes a pack that was listed as empty. It only logs an error, because the pack does no harm.
+func (s *Store) deleteEmpty(ctx context.Context, object string) {
+	// A cloud drive may show a pack while another machine still writes it.
 	if s.bucket.ListsLate() {
-		return false, nil
+		return
 	}
 
 	info, err := s.bucket.Head(ctx, object)
-	switch {
-	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size != size:
-		return false, nil
-	case err != nil && !errors.Is(err, upstream.ErrDamaged):
-		return false, err
+	if info.Size > 0 || (err != nil && !errors.Is(err, upstream.ErrDamaged)) {
+		return
 	}
-
-	kind, name, _ := strings.Cut(object, "/")
-	if n, err := pack.ParseName(name); err == nil {
-		sealed, _ := s.Kept(kind, n)
-		if _, err := s.OpenDoc(object, sealed); err == nil {
-			return true, s.PutSealed(ctx, object, sealed)
-		}
+	if err := s.bucket.Delete(ctx, object); err != nil {
+		s.log.Warn("an empty pack cannot be deleted", zap.String("object", object), zap.Error(err))
 	}
-	if size > 0 {
-		return false, nil
-	}
-	return true, s.bucket.Delete(ctx, object)
 }
 
 // Doubt notes that the bucket may have lost data until t.
@@ -111,55 +139,87 @@ func (s *Store) Doubt(t time.Time) {
 	}
 }
 
-// ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack of the index that is missing
-// or has another size is lost from now on, so writers store its chunks again. Call [Store.Refresh] first.
+// ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack that is missing or has another
+// size is lost from now on, so writers store its chunks again. It returns how many of these packs are in the index. Call
+// [Store.Refresh] first.
 //
 // It does nothing on a cloud drive, whose list may lack new packs, and takes a request for each of 256 folders.
-func (s *Store) ComparePacks(ctx context.Context) error {
+func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	// The numbers of the packs stay the same while there is no refresh.
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	if s.bucket.ListsLate() || !s.compared.IsZero() {
-		return nil
+		return 0, nil
 	}
 
 	began := time.Now()
-	s.mu.RLock()
-	sound := make([]bool, s.table.Packs())
-	s.mu.RUnlock()
-	err := s.List(ctx, PackDir, func(name pack.Name, listed upstream.Info) {
-		s.mu.RLock()
-		defer s.mu.RUnlock()
-		if n, ok := s.table.Number(name); ok && n < len(sound) {
-			sound[n] = listed.Size == seal.SealedSize(int64(s.table.Size(n)))
+	unseen := s.validPacks()
+	see := func(name pack.Name, found upstream.Info) {
+		if size, ok := unseen[name]; ok && size == found.Size {
+			delete(unseen, name)
 		}
-	})
-	if err != nil {
-		return fmt.Errorf("comparing the packs with the index: %w", err)
 	}
 
-	if lost := s.loseOthers(sound); lost > 0 {
-		s.log.Warn("packs are missing or torn, so their files are stored again", zap.Int("packs", lost))
+	err = s.List(ctx, PackDir, see)
+	if isFileError(err) {
+		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
 	}
+	if err != nil {
+		return 0, fmt.Errorf("comparing the packs with the index: %w", err)
+	}
+
 	s.compared = began
-	return nil
+	return s.loseAll(unseen), nil
 }
 
-// loseOthers marks the valid packs that are not sound as lost, and returns their number.
-func (s *Store) loseOthers(sound []bool) (lost int) {
+// validPacks returns the size that each valid pack must have in the bucket.
+func (s *Store) validPacks() map[pack.Name]int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	sizes := make(map[pack.Name]int64)
+	for n := range s.table.Packs() {
+		if s.table.State(n) == table.Valid {
+			sizes[s.table.Name(n)] = seal.SealedSize(int64(s.table.Size(n)))
+		}
+	}
+	return sizes
+}
+
+// isFileError reports whether err is about one file or folder of a disk. The rest of the disk may work.
+func isFileError(err error) bool { return errors.As(err, new(*fs.PathError)) }
+
+// headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
+func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.Name, upstream.Info)) error {
+	for _, name := range packs {
+		info, err := s.bucket.Head(ctx, PackName(name))
+		switch {
+		case err == nil:
+			see(name, info)
+		case !isFileError(err) && !errors.Is(err, upstream.ErrNotExist) && !errors.Is(err, upstream.ErrDamaged):
+			return err
+		}
+	}
+
+	// If the whole disk fails, its packs are not lost.
+	_, err := s.ListNames(ctx, IndexDir)
+	return err
+}
+
+// loseAll marks packs as lost, and returns how many of them are in the index.
+func (s *Store) loseAll(packs map[pack.Name]int64) (indexed int) {
+	for name := range packs {
+		s.Lose(name)
+	}
+
+	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
 	s.publishing.Lock()
 	defer s.publishing.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for n, ok := range sound {
-		if !ok && s.table.State(n) == table.Valid {
-			s.lost[s.table.Name(n)] = true
-			s.setState(n, false)
-			lost++
-		}
-	}
-
-	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
-	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Record) bool { return s.lost[rec.Name] })
-	return lost
+	waiting := len(s.pending)
+	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Record) bool {
+		_, lost := packs[rec.Name]
+		return lost
+	})
+	return len(packs) - (waiting - len(s.pending))
 }
