@@ -133,7 +133,7 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
-		// A power cut has interrupted its write, so nothing relies on it. On a disk, the next backup deletes it.
+		// A power cut has interrupted its write, so nothing relies on it. It takes no room.
 		if i.Size == 0 {
 			delete(v.packs, n)
 			continue

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -45,14 +44,15 @@ func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
 	return func() { _ = os.Remove(file) } // MendTorn removes it otherwise
 }
 
-// noteListed records whether a listed object may be torn: it is empty, or the cache has it with another size.
+// noteListed records whether a listed document may be torn: it is empty, or the cache has it with another size.
 func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
-	torn := listed.Size == 0
-	if !torn && dir != PackDir && s.cache != "" {
-		kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
-		torn = err == nil && kept.Size() != listed.Size
+	if dir == PackDir || s.cache == "" {
+		return
 	}
-	if !torn {
+
+	kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
+	differs := err == nil && kept.Size() != listed.Size
+	if listed.Size > 0 && !differs {
 		return
 	}
 
@@ -61,23 +61,19 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	s.torn[listed.Name] = n
 }
 
-// MendTorn writes the torn documents of the last listings again, if this machine has a copy. It also deletes empty packs.
-// It reports whether it has written a document. Other torn documents stay, because another machine may have a copy.
+// MendTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
+// written any. Other torn documents stay, because another machine may have a copy.
 func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
 	s.mu.Unlock()
 
 	for object, n := range torn {
-		if strings.HasPrefix(object, PackDir) {
-			s.deleteEmpty(ctx, object)
-		} else {
-			mended, err := s.writeAgain(ctx, object, n)
-			if err != nil {
-				return written, fmt.Errorf("mending %s: %w", object, err)
-			}
-			written = written || mended
+		mended, err := s.writeAgain(ctx, object, n)
+		if err != nil {
+			return written, fmt.Errorf("mending %s: %w", object, err)
 		}
+		written = written || mended
 
 		s.mu.Lock()
 		delete(s.torn, object)
@@ -112,22 +108,6 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 		return true, s.PutSealed(ctx, object, sealed)
 	}
 	return false, nil
-}
-
-// deleteEmpty deletes a pack that was listed as empty. It only logs an error, because the pack does no harm.
-func (s *Store) deleteEmpty(ctx context.Context, object string) {
-	// A cloud drive may show a pack while another machine still writes it.
-	if s.bucket.ListsLate() {
-		return
-	}
-
-	info, err := s.bucket.Head(ctx, object)
-	if info.Size > 0 || (err != nil && !errors.Is(err, upstream.ErrDamaged)) {
-		return
-	}
-	if err := s.bucket.Delete(ctx, object); err != nil {
-		s.log.Warn("an empty pack cannot be deleted", zap.String("object", object), zap.Error(err))
-	}
 }
 
 // Doubt notes that the bucket may have lost data until t.
