@@ -59,7 +59,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 
 	j.record.List = slices.DeleteFunc(j.record.List, func(i item) bool { return i.expired(s.Order()) })
 	if j.previous.Snapshot != nil && j.hasAllFiles() {
-		j.compare(ctx, j.previous, false)
+		j.comparePrevious(ctx)
 	}
 	if !s.Incomplete {
 		j.compareInherited(ctx)
@@ -129,6 +129,33 @@ func (j *Judgment) repeatLoss() {
 func (j *Judgment) hasAllFiles() bool {
 	continues := func(b Side) bool { return b.Snapshot == j.previous.Snapshot && b.Path == j.now.Path }
 	return !j.now.Incomplete || slices.ContainsFunc(j.here, continues)
+}
+
+// comparePrevious compares the source with the previous backup. If that one is at another target and cannot be read,
+// the last backup in this repository still shows ransomware.
+func (j *Judgment) comparePrevious(ctx context.Context) {
+	if j.compare(ctx, j.previous, false) {
+		return
+	}
+
+	old := j.lastComplete(j.here)
+	if old.Snapshot == nil || j.now.Incomplete || j.record.Loss.To.After(old.Order()) {
+		return
+	}
+	c := &comparison{old: old, fresh: j.now, onlyCounted: true}
+	if c.run(ctx) != nil {
+		return
+	}
+
+	listed := make(map[string]bool)
+	for _, i := range j.record.List {
+		listed[string(i.Path)] = true
+	}
+	for _, g := range c.gone {
+		if g.Kind == Garbled && g.Counted && !listed[g.Path] {
+			j.record.List = append(j.record.List, newItem(g, old, j.now))
+		}
+	}
 }
 
 // compareInherited compares the source with the last backups of earlier machines, unless this was done before. It

@@ -324,6 +324,16 @@ func (w *world) giveUpRaw() {
 	}
 }
 
+// rawOnlyInRemovedFolder reports whether the user has undone nest, and docs has had no complete backup since.
+func (w *world) rawOnlyInRemovedFolder() bool {
+	for _, b := range slices.Backward(w.backups) {
+		if b.folder == docs && w.drive(b.disk).plugged {
+			return b.moment.skipsRaw && !w.hasFolder("~/"+inner)
+		}
+	}
+	return false
+}
+
 // addTarget adds the disk that is not in the settings. With an odd digit, it copies the backups.
 func (w *world) addTarget(n int) {
 	i := slices.IndexFunc(w.drives, func(d *drive) bool { return !d.target })
@@ -724,6 +734,9 @@ func (w *world) takeOver(flags ...string) bool {
 	p.keep = w.settings().Keep
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
+	if w.rawOnlyInRemovedFolder() {
+		w.giveUpRaw()
+	}
 
 	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
 	complete := w.adopt()
