@@ -20,15 +20,18 @@ func TestCloudDriveRequests(t *testing.T) {
 	for _, version := range testrclone.Versions(t) {
 		t.Run(version.Name, func(t *testing.T) {
 			t.Parallel()
-			address, requests := countingWebDAV(t)
+			dir := t.TempDir()
 			p := newPerson(t)
-			p.env = []string{"PATH=" + version.Path, "RCLONE_CONFIG_DRIVE_TYPE=webdav", "RCLONE_CONFIG_DRIVE_URL=" + address}
+
+			// Over WebDAV, setup would take 15 seconds, because rclone pauses between its requests.
+			p.env = []string{"PATH=" + version.Path, "RCLONE_CONFIG_DRIVE_TYPE=alias", "RCLONE_CONFIG_DRIVE_REMOTE=" + dir}
 			p.write("files/letter", "Dear Anna,")
 			p.run(exitOK, "setup", "--yes", "--folder", p.path("files"), "--target", "rclone:drive:backup", "--paper-key", p.path("key"))
 			p.run(exitOK, "backup")
 
+			address, requests := countingWebDAV(t, dir)
+			p.env = []string{"PATH=" + version.Path, "RCLONE_CONFIG_DRIVE_TYPE=webdav", "RCLONE_CONFIG_DRIVE_URL=" + address}
 			p.write("files/letter", "Dear Anna, how are you?")
-			requests.Store(0)
 			p.run(exitOK, "backup")
 			n := requests.Load()
 			t.Logf("%d requests", n)
@@ -40,9 +43,9 @@ func TestCloudDriveRequests(t *testing.T) {
 	}
 }
 
-// countingWebDAV starts an empty WebDAV server that counts its requests.
-func countingWebDAV(t *testing.T) (address string, requests *atomic.Int64) {
-	server, err := url.Parse(testrclone.ServeWebDAV(t, t.TempDir()))
+// countingWebDAV serves dir over WebDAV, and counts the requests.
+func countingWebDAV(t *testing.T, dir string) (address string, requests *atomic.Int64) {
+	server, err := url.Parse(testrclone.ServeWebDAV(t, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
