@@ -20,6 +20,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,7 +38,7 @@ func (w *world) judgeFiles(who string, promised floors, folders []string, result
 	for _, path := range w.paths() {
 		wanted := slices.ContainsFunc(folders, func(folder string) bool { return isIn(path, folder) })
 		back := slices.ContainsFunc(results, func(files fileSet) bool { return w.satisfies(path, files[path], promised[path]) })
-		if !wanted || back {
+		if !wanted || back || w.isAtOldPlace(path, promised[path], results) {
 			continue
 		}
 
@@ -49,6 +50,22 @@ func (w *world) judgeFiles(who string, promised floors, folders []string, result
 		w.complain(fmt.Sprintf("after %s, a saved file is %s", who, fault),
 			"%s is %.20q, but edition %d was saved; its editions are %v", path, got, promised[path], w.editions[path])
 	}
+}
+
+// isAtOldPlace reports whether a new machine has restored a photo from before its move. coffer does not miss such a file.
+func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
+	if !w.partlyRecovered || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
+		return false
+	}
+
+	for _, files := range results {
+		for _, place := range albumPlaces {
+			if w.satisfies(photo, files[filepath.Join(place, filepath.Base(photo))], floor) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Oracle 2: each refusal has a cause, and its advice works.

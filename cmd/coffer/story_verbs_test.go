@@ -94,6 +94,9 @@ var (
 	// anchors are never deleted, because coffer takes an empty folder for an unmounted disk.
 	anchors = []string{"docs/keep", "docs/inner/keep", "pics/keep"}
 
+	// albumPlaces are the folders to which the user moves her album.
+	albumPlaces = []string{"pics/album", "pics/trip", "docs/album"}
+
 	// managedFolders belong to programs. The record ignores them.
 	managedFolders = []string{"docs/node_modules", "pics/.thumbnails"}
 )
@@ -171,8 +174,7 @@ func (w *world) moveAlbum(n int) {
 		w.massChange = true
 	}
 
-	places := []string{"pics/album", "pics/trip", "docs/album"}
-	w.album = pick(slices.Index(places, w.album)+1, places...)
+	w.album = pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
 	files := w.observe().files
 	w.gradually(n, photos, func(photo string) {
 		w.set(filepath.Join(w.album, filepath.Base(photo)), files[photo])
@@ -734,15 +736,15 @@ func (w *world) takeOver(flags ...string) bool {
 	p.keep = w.settings().Keep
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
-	if w.rawOnlyInRemovedFolder() {
-		w.giveUpRaw()
-	}
 
 	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
 	complete := w.adopt()
 	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) || w.checkpoint {
 		w.accident = true
 		w.massChange = true
+	}
+	if w.rawOnlyInRemovedFolder() {
+		w.giveUpRaw()
 	}
 
 	// With a wrong clock, the advice may have taken an old version for the newer one.
