@@ -21,6 +21,8 @@ type record struct {
 	changedAt time.Time            // when a file last changed
 	skipsRaw  bool                 // the settings of docs may leave out *.raw
 
+	hadThumbnails bool // a backup of pics may count the files of a program
+
 	backups   []*madeBackup // oldest first
 	somewhere floors        // what a ✓ in the status has promised, on any of the disks
 	lastGood  []*madeBackup // of pics on each disk, before the present accident

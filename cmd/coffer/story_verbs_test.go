@@ -198,6 +198,9 @@ func (w *world) hasOldVersions(d *drive, photos []string) bool {
 	return old >= fewestLost
 }
 
+// managedFiles is the number of files that a program writes into its folder.
+const managedFiles = 60
+
 // tidy lets a program fill one of its folders, or empty it. This is never a loss.
 func (w *world) tidy(n int) {
 	folder := pick(n, managedFolders...)
@@ -211,7 +214,8 @@ func (w *world) tidy(n int) {
 		w.write(folder, "")
 		return
 	}
-	for i := range 60 {
+	w.hadThumbnails = w.hadThumbnails || isIn(folder, pics)
+	for i := range managedFiles {
 		w.write(fmt.Sprintf("%s/%d.jpg", folder, i), fmt.Sprint("thumbnail ", w.sequence))
 	}
 }
@@ -644,9 +648,11 @@ func (w *world) savedPhotos() []string {
 // wipe deletes the album by accident. It does so only if this is a loss by the limits in the documents.
 func (w *world) wipe(n int) {
 	photos := w.savedPhotos()
-	managed, err := filepath.Glob(filepath.Join(w.pc.home, pics, ".thumbnails", "*"))
-	w.must(err)
-	isHalf := 2*len(photos) > len(w.observe().files.own(pics))+len(managed)+1
+	files := len(w.observe().files.own(pics))
+	if w.hadThumbnails {
+		files += managedFiles
+	}
+	isHalf := 2*len(photos) > files+1
 	if !isHalf {
 		return
 	}
