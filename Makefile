@@ -62,14 +62,17 @@ test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump;
 	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
 
 .PHONY: test-kernel
-test-kernel: CUTS ?= 2
-test-kernel: SEED ?= 1
-test-kernel: .cache/guest/root.img ## pulled disks, power cuts and shares, in a guest with a real kernel (CUTS=40 SEED=n; ACCEL=kvm)
-	@.ci/need qemu-system-x86
-	go test -tags kernel -count=1 -timeout 0 -v ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED)
+test-kernel: .cache/guest/root.img ## pulled disks, power cuts and shares, in a guest with a real kernel (ACCEL=kvm)
+	go test -tags kernel -count=1 -timeout 40m -v ./internal/kernel
+
+.PHONY: chaos-disks
+chaos-disks: CUTS ?= 40
+chaos-disks: SEED ?= 1
+chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write, on five file systems (CUTS=40 SEED=n ACCEL=kvm)
+	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -anytime -cuts=$(CUTS) -seed=$(SEED)
 
 .cache/guest/root.img: internal/kernel/build.sh
-	@.ci/need cpio e2fsprogs kmod
+	@.ci/need cpio e2fsprogs kmod qemu-system-x86
 	internal/kernel/build.sh .cache/guest
 
 # the files of a newly installed Debian, in which a test installs coffer's packages

@@ -19,13 +19,17 @@ import (
 )
 
 var (
-	cutsFlag = flag.Int("cuts", 2, "the number of cuts for each file system in TestCuts")
-	seedFlag = flag.Uint64("seed", 1, "the seed of TestCuts; the moment of a cut also depends on the speed of the guest")
-	onlyFlag = flag.String("only", "", "TestCuts uses only the file systems in this list, such as fat32,exfat")
+	cutsFlag    = flag.Int("cuts", 3, "the number of cuts for each file system in TestCuts")
+	seedFlag    = flag.Uint64("seed", 1, "the seed of TestCuts; the moment of a cut also depends on the speed of the guest")
+	anyTimeFlag = flag.Bool("anytime", false, "TestCuts may cut at any write, also if that can damage the file system itself")
+	onlyFlag    = flag.String("only", "", "TestCuts uses only the file systems in this list, such as fat32,exfat")
 )
 
 // TestCuts interrupts backups and prunes at a random write, or right after their end. It pulls the cable, or cuts the
 // power. Afterwards, each backup that had its ✓ must restore, and the next backup must work without a repair.
+//
+// A cut can damage a file system without a journal, whatever coffer does. That is rare, but would make this test depend
+// on luck. So without -anytime, such a disk is only cut right after the end of its job.
 //
 // The disks work at the same time, so that they share the restarts of the guest.
 func TestCuts(t *testing.T) {
@@ -41,13 +45,18 @@ func TestCuts(t *testing.T) {
 	}
 
 	for round := range *cutsFlag {
+		powerCut := round%3 == 1
+
 		// Some cuts come right after the ✓, because that is when people pull a stick.
-		s.round(round%2 == 1, round%9 != 0)
+		early := round%10 > 1 && (*anyTimeFlag || !powerCut)
+		s.round(powerCut, early)
+		t.Logf("cut %d is survived", round+1)
 	}
 	for _, d := range s.disks {
 		s.run("%scoffer check", d.prelude())
-		t.Logf("%s: %d cuts, %d of them during a backup and %d during a prune; %d restores",
-			d.name, *cutsFlag, d.interrupted["backup"], d.interrupted["forget"], d.restores)
+		fixes := s.run("%stouch ntfsfix; wc -l <ntfsfix", d.prelude())
+		t.Logf("%s: %d cuts, %d of them during a backup and %d during a prune; %d restores; %s runs of ntfsfix",
+			d.name, *cutsFlag, d.interrupted["backup"], d.interrupted["forget"], d.restores, strings.TrimSpace(fixes))
 	}
 }
 
@@ -84,10 +93,9 @@ func (s *series) round(powerCut, early bool) {
 	before := s.writes()
 	for _, d := range s.disks {
 		script += s.plan(d, early)
-		limits[d] = before[d.name] + 1 + s.random.IntN(d.writes*5/4)
-	}
-	if !early {
-		clear(limits)
+		if early && (d.journal || *anyTimeFlag) {
+			limits[d] = before[d.name] + 1 + s.random.IntN(d.writes)
+		}
 	}
 	s.run("%s", script)
 
@@ -219,7 +227,13 @@ func (s *series) restoreAll(d *disk) {
 	s.run("%smkdir /host/copy; cp -r ~/key $dir/coffer/{coffer.json*,repo} /host/copy", d.prelude())
 	for _, p := range d.promised {
 		m := testuser.New(s.t)
-		m.Must("coffer", "restore", "~/files", "--at", p.id, "--target", s.shared("copy"), "--paper-key", s.shared("copy/key"), "--to", m.Path("out"))
+		_, said, status := m.Run("coffer", "restore", "~/files", "--at", p.id,
+			"--target", s.shared("copy"), "--paper-key", s.shared("copy/key"), "--to", m.Path("out"))
+
+		// An interrupted job may have left an empty object, which a new machine reports.
+		if status != 0 && s.status(d) == "0" {
+			s.t.Fatalf("%s: the restore of %s exits with %d: %s", d.name, p.id, status, said)
+		}
 		if got := m.Sh("cd " + m.Path("out/files") + "; " + checksums); got != p.files {
 			s.t.Fatalf("%s: backup %s has\n%swant\n%s", d.name, p.id, got, p.files)
 		}

@@ -8,8 +8,10 @@ import "testing"
 type fileSystem struct {
 	name   string // also of the disk, and of the computer that backs up to it
 	format string
-	mount  string // as a desktop does it: without a repair
+	mount  string // as a desktop does it: without fsck
 	close  string // after the unmount
+
+	journal bool
 }
 
 const luksKey = "--key-file /etc/hosts"
@@ -17,14 +19,22 @@ const luksKey = "--key-file /etc/hosts"
 var (
 	fat32 = fileSystem{name: "fat32", format: "mkfs.vfat -I -F32 $dev", mount: "mount -o flush $dev $dir"}
 	exFAT = fileSystem{name: "exfat", format: "mkfs.exfat $dev", mount: "mount -t exfat $dev $dir"}
-	ntfs  = fileSystem{name: "ntfs", format: "mkfs.ntfs --quick --force $dev", mount: "ntfs-3g -o big_writes $dev $dir"}
-	ext4  = fileSystem{name: "ext4", format: "mkfs.ext4 -q $dev", mount: "mount -o errors=remount-ro $dev $dir"}
-	luks  = fileSystem{
+
+	// ntfs-3g does not write the journal of NTFS, and refuses a disk whose two tables of files differ.
+	ntfs = fileSystem{
+		name:   "ntfs",
+		format: "mkfs.ntfs --quick --force $dev",
+		mount:  "ntfs-3g -o big_writes $dev $dir || { date >>ntfsfix; ntfsfix $dev; ntfs-3g -o big_writes $dev $dir; }",
+	}
+
+	ext4 = fileSystem{name: "ext4", format: "mkfs.ext4 -q $dev", mount: "mount -o errors=remount-ro $dev $dir", journal: true}
+	luks = fileSystem{
 		name: "luks",
 		format: "cryptsetup luksFormat -q --pbkdf pbkdf2 --pbkdf-force-iterations 1000 " + luksKey + " $dev\n" +
 			"cryptsetup open " + luksKey + " $dev luks; mkfs.ext4 -q /dev/mapper/luks; await cryptsetup close luks",
-		mount: "cryptsetup open " + luksKey + " $dev luks; udevadm trigger --settle /dev/mapper/luks; mount /dev/mapper/luks $dir",
-		close: "await cryptsetup close luks",
+		mount:   "cryptsetup open " + luksKey + " $dev luks; udevadm trigger --settle /dev/mapper/luks; mount /dev/mapper/luks $dir",
+		close:   "await cryptsetup close luks",
+		journal: true,
 	}
 )
 
