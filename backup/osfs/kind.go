@@ -1,7 +1,5 @@
 package osfs
 
-import "strings"
-
 // Kind is a group of file systems whose metadata has the same limits.
 type Kind uint8
 
@@ -29,18 +27,4 @@ func (d *Dir) Device() uint64 {
 	d.pool.mu.Lock()
 	defer d.pool.mu.Unlock()
 	return d.dev
-}
-
-// kindByName returns the kind of a file system that macOS, FreeBSD or Windows has named.
-func kindByName(name string) Kind {
-	name = strings.ToLower(name)
-	switch {
-	case name == "nfs":
-		return NFS
-	case strings.Contains(name, "fat"), strings.HasPrefix(name, "msdos"):
-		return FAT
-	case strings.Contains(name, "fuse"), name == "smbfs", name == "afpfs", name == "webdav":
-		return Emulation
-	}
-	return Local
 }
