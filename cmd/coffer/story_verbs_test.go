@@ -107,7 +107,9 @@ const (
 	largeAlbum = 100
 )
 
-func (w *world) photo(i int) string { return fmt.Sprintf("%s/%02d.jpg", w.album, i) }
+func (w *world) photo(i int) string { return photoAt(w.album, i) }
+
+func photoAt(place string, i int) string { return fmt.Sprintf("%s/%02d.jpg", place, i) }
 
 // fillAlbum writes new photos.
 func (w *world) fillAlbum(photos int) {
@@ -115,6 +117,23 @@ func (w *world) fillAlbum(photos int) {
 		w.edit(w.photo(i))
 	}
 	w.lastGood = nil
+
+	// If a disk has the album at another place, the new photos have replaced the moved ones.
+	for _, place := range albumPlaces {
+		moved := func(d *drive) bool { return w.hasOldVersions(d, photosAt(place)) }
+		if place != w.album && w.anyDrive(moved) {
+			w.accident = true
+			w.massChange = true
+		}
+	}
+}
+
+// photosAt returns the paths that the photos of a large album have at a place.
+func photosAt(place string) (photos []string) {
+	for i := range largeAlbum {
+		photos = append(photos, photoAt(place, i))
+	}
+	return photos
 }
 
 // photos returns the photos of the album, or nil unless it is complete.
