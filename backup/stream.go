@@ -68,6 +68,7 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 		return nil, Report{}, err
 	}
 	rep := Report{Statistics: Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
+	rep.LostPacks = run.LostPacks
 	s := o.snapshot()
 	s.Stats, s.Root, s.Single = rep.Statistics, top, true
 	var last *Snapshot

@@ -46,13 +46,14 @@ func skipUnchanged(o *BackupOptions) { o.SkipUnchanged = true }
 // A NAS that loses power may tear objects that it has confirmed. The next backup must store their data again, also if no
 // file has changed.
 func TestTornObjects(t *testing.T) {
-	for _, prefix := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, ""} {
+	for _, prefix := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.RemovalDir, ""} {
 		for _, part := range []float64{0, 0.5} {
 			t.Run(fmt.Sprint(prefix, part), func(t *testing.T) {
 				f := newFixture(t)
 				f.write("photo", random(1, 100<<10))
 				f.settle()
 				f.backup()
+				must(t, f.repo.Remove(t.Context(), []pack.Name{pack.NewName(nil)}, nil))
 
 				f.tear(prefix, part)
 				f.reopen()
@@ -84,9 +85,17 @@ func TestInterruptedWrites(t *testing.T) {
 	f.write("letter", []byte("dear"))
 	f.backup()
 
-	for _, dir := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.RemovalDir} {
-		f.write("letter", []byte("dear "+dir))
-		f.conf.Bucket = pulledStick{Bucket: f.bucket, during: dir}
+	for n, stick := range []pulledStick{
+		{during: store.PackDir},
+		{during: store.IndexDir},
+		{during: store.SnapshotDir},
+		{during: store.RemovalDir},
+		{during: store.RemovalDir, leaves: "a part"},
+	} {
+		dir := stick.during
+		stick.Bucket = f.bucket
+		f.write("letter", fmt.Append(nil, "dear ", n))
+		f.conf.Bucket = stick
 		f.reopen()
 		_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 		if dir == store.RemovalDir {
@@ -97,7 +106,9 @@ func TestInterruptedWrites(t *testing.T) {
 		}
 
 		f.conf.Bucket = f.bucket
-		f.reopen()
+		if _, err := f.reopen().Snapshots(t.Context()); err != nil {
+			t.Errorf("%s: %v", dir, err)
+		}
 		if _, report := f.backup(); report.LostPacks > 0 {
 			t.Errorf("%s: no backup has relied on the %d lost packs", dir, report.LostPacks)
 		}
@@ -105,10 +116,10 @@ func TestInterruptedWrites(t *testing.T) {
 	}
 }
 
-// pulledStick leaves an empty object when something is written to the folder during.
+// pulledStick leaves a short object when something is written to the folder during.
 type pulledStick struct {
 	Bucket
-	during string
+	during, leaves string
 }
 
 func (p pulledStick) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
@@ -116,7 +127,7 @@ func (p pulledStick) Put(ctx context.Context, name string, body io.Reader, size 
 		return p.Bucket.Put(ctx, name, body, size, o)
 	}
 
-	_, err := p.Bucket.Put(ctx, name, strings.NewReader(""), 0, o)
+	_, err := p.Bucket.Put(ctx, name, strings.NewReader(p.leaves), int64(len(p.leaves)), o)
 	return upstream.Info{}, errors.Join(err, upstream.ErrUnavailable)
 }
 

@@ -123,9 +123,15 @@ func (m *Maintainer) newPass(wait time.Duration, rep *PruneReport) *pruner {
 	return &pruner{survey: m.newSurvey(m.st.ReadIndex), wait: wait, clock: time.Now, many: smallMany, rep: rep, held: make(map[pack.Name]bool)}
 }
 
+// mendTorn makes sure that the target has the documents that the prune has read from the cache.
+func (p *pruner) mendTorn(ctx context.Context) error {
+	_, err := p.m.st.MendTorn(ctx)
+	return err
+}
+
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readRemovals, p.readSnapshots, p.readIndex, p.use, p.rescue, p.delete} {
+	for _, step := range []func(context.Context) error{p.readRemovals, p.readSnapshots, p.readIndex, p.mendTorn, p.use, p.rescue, p.delete} {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"time"
 
@@ -59,9 +58,8 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 			return err
 		}
 		name := dir + n.String()
-		sealed, _ := m.st.Kept(path.Base(dir), n)
-		switch _, cached := m.st.OpenDoc(name, sealed); {
-		case cached == nil:
+		switch sealed := m.st.SoundCopy(dir, n); {
+		case sealed != nil:
 			rep.Cached = append(rep.Cached, name)
 			return m.st.PutSealed(ctx, name, sealed)
 		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt):

@@ -55,9 +55,11 @@ func DecodeRemoval(name pack.Name, b []byte) (*Removal, error) {
 func (c *Catalog) Remove(ctx context.Context, names, replaces []pack.Name) error {
 	slices.SortFunc(names, pack.Name.Compare)
 	x := Removal{Names: slices.Compact(names), Replaces: replaces}
-	if _, _, err := c.Store.PutDoc(ctx, store.RemovalDir, x.Encode()); err != nil {
+	n, sealed, err := c.Store.PutDoc(ctx, store.RemovalDir, x.Encode())
+	if err != nil {
 		return err
 	}
+	c.Store.Keep("removals", n, sealed)
 	c.Store.Remove(x.Names)
 	return nil
 }

@@ -125,6 +125,13 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 	if err == nil {
 		s.Keep(kind, n, sealed)
 	}
+
+	// A cut may have interrupted this machine's write.
+	if errors.Is(err, ErrCorrupt) {
+		if own := s.SoundCopy(dir, n); own != nil {
+			return s.OpenDoc(name, own)
+		}
+	}
 	return payload, err
 }
 

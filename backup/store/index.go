@@ -222,8 +222,10 @@ func (s *Store) judge() (undescribed int) {
 // setState decides whether the chunks of a pack count as stored. The caller holds s.mu.
 func (s *Store) setState(n int, described bool) {
 	state := table.Valid
-	switch name := s.table.Name(n); {
-	case !described || s.lost[name]:
+	name := s.table.Name(n)
+	_, absent := s.absent[name]
+	switch {
+	case !described || absent || s.lost[name]:
 		state = table.Lost
 	case s.removed.has(name):
 		state = table.Removed

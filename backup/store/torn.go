@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path"
 	"slices"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -50,9 +50,11 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 		return
 	}
 
-	kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
-	differs := err == nil && kept.Size() != listed.Size
-	if listed.Size > 0 && !differs {
+	differs := func(kind string) bool {
+		kept, err := os.Stat(s.CacheFile(kind, n.String()))
+		return err == nil && kept.Size() != listed.Size
+	}
+	if listed.Size > 0 && !differs(path.Base(dir)) && !differs(writing) {
 		return
 	}
 
@@ -88,26 +90,34 @@ func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 	return written, nil
 }
 
+// SoundCopy returns this machine's copy of a document, or nil if it has none that opens.
+func (s *Store) SoundCopy(dir string, n pack.Name) []byte {
+	for _, kind := range []string{path.Base(dir), writing} {
+		sealed, _ := s.Kept(kind, n)
+		if _, err := s.OpenDoc(dir+n.String(), sealed); err == nil {
+			return sealed
+		}
+	}
+	return nil
+}
+
 // writeAgain replaces a document by this machine's copy, if the bucket has it with another size.
 func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
-	for _, kind := range []string{path.Dir(object), writing} {
-		sealed, _ := s.Kept(kind, n)
-		if _, err := s.OpenDoc(object, sealed); err != nil {
-			continue
-		}
-
-		info, err := s.bucket.Head(ctx, object)
-		switch {
-		case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
-			return false, nil
-		case err != nil && !errors.Is(err, upstream.ErrDamaged):
-			return false, err
-		}
-
-		s.log.Warn("a torn object is written again", zap.String("object", object))
-		return true, s.PutSealed(ctx, object, sealed)
+	sealed := s.SoundCopy(path.Dir(object)+"/", n)
+	if sealed == nil {
+		return false, nil
 	}
-	return false, nil
+
+	info, err := s.bucket.Head(ctx, object)
+	switch {
+	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
+		return false, nil
+	case err != nil && !concernsObject(ctx, err):
+		return false, err
+	}
+
+	s.log.Warn("a torn object is written again", zap.String("object", object))
+	return true, s.PutSealed(ctx, object, sealed)
 }
 
 // Doubt notes that the bucket may have lost data until t.
@@ -120,7 +130,7 @@ func (s *Store) Doubt(t time.Time) {
 }
 
 // ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack that is missing or has another
-// size is lost from now on, so writers store its chunks again. It returns how many of these packs are in the index. Call
+// size is lost until the next comparison, so writers store its chunks again. It returns how many of these packs are in the index. Call
 // [Store.Refresh] first.
 //
 // It does nothing on a cloud drive, whose list may lack new packs, and takes a request for each of 256 folders.
@@ -133,49 +143,58 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	}
 
 	began := time.Now()
-	unseen := s.validPacks()
+	unseen := s.expectedPacks()
 	see := func(name pack.Name, found upstream.Info) {
 		if size, ok := unseen[name]; ok && size == found.Size {
 			delete(unseen, name)
 		}
 	}
 
+	// The second round of requests tells a short outage from lasting damage.
 	err = s.List(ctx, PackDir, see)
-	if isFileError(err) {
+	if err != nil && concernsObject(ctx, err) {
 		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
+		if err == nil {
+			err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
+		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("comparing the packs with the index: %w", err)
 	}
 
 	s.compared = began
-	return s.loseAll(unseen), nil
+	return s.setAbsent(unseen), nil
 }
 
-// validPacks returns the size that each valid pack must have in the bucket.
-func (s *Store) validPacks() map[pack.Name]int64 {
+// expectedPacks returns the size that each pack must have in the bucket. It includes the packs that only the last
+// comparison has found lost, because they may be back.
+func (s *Store) expectedPacks() map[pack.Name]int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	sizes := make(map[pack.Name]int64)
 	for n := range s.table.Packs() {
-		if s.table.State(n) == table.Valid {
-			sizes[s.table.Name(n)] = seal.SealedSize(int64(s.table.Size(n)))
+		name := s.table.Name(n)
+		_, absent := s.absent[name]
+		if s.table.State(n) == table.Valid || (absent && !s.removed.has(name)) {
+			sizes[name] = seal.SealedSize(int64(s.table.Size(n)))
 		}
 	}
 	return sizes
 }
 
-// isFileError reports whether err is about one file or folder of a disk. The rest of the disk may work.
-func isFileError(err error) bool { return errors.As(err, new(*fs.PathError)) }
+// concernsObject reports whether err may be about one file or folder, so that the rest of the storage works.
+func concernsObject(ctx context.Context, err error) bool {
+	general := errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)
+	return ctx.Err() == nil && (!general || errors.Is(err, syscall.EIO))
+}
 
 // headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
 func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.Name, upstream.Info)) error {
 	for _, name := range packs {
 		info, err := s.bucket.Head(ctx, PackName(name))
-		switch {
-		case err == nil:
+		if err == nil {
 			see(name, info)
-		case !isFileError(err) && !errors.Is(err, upstream.ErrNotExist) && !errors.Is(err, upstream.ErrDamaged):
+		} else if !concernsObject(ctx, err) {
 			return err
 		}
 	}
@@ -185,21 +204,20 @@ func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.N
 	return err
 }
 
-// loseAll marks packs as lost, and returns how many of them are in the index.
-func (s *Store) loseAll(packs map[pack.Name]int64) (indexed int) {
-	for name := range packs {
-		s.Lose(name)
-	}
-
-	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
+// setAbsent records the result of a comparison, and returns how many of the absent packs are in the index.
+func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 	s.publishing.Lock()
 	defer s.publishing.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	waiting := len(s.pending)
+
+	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
 	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Record) bool {
-		_, lost := packs[rec.Name]
+		_, lost := absent[rec.Name]
+		delete(absent, rec.Name)
 		return lost
 	})
-	return len(packs) - (waiting - len(s.pending))
+	s.absent = absent
+	s.judge()
+	return len(absent)
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // NeedsFlush reports whether a power cut can undo a rename in the file system of f, although the file and its folder
-// were synced.
+// were synced. The drivers for FAT and NTFS have many names, so unknown file systems need a flush.
 func NeedsFlush(f *os.File) bool {
-	return OnFUSE(f) || slices.Contains([]string{"msdos", "msdosfs", "exfat", "ntfs", "udf", ""}, kind(f))
+	return !slices.Contains([]string{"apfs", "zfs", "ufs", "tmpfs", "nfs", "smbfs"}, kind(f))
 }
 
 // OnFUSE reports whether a program provides the file system of f.
