@@ -74,6 +74,8 @@ func (g *guest) host(args ...string) {
 func (g *guest) shared(name string) string { return filepath.Join(g.dir, "host", name) }
 
 // powerOn starts the guest, and waits until it accepts commands. No USB disk is plugged in.
+//
+// With norandmaps, each run of a program has the same addresses, so QEMU translates its code only once.
 func (g *guest) powerOn() {
 	g.t.Helper()
 	shell := g.listen("shell")
@@ -86,7 +88,7 @@ func (g *guest) powerOn() {
 		"-m", "1500", "-nodefaults", "-display", "none", "-no-reboot",
 		"-rtc", "base="+g.now().Format("2006-01-02T15:04:05"),
 		"-kernel", image+"/vmlinuz", "-initrd", image+"/initrd.img",
-		"-append", "console=ttyS0 loglevel=4 panic=-1 mitigations=off cryptomgr.notests",
+		"-append", "console=ttyS0 loglevel=4 panic=-1 mitigations=off cryptomgr.notests norandmaps",
 		"-drive", "if=virtio,format=raw,snapshot=on,file="+image+"/root.img",
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+filepath.Join(g.dir, "home.img"),
 		"-virtfs", "local,mount_tag=host,security_model=none,path="+g.shared(""),
