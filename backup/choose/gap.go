@@ -29,7 +29,7 @@ const (
 type Gap struct {
 	report.Gap
 	Path  string // has newer or missing files in Other
-	Other Backup // has these files; only for the kinds Newer, Offline and perhaps NoBackup
+	Other Backup // has these files; set for the kind Newer, and perhaps for NoBackup and Unfinished
 }
 
 func newGap(kind, format string, args ...any) Gap {
@@ -71,10 +71,24 @@ func (c *chooser) unfinished(b Backup) bool {
 }
 
 // noteUnfinished adds a gap if a folder comes from an unfinished first backup. A checkpoint has only whole files.
-func (c *chooser) noteUnfinished(p Part) {
-	if p.Entry.Dir() && c.unfinished(p.Backup) {
-		c.gaps = append(c.gaps, newGap(Unfinished, "The first backup of %s did not finish, so files are missing.", p.Backup.Source))
+func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
+	if !p.Entry.Dir() || !c.unfinished(p.Backup) {
+		return
 	}
+
+	// The backup of a folder around it may have the missing files.
+	g := newGap(Unfinished, "The first backup of %s did not finish, so files are missing.", p.Backup.Source)
+	for _, b := range c.candidates(p.Path) {
+		if c.unfinished(b) {
+			continue
+		}
+		if _, err := look(ctx, b, p.Path); err == nil {
+			g.Path = p.Path
+			g.Other = b
+			break
+		}
+	}
+	c.gaps = append(c.gaps, g)
 }
 
 // noteUnsaved adds a gap for each source in the folder top that has no usable backup.
