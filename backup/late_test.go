@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"coffer/backup/maintenance"
@@ -99,41 +98,41 @@ func (b cachingBucket) Get(ctx context.Context, name string, off, n int64) (io.R
 
 // A command changes the snapshots on a cloud drive, and the service has an old listing. The service must neither take
 // itself for a clone, nor miss a snapshot.
+//
+// The test uses the real clock, because all tests share the compressors, whose channels must not belong to a bubble.
 func TestCommandNextToService(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t)
-		command := f.repo
-		drive := cachingBucket{lateBucket{f.bucket}, make(map[string]time.Time)}
-		f.conf.Bucket = drive
-		f.reopen()
-		hiding := func(change func() error) {
-			before := f.all()
-			must(t, change())
-			for name := range f.all() {
-				if _, old := before[name]; !old {
-					drive.hiddenUntil[name] = time.Now().Add(upstream.CacheAge)
-				}
+	f := newFixture(t)
+	command := f.repo
+	drive := cachingBucket{lateBucket{f.bucket}, make(map[string]time.Time)}
+	f.conf.Bucket = drive
+	f.reopen()
+	hiding := func(change func() error) {
+		before := f.all()
+		must(t, change())
+		for name := range f.all() {
+			if _, old := before[name]; !old {
+				drive.hiddenUntil[name] = time.Now().Add(upstream.CacheAge)
 			}
 		}
+	}
 
-		f.write("letter", []byte("dear"))
-		first, _ := f.backup()
-		hiding(func() error {
-			_, err := command.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
-			return err
-		})
-		if second, _ := f.backup(); second.History != first.History {
-			t.Error("the machine has begun a new history")
-		}
-
-		hiding(func() error {
-			_, err := command.Unforget(t.Context(), []string{first.ID})
-			return err
-		})
-		listing, err := f.repo.Listing(t.Context())
-		must(t, err)
-		if err := listing.Problem(); err != nil {
-			t.Error(err)
-		}
+	f.write("letter", []byte("dear"))
+	first, _ := f.backup()
+	hiding(func() error {
+		_, err := command.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+		return err
 	})
+	if second, _ := f.backup(); second.History != first.History {
+		t.Error("the machine has begun a new history")
+	}
+
+	hiding(func() error {
+		_, err := command.Unforget(t.Context(), []string{first.ID})
+		return err
+	})
+	listing, err := f.repo.Listing(t.Context())
+	must(t, err)
+	if err := listing.Problem(); err != nil {
+		t.Error(err)
+	}
 }

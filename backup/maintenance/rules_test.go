@@ -360,10 +360,11 @@ func (s *scene) deleteRemovals() {
 	}
 }
 
-// The index still describes a pack that was deleted.
+// The index still describes a pack that was deleted. A service has compared the packs with the index before that.
 func outlives(s *scene, rule bool) bool {
-	w, x := s.machine(), s.machine()
+	w, x, service := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
+	service.begin()
 	x.prunes()
 	x.prunes()
 	if len(s.packs()) > 0 {
@@ -372,7 +373,7 @@ func outlives(s *scene, rule bool) bool {
 	if !rule {
 		s.deleteRemovals()
 	}
-	return s.intact(s.machine().save(1))
+	return s.intact(service.save(1))
 }
 
 func dropped(s *scene, rule bool) bool {
