@@ -152,7 +152,7 @@ func (s *series) status(d *disk) string {
 // due waits until some of the disks have ended their jobs, or have reached their limit of writes. After the cut, limits
 // is nil, and the jobs may fail.
 func (s *series) due(disks []*disk, limits map[*disk]int) []*disk {
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(200 * time.Microsecond) {
+	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		writes := s.writes()
 		due := slices.DeleteFunc(slices.Clone(disks), func(d *disk) bool {
 			reached := limits[d] > 0 && writes[d.name] >= limits[d]
@@ -247,7 +247,8 @@ func (s *series) restoreAll(d *disk) {
 func (s *series) backUp(d *disk) {
 	s.edit(d)
 	before := s.writes()[d.name]
-	s.notePromise(d, []byte(s.run("%scoffer backup --json", d.prelude())))
+	output := s.run("%scoffer backup --json 2>/tmp/log || { cat /tmp/log; exit 1; }", d.prelude())
+	s.notePromise(d, []byte(output))
 	d.writes = s.writes()[d.name] - before
 }
 
