@@ -43,8 +43,8 @@ func (f *fixture) restoresElsewhere() {
 
 func skipUnchanged(o *BackupOptions) { o.SkipUnchanged = true }
 
-// A NAS that loses power may tear objects that it has confirmed. The next backup must store their data again, also if no
-// file has changed.
+// A NAS that loses power may tear objects that it has confirmed. The next backup must store their data again, also if
+// no file has changed.
 func TestTornObjects(t *testing.T) {
 	for _, prefix := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.RemovalDir, ""} {
 		for _, part := range []float64{0, 0.5} {

@@ -177,7 +177,8 @@ func (t *target) doubt() {
 	t.doubted = time.Now()
 }
 
-// lostData backs up all folders again, because each may have had files in the lost packs. A command tells the user itself.
+// lostData backs up all folders again, because each may have had files in the lost packs. A command tells the user
+// itself.
 func (t *target) lostData(byHand bool) {
 	if !byHand {
 		t.d.news(fmt.Sprintf("%q has lost data. coffer saves your files again, but older backups may be damaged: coffer check --repair", t.c.Name))

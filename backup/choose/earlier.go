@@ -13,8 +13,8 @@ import (
 )
 
 // A backup can have newer files than a later one in two cases. A new machine may have restored an old disk, while the
-// disk with the last backup was in a drawer. And if a backup cannot read a path, it copies the entries from the previous
-// backup in its own repository, which may be old.
+// disk with the last backup was in a drawer. And if a backup cannot read a path, it copies the entries from the
+// previous backup in its own repository, which may be old.
 
 // noteUnseen adds a gap if an earlier machine made a backup that the next machine has never compared with its files.
 func (c *chooser) noteUnseen(ctx context.Context, p Part) {
@@ -96,8 +96,8 @@ func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 	return paths, err
 }
 
-// noteAhead adds a gap if b has files in path that p lacks, or has in an older version. Unless b is known to show a later
-// state, the files that only b has count only if b has the most recent change. Otherwise, they were deleted.
+// noteAhead adds a gap if b has files in path that p lacks, or has in an older version. Unless b is known to show a
+// later state, the files that only b has count only if b has the most recent change. Otherwise, they were deleted.
 func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, isLater bool) {
 	theirs, err := readState(ctx, b, path)
 	if err != nil {

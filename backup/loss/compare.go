@@ -354,8 +354,9 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 	return nil
 }
 
-// newNoise returns the paths of the files with noise that have a new name and a new content, by their directory. A second
-// attack overwrites the files of the first one, so a name also counts as new if it extends the name of a missing file.
+// newNoise returns the paths of the files with noise that have a new name and a new content, by their directory. A
+// second attack overwrites the files of the first one, so a name also counts as new if it extends the name of a missing
+// file.
 func (c *comparison) newNoise() map[string][]string {
 	missing := make(map[string]bool)
 	for _, g := range c.gone {

@@ -9,8 +9,8 @@ import (
 	"coffer/backup/tree"
 )
 
-// mostDifferences limits the memory for one directory. If more entries differ, reading their files has taken much longer
-// than decoding the directory again.
+// mostDifferences limits the memory for one directory. If more entries differ, reading their files has taken much
+// longer than decoding the directory again.
 const mostDifferences = 32
 
 // differences contains the few entries that matter in two states of a directory, so that a comparison need not decode

@@ -129,9 +129,9 @@ func (s *Store) Doubt(t time.Time) {
 	}
 }
 
-// ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack that is missing or has another
-// size is lost until the next comparison, so writers store its chunks again. It returns how many of these packs are in the index. Call
-// [Store.Refresh] first.
+// ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack that is missing or has
+// another size is lost until the next comparison, so writers store its chunks again. It returns how many of these packs
+// are in the index. Call [Store.Refresh] first.
 //
 // It does nothing on a cloud drive, whose list may lack new packs, and takes a request for each of 256 folders.
 func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {

@@ -52,7 +52,8 @@ func (w *world) judgeFiles(who string, promised floors, folders []string, result
 	}
 }
 
-// isAtOldPlace reports whether a new machine has restored a photo from before its move. coffer does not miss such a file.
+// isAtOldPlace reports whether a new machine has restored a photo from before its move. coffer does not miss such a
+// file.
 func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
 	if !w.partlyRecovered || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
 		return false

@@ -33,6 +33,7 @@ var (
 //
 // The disks work at the same time, so that they share the restarts of the guest.
 func TestCuts(t *testing.T) {
+	t.Parallel()
 	s := &series{guest: newGuest(t), random: rand.New(rand.NewPCG(*seedFlag, 0))}
 	for _, fs := range []fileSystem{fat32, exFAT, ntfs, ext4, luks} {
 		if *onlyFlag == "" || slices.Contains(strings.Split(*onlyFlag, ","), fs.name) {
@@ -82,8 +83,8 @@ type disk struct {
 // promise is a backup that had its ✓.
 type promise struct{ id, files string }
 
-// round starts a job on each disk, interrupts it, and looks at the result. Unless early is set, the cut waits for the end
-// of the jobs.
+// round starts a job on each disk, interrupts it, and looks at the result. Unless early is set, the cut waits for the
+// end of the jobs.
 func (s *series) round(powerCut, early bool) {
 	// Prunes delete what is a day old, and so does the sweep of temporary files.
 	s.skip(49 * time.Hour)
@@ -109,8 +110,8 @@ func (s *series) round(powerCut, early bool) {
 	}
 }
 
-// plan returns a script that starts a backup or a prune in the background. The job writes its output and its exit status
-// to the host, where they survive the cut.
+// plan returns a script that starts a backup or a prune in the background. The job writes its output and its exit
+// status to the host, where they survive the cut.
 func (s *series) plan(d *disk, mayPrune bool) string {
 	must(s.t, os.RemoveAll(s.shared(d.name+".status")))
 	command := "backup --json"

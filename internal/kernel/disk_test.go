@@ -71,6 +71,7 @@ func (g *guest) replug(fs fileSystem) {
 
 // The file system of a pulled disk stays mounted, and fails like that of a broken one. A locked disk hides its UUID.
 func TestAbsentDisks(t *testing.T) {
+	t.Parallel()
 	g := newGuest(t)
 	for _, fs := range []fileSystem{ext4, luks} {
 		g.setUp(fs)

@@ -7,6 +7,7 @@ import "testing"
 // TestSources backs up a FAT card, a folder of autofs, a Samba share, and a pool of two disks through NFS. Its steps
 // build on each other, so that they share one start of the guest.
 func TestSources(t *testing.T) {
+	t.Parallel()
 	g := newGuest(t)
 	g.mountSources()
 

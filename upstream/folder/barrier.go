@@ -12,12 +12,12 @@ import (
 
 // A file system without a journal, such as FAT, needs two things that ext4 does not need.
 //
-// First, a barrier. It stores the size of a renamed file only with a flush of the whole file system. That is slow, so an
-// object with [upstream.PutOptions.Deferred] waits for the flush of the next other change.
+// First, a barrier. It stores the size of a renamed file only with a flush of the whole file system. That is slow, so
+// an object with [upstream.PutOptions.Deferred] waits for the flush of the next other change.
 //
 // Second, an order. Directories and the table of clusters reach the disk one after the other. A cut between them must
-// never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters of
-// another object. So clusters are stored before a name refers to them, and freed after the name is gone.
+// never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters
+// of another object. So clusters are stored before a name refers to them, and freed after the name is gone.
 
 // barrier makes all earlier changes durable. The first one of a Bucket always flushes, because another process may have
 // been killed before its own barrier.
