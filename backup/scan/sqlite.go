@@ -269,7 +269,8 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 	began := time.Now()
 	for i := 0; i < len(dbFiles) && (c.sound || force); i++ {
 		e := &c.files[i]
-		if e.Type == 0 || i == 0 && t.old != nil && !t.reread && r.unchanged(e, t.old) {
+		mayReuse := i == 0 && t.old != nil && !t.reread
+		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
 			continue
 		}
 		e.Name, c.content[i] = name+dbFiles[i], newContent(t)
