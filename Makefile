@@ -47,11 +47,21 @@ test: need-test tools check-fast ## all tests, with short searches
 SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: need-test tools .cache/debian.tar test-kernel ## the race detector, the long searches, and all client programs of the gateway
+test-all: test-race test-programs test-kernel test-searches ## test-race, test-programs, test-kernel and test-searches
+
+.PHONY: test-race
+test-race: need-test tools ## the tests of the packages with the race detector
+	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
+
+.PHONY: test-programs
+test-programs: need-test tools .cache/debian.tar ## all client programs of the gateway, the packages, and other slow tests of whole programs
 	go vet -tags exhaustive,kernel ./...
-	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
-	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./proxy ./vault/...
+	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
+
+.PHONY: test-searches
+test-searches: need-test tools ## all rounds of the random tests of backups and of the vault
+	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./vault/...
 
 .PHONY: test-mysql
 test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump; needs micromamba, because Debian has only MariaDB
