@@ -175,6 +175,34 @@ func (b badFolder) Head(ctx context.Context, name string) (upstream.Info, error)
 	return b.Bucket.Head(ctx, name)
 }
 
+// brokenName lists a snapshot that the disk cannot open.
+type brokenName struct {
+	Bucket
+	name string
+}
+
+func (b brokenName) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if name == b.name {
+		return nil, upstream.Info{}, errors.Join(upstream.ErrUnavailable, syscall.EIO)
+	}
+	return b.Bucket.Get(ctx, name, off, n)
+}
+
+func TestBrokenName(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", []byte("dear"))
+	f.backup()
+
+	name := store.SnapshotDir + pack.NewName(nil).String()
+	f.put(name, nil)
+	f.conf.Bucket = brokenName{Bucket: f.bucket, name: name}
+	all, err := f.reopen().Snapshots(t.Context())
+	if len(all) != 1 || !errors.Is(err, snapshot.ErrBadSnapshot) {
+		t.Errorf("%d snapshots, %v", len(all), err)
+	}
+	f.backup()
+}
+
 func TestUnreadableFolderOfPacks(t *testing.T) {
 	f := newFixture(t)
 	f.write("photo", random(1, 200<<10))

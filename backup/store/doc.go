@@ -110,6 +110,9 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 			break
 		}
 	}
+	if s.isBroken(name, err) {
+		return nil, nil, fmt.Errorf("%v: %w", err, ErrCorrupt)
+	}
 	return payload, sealed, err
 }
 

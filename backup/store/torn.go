@@ -29,6 +29,8 @@ const (
 
 	// longestWrite is the time after which a write has certainly ended.
 	longestWrite = 24 * time.Hour
+
+	checkDisk = "The file system of the disk may be damaged. Check it with fsck, or with chkdsk on Windows."
 )
 
 // noteWriting keeps a document until done is called, so that [Store.MendTorn] can complete an interrupted write.
@@ -46,7 +48,7 @@ func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
 
 // noteListed records whether a listed document may be torn: it is empty, or the cache has it with another size.
 func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
-	if dir == PackDir || s.cache == "" {
+	if dir == PackDir {
 		return
 	}
 
@@ -63,6 +65,14 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	s.torn[listed.Name] = n
 }
 
+// isBroken reports whether err comes from a torn document that the disk cannot even open.
+func (s *Store) isBroken(object string, err error) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	_, torn := s.torn[object]
+	return torn && errors.Is(err, syscall.EIO)
+}
+
 // MendTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
 // written any. Other torn documents stay, because another machine may have a copy.
 func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
@@ -72,10 +82,17 @@ func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 
 	for object, n := range torn {
 		mended, err := s.writeAgain(ctx, object, n)
-		if err != nil {
+		switch {
+		case err == nil:
+			written = written || mended
+		case errors.Is(err, syscall.EIO) && path.Dir(object)+"/" == SnapshotDir:
+			// Nothing builds on a snapshot, and check reports it.
+			s.log.Warn("a torn snapshot cannot be written again", zap.String("object", object), zap.Error(err))
+		case errors.Is(err, syscall.EIO):
+			return written, upstream.WithHint(fmt.Errorf("mending %s: %w", object, err), checkDisk)
+		default:
 			return written, fmt.Errorf("mending %s: %w", object, err)
 		}
-		written = written || mended
 
 		s.mu.Lock()
 		delete(s.torn, object)

@@ -225,7 +225,13 @@ func (s *series) judge(d *disk) {
 
 // restoreAll copies the files of a disk to the host, where coffer is much faster. There, a new machine restores them.
 func (s *series) restoreAll(d *disk) {
-	s.run("%smkdir /host/copy; cp -r ~/key $dir/coffer/{coffer.json*,repo} /host/copy", d.prelude())
+	said, status := s.try("%smkdir /host/copy; cp -r ~/key $dir/coffer/{coffer.json*,repo} /host/copy", d.prelude())
+	if status != 0 {
+		// The copy would hide the damage from coffer.
+		s.t.Logf("%s is damaged: %s", d.name, said)
+		s.run(`%scoffer restore ~/files --at %s --to /tmp/out; rm -r /tmp/out`, d.prelude(), d.promised[0].id)
+	}
+
 	for _, p := range d.promised {
 		m := testuser.New(s.t)
 		_, said, status := m.Run("coffer", "restore", "~/files", "--at", p.id,

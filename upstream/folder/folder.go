@@ -260,6 +260,9 @@ func (f *Bucket) readDir(dir string) (entries []fs.DirEntry, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, f.alive()
 	}
+	if errors.Is(err, syscall.EIO) {
+		return f.readDamagedDir(dir)
+	}
 	return entries, err
 }
 

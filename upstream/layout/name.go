@@ -34,6 +34,9 @@ func Path(name string) string {
 	return encodeSegments(name) + string(objectMark)
 }
 
+// IsObject reports whether a name in a folder is that of an object's file.
+func IsObject(file string) bool { return strings.HasSuffix(file, string(objectMark)) }
+
 // Dir returns the path of the folder that contains all names with this prefix. The
 // path is empty or ends in "/". It ignores the part of prefix after the last "/".
 func Dir(prefix string) string {

@@ -1,0 +1,52 @@
+package folder
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+	"syscall"
+	"time"
+
+	"coffer/upstream/layout"
+)
+
+// A cut can leave a name without a file on NTFS, and each access to it fails. Such a name must neither hide the other
+// objects of its folder, nor vanish without a word. So a listing shows it as an empty object.
+
+// readDamagedDir is like readDir, for a folder in which some objects cannot be described.
+func (f *Bucket) readDamagedDir(dir string) ([]fs.DirEntry, error) {
+	d, err := f.root.Open("./" + dir)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	names, err := d.Readdirnames(-1)
+	if err != nil {
+		return nil, err
+	}
+
+	var entries []fs.DirEntry
+	for _, name := range names {
+		info, err := f.root.Lstat(path.Join(dir, name))
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			continue
+		case errors.Is(err, syscall.EIO) && layout.IsObject(name):
+			info = brokenFile(name)
+		case err != nil:
+			return nil, err
+		}
+		entries = append(entries, fs.FileInfoToDirEntry(info))
+	}
+	return entries, f.alive()
+}
+
+// brokenFile describes an empty file. It is always new, so that no waiting period ends because of it.
+type brokenFile string
+
+func (name brokenFile) Name() string  { return string(name) }
+func (brokenFile) Size() int64        { return 0 }
+func (brokenFile) Mode() fs.FileMode  { return 0 }
+func (brokenFile) ModTime() time.Time { return time.Now() }
+func (brokenFile) IsDir() bool        { return false }
+func (brokenFile) Sys() any           { return nil }
