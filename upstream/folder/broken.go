@@ -15,12 +15,7 @@ import (
 
 // readDamagedDir is like readDir, for a folder in which some objects cannot be described.
 func (f *Bucket) readDamagedDir(dir string) ([]fs.DirEntry, error) {
-	d, err := f.root.Open("./" + dir)
-	if err != nil {
-		return nil, err
-	}
-	defer d.Close()
-	names, err := d.Readdirnames(-1)
+	names, err := f.names(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +34,16 @@ func (f *Bucket) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 		entries = append(entries, fs.FileInfoToDirEntry(info))
 	}
 	return entries, f.alive()
+}
+
+// names lists a folder without describing its entries.
+func (f *Bucket) names(dir string) ([]string, error) {
+	d, err := f.root.Open("./" + dir)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	return d.Readdirnames(-1)
 }
 
 // brokenFile describes an empty file. It is always new, so that no waiting period ends because of it.

@@ -157,16 +157,16 @@ func (f *Bucket) remove(p, name string) error {
 func (f *Bucket) sweep() error {
 	f.swept.Store(time.Now().Unix())
 	for sub, age := range map[string]time.Duration{layout.Tmp: tmpAge, partsFolder: partsAge} {
-		entries, err := fs.ReadDir(f.root.FS(), sub)
+		names, err := f.names(sub)
 		if err != nil {
 			return err
 		}
-		for _, e := range entries {
-			info, err := e.Info()
+		for _, name := range names {
+			info, err := f.root.Lstat(sub + "/" + name)
 			if err != nil || time.Since(info.ModTime()) < age {
-				continue // gone, or in use
+				continue // gone, broken by a cut, or in use
 			}
-			if err := f.discard(sub + "/" + e.Name()); err != nil {
+			if err := f.discard(sub + "/" + name); err != nil {
 				return err
 			}
 		}
