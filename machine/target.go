@@ -280,9 +280,9 @@ func (t *Target) Unplugged() bool {
 	return err != nil
 }
 
-// away returns [disk.ErrAway], and says so if the disk seems to be locked.
-func away() error {
-	if !disk.AnyLocked() {
+// Away returns [disk.ErrAway], and says so if the disk of the target may be locked.
+func (t *Target) Away() error {
+	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrAway
 	}
 	return upstream.WithHint(upstream.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, or plug it in. Then try again.")
@@ -300,7 +300,7 @@ func (t *Target) Explain(err error) error {
 		return upstream.WithHint(err, FullHint)
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
-		return away()
+		return t.Away()
 	case errors.Is(err, backup.ErrUnconfirmed):
 		return upstream.WithHint(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
