@@ -52,7 +52,7 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	if err != nil {
 		return nil, err
 	}
-	mended, err := c.Store.MendTorn(ctx)
+	mended, err := c.Store.MendForBackup(ctx)
 	if err != nil {
 		return nil, err
 	}

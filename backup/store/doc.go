@@ -129,8 +129,8 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 		s.Keep(kind, n, sealed)
 	}
 
-	// A cut may have interrupted this machine's write.
-	if errors.Is(err, ErrCorrupt) {
+	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.
+	if errors.Is(err, ErrCorrupt) && dir != IndexDir {
 		if own := s.SoundCopy(dir, n); own != nil {
 			return s.OpenDoc(name, own)
 		}

@@ -76,6 +76,20 @@ func (s *Store) isBroken(object string, err error) bool {
 // MendTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
 // written any. Other torn documents stay, because another machine may have a copy.
 func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
+	return s.mendTorn(ctx, func(string, pack.Name) bool { return false })
+}
+
+// MendForBackup is like [Store.MendTorn], but accepts that a damaged disk cannot replace a document on which no new
+// backup builds. Only an index object in the cache is such a base, because a removal only makes a writer store more.
+func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
+	return s.mendTorn(ctx, func(object string, n pack.Name) bool {
+		_, cached := s.Kept(path.Base(IndexDir), n)
+		return object != IndexDir+n.String() || !cached
+	})
+}
+
+// mendTorn ends at the first error, unless the disk is damaged and mayBreak accepts the document.
+func (s *Store) mendTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
 	s.mu.Unlock()
@@ -85,11 +99,10 @@ func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 		switch {
 		case err == nil:
 			written = written || mended
-		case errors.Is(err, syscall.EIO) && path.Dir(object)+"/" == SnapshotDir:
-			// Nothing builds on a snapshot, and check reports it.
-			s.log.Warn("a torn snapshot cannot be written again", zap.String("object", object), zap.Error(err))
-		case errors.Is(err, syscall.EIO):
+		case errors.Is(err, syscall.EIO) && !mayBreak(object, n):
 			return written, upstream.WithHint(fmt.Errorf("mending %s: %w", object, err), checkDisk)
+		case errors.Is(err, syscall.EIO):
+			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
 		default:
 			return written, fmt.Errorf("mending %s: %w", object, err)
 		}

@@ -54,7 +54,9 @@ func TestCuts(t *testing.T) {
 		t.Logf("cut %d is survived", round+1)
 	}
 	for _, d := range s.disks {
-		s.run("%scoffer check", d.prelude())
+		if !d.damaged {
+			s.run("%scoffer check", d.prelude())
+		}
 		fixes := s.run("%stouch ntfsfix; wc -l <ntfsfix", d.prelude())
 		t.Logf("%s: %d cuts, %d of them during a backup and %d during a prune; %d restores; %s runs of ntfsfix",
 			d.name, *cutsFlag, d.interrupted["backup"], d.interrupted["forget"], d.restores, strings.TrimSpace(fixes))
@@ -75,6 +77,8 @@ type disk struct {
 
 	job   string // the running command: "backup" or "forget"
 	files string // checksums of the present files
+
+	damaged bool // the file system has names without files, so prunes and checks may fail
 
 	interrupted map[string]int // by job
 	restores    int
@@ -158,7 +162,7 @@ func (s *series) due(disks []*disk, limits map[*disk]int) []*disk {
 		due := slices.DeleteFunc(slices.Clone(disks), func(d *disk) bool {
 			reached := limits[d] > 0 && writes[d.name] >= limits[d]
 			status := s.status(d)
-			if status != "" && status != "0" && limits != nil {
+			if status != "" && status != "0" && limits != nil && !(d.damaged && d.job == "forget") {
 				s.t.Fatalf("%s: %s fails before the cut:\n%s", d.name, d.job, s.run("cat /host/%s.log", d.name))
 			}
 			return !reached && status == ""
@@ -229,6 +233,10 @@ func (s *series) restoreAll(d *disk) {
 	if status != 0 {
 		// The copy would hide the damage from coffer.
 		s.t.Logf("%s is damaged: %s", d.name, said)
+		d.damaged = true
+		if d.name != ntfs.name {
+			s.t.Errorf("only ntfs-3g may leave names without files")
+		}
 		s.run(`%scoffer restore ~/files --at %s --to /tmp/out; rm -r /tmp/out`, d.prelude(), d.promised[0].id)
 	}
 
