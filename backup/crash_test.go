@@ -121,8 +121,14 @@ func TestDyingAtEachCall(t *testing.T) {
 			if !errors.Is(err, upstream.ErrUnavailable) {
 				t.Fatalf("unexpected error after %d calls: %v", calls, err)
 			}
+
+			// A run may also die after it has written its snapshot.
+			want := old
+			if f.count(store.SnapshotDir) > 1 {
+				want = f.src
+			}
 			if calls%20 == 0 && !late {
-				f.sound(old)
+				f.sound(want)
 			}
 		}
 		f.conf.Bucket = f.bucket
