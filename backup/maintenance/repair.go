@@ -62,7 +62,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		case sealed != nil:
 			rep.Cached = append(rep.Cached, name)
 			return m.st.PutSealed(ctx, name, sealed)
-		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt):
+		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrBroken):
 			rep.Lost = append(rep.Lost, Problem{Object: name, Err: err.Error()})
 			return nil
 		case dir == store.RemovalDir:

@@ -111,7 +111,7 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 		}
 	}
 	if s.isBroken(name, err) {
-		return nil, nil, fmt.Errorf("%v: %w", err, ErrCorrupt)
+		return nil, nil, fmt.Errorf("%v: %w", err, ErrBroken)
 	}
 	return payload, sealed, err
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -56,14 +57,20 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 		kept, err := os.Stat(s.CacheFile(kind, n.String()))
 		return err == nil && kept.Size() != listed.Size
 	}
-	if listed.Size > 0 && !differs(path.Base(dir)) && !differs(writing) {
-		return
-	}
+	torn := listed.Size == 0 || differs(path.Base(dir)) || differs(writing)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.torn[listed.Name] = n
+	if torn {
+		s.torn[listed.Name] = n
+	} else {
+		delete(s.torn, listed.Name)
+	}
 }
+
+// ErrBroken is an [ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
+// of an outage, it may be sound again.
+var ErrBroken = fmt.Errorf("%w, or its file system is", ErrCorrupt)
 
 // isBroken reports whether err comes from a torn document that the disk cannot even open.
 func (s *Store) isBroken(object string, err error) bool {
@@ -88,7 +95,7 @@ func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
 	})
 }
 
-// mendTorn ends at the first error, unless the disk is damaged and mayBreak accepts the document.
+// mendTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
 func (s *Store) mendTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
@@ -99,17 +106,13 @@ func (s *Store) mendTorn(ctx context.Context, mayBreak func(object string, n pac
 		switch {
 		case err == nil:
 			written = written || mended
-		case errors.Is(err, syscall.EIO) && !mayBreak(object, n):
-			return written, upstream.WithHint(fmt.Errorf("mending %s: %w", object, err), checkDisk)
-		case errors.Is(err, syscall.EIO):
+		case concernsObject(ctx, err) && mayBreak(object, n):
 			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
+		case isMediaError(err):
+			return written, upstream.WithHint(fmt.Errorf("mending %s: %w", object, err), checkDisk)
 		default:
 			return written, fmt.Errorf("mending %s: %w", object, err)
 		}
-
-		s.mu.Lock()
-		delete(s.torn, object)
-		s.mu.Unlock()
 	}
 
 	for _, n := range s.KeptNames(writing) {
@@ -174,15 +177,19 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 
 	began := time.Now()
 	unseen := s.expectedPacks()
+	anyEmpty := false
 	see := func(name pack.Name, found upstream.Info) {
-		if size, ok := unseen[name]; ok && size == found.Size {
+		size, expected := unseen[name]
+		anyEmpty = anyEmpty || (expected && found.Size == 0)
+		if expected && size == found.Size {
 			delete(unseen, name)
 		}
 	}
 
-	// The second round of requests tells a short outage from lasting damage.
+	// A file that cannot be described is listed as empty. The second round of requests tells a short outage from lasting
+	// damage.
 	err = s.List(ctx, PackDir, see)
-	if err != nil && concernsObject(ctx, err) {
+	if (err == nil && anyEmpty) || (err != nil && concernsObject(ctx, err)) {
 		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
 		if err == nil {
 			err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
@@ -215,7 +222,16 @@ func (s *Store) expectedPacks() map[pack.Name]int64 {
 // concernsObject reports whether err may be about one file or folder, so that the rest of the storage works.
 func concernsObject(ctx context.Context, err error) bool {
 	general := errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)
-	return ctx.Err() == nil && (!general || errors.Is(err, syscall.EIO))
+	return ctx.Err() == nil && (!general || isMediaError(err))
+}
+
+// isMediaError reports whether a disk could not read or write a sector.
+func isMediaError(err error) bool {
+	const crc, ioDevice = syscall.Errno(23), syscall.Errno(1117) // ERROR_CRC and ERROR_IO_DEVICE
+	if runtime.GOOS == "windows" {
+		return errors.Is(err, crc) || errors.Is(err, ioDevice)
+	}
+	return errors.Is(err, syscall.EIO)
 }
 
 // headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
@@ -244,7 +260,10 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
 	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Record) bool {
 		_, lost := absent[rec.Name]
-		delete(absent, rec.Name)
+		if lost {
+			s.lost[rec.Name] = true
+			delete(absent, rec.Name)
+		}
 		return lost
 	})
 	s.absent = absent
