@@ -70,14 +70,14 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 
 // ErrBroken is an [ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
 // of an outage, it may be sound again.
-var ErrBroken = fmt.Errorf("%w, or its file system is", ErrCorrupt)
+var ErrBroken = fmt.Errorf("the disk cannot open it: %w", ErrCorrupt)
 
 // isBroken reports whether err comes from a torn document that the disk cannot even open.
 func (s *Store) isBroken(object string, err error) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	_, torn := s.torn[object]
-	return torn && errors.Is(err, syscall.EIO)
+	return torn && isMediaError(err)
 }
 
 // MendTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
@@ -86,12 +86,15 @@ func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 	return s.mendTorn(ctx, func(string, pack.Name) bool { return false })
 }
 
-// MendForBackup is like [Store.MendTorn], but accepts that a damaged disk cannot replace a document on which no new
-// backup builds. Only an index object in the cache is such a base, because a removal only makes a writer store more.
+// MendForBackup is like [Store.MendTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
+// cached index object, because the backup would build on it. A removal only makes a writer store more.
 func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
 	return s.mendTorn(ctx, func(object string, n pack.Name) bool {
+		if object != IndexDir+n.String() {
+			return true
+		}
 		_, cached := s.Kept(path.Base(IndexDir), n)
-		return object != IndexDir+n.String() || !cached
+		return !cached
 	})
 }
 
@@ -168,7 +171,6 @@ func (s *Store) Doubt(t time.Time) {
 //
 // It does nothing on a cloud drive, whose list may lack new packs, and takes a request for each of 256 folders.
 func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
-	// The numbers of the packs stay the same while there is no refresh.
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	if s.bucket.ListsLate() || !s.compared.IsZero() {
