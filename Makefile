@@ -78,8 +78,10 @@ test-kernel: .cache/guest/root.img ## pulled disks, power cuts and shares, in a 
 .PHONY: chaos-disks
 chaos-disks: CUTS ?= 40
 chaos-disks: SEED ?= 1
-chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write, on five file systems (CUTS=40 SEED=n ACCEL=kvm)
-	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -anytime -cuts=$(CUTS) -seed=$(SEED)
+chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write; on NTFS only after the last one (CUTS=40 SEED=n ACCEL=kvm)
+	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
+	  -anytime -only=fat32,exfat,ext4,luks
+	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
 
 .cache/guest/root.img: internal/kernel/build.sh
 	@.ci/need cpio e2fsprogs kmod qemu-system-x86

@@ -187,10 +187,10 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 	return nil
 }
 
-// welcome warns if a new target is on the disk of the files, or has less than need bytes free. Then it offers to copy
-// the restore programs there, if any computer can read its disk.
+// welcome warns if a new target is on a risky disk, or has less than need bytes free. Then it offers to copy the
+// restore programs there, if any computer can read its disk.
 func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) (err error) {
-	a.warn(checkup.SameDisk(t))
+	a.warn(checkup.DiskRisk(t))
 	if free, err := t.Bucket().Free(ctx); err == nil && free < need { // no error, because compression may be enough
 		a.note("! %q has %s free, but your files have %s, so they may not fit.", t.Name, human.Size(free), human.Size(need))
 		a.note("  Leave files out with coffer skip, or add a larger target with coffer target add.")

@@ -56,7 +56,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	if full {
 		s.Findings = checkup.All(ctx, m)
 	} else {
-		s.Findings = append(checkup.Keys(m), checkup.SameDisks(m)...)
+		s.Findings = append(checkup.Keys(m), checkup.DiskRisks(m)...)
 		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)

@@ -26,7 +26,7 @@ type overviewBody struct {
 func (w *Web) overview(*http.Request) (page, error) {
 	st := w.c.Service.Status()
 	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
-	for _, f := range checkup.SameDisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
+	for _, f := range checkup.DiskRisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
 		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
 	if h := &b.Headline; h.State == "problem" { // the reason gets a line of its own

@@ -87,3 +87,6 @@ func Unportable(path string) string {
 
 // AnyLocked returns false, because coffer recognises locked disks only on Linux.
 func AnyLocked() bool { return false }
+
+// IsFragile returns false, because these systems do not write to NTFS by themselves.
+func IsFragile(string) bool { return false }

@@ -111,3 +111,6 @@ func IsNetworkVolume(volume string) bool {
 
 // AnyLocked returns false, because coffer recognises locked disks only on Linux.
 func AnyLocked() bool { return false }
+
+// IsFragile returns false, because Windows writes the journal of NTFS.
+func IsFragile(string) bool { return false }

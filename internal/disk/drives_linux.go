@@ -32,6 +32,16 @@ func Unportable(path string) string {
 	return ""
 }
 
+// IsFragile reports whether a cut during a write can damage other files on the disk at path. This is so for NTFS,
+// because only Windows writes its journal. path must not contain symlinks. IsFragile does not access it.
+func IsFragile(path string) bool {
+	m := mountOf(path)
+	if m.kind == "fuseblk" {
+		return udev(m.number)["ID_FS_TYPE"] == "ntfs"
+	}
+	return m.kind == "ntfs" || m.kind == "ntfs3"
+}
+
 // Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they
 // are unknown, as on a network disk. It does not access path.
 func Drives(path string) []string {

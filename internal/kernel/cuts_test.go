@@ -29,8 +29,8 @@ var (
 // power. Afterwards, each backup that had its ✓ must restore, and the next backup must work without a repair.
 //
 // A cut can damage a file system without a journal, whatever coffer does. That is rare, but would make this test depend
-// on luck. So without -anytime, such a disk is only cut right after the end of its job. With -anytime, NTFS does not
-// pass yet; see decision 0094.
+// on luck. So without -anytime, such a disk is only cut right after the end of its job. NTFS fails with -anytime,
+// and coffer warns of it; see decision 0094.
 //
 // The disks work at the same time, so that they share the restarts of the guest.
 func TestCuts(t *testing.T) {

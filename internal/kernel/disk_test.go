@@ -2,7 +2,10 @@
 
 package kernel
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // fileSystem says how to use a USB disk. In its commands, $dev is the disk, and $dir the mount point.
 type fileSystem struct {
@@ -49,11 +52,15 @@ func (g *guest) setUp(fs fileSystem) {
 	g.plug(fs.name)
 	g.run("%s%s; udevadm trigger --settle $dev", fs.prelude(), fs.format)
 	g.mount(fs)
-	g.run(`%s
+	said := g.run(`%s
 		mkdir files
 		echo letter >files/letter
-		coffer setup --yes --folder ~/files --target $dir --paper-key ~/key
+		coffer setup --yes --folder ~/files --target $dir --paper-key ~/key 2>&1
 		sync --file-system ~`, fs.prelude())
+
+	if strings.Contains(said, "can damage older backups") != (fs.name == ntfs.name) {
+		g.t.Errorf("setup must warn of NTFS, and only of NTFS. On %s, it says:\n%s", fs.name, said)
+	}
 }
 
 func (g *guest) mount(fs fileSystem) {

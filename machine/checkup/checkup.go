@@ -44,7 +44,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	for _, t := range m.Targets() {
 		f.target(ctx, t)
 	}
-	f.Findings = append(f.Findings, SameDisks(m)...)
+	f.Findings = append(f.Findings, DiskRisks(m)...)
 	f.Findings = append(f.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
 	_, found := vault.Check(ctx, m, 0)
 	f.Findings = append(f.Findings, found...)

@@ -16,17 +16,32 @@ import (
 	"coffer/upstream"
 )
 
-// SameDisks returns a warning for each target that is on the same physical disk as a folder that is backed up. A
-// mounted cloud drive counts, too, because its cache is on this machine. SameDisks accesses no network disk.
-func SameDisks(m *machine.Machine) (all []machine.Finding) {
+// DiskRisks returns a warning for each target whose disk is a poor place for backups. It accesses no network disk.
+func DiskRisks(m *machine.Machine) (all []machine.Finding) {
 	for _, t := range m.Targets() {
-		all = append(all, SameDisk(t)...)
+		all = append(all, DiskRisk(t)...)
 	}
 	return all
 }
 
-// SameDisk is [SameDisks] for one target.
-func SameDisk(t *machine.Target) []machine.Finding {
+// DiskRisk is [DiskRisks] for one target.
+func DiskRisk(t *machine.Target) []machine.Finding {
+	return append(sameDisk(t), fragileDisk(t)...)
+}
+
+// fragileDisk warns if a cut during a write can damage the finished backups at a target. See decision 0094.
+func fragileDisk(t *machine.Target) (all machine.Findings) {
+	dir := realPath(t.Dir())
+	if dir != "" && disk.IsFragile(dir) {
+		all.Warn("disk", "Always eject it before you unplug it. A disk with exFAT or ext4 is safer: coffer target add",
+			"%q has NTFS, so a pulled cable or a power cut during a backup can damage older backups", t.Name)
+	}
+	return all
+}
+
+// sameDisk warns if a target is on the same physical disk as a folder that is backed up. A mounted cloud drive counts,
+// too, because its cache is on this machine.
+func sameDisk(t *machine.Target) []machine.Finding {
 	if err := machine.RefuseCloudFolder(t.Target); err != nil {
 		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: upstream.Hint(err)}}
 	}
@@ -50,14 +65,23 @@ func SameDisk(t *machine.Target) []machine.Finding {
 // drives returns the physical drives that store path. It returns nil if path does not exist, because the disk that
 // belongs there may be unplugged.
 func drives(path string) []string {
-	if path == "" || config.OnShare(path) {
-		return nil
-	}
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
+	path = realPath(path)
+	if path == "" {
 		return nil
 	}
 	return disk.Drives(path)
+}
+
+// realPath returns path without symlinks. It returns "" if path does not exist, or is on a share.
+func realPath(path string) string {
+	if path == "" || config.OnShare(path) {
+		return ""
+	}
+	path, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return ""
+	}
+	return path
 }
 
 // memory warns if swap is not encrypted, because the kernel may write the key there.
