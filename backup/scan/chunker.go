@@ -1,16 +1,22 @@
 package scan
 
 import (
+	"bytes"
 	"errors"
 	"io"
 
 	"coffer/backup/chunk"
+	"coffer/backup/osfs"
 	"coffer/backup/store"
 )
 
 // filesPerSegment limits the number of files in a segment. Otherwise, tiny files would wait long until their segment is
 // full.
 const filesPerSegment = 512
+
+// pieceSize is the size of the chunks of an SQLite database, in bytes. It is a multiple of each page size. SQLite changes
+// pages in place, so borders that follow the content would gain nothing.
+const pieceSize = 64 << 10
 
 // chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is
 // not safe for concurrent use.
@@ -35,8 +41,22 @@ type chunkIDs interface {
 	store.Done
 }
 
-// add reads src to its end and returns its size. After an error of src, some chunks may have been stored.
-func (c *chunker) add(src io.Reader, ids chunkIDs) (size int64, err error) {
+// cursor is the position of a chunker in a file. The caller moves it over holes.
+type cursor struct {
+	offset int64
+	paged  bool // the file is cut at multiples of pieceSize
+}
+
+// isPaged reports whether a file that begins with head is an SQLite database or its write-ahead log. Only the content
+// decides, so equal files have equal chunks, whatever their source is.
+func isPaged(head []byte) bool {
+	return bytes.HasPrefix(head, osfs.Magic[""]) || bytes.HasPrefix(head, osfs.Magic[osfs.WAL])
+}
+
+// add reads src to its end, and moves the cursor there. src is the part of a file that begins at the cursor. After an
+// error of src, some chunks may have been stored.
+func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
+	var size int64  // number of bytes read
 	var rest []byte // the part of the window that is not cut yet
 	for ended := false; ; {
 		if !ended && len(rest) < c.cut.Params().Max {
@@ -44,18 +64,33 @@ func (c *chunker) add(src io.Reader, ids chunkIDs) (size int64, err error) {
 			n, err := fill(src, c.window[at:])
 			rest, size = c.window[:at+n], size+int64(n)
 			if ended = err == io.EOF; err != nil && !ended { // an error that only wraps io.EOF is a failure
-				return size, err
+				return err
 			}
 		}
 		if len(rest) == 0 {
-			return size, nil
+			return nil
 		}
-		n := c.cut.Cut(rest)
-		if err := c.keep(rest[:n], size <= int64(c.cut.Params().Min), ids); err != nil {
-			return size, err
+
+		if file.offset == 0 {
+			file.paged = isPaged(rest)
+		}
+		n := c.nextBorder(rest, file)
+		small := file.paged || size <= int64(c.cut.Params().Min)
+		if err := c.keep(rest[:n], small, ids); err != nil {
+			return err
 		}
 		rest = rest[n:]
+		file.offset += int64(n)
 	}
+}
+
+// nextBorder returns the length of the first chunk of data, which begins at the cursor.
+func (c *chunker) nextBorder(data []byte, file *cursor) int {
+	if !file.paged {
+		return c.cut.Cut(data)
+	}
+	piece := int64(min(pieceSize, c.cut.Params().Max))
+	return min(len(data), int(piece-file.offset%piece))
 }
 
 // fill reads until b is full or src returns an error. Unlike [io.ReadFull], it never replaces the error: otherwise, a
@@ -70,7 +105,7 @@ func fill(src io.Reader, b []byte) (n int, err error) {
 	return n, err
 }
 
-// keep gives a chunk to the workers. small is true if the chunk is a whole small file.
+// keep gives a chunk to the workers. If small is true, the chunk shares its segment with others.
 func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	flat := chunk.Flat(data)
 	if !small {

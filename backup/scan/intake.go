@@ -48,7 +48,9 @@ func (k *knownIDs) ChunkDone() error { return nil }
 func (n *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 	content := &knownIDs{st: n.st}
 	if e.Size < 0 {
-		e.Size, err = n.chunker.add(body, content)
+		var file cursor
+		err = n.chunker.add(body, &file, content)
+		e.Size = file.offset
 	} else {
 		err = n.extents(e, body, content)
 	}
@@ -61,16 +63,16 @@ func (n *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 
 // extents stores the data between the holes of e.
 func (n *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error {
-	at := int64(0)
+	var file cursor
 	for _, hole := range append(e.Holes[:len(e.Holes):len(e.Holes)], tree.Hole{Off: e.Size}) {
-		got, err := n.chunker.add(io.LimitReader(body, hole.Off-at), content)
-		if err == nil && got != hole.Off-at {
-			err = fmt.Errorf("%q ends after %d bytes, its size is %d: %w", e.Name, at+got, e.Size, io.ErrUnexpectedEOF)
+		err := n.chunker.add(io.LimitReader(body, hole.Off-file.offset), &file, content)
+		if err == nil && file.offset != hole.Off {
+			err = fmt.Errorf("%q ends after %d bytes, its size is %d: %w", e.Name, file.offset, e.Size, io.ErrUnexpectedEOF)
 		}
 		if err != nil {
 			return err
 		}
-		at = hole.Off + hole.Len
+		file.offset = hole.Off + hole.Len
 	}
 	if extra, err := io.ReadFull(body, make([]byte, 1)); extra > 0 {
 		return fmt.Errorf("%q is longer than its size of %d bytes", e.Name, e.Size)
