@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -104,6 +105,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 
 // subdirs searches the directories among entries, several at a time.
 func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
+	x.r.st.Prefetch(ctx, x.unread(store.Subtrees(entries)))
 	found := make([]*foundDir, len(entries))
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range entries {
@@ -129,6 +131,16 @@ func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundD
 		}
 	}
 	return found, g.Wait()
+}
+
+// unread removes the directories that the search has read from nodes.
+func (x *searcher) unread(nodes []chunk.ID) []chunk.ID {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(id chunk.ID) bool {
+		_, read := x.dirs[id]
+		return read
+	})
 }
 
 // compare calls fn for each matching entry that differs between two states of a directory.

@@ -140,9 +140,12 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 		}
 	}
 	slices.SortFunc(l.Counted, func(a, b *snapshot.Snapshot) int { return snapshot.OldestFirst(b, a) })
-	for _, s := range l.Counted {
-		c.dir(ctx, s, s.Place(), &s.Root)
-		c.file(ctx, s, s.Place(), s.HalfRead())
+	for some := range slices.Chunk(l.Counted, store.Fetchers) {
+		c.prefetch(ctx, snapshot.Roots(some))
+		for _, s := range some {
+			c.dir(ctx, s, s.Place(), &s.Root)
+			c.file(ctx, s, s.Place(), s.HalfRead())
+		}
 	}
 	return rep, ctx.Err()
 }
@@ -155,8 +158,23 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 		if err != nil {
 			return err
 		}
-		for _, n := range slices.DeleteFunc(names, m.st.Removed) {
-			_, _, err := m.st.GetDoc(ctx, dir+n.String())
+		names = slices.DeleteFunc(names, m.st.Removed)
+
+		errs := make([]error, len(names))
+		var g errgroup.Group
+		g.SetLimit(store.Fetchers)
+		for i, n := range names {
+			g.Go(func() error {
+				_, _, errs[i] = m.st.GetDoc(ctx, dir+n.String())
+				return ctx.Err()
+			})
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+
+		for i, n := range names {
+			err := errs[i]
 			if err == nil || errors.Is(err, store.ErrNotExist) { // if it does not exist, a prune has deleted it meanwhile
 				continue
 			}
@@ -262,9 +280,12 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		if err != nil {
 			return nil, nil, err
 		}
-		return store.Decode(id, node, nil)
+		entries, branch, err := store.Decode(id, node, nil)
+		c.prefetch(ctx, store.Leaves(branch))
+		return entries, branch, err
 	})
 	clean = c.parsed(s, path, e.Subtree, err)
+	c.prefetch(ctx, store.Subtrees(entries))
 	for i := range entries {
 		switch child := &entries[i]; child.Type {
 		case tree.Dir:
@@ -279,6 +300,11 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		c.walked[walkedDir{e.Subtree, path}] = true
 	}
 	return clean
+}
+
+// prefetch fetches the nodes that the walk has not seen yet.
+func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
+	c.m.st.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
 }
 
 // file is like dir, for a file.

@@ -92,8 +92,8 @@ func TestCheckDuringMerge(t *testing.T) {
 			other.prunes()
 		}
 	}
+	defer func(usual int) { store.Fetchers = usual }(store.Fetchers)
 	store.Fetchers = 1 // so that count sees each request
-	defer func() { store.Fetchers = 8 }()
 	r.before("get "+store.IndexDir, count)
 	if rep, err := r.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 || gets <= len(names) {
 		t.Errorf("%+v, %v", rep, err)

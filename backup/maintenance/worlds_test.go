@@ -498,8 +498,8 @@ func (m *worldMachine) kill() {
 
 // Data that was reported as saved is never lost, whatever several machines do at the same time.
 func TestWorlds(t *testing.T) {
+	defer func(usual int) { store.Fetchers = usual }(store.Fetchers)
 	store.Fetchers = 1 // so a machine usually has only one request at a time
-	defer func() { store.Fetchers = 8 }()
 	for _, kind := range []worldKind{
 		{name: "lists are complete"},
 		{name: "everything is merged all the time", merge: true},

@@ -26,6 +26,7 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/store"
+	"coffer/backup/table"
 	"coffer/backup/tree"
 )
 
@@ -304,6 +305,7 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		x.log.Failed(d.path, err)
 		return nil
 	}
+	x.st.Prefetch(ctx, store.Subtrees(entries))
 	if x.o.Exact && !x.saved.Single {
 		x.clearOthers(d, entries)
 	}
@@ -485,32 +487,56 @@ func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
 	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
 	workers := max(3, store.Workers())
-	readers := make(chan *store.SegmentReader, workers) // each has a large buffer
-	for range workers {
-		readers <- new(store.SegmentReader)
-	}
+
+	// A reader keeps the buffers of its largest segment, so only small reads can have many readers.
+	large := newReaders(workers)
+	small := newReaders(store.Fetchers)
+
 	g, gctx := errgroup.WithContext(ctx)
 	for _, n := range packs {
+		info, err := x.st.Pack(n)
+		if err != nil {
+			return errors.Join(err, g.Wait())
+		}
+
 		for _, part := range x.wants[n].split((workers + len(packs) - 1) / len(packs)) {
+			readers := large
+			if isSmall(info, part) {
+				readers = small
+			}
 			r := <-readers
 			if gctx.Err() != nil {
 				return cmp.Or(g.Wait(), context.Cause(ctx))
 			}
 			g.Go(func() error {
 				defer func() { readers <- r }()
-				return x.fetchPack(gctx, r, n, part)
+				return x.fetchPack(gctx, r, info, part)
 			})
 		}
 	}
 	return g.Wait()
 }
 
-// fetchPack writes the chunks that are wanted from a pack. If a chunk is lost, it reports the file and continues.
-func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, n pack.Name, part []want) error {
-	info, err := x.st.Pack(n)
-	if err != nil {
-		return err
+// newReaders returns a pool of n readers.
+func newReaders(n int) chan *store.SegmentReader {
+	readers := make(chan *store.SegmentReader, n)
+	for range n {
+		readers <- new(store.SegmentReader)
 	}
+	return readers
+}
+
+// isSmall reports whether one small read fetches a sorted part of a pack.
+func isSmall(info table.Info, part []want) bool {
+	size := 0
+	for _, segment := range info.Segments[part[0].Segment : part[len(part)-1].Segment+1] {
+		size += int(segment.Plain)
+	}
+	return size <= store.SmallRead
+}
+
+// fetchPack writes the chunks that are wanted from a pack. If a chunk is lost, it reports the file and continues.
+func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, info table.Info, part []want) error {
 	wants := make([]store.Want, len(part))
 	for i := range part {
 		wants[i] = part[i].Want

@@ -118,3 +118,14 @@ func (c *Catalog) Lacking(ctx context.Context, read func(context.Context, chunk.
 	err = u.Walk(ctx, all...)
 	return missing, u.Undecodable, err
 }
+
+// Roots returns the top directories of snapshots, for [store.Store.Prefetch]. A small backup stores all its changed
+// directories in the segment of its top directory.
+func Roots(all []*Snapshot) (nodes []chunk.ID) {
+	for _, s := range all {
+		if s.Root.Flags&tree.Missing == 0 {
+			nodes = append(nodes, s.Root.Subtree)
+		}
+	}
+	return nodes
+}

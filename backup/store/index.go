@@ -20,7 +20,10 @@ import (
 
 // Fetchers is how many small objects are fetched at the same time. Tests that need a fixed order of requests set
 // it to 1.
-var Fetchers = 8
+var Fetchers = 32
+
+// indexFetchers is how many index objects are fetched at the same time. Each may take several MiB of memory.
+const indexFetchers = 8
 
 // List calls fn for each object of a folder of the repository. It logs and skips objects
 // whose names are not well formed.
@@ -159,7 +162,7 @@ func (s *Store) renew() map[pack.Name]bool {
 func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(context.Context, pack.Name) ([]byte, error),
 	fn func(pack.Name, *pack.Index, error) error) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(Fetchers)
+	g.SetLimit(min(Fetchers, indexFetchers))
 	var mu sync.Mutex
 	for _, n := range names {
 		g.Go(func() error {

@@ -53,7 +53,11 @@ func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
 
 // Select reads the entries of a directory that keep accepts. This is faster than Dir if they are few.
 func (s *Store) Select(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, error) {
-	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) { return s.node(ctx, id, keep) })
+	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		entries, branch, err := s.node(ctx, id, keep)
+		s.Prefetch(ctx, Leaves(branch))
+		return entries, branch, err
+	})
 }
 
 // ReadDir reads a whole directory with a function that reads one node.

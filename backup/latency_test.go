@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coffer/backup/maintenance"
+	"coffer/backup/store"
+	"coffer/internal/testbucket"
+	"coffer/internal/testfiles"
+	"coffer/upstream"
+)
+
+// distantBucket answers each Get after a delay.
+type distantBucket struct {
+	*testbucket.Memory
+	delay time.Duration
+}
+
+func (b *distantBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	time.Sleep(b.delay)
+	return b.Memory.Get(ctx, name, off, n)
+}
+
+// emptyPools drops the pooled compressors, because their channels belong either to a bubble or to the world outside.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
+// After many small backups, each directory is in another pack. A simulated clock counts the round trips.
+func TestRoundTripsAfterSmallBackups(t *testing.T) {
+	emptyPools()
+	defer emptyPools()
+	synctest.Test(t, func(t *testing.T) {
+		const backups = 100
+		ctx := t.Context()
+
+		// The clock must be later than the times of the files.
+		time.Sleep(time.Until(time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
+		f := newFixture(t)
+		bucket := &distantBucket{Memory: testbucket.New()}
+		f.conf.Bucket = bucket
+		f.conf.format = store.Format{}
+		f.reopen()
+
+		for i := range backups {
+			name := fmt.Sprintf("%d/letter", i)
+			f.write(name, []byte(name))
+			_, _, err := f.repo.Backup(ctx, BackupOptions{Source: "home", Path: f.src})
+			testfiles.Must(t, err)
+			time.Sleep(time.Minute)
+		}
+
+		bucket.delay = 50 * time.Millisecond
+		count := func(what string, most int, read func(all []*Snapshot)) {
+			f.loseCache()
+			began := time.Now()
+			all, err := f.repo.Snapshots(ctx)
+			testfiles.Must(t, err)
+			read(all)
+
+			trips := int(time.Since(began) / bucket.delay)
+			t.Logf("%s: %d round trips", what, trips)
+			if trips > most {
+				t.Errorf("%s waits for %d round trips, want at most %d", what, trips, most)
+			}
+		}
+
+		count("a restore", 40, func(all []*Snapshot) {
+			report, err := f.repo.Restore(ctx, all[backups-1], RestoreOptions{To: t.TempDir()})
+			if err != nil || report.Files != backups || len(report.Failed) > 0 {
+				t.Errorf("restored %d files: %v, %v", report.Files, report.Failed, err)
+			}
+		})
+		count("a check", 45, func([]*Snapshot) {
+			report, err := f.repo.Check(ctx, maintenance.CheckOptions{})
+			if err != nil || report.Snapshots != backups || len(report.Problems) > 0 {
+				t.Errorf("checked %d backups: %v, %v", report.Snapshots, report.Problems, err)
+			}
+		})
+		count("a list of the changes", 30, func(all []*Snapshot) {
+			f.repo.Prefetch(ctx, all)
+			changes := 0
+			for i := 1; i < backups; i++ {
+				testfiles.Must(t, f.repo.Diff(ctx, all[i-1], all[i], "/", func(c Change) error {
+					if c.Kind == "added" {
+						changes++
+					}
+					return nil
+				}))
+			}
+			if changes != 2*(backups-1) {
+				t.Errorf("%d paths were added", changes)
+			}
+		})
+	})
+}
