@@ -18,10 +18,10 @@ const taskSettle = 5 * time.Minute
 
 // taskRecord is the part of the state file about one task.
 type taskRecord struct {
-	Due     time.Duration `json:"due"` // on the clock
-	Round   int           `json:"round,omitempty"`
-	Bad     []int         `json:"bad,omitempty"`   // rounds that found damage, one for each damaged part
-	Again   bool          `json:"again,omitempty"` // the last run checked a damaged part again
+	Due     time.Duration `json:"due"`               // on the clock
+	From    uint32        `json:"from,omitempty"`    // where the next new part begins
+	Bad     []upkeep.Part `json:"damaged,omitempty"` // parts with damage
+	Again   bool          `json:"again,omitempty"`   // the last run checked a damaged part again
 	LastRun time.Time     `json:"last_run,omitzero"`
 	LastOK  time.Time     `json:"last_ok,omitzero"`
 	Result  string        `json:"result,omitempty"` // of the last success
@@ -29,23 +29,27 @@ type taskRecord struct {
 	failed // with damage, until a check finds none
 }
 
-// next returns the round to run. It alternates between damaged parts and new rounds.
-func (r *taskRecord) next() int {
-	if len(r.Bad) > 0 && !r.Again {
+// repeats reports whether the next run examines a damaged part again. Such runs alternate with those of new parts.
+func (r *taskRecord) repeats() bool { return len(r.Bad) > 0 && !r.Again }
+
+// next returns the part for the next run.
+func (r *taskRecord) next() upkeep.Part {
+	if r.repeats() {
 		return r.Bad[0]
 	}
-	return r.Round
+	return upkeep.Part{From: r.From}
 }
 
-// reached records the end of a round. well means that the round found no damage.
-func (r *taskRecord) reached(t upkeep.Task, round int, well bool) {
-	parts := max(t.Parts, 1)
-	r.Bad = slices.DeleteFunc(slices.Clone(r.Bad), func(b int) bool { return b%parts == round%parts })
-	if !well {
-		r.Bad = append(r.Bad, round)
+// reached records the end of a run. well means that it found no damage in its part.
+func (r *taskRecord) reached(part upkeep.Part, well bool) {
+	r.Again = r.repeats()
+	if !r.Again {
+		r.From = part.End()
 	}
-	if r.Again = round != r.Round; !r.Again {
-		r.Round++
+
+	r.Bad = slices.DeleteFunc(slices.Clone(r.Bad), part.Covers)
+	if !well {
+		r.Bad = append(r.Bad, part)
 	}
 }
 
@@ -110,7 +114,7 @@ func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	return next, false
 }
 
-// runTask runs the next round of a task, records the result, and decides when the task runs again.
+// runTask runs a task once, records the result, and decides when the task runs again.
 func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	defer t.work()()
 	r := t.record(task)
@@ -119,23 +123,25 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	t.setTask(task.Name, cancel)
 	log := t.d.log.With(zap.String("task", task.Name), zap.String("target", t.c.Name))
 	log.Info("task began")
-	round, began := r.next(), time.Now()
-	result, err := task.Run(ctx, t.c.Name, round)
+	began := time.Now()
+	result, err := task.Run(ctx, t.c.Name, r.next())
 	t.setTask("", nil)
 	if errors.Is(err, disk.ErrAway) {
 		t.found(false)
 		cancel(err)
 	}
-	e := Event{Kind: TaskDone, Task: task.Name, Target: t.c.Name, Result: result, Took: time.Since(began)}
+	e := Event{Kind: TaskDone, Task: task.Name, Target: t.c.Name, Result: result.Text, Took: time.Since(began)}
 	now, wait := time.Now().Round(0), jitter(task.Every, 10)
 	switch {
 	case err == nil:
-		r.reached(task, round, true)
-		r.LastRun, r.LastOK, r.Result = now, now, result
+		r.reached(result.Part, true)
+		r.LastRun = now
+		r.LastOK = now
+		r.Result = result.Text
 		if len(r.Bad) == 0 {
 			r.failed = failed{}
 		}
-		log.Info("task done", zap.String("result", result), zap.Duration("took", e.Took))
+		log.Info("task done", zap.String("result", result.Text), zap.Duration("took", e.Took))
 	case ctx.Err() != nil: // it stays due
 		e.Kind, e.Error = TaskStopped, context.Cause(ctx).Error()
 		log.Info("task stopped", zap.String("reason", e.Error))
@@ -144,7 +150,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		soon := r.add(err)
 		r.LastRun, e.Kind, e.Error, e.Hint = now, TaskFailed, r.Error, r.Hint
 		if r.Found {
-			r.reached(task, round, false)
+			r.reached(result.Part, false)
 		} else if wait = soon; before.Found { // a check that fails repairs nothing
 			before.Failures = r.Failures
 			r.failed = before

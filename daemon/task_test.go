@@ -47,17 +47,19 @@ type counted struct {
 }
 
 func (c *counted) task(name string, every time.Duration) upkeep.Task {
-	return upkeep.Task{Name: name, Every: every, Run: func(ctx context.Context, _ string, round int) (string, error) {
+	return upkeep.Task{Name: name, Every: every, Run: func(ctx context.Context, _ string, part upkeep.Part) (upkeep.Result, error) {
+		part.Width = 1
+		round := int(part.From)
 		c.mu.Lock()
 		c.at, c.rounds = append(c.at, time.Now()), append(c.rounds, round)
 		fault, during := c.fault, c.during
 		c.mu.Unlock()
 		if during != nil {
 			if err := during(ctx); err != nil {
-				return "", err
+				return upkeep.Result{}, err
 			}
 		}
-		return fmt.Sprintf("round %d", round), fault
+		return upkeep.Result{Text: fmt.Sprintf("round %d", round), Part: part}, fault
 	}}
 }
 
@@ -278,11 +280,10 @@ func TestTaskParts(t *testing.T) {
 		b := begin(t, state, func(b bench, cfg *setup) {
 			task := c.task("read", 24*time.Hour)
 			run := task.Run
-			task.Parts = 4
-			task.Run = func(ctx context.Context, _ string, round int) (string, error) {
-				result, err := run(ctx, "", round)
-				if round%4 == 1 {
-					return "", bad
+			task.Run = func(ctx context.Context, _ string, part upkeep.Part) (upkeep.Result, error) {
+				result, err := run(ctx, "", part)
+				if part.From == 1 {
+					return result, bad
 				}
 				return result, err
 			}

@@ -3,6 +3,7 @@ package maintenance
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -27,8 +28,33 @@ import (
 // index objects, and looks for missing packs, but does not read the data of files.
 type CheckOptions struct {
 	ReadData bool // read and verify every pack
-	Part, Of int  // with ReadData: read only some packs, such as part 2 of 7; 0: read all packs
+	Part     Part // with ReadData: the packs to read
 	Progress func(report.Progress)
+}
+
+// Part selects packs by the last four bytes of their names, which are random. It contains Width values from From on,
+// and wraps around. So a part contains about Width / [WholeWidth] of the data. A Width of 0 selects all packs.
+type Part struct {
+	From  uint32 `json:"from"`
+	Width uint32 `json:"width"`
+}
+
+// WholeWidth is the sum of the widths of parts that together select each pack once.
+const WholeWidth = 1 << 32
+
+// End returns the From of the next part.
+func (p Part) End() uint32 { return p.From + p.Width }
+
+// Covers reports whether p selects each pack that other selects.
+func (p Part) Covers(other Part) bool {
+	if p.Width == 0 {
+		return true
+	}
+	return other.Width != 0 && uint64(other.From-p.From)+uint64(other.Width) <= uint64(p.Width)
+}
+
+func (p Part) selects(n pack.Name) bool {
+	return p.Covers(Part{From: binary.BigEndian.Uint32(n[len(n)-4:]), Width: 1})
 }
 
 // CheckReport is the result of a check.
@@ -79,9 +105,6 @@ func (m *Maintainer) newChecker(x *reading) *checker {
 // Check verifies the repository as the options say. It reads the storage, not the cache. Damage is in
 // the report; an error means that Check could not continue.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
-	if o.Of > 0 && (o.Part < 1 || o.Part > o.Of) {
-		return rep, fmt.Errorf("checking: part %d of %d", o.Part, o.Of)
-	}
 	x := &reading{o: o, started: time.Now()}
 	defer report.Every(o.Progress, x.progress)()
 	ctx = retry.Long(ctx)
@@ -190,7 +213,7 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 func (c *checker) chosen(n int) bool {
 	name := c.table.Name(n)
 	_, sound := c.sound.Load(name)
-	return c.table.State(n) == table.Valid && !sound && (c.o.Of == 0 || (int(name[15])|int(name[14])<<8)%c.o.Of == c.o.Part-1)
+	return c.table.State(n) == table.Valid && !sound && c.o.Part.selects(name)
 }
 
 // readPacks fetches the chosen packs and verifies every chunk, if the options ask for it.

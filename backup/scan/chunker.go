@@ -14,8 +14,8 @@ import (
 // full.
 const filesPerSegment = 512
 
-// pieceSize is the size of the chunks of an SQLite database, in bytes. It is a multiple of each page size. SQLite changes
-// pages in place, so borders that follow the content would gain nothing.
+// pieceSize is the size of the chunks of an SQLite database, in bytes. It is a multiple of each page size. SQLite
+// changes pages in place, so borders that follow the content would gain nothing.
 const pieceSize = 64 << 10
 
 // chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is

@@ -43,7 +43,7 @@ func TestChangedRowCostsItsPages(t *testing.T) {
 
 	testsqlite.Query(t, db, "update t set n = 1 where i = 1500;")
 	r := f.scan()
-	f.wantRows(r, "ok 3000|1", 0)
+	f.wantRows(r, "ok 2999|0 1|1", 0)
 
 	// The row is in one piece, and the counter of changes in another.
 	if got := f.newBytes(before, f.entry(r, "db")); got == 0 || got > 2*pieceSize {

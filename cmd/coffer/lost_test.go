@@ -276,7 +276,7 @@ func TestKeepSparesRecentlyGoneFiles(t *testing.T) {
 
 	p.run(exitOK, "forget", "--now")
 	clean := upkeep.Tasks(p.open())[0]
-	_, err := clean.Run(t.Context(), "target", 0)
+	_, err := clean.Run(t.Context(), "target", upkeep.Part{})
 	p.check(err)
 	p.run(exitOK, "restore", p.path(photoName(0)))
 }

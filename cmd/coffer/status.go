@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/daemon"
+	"coffer/daemon/upkeep"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -54,7 +55,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		return err
 	}
 	if full {
-		s.Findings = checkup.All(ctx, m)
+		s.Findings = append(checkup.All(ctx, m), s.checked()...)
 	} else {
 		s.Findings = append(checkup.Keys(m), checkup.DiskRisks(m)...)
 		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
@@ -155,6 +156,18 @@ func (s *status) problems() (rest []machine.Finding) {
 		}
 	}
 	return rest
+}
+
+// checked returns the results of the service's last checks. They say how long it takes to read all data.
+func (s *status) checked() (all machine.Findings) {
+	for _, t := range cmp.Or(s.Service, new(daemon.Status)).Targets {
+		for _, x := range t.Tasks {
+			if x.Name == upkeep.Check && x.Result != "" && x.Error == "" {
+				all.OK("check", "last check of %q: %s", t.Name, x.Result)
+			}
+		}
+	}
+	return all
 }
 
 // rehearsed returns what the last rehearsals found out about dumps.

@@ -27,13 +27,18 @@ type Task struct {
 	Name  string        // unique
 	Every time.Duration // plus or minus a tenth
 
-	// Parts is the number of rounds that together check everything. 0: each round checks everything. Damage is
-	// reported until a later check of the same part finds none.
-	Parts int
+	// Run examines a part of the data at a target. If the part has no Width, Run chooses one. If it finds [Damage],
+	// the result still has the part.
+	Run func(ctx context.Context, target string, part Part) (Result, error)
+}
 
-	// Run does one round and describes the result in a line. round counts the completed
-	// rounds. A round that was interrupted runs again.
-	Run func(ctx context.Context, target string, round int) (result string, err error)
+// Part is a part of the data at a target. Damage is reported until a later run finds none in the same part.
+type Part = maintenance.Part
+
+// Result describes one run of a task.
+type Result struct {
+	Text string // one line; a rehearsal adds a line for each dump
+	Part Part   // that the run has examined; without a Width, everything
 }
 
 // Damage is the error of a task that worked, and found damaged backups.
@@ -43,9 +48,6 @@ func (d Damage) Error() string { return d.Err.Error() }
 
 func (d Damage) Unwrap() error { return d.Err }
 
-// readParts is the number of checks that together read all data.
-const readParts = 26
-
 // keeper runs the tasks of a machine.
 type keeper struct {
 	*config.User
@@ -53,43 +55,55 @@ type keeper struct {
 	pins func(context.Context) []snapshot.Pin
 }
 
-// step is a round of a task in one repository.
-type step func(ctx context.Context, repo *backup.Repo, round int) (result string, err error)
+// step is the work of a task in one repository.
+type step func(ctx context.Context, repo *backup.Repo) (result string, err error)
+
+// work is the work of a task in all repositories of a target.
+type work func(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error)
 
 // Tasks returns the tasks that the settings turn on, in the order in which they run if all are due.
 func Tasks(m *machine.Machine) (all []Task) {
-	add := func(name string, every config.Interval, parts int, inUse, others step) {
-		run := func(ctx context.Context, target string, round int) (string, error) {
+	add := func(name string, every config.Interval, do work) {
+		run := func(ctx context.Context, target string, part Part) (Result, error) {
 			t, err := m.Target(target)
 			if err != nil {
-				return "", err
+				return Result{}, err
 			}
 			repos, err := t.Writable(ctx)
 			if err != nil {
-				return "", t.Explain(err)
+				return Result{}, t.Explain(err)
 			}
-			return visit(ctx, repos, round, inUse, others)
+			return do(ctx, t, repos, part)
 		}
 		if every > 0 {
-			all = append(all, Task{name, time.Duration(every), parts, run})
+			all = append(all, Task{Name: name, Every: time.Duration(every), Run: run})
 		}
 	}
+
 	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins}
-	add("clean", k.Maintenance.Prune, 0, k.clean, k.clean)
-	add("check", k.Maintenance.Check, readParts, k.check, k.check)
-	add("rehearse", k.Maintenance.Rehearse, 0, k.rehearse, nil)
+	add("clean", k.Maintenance.Prune, whole(k.clean, k.clean))
+	add(Check, k.Maintenance.Check, k.checkPart)
+	add("rehearse", k.Maintenance.Rehearse, whole(k.rehearse, nil))
 	return all
+}
+
+// whole returns the work of a task that has no parts. [visit] explains the steps.
+func whole(inUse, others step) work {
+	return func(ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Part) (Result, error) {
+		text, err := visit(ctx, repos, inUse, others)
+		return Result{Text: text}, err
+	}
 }
 
 // visit runs inUse in the repository that backups go to, and returns its result. Backups with other keys need their
 // checks and object locks, too, so it runs others there, unless it is nil.
-func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, others step) (result string, err error) {
+func visit(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
 	for _, r := range repos {
 		var e error
 		if r.InUse {
-			result, e = inUse(ctx, r.Repo, round)
+			result, e = inUse(ctx, r.Repo)
 		} else if others != nil {
-			_, e = others(ctx, r.Repo, round)
+			_, e = others(ctx, r.Repo)
 		}
 		if err == nil || errors.As(e, new(Damage)) { // a failure in one repository must not hide damage in another
 			err = e
@@ -99,7 +113,7 @@ func visit(ctx context.Context, repos []*machine.Repository, round int, inUse, o
 }
 
 // clean deletes the backups that no rule keeps, and frees their space. The settings call this task "prune".
-func (k keeper) clean(ctx context.Context, repo *backup.Repo, _ int) (string, error) {
+func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 	forgotten, keep := 0, machine.Keep(k.Keep)
 	pins := k.pins(ctx)
 	for _, folder := range k.Folders {
@@ -128,8 +142,8 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo, _ int) (string, er
 }
 
 // check verifies that everything is there, and reads a part of the data.
-func (k keeper) check(ctx context.Context, repo *backup.Repo, round int) (string, error) {
-	r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: round%readParts + 1, Of: readParts})
+func (k keeper) check(ctx context.Context, repo *backup.Repo, part Part) (string, error) {
+	r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
 	if err != nil {
 		return "", err
 	}

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/machine"
@@ -76,9 +77,15 @@ func (h *home) backup(host string, at time.Time) {
 	}
 }
 
-// run runs one task.
-func (h *home) run(name string, round int) (string, error) {
-	return map[string]step{"clean": h.c.clean, "check": h.c.check, "rehearse": h.c.rehearse}[name](h.t.Context(), h.repo, round)
+// run runs a task that has no parts.
+func (h *home) run(name string) (string, error) {
+	return map[string]step{"clean": h.c.clean, "rehearse": h.c.rehearse}[name](h.t.Context(), h.repo)
+}
+
+// check checks a part, as if the repository were at target.
+func (h *home) check(target config.Target, part Part) (Result, error) {
+	repos := []*machine.Repository{{Repo: h.repo, InUse: true}}
+	return h.c.checkPart(h.t.Context(), &machine.Target{Target: target}, repos, part)
 }
 
 // wantFound checks that err reports damage, with a hint.
@@ -96,14 +103,14 @@ func TestClean(t *testing.T) {
 		h.write("file", fmt.Sprint("version ", i))
 		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
 	}
-	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
+	if got, err := h.run("clean"); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
 		t.Errorf("without rules: %q, %v", got, err)
 	}
 	h.c.Keep = config.Keep{Daily: 3}
 	repos := []*machine.Repository{{Repo: newHome(t).repo, InUse: true}, {Repo: h.repo}}
-	_, oldKey := visit(t.Context(), repos, 0, h.c.clean, h.c.clean) // also visits the repository of an old key
+	_, oldKey := visit(t.Context(), repos, h.c.clean, h.c.clean) // also visits the repository of an old key
 	h.c.Keep = config.Keep{Daily: 2}
-	if got, err := h.run("clean", 0); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
+	if got, err := h.run("clean"); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
 		t.Errorf("%q, %v, %v", got, err, oldKey)
 	}
 	all, err := h.repo.Snapshots(t.Context())
@@ -116,17 +123,17 @@ func TestClean(t *testing.T) {
 	if _, err := h.other.Forget(t.Context(), backup.ForgetOptions{IDs: []string{all[1].ID}}); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := h.run("clean", 0); err != nil || !strings.HasPrefix(got, "no space was freed") {
+	if got, err := h.run("clean"); err != nil || !strings.HasPrefix(got, "no space was freed") {
 		t.Errorf("after another machine has deleted a backup: %q, %v", got, err)
 	}
 	h.repo.Accept()
-	if _, err := h.run("clean", 0); err != nil {
+	if _, err := h.run("clean"); err != nil {
 		t.Error(err)
 	}
 	if err := h.bucket.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
 		t.Fatal(err)
 	}
-	_, err = h.run("clean", 0)
+	_, err = h.run("clean")
 	wantFound(t, err, "lacks 1 backup")
 }
 
@@ -140,8 +147,10 @@ func TestRead(t *testing.T) {
 	found := 0
 	for pack := range h.packs() {
 		h.flip(pack)
-		for round := range readParts {
-			_, err := h.run("check", round)
+		var from uint32
+		for range fewestParts {
+			result, err := h.check(config.Target{}, Part{From: from})
+			from = result.Part.End()
 			if err == nil {
 				continue
 			}
@@ -160,8 +169,54 @@ func TestRead(t *testing.T) {
 		}
 		break
 	}
-	_, err := h.run("check", 0)
+	_, err := h.check(config.Target{}, Part{})
 	wantFound(t, err, "damaged or missing")
+}
+
+// Checks of a network target keep their budget. They still find damage anywhere, also while the target grows.
+func TestBudget(t *testing.T) {
+	h := newHome(t)
+	h.write("file", noise(1<<20))
+	h.backup("laptop", time.Now())
+	damaged := h.packs()
+	for pack := range damaged {
+		h.flip(pack)
+	}
+
+	const budget = 30_000
+	h.c.Maintenance = config.Maintenance{Check: config.Interval(week), Download: budget}
+	bucket := config.Target{URL: "https://example.com/bucket"}
+	var part Part
+	found := false
+	for read := uint64(0); read < maintenance.WholeWidth; read += uint64(part.Width) {
+		if !found && read < maintenance.WholeWidth/4 {
+			h.write("more", noise(50_000))
+			h.backup("laptop", time.Now())
+		}
+		stored := h.repo.Store.Used()
+
+		result, err := h.check(bucket, Part{From: part.End()})
+		part = result.Part
+		found = found || errors.As(err, new(Damage))
+		if expected := stored * int64(part.Width) / maintenance.WholeWidth; !found && (expected > budget || expected < budget/2) {
+			t.Fatalf("a check of %d bytes reads about %d, want nearly %d", stored, expected, budget)
+		}
+	}
+	if !found {
+		t.Error("a whole round has not found the damage")
+	}
+}
+
+func TestRoundLength(t *testing.T) {
+	for width, want := range map[uint32]string{
+		maintenance.WholeWidth/fewestParts + 1: "182 days",
+		maintenance.WholeWidth / 444:           "9 years",
+		1:                                      "82,369,236 years",
+	} {
+		if got := roundLength(width, week); got != want {
+			t.Errorf("width %d: %s, want %s", width, got, want)
+		}
+	}
 }
 
 // packs returns the files of the repository that contain data.
@@ -210,7 +265,7 @@ func TestRehearse(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(h.c.rehearsal(h.repo), "left by one that was killed"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	got, err := h.run("rehearse", 0)
+	got, err := h.run("rehearse")
 	if err != nil || got != "Restore rehearsed: 20 of 20 files were right" {
 		t.Errorf("%q, %v", got, err)
 	}
@@ -220,7 +275,7 @@ func TestRehearse(t *testing.T) {
 	for pack := range h.packs() {
 		h.flip(pack)
 	}
-	if got, err := h.run("rehearse", 2); err == nil {
+	if got, err := h.run("rehearse"); err == nil {
 		t.Errorf("damaged, and the rehearsal says %q", got)
 	}
 }
@@ -235,7 +290,7 @@ func TestRehearseTwoTargets(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := h.run("rehearse", 0); err != nil {
+	if _, err := h.run("rehearse"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(inUse); err != nil {
@@ -257,7 +312,7 @@ func TestRehearseSilentChange(t *testing.T) {
 	if err := os.Chtimes(file, info.ModTime(), info.ModTime()); err != nil {
 		t.Fatal(err)
 	}
-	_, err = h.run("rehearse", 0)
+	_, err = h.run("rehearse")
 	wantFound(t, err, "1 of 1 rehearsed files")
 }
 
@@ -273,7 +328,7 @@ func TestRehearseFIFO(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if got, err := h.run("rehearse", 0); err != nil || !strings.Contains(got, "1 of 1 file") {
+		if got, err := h.run("rehearse"); err != nil || !strings.Contains(got, "1 of 1 file") {
 			t.Errorf("%q, %v", got, err)
 		}
 	}()
@@ -287,22 +342,22 @@ func TestRehearseFIFO(t *testing.T) {
 // TestRehearseSingleFile: a folder in the settings may be a single file, or may not exist yet.
 func TestRehearseSingleFile(t *testing.T) {
 	h := newHome(t)
-	if got, err := h.run("rehearse", 0); err != nil || !strings.Contains(got, "0 of 0 files") {
+	if got, err := h.run("rehearse"); err != nil || !strings.Contains(got, "0 of 0 files") {
 		t.Errorf("%q, %v", got, err)
 	}
 	h.write("one", "content")
 	h.source = filepath.Join(h.source, "one")
 	h.backup("laptop", time.Now())
-	if got, err := h.run("rehearse", 0); err != nil || !strings.Contains(got, "1 of 1 file") {
+	if got, err := h.run("rehearse"); err != nil || !strings.Contains(got, "1 of 1 file") {
 		t.Errorf("%q, %v", got, err)
 	}
 }
 
 func TestFailureHidesNoDamage(t *testing.T) {
 	fail := func(err error) step {
-		return func(context.Context, *backup.Repo, int) (string, error) { return "", err }
+		return func(context.Context, *backup.Repo) (string, error) { return "", err }
 	}
-	_, err := visit(t.Context(), []*machine.Repository{{InUse: true}, {}}, 0, fail(io.EOF), fail(Damage{io.EOF}))
+	_, err := visit(t.Context(), []*machine.Repository{{InUse: true}, {}}, fail(io.EOF), fail(Damage{io.EOF}))
 	if !errors.As(err, new(Damage)) {
 		t.Errorf("got %v, want damage", err)
 	}

@@ -69,7 +69,7 @@ path = "~/Documents"
 			MaxWait: Duration(5 * time.Minute), Scan: Duration(time.Hour)}},
 		Gateway:     Gateway{Target: "disk", Region: "us-east-1"},
 		Keep:        Keep{Within: Duration(2 * day), Daily: 30, Weekly: 52, Monthly: 1200},
-		Maintenance: Maintenance{Prune: Interval(day), Check: Interval(week), Rehearse: Interval(week)},
+		Maintenance: Maintenance{Prune: Interval(day), Check: Interval(week), Rehearse: Interval(week), Download: 10e9},
 		Notify:      Notify{After: Duration(10 * time.Minute), Remind: Interval(3 * day)},
 		Power:       Power{Battery: new(20), Metered: new(true)},
 		Log:         Log{Level: "info"},

@@ -84,12 +84,14 @@ type Maintenance struct {
 	Prune    Interval `toml:"prune,omitempty"`    // delete backups that [keep] does not keep, and free their space; default 1d
 	Check    Interval `toml:"check,omitempty"`    // check that everything is there, and read a part of the data; default 1w
 	Rehearse Interval `toml:"rehearse,omitempty"` // restore a few files and compare them; default 1w
+	Download Size     `toml:"download,omitempty"` // how much the checks of one bucket, server or cloud drive read in a week; default 10GB
 }
 
 func (m *Maintenance) complete(d *document) {
 	m.Prune = cmp.Or(m.Prune, Interval(day))
 	m.Check = cmp.Or(m.Check, Interval(week))
 	m.Rehearse = cmp.Or(m.Rehearse, Interval(week))
+	m.Download = cmp.Or(m.Download, 10e9)
 	for name, i := range map[string]Interval{"prune": m.Prune, "check": m.Check, "rehearse": m.Rehearse} {
 		if i > 0 && time.Duration(i) < time.Hour {
 			d.fail("maintenance."+name, "%v is too often: at least 1h", i)

@@ -47,7 +47,8 @@ func (m *machine) rehearse() (string, error) {
 	}
 	c, err := computer.Open(m.Path("coffer.toml"), computer.Options{})
 	must(m.T, err)
-	return upkeep.Tasks(c)[2].Run(m.T.Context(), c.Targets()[0].Name, 0)
+	result, err := upkeep.Tasks(c)[2].Run(m.T.Context(), c.Targets()[0].Name, upkeep.Part{})
+	return result.Text, err
 }
 
 // loadLine returns the command that a restore prints for a dump.
