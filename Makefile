@@ -175,6 +175,7 @@ release: $(PACKAGING) ## packages, archives and images for all systems, into dis
 
 .PHONY: bench-backup
 bench-backup: ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -reps 1" for a short look)
+	@.ci/need sqlite3
 	go run ./bench/backup $(ARGS)
 
 .PHONY: bench-losses

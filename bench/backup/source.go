@@ -12,10 +12,11 @@ import (
 
 // makeSource returns a machine whose home folder contains the files of a workload:
 //
-//	large  90 files of incompressible bytes, 2 GiB in all
-//	small  100,000 files of 1 to 16 KiB, half of them text
-//	tree   the sources of the Go distribution
-//	big    one file of 4 GiB
+//	large     90 files of incompressible bytes, 2 GiB in all
+//	small     100,000 files of 1 to 16 KiB, half of them text
+//	tree      the sources of the Go distribution
+//	big       one file of 4 GiB
+//	database  an SQLite database with 100,000 rows of 1 kB
 func makeSource(t *testing.T, workload string) *testuser.Machine {
 	m, random := testuser.New(t), rand.NewChaCha8([32]byte{})
 	write := func(name string, size int64) {
@@ -43,6 +44,10 @@ func makeSource(t *testing.T, workload string) *testuser.Machine {
 		testuser.New(t, os.Environ()...).Sh(`cp -r --no-preserve=mode "$(go env GOROOT)/src/." ` + m.Home)
 	case "big":
 		write("big", int64(4<<30**scale))
+	case "database":
+		m.Must("sqlite3", "app.db", fmt.Sprintf(`pragma journal_mode=wal;
+			create table t(id integer primary key, text);
+			insert into t(text) select hex(randomblob(490)) from generate_series(1, %d)`, int(100_000**scale)))
 	default:
 		t.Fatalf("unknown workload %q", workload)
 	}
