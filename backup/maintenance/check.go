@@ -133,7 +133,6 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	defer func() {
 		rep.Bytes, rep.Problems = c.bytes.Load(), c.report(nil)
-		c.table.Close()
 	}()
 	l, err := c.m.cat.Listing(ctx)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
-// is stuck, it then merges small removals and small index objects. A later pass deletes the originals.
+// is stuck, it then merges small removals, and small or outdated index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
 	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
 		n, _ := p.table.Number(rec.Name)
@@ -47,30 +47,60 @@ func (p *pruner) mergeRemovals(ctx context.Context) error {
 	return p.m.cat.Remove(ctx, names, merged)
 }
 
-// mergeIndexes replaces small index objects by larger ones, without the deleted packs.
-func (p *pruner) mergeIndexes(ctx context.Context) error {
-	var small []pack.Name
+// isDeleted reports whether a removal names a pack, and the pack does not exist any more.
+func (p *pruner) isDeleted(name pack.Name) bool {
+	_, exists := p.packs[name]
+	return !exists && p.m.st.Removed(name)
+}
+
+// isOutdated reports whether more than a quarter of the chunks in an index object belong to deleted packs.
+func (p *pruner) isOutdated(x *indexObject) bool {
+	all, deleted := 0, 0
+	for _, n := range x.packs {
+		all += p.table.Chunks(n)
+		if p.isDeleted(p.table.Name(n)) {
+			deleted += p.table.Chunks(n)
+		}
+	}
+	return 4*deleted > all
+}
+
+// chooseIndexes returns the outdated index objects, and the small ones if there are many.
+func (p *pruner) chooseIndexes() []pack.Name {
+	var outdated, small []pack.Name
 	for n, x := range p.indexes {
-		if !x.replaced && x.err == nil && x.Size < store.IndexSize/2 {
+		switch {
+		case x.replaced || x.err != nil:
+		case p.isOutdated(x):
+			outdated = append(outdated, n)
+		case x.Size < store.IndexSize/2:
 			small = append(small, n)
 		}
 	}
-	if len(small) < p.many {
-		return nil
+
+	if len(outdated)+len(small) < p.many {
+		return outdated
 	}
+	return append(outdated, small...)
+}
+
+// mergeIndexes replaces the chosen index objects by new ones, without the deleted packs.
+func (p *pruner) mergeIndexes(ctx context.Context) error {
+	chosen := p.chooseIndexes()
 	seen := make(map[pack.Name]bool)
-	for len(small) > 0 { // a part at a time, to limit the memory
+	for len(chosen) > 0 {
+		// Merge a part at a time, to limit the memory.
 		var next pack.Index
-		for size := int64(0); len(small) > 0 && size < store.IndexSize*3/4; small = small[1:] {
-			next.Replaces = append(next.Replaces, small[0])
-			size += p.indexes[small[0]].Size
+		for size := int64(0); len(chosen) > 0 && size < store.IndexSize*3/4; chosen = chosen[1:] {
+			next.Replaces = append(next.Replaces, chosen[0])
+			size += p.indexes[chosen[0]].Size
 		}
 		err := p.m.st.EachIndex(ctx, next.Replaces, p.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
 			if err != nil {
 				return err
 			}
 			for _, rec := range x.Records {
-				if _, exists := p.packs[rec.Name]; !seen[rec.Name] && (exists || !p.m.st.Removed(rec.Name)) {
+				if !seen[rec.Name] && !p.isDeleted(rec.Name) {
 					seen[rec.Name] = true
 					next.Records = append(next.Records, rec)
 				}

@@ -146,7 +146,6 @@ func (p *pruner) run(ctx context.Context) error {
 
 func (p *pruner) close() {
 	p.rep.Problems = p.report(p.rep.Problems)
-	p.table.Close()
 }
 
 // readRemovals reads the removals that this pass may carry out.
@@ -290,7 +289,9 @@ func (p *pruner) merged() (names []string) {
 			}
 		}
 	}
-	for _, x := range p.indexes {
+
+	// An index object that is deleted here may replace others, too.
+	for _, x := range maps.Clone(p.indexes) {
 		for _, n := range x.replaces {
 			if old := p.indexes[n]; old != nil && p.old(x.ModTime) {
 				names = append(names, old.Name)

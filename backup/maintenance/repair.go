@@ -76,7 +76,6 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 // missing, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
 	c := m.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData}, started: time.Now()})
-	defer func() { c.table.Close() }()
 	defer report.Every(o.Progress, c.progress)()
 	if err := m.cat.NoteRemovals(ctx); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 )
 
 // survey compares the index objects of a target with the packs that exist. Prune, check and repair begin with a survey.
-// Its table does not change afterwards, whatever other runs do.
+// Its table does not change afterwards, whatever other runs do. It only shares its memory with the table of the Store.
 type survey struct {
 	m    *Maintainer
 	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the storage
@@ -35,24 +35,27 @@ type survey struct {
 type indexObject struct {
 	upstream.Info
 	err      error // why it does not open
+	packs    []int // numbers in the table
 	replaces []pack.Name
 	replaced bool // a readable index object replaces it
 }
 
 func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) *survey {
-	return &survey{m: m, read: read, table: m.st.NewTable(), problems: make(map[string]*Problem), damaged: make(map[pack.Name]bool)}
+	return &survey{m: m, read: read, table: m.st.EmptyTable(),
+		problems: make(map[string]*Problem), damaged: make(map[pack.Name]bool)}
 }
 
 // take builds the table. The caller has read the removals. take lists index objects before packs, because a backup
 // writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
 // deleted.
 func (v *survey) take(ctx context.Context) error {
-	if err := v.m.st.Refresh(ctx); err != nil { // the Store needs its own table to read chunks
+	if err := v.m.st.Refresh(ctx); err != nil {
 		return err
 	}
 	err := v.m.st.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
-		v.table.Close()
-		v.table, v.indexes, v.packs = v.m.st.NewTable(), make(map[pack.Name]*indexObject), make(map[pack.Name]upstream.Info)
+		v.table = v.m.st.EmptyTable()
+		v.indexes = make(map[pack.Name]*indexObject)
+		v.packs = make(map[pack.Name]upstream.Info)
 		if err := v.m.st.List(ctx, store.PackDir, func(n pack.Name, i upstream.Info) { v.packs[n] = i }); err != nil {
 			return err
 		}
@@ -60,7 +63,7 @@ func (v *survey) take(ctx context.Context) error {
 			if v.indexes[n] = (&indexObject{Info: listed[n], err: err}); err == nil {
 				v.indexes[n].replaces = x.Replaces
 				for _, rec := range x.Records {
-					v.add(rec)
+					v.indexes[n].packs = append(v.indexes[n].packs, v.add(rec))
 				}
 			}
 			return nil
@@ -89,12 +92,13 @@ func (v *survey) take(ctx context.Context) error {
 	return nil
 }
 
-func (v *survey) add(rec *pack.Record) {
+// add adds a pack to the table, and returns its number.
+func (v *survey) add(rec *pack.Record) int {
 	state := table.Valid
 	if v.m.st.Removed(rec.Name) {
 		state = table.Removed
 	}
-	v.table.Add(rec, state)
+	return v.table.Add(rec, state)
 }
 
 // examine marks pack n of the table as lost if it is missing or has a wrong length. It first requests a valid pack by

@@ -145,7 +145,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 
 func (x *restorer) run(ctx context.Context) error {
 	defer report.Every(x.o.Progress, x.progress)()
-	if err := x.st.Refresh(ctx); err != nil {
+	if err := x.st.Skim(ctx); err != nil {
 		return err
 	}
 	if err := x.open(); err != nil {

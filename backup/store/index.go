@@ -68,21 +68,30 @@ const refreshes = 5
 func (s *Store) Refresh(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
+	s.whole = true
+	if err := s.refresh(ctx); err != nil {
+		return err
+	}
+	s.table.Trim()
+	return nil
+}
+
+// refresh implements Refresh and Skim. The caller holds s.refreshing.
+func (s *Store) refresh(ctx context.Context) error {
 	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
-		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] })
+		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.mustExpand(n) })
 		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err != nil {
-				s.log.Warn("an index object cannot be used", zap.String("object", n.String()), zap.Error(err))
-				s.broken[n] = err
+				s.noteBroken(n, err)
 				return nil
 			}
 			delete(s.broken, n)
 			known[n] = true
-			s.cover(n, x)
+			s.admit(n, x)
 			return nil
 		})
 		if err != nil {
@@ -95,12 +104,30 @@ func (s *Store) Refresh(ctx context.Context) error {
 			_, ok := listed[n]
 			if !ok && !slices.ContainsFunc(s.written, func(w written) bool { return w.name == n }) { // Confirm looks for these
 				delete(s.covered, n)
+				delete(s.skimmed, n)
 			}
 		}
 		s.judge()
 		return nil
 	})
 }
+
+// mustExpand reports whether the table needs the skimmed records of an index object. The caller holds s.refreshing.
+func (s *Store) mustExpand(object pack.Name) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.whole && len(s.skimmed[object]) > 0
+}
+
+// noteBroken records that an index object does not open. The next refresh reads it again. The caller holds s.mu.
+func (s *Store) noteBroken(object pack.Name, err error) {
+	s.log.Warn("an index object cannot be used", zap.String("object", object.String()), zap.Error(err))
+	s.broken[object] = err
+	delete(s.covered, object)
+	delete(s.skimmed, object)
+}
+
+var errRestless = fmt.Errorf("reading %s: it changes faster than it can be read: %w", IndexDir, upstream.ErrUnavailable)
 
 // ListIndex calls fn with the index objects in the bucket. If fn returns ErrNotExist, because an index object was
 // deleted before fn could read it, ListIndex lists again and repeats the call.
@@ -118,7 +145,7 @@ func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.In
 			return err
 		}
 		if try == refreshes {
-			return fmt.Errorf("reading %s: it changes faster than it can be read: %w", IndexDir, upstream.ErrUnavailable)
+			return errRestless
 		}
 	}
 }
@@ -143,9 +170,12 @@ func (s *Store) renew() map[pack.Name]bool {
 	defer s.mu.Unlock()
 	if gone := s.judge(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
 		s.losses++
-		s.table.Close()
-		s.table = s.NewTable()
+		s.table = s.newTable()
 		clear(s.covered)
+		clear(s.skimmed)
+
+		// A running reader relies on the packs that it has located.
+		s.whole = true
 		for _, rec := range s.pending {
 			s.add(rec)
 		}
@@ -191,6 +221,7 @@ func (s *Store) cover(object pack.Name, x *pack.Index) {
 		packs[i] = s.add(rec)
 	}
 	s.covered[object] = packs
+	delete(s.skimmed, object)
 }
 
 // add adds a pack that is described or pending to the table. The caller holds s.mu.

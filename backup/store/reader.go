@@ -112,10 +112,15 @@ type Place struct {
 	Name pack.Name
 }
 
-// Lookup finds a chunk in the index.
+// Lookup finds a chunk in the table.
 func (s *Store) Lookup(id chunk.ID) (Place, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	return s.lookup(id)
+}
+
+// lookup implements Lookup. The caller holds s.mu.
+func (s *Store) lookup(id chunk.ID) (Place, bool) {
 	l, ok := s.table.Lookup(id)
 	if !ok {
 		return Place{}, false
@@ -240,16 +245,16 @@ func plainSegment(s table.Place, stored []byte) ([]byte, error) {
 // pack instead.
 var ErrNoChunk = errors.New("no index knows the chunk")
 
-// Locate is like Lookup, but reads the index again if the chunk is unknown.
+// Locate is like Lookup, but reads the index if the chunk is unknown. Afterwards, Lookup finds the chunk, too.
 func (s *Store) Locate(ctx context.Context, id chunk.ID) (Place, error) {
-	if at, ok := s.Lookup(id); ok {
-		return at, nil
+	if at, found, err := s.search(ctx, id); found || err != nil {
+		return at, err
 	}
-	if err := s.Refresh(ctx); err != nil {
+	if err := s.Skim(ctx); err != nil {
 		return Place{}, err
 	}
-	if at, ok := s.Lookup(id); ok {
-		return at, nil
+	if at, found, err := s.search(ctx, id); found || err != nil {
+		return at, err
 	}
 	return Place{}, s.Missing(id)
 }
@@ -278,6 +283,9 @@ func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
 			return nil, rerr
 		}
+		if err := s.expand(ctx, id); err != nil {
+			return nil, err
+		}
 		at, ok := s.best(id, func(at Place) bool { return !slices.Contains(tried, at.Name) })
 		if !ok {
 			return nil, err
@@ -300,7 +308,7 @@ func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	if known {
 		return nil
 	}
-	if err := s.Refresh(ctx); err != nil {
+	if err := s.Skim(ctx); err != nil {
 		return err
 	}
 	s.Lose(n)

@@ -1,15 +1,13 @@
 // Package table finds the packs and segments that contain a chunk. It knows every place of a chunk, and never moves or
 // forgets one. Only the [State] of a pack changes.
 //
-// A Table keeps the places of its first chunks in memory, in 52 bytes each. It writes the others to a
-// temporary file. A hash table in memory finds them, and takes 7 to 14 bytes for each chunk.
+// A Table keeps the places of its first chunks in memory, in 52 to 72 bytes each. It keeps the others in a file, which
+// later processes use again. A hash table in memory finds them, and takes 6 to 10 bytes for each chunk.
 package table
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
-	"sync/atomic"
 
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
@@ -52,48 +50,34 @@ type Info struct {
 
 // Config limits the memory of a Table.
 type Config struct {
-	Dir   string // folder for temporary files; "": keep everything in memory
+	File  string // for the chunks that are not in memory; any number of Tables may use it; "": keep all in memory
 	Spill int    // number of chunks in memory
 }
 
 // Table finds chunks. Methods that only read are safe for concurrent use.
 type Table struct {
-	packs    []packEntry
-	byName   map[pack.Name]int
-	chunks   records // id, then pack, segment, offset, length and stored size
-	segments records // offset, stored size, plain size and flags
-
-	// slots is a hash table with linear probing. A slot contains the number of a chunk's record plus one, and its tag is
-	// one byte of the id. So a lookup rarely reads the record of another chunk.
-	slots []uint32
-	tags  []byte
-
-	broken atomic.Bool
+	pool    *pool
+	packs   []member
+	numbers []int32 // for each pack of the pool: its number in the Table plus one, or 0
+	chunks  int
 }
 
-type packEntry struct {
-	name       pack.Name
-	size       uint32
-	state      State
-	first, end int // its records in Table.segments
+// member is a pack of a Table.
+type member struct {
+	*entry
+	first uint32 // Slot of its first chunk
+	state State
 }
 
-const (
-	idSize  = len(chunk.ID{})
-	tagByte = 8 // the bytes before it choose the slot
+// New returns an empty Table. Its file is closed when the Table and its siblings are unreachable.
+func New(c Config) *Table { return &Table{pool: newPool(c)} }
 
-	flagTree       = 1
-	flagCompressed = 2
-)
-
-// New returns an empty Table.
-func New(c Config) *Table {
-	return &Table{byName: make(map[pack.Name]int), chunks: records{conf: &c, size: idSize + 5*4}, segments: records{conf: &c, size: 4 * 4},
-		slots: make([]uint32, 1), tags: make([]byte, 1)}
-}
+// Sibling returns an empty Table that shares its memory and its file with t. So a pack that both contain is stored only
+// once. Otherwise, the two are independent: each has its own packs, numbers and states, and they need no common lock.
+func (t *Table) Sibling() *Table { return &Table{pool: t.pool} }
 
 // Len returns the number of places. It is greater than each Slot.
-func (t *Table) Len() int { return t.chunks.n }
+func (t *Table) Len() int { return t.chunks }
 
 // Packs returns the number of packs.
 func (t *Table) Packs() int { return len(t.packs) }
@@ -104,10 +88,18 @@ func (t *Table) Name(n int) pack.Name { return t.packs[n].name }
 // Size returns the size of pack n before encryption.
 func (t *Table) Size(n int) uint32 { return t.packs[n].size }
 
+// Chunks returns the number of chunks in pack n.
+func (t *Table) Chunks(n int) int { return int(t.packs[n].chunks) }
+
 // Number returns the number of a pack, if the Table has it.
-func (t *Table) Number(name pack.Name) (int, bool) {
-	n, ok := t.byName[name]
-	return n, ok
+func (t *Table) Number(name pack.Name) (int, bool) { return t.numberOf(t.pool.find(name)) }
+
+// numberOf is like Number, for a pack of the pool. e may be nil.
+func (t *Table) numberOf(e *entry) (int, bool) {
+	if e == nil || int(e.number) >= len(t.numbers) || t.numbers[e.number] == 0 {
+		return 0, false
+	}
+	return int(t.numbers[e.number] - 1), true
 }
 
 // State returns the state of pack n.
@@ -118,60 +110,39 @@ func (t *Table) SetState(n int, s State) { t.packs[n].state = s }
 
 // Pack describes pack n with its segments.
 func (t *Table) Pack(n int) (Info, error) {
-	p := &t.packs[n]
+	p := t.packs[n]
+	records, err := t.pool.segmentRecords(p.entry)
+	if err != nil {
+		return Info{}, err
+	}
+
 	info := Info{Name: p.name, Size: p.size}
-	err := t.segments.each(p.first, p.end, func(_ int, b []byte) {
-		flags := number(b, 3)
-		info.Segments = append(info.Segments, Place{number(b, 0), number(b, 1), number(b, 2), flags&flagTree != 0, flags&flagCompressed != 0})
-	})
-	return info, t.note(err)
+	for b := range slices.Chunk(records, segmentSize) {
+		info.Segments = append(info.Segments, Place{
+			Off:        number(b, 0),
+			Stored:     number(b, 1),
+			Plain:      number(b, 2),
+			Tree:       number(b, 3)&flagTree != 0,
+			Compressed: number(b, 3)&flagCompressed != 0,
+		})
+	}
+	return info, nil
 }
 
 // Add adds the pack that r describes, and returns its number. A pack that the Table already has keeps its state.
 func (t *Table) Add(r *pack.Record, s State) int {
-	if n, known := t.byName[r.Name]; known {
+	e := t.pool.add(r)
+	if n, known := t.numberOf(e); known {
 		return n
 	}
-	n, places := len(t.packs), Places(r)
-	t.byName[r.Name] = n
-	t.packs = append(t.packs, packEntry{r.Name, r.Size, s, t.segments.n, t.segments.n + len(places)})
-	b := make([]byte, 0, t.chunks.size)
-	for _, p := range places {
-		var flags uint32
-		if p.Tree {
-			flags |= flagTree
-		}
-		if p.Compressed {
-			flags |= flagCompressed
-		}
-		t.segments.add(appendNumbers(b, p.Off, p.Stored, p.Plain, flags))
-	}
-	for t.Len()+r.Len() >= len(t.slots)/4*3 {
-		t.slots, t.tags = make([]uint32, 2*len(t.slots)), make([]byte, 2*len(t.slots))
-		_ = t.note(t.chunks.each(0, t.Len(), t.link))
-	}
-	r.Each(func(i int, off uint32, c pack.Chunk) {
-		plain := uint64(max(places[i].Plain, 1))
-		share := (uint64(c.Len)*uint64(places[i].Stored) + plain - 1) / plain
-		record := appendNumbers(append(b, c.ID[:]...), uint32(n), uint32(i), off, c.Len, uint32(share))
-		t.link(t.Len(), record)
-		t.chunks.add(record)
-	})
-	return n
-}
 
-// home returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that collide.
-func (t *Table) home(id []byte) int {
-	return int(binary.LittleEndian.Uint64(id) & uint64(len(t.slots)-1))
-}
-
-// link gives record n the first free slot.
-func (t *Table) link(n int, record []byte) {
-	i := t.home(record)
-	for t.slots[i] != 0 {
-		i = (i + 1) & (len(t.slots) - 1)
+	t.packs = append(t.packs, member{entry: e, first: uint32(t.chunks), state: s})
+	t.chunks += int(e.chunks)
+	for len(t.numbers) <= int(e.number) {
+		t.numbers = append(t.numbers, 0)
 	}
-	t.slots[i], t.tags[i] = uint32(n+1), record[tagByte]
+	t.numbers[e.number] = int32(len(t.packs))
+	return len(t.packs) - 1
 }
 
 // Places returns the segments of a pack.
@@ -188,21 +159,24 @@ func Places(r *pack.Record) []Place {
 
 // each calls fn for each place of a chunk.
 func (t *Table) each(id chunk.ID, fn func(Loc)) {
-	for i := t.home(id[:]); t.slots[i] != 0; i = (i + 1) & (len(t.slots) - 1) {
-		if t.tags[i] != id[tagByte] {
-			continue
+	t.pool.each(id, func(e *entry, i int, record []byte) {
+		if n, ok := t.numberOf(e); ok {
+			fn(t.loc(n, i, record))
 		}
-		_ = t.note(t.chunks.each(int(t.slots[i]-1), int(t.slots[i]), func(n int, record []byte) {
-			if chunk.ID(record) == id {
-				fn(locOf(n, record))
-			}
-		}))
-	}
+	})
 }
 
-func locOf(n int, record []byte) Loc {
+// loc decodes the record of chunk i in pack n.
+func (t *Table) loc(n, i int, record []byte) Loc {
 	b := record[idSize:]
-	return Loc{Pack: int(number(b, 0)), Segment: int(number(b, 1)), Off: number(b, 2), Len: number(b, 3), Stored: number(b, 4), Slot: n}
+	return Loc{
+		Pack:    n,
+		Segment: int(number(b, 0)),
+		Off:     number(b, 1),
+		Len:     number(b, 2),
+		Stored:  number(b, 3),
+		Slot:    int(t.packs[n].first) + i,
+	}
 }
 
 // compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a
@@ -241,26 +215,27 @@ func (t *Table) Has(id chunk.ID, except map[pack.Name]bool) (has bool) {
 // Visit calls visit for each place of each chunk. It returns an error if the Table is broken, also if an earlier lookup
 // has noticed that.
 func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
-	err := t.note(t.chunks.each(0, t.Len(), func(n int, record []byte) { visit(chunk.ID(record), locOf(n, record)) }))
-	if err == nil && t.Broken() {
+	for n, p := range t.packs {
+		records, err := t.pool.chunkRecords(p.entry)
+		if err != nil {
+			return err
+		}
+		for i := range int(p.chunks) {
+			record := records[i*chunkSize:]
+			visit(chunk.ID(record), t.loc(n, i, record))
+		}
+	}
+
+	if t.Broken() {
 		return errDamaged
 	}
-	return err
+	return nil
 }
 
-// Broken reports whether a temporary file could not be read. Then lookups miss some chunks, and the caller needs a new
-// Table.
-func (t *Table) Broken() bool { return t.broken.Load() }
+// Broken reports whether the file could not be read. Then lookups miss some chunks, and the caller needs a new Table
+// that is no sibling.
+func (t *Table) Broken() bool { return t.pool.broken.Load() }
 
-func (t *Table) note(err error) error {
-	if err != nil {
-		t.broken.Store(true)
-	}
-	return err
-}
-
-// Close frees the temporary files. Do not use the Table afterwards.
-func (t *Table) Close() {
-	t.chunks.file.Close()
-	t.segments.file.Close()
-}
+// Trim deletes the file if the Table needs less than half of it, so that the next process begins a smaller one. Tables
+// that have the file open can still use it. Call Trim when the Table contains all packs of the repository.
+func (t *Table) Trim() { t.pool.trim() }

@@ -3,7 +3,6 @@ package table
 import (
 	"encoding/binary"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"testing"
 
@@ -68,15 +67,15 @@ func holds(t *testing.T, tab *Table, c chunk.ID, rec *pack.Record) {
 
 // The table finds all chunks that were added, and no others: in memory, in a file, and if no file can be written.
 func TestTable(t *testing.T) {
-	for _, conf := range []Config{{}, {Dir: t.TempDir(), Spill: 150}, {Dir: "/dev/full/x"}} {
+	for _, conf := range []Config{{}, {File: fileIn(t), Spill: 150}, {File: "/dev/full/x"}} {
 		tab := New(conf)
 		var records []*pack.Record
 		for n := range 60 {
 			records = append(records, record(n, ids(n*100, 100)...))
 			tab.Add(records[n], Valid)
 		}
-		if files, _ := os.ReadDir(conf.Dir); len(files) > 0 || (tab.chunks.file != nil && tab.segments.file != nil) != (conf.Spill > 0) {
-			t.Errorf("%+v: the folder contains %v, and the table uses %v", conf, files, tab.chunks.file)
+		if (tab.pool.inFile > 0) != (conf.Spill > 0) {
+			t.Errorf("%+v: the table has %d bytes in its file", conf, tab.pool.inFile)
 		}
 		for i := range 6000 {
 			if holds(t, tab, id(i), records[i/100]); tab.Has(id(1<<20+i), nil) {
@@ -102,7 +101,7 @@ func TestSeveralPlaces(t *testing.T) {
 	packs := []*pack.Record{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		for _, spill := range []int{1 << 30, 300, 10} {
-			tab := New(Config{Dir: t.TempDir(), Spill: spill})
+			tab := New(Config{File: fileIn(t), Spill: spill})
 			for _, n := range order {
 				tab.Add(packs[n], Valid)
 			}
@@ -121,14 +120,13 @@ func TestSeveralPlaces(t *testing.T) {
 					}
 				}
 			}
-			tab.Close()
 		}
 	}
 }
 
 // Ids with the same first bytes are different chunks.
 func TestSamePrefix(t *testing.T) {
-	tab := New(Config{Dir: t.TempDir(), Spill: 500})
+	tab := New(Config{File: fileIn(t), Spill: 500})
 	var all []chunk.ID
 	for i := range 600 {
 		c := id(1)
@@ -149,10 +147,10 @@ func TestSamePrefix(t *testing.T) {
 
 // A table with a damaged file never returns a wrong place, and reports that it is broken.
 func TestDamage(t *testing.T) {
-	for at := int64(0); at < 50_000; at += 1237 {
-		tab := New(Config{Dir: t.TempDir()})
+	for at := int64(headerSize); at < 50_000; at += 1237 {
+		tab := New(Config{File: fileIn(t)})
 		tab.Add(record(1, ids(0, 1000)...), Valid)
-		if _, err := tab.chunks.file.WriteAt([]byte("damage"), at); err != nil {
+		if _, err := overwrite(t, tab).WriteAt([]byte("damage"), at); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 1000 {
@@ -203,7 +201,7 @@ func TestBytesPerChunk(t *testing.T) {
 		conf       Config
 		perSegment int
 		most       float64
-	}{{Config{}, 100, 75}, {Config{Dir: t.TempDir(), Spill: 10_000}, 100, 20}, {Config{Dir: t.TempDir(), Spill: 10_000}, 1, 25}} {
+	}{{Config{}, 100, 75}, {Config{File: fileIn(t), Spill: 10_000}, 100, 20}, {Config{File: fileIn(t), Spill: 10_000}, 1, 25}} {
 		if per := bytesPerChunk(t, tt.conf, 200_000, tt.perSegment); per > tt.most {
 			t.Errorf("%+v, %d chunks per segment: %.1f bytes per chunk, want at most %g", tt.conf, tt.perSegment, per, tt.most)
 		} else {

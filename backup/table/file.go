@@ -1,0 +1,134 @@
+package table
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+
+	"coffer/backup/pack"
+)
+
+// A block in the file begins with the name of its pack, the length of the block, and a checksum of both.
+const (
+	nameSize   = len(pack.Name{})
+	headerSize = nameSize + 4 + crc32.Size
+)
+
+// blockFile keeps the blocks of packs for all processes, so that each block is written only once. Processes append to
+// the file or delete it, but never change it. They do not trust it: a block counts only if it equals the block that the
+// process has made from the index.
+type blockFile struct {
+	file  *os.File
+	found map[pack.Name]int64 // offsets of the blocks that were in the file when it was opened
+}
+
+// openBlockFile opens the file at path. If it is missing or damaged, openBlockFile begins a new one.
+func openBlockFile(path string) (*blockFile, error) {
+	f, err := scanBlockFile(path)
+	if err == nil {
+		return f, nil
+	}
+	if err := os.Remove(path); err != nil {
+		return nil, err
+	}
+	return scanBlockFile(path)
+}
+
+func scanBlockFile(path string) (*blockFile, error) {
+	// Windows can delete an open file only if it was opened in this way.
+	root, err := os.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	file, err := root.OpenFile(filepath.Base(path), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+
+	f := &blockFile{file: file, found: make(map[pack.Name]int64)}
+	if err := f.scan(); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return f, nil
+}
+
+// scan reads the headers of all blocks.
+func (f *blockFile) scan() error {
+	info, err := f.file.Stat()
+	if err != nil {
+		return err
+	}
+
+	header := make([]byte, headerSize)
+	for at := int64(0); at < info.Size(); {
+		if _, err := f.file.ReadAt(header, at); err != nil {
+			return err
+		}
+		at += int64(headerSize)
+		f.found[pack.Name(header)] = at
+		at += int64(binary.LittleEndian.Uint32(header[nameSize:]))
+		if !checksumFits(header, 0) || at > info.Size() {
+			return errDamaged
+		}
+	}
+	return nil
+}
+
+// keep returns the offset of a block. It appends the block unless the file has it.
+func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
+	if at, ok := f.found[name]; ok && f.has(at, block) {
+		return at, nil
+	}
+
+	b := append(make([]byte, 0, headerSize+len(block)), name[:]...)
+	b = appendChecksum(appendNumbers(b, uint32(len(block))), headerSize, 0)
+	if _, err := f.file.Write(append(b, block...)); err != nil {
+		return 0, err
+	}
+	end, err := f.file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return 0, err
+	}
+
+	// On a network share, the appends of two processes may overlap.
+	at := end - int64(len(block))
+	if !f.has(at, block) {
+		return 0, errDamaged
+	}
+	return at, nil
+}
+
+func (f *blockFile) has(at int64, block []byte) bool {
+	stored := make([]byte, len(block))
+	_, err := f.file.ReadAt(stored, at)
+	return err == nil && bytes.Equal(stored, block)
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// appendChecksum completes the record at the end of b. size includes the checksum.
+func appendChecksum(b []byte, size int, seed uint32) []byte {
+	return appendNumbers(b, crc32.Update(seed, castagnoli, b[len(b)-(size-crc32.Size):]))
+}
+
+// checksumFits verifies a record that appendChecksum has completed.
+func checksumFits(record []byte, seed uint32) bool {
+	end := len(record) - crc32.Size
+	return crc32.Update(seed, castagnoli, record[:end]) == number(record[end:], 0)
+}
+
+// appendNumbers appends numbers of four bytes each.
+func appendNumbers(b []byte, numbers ...uint32) []byte {
+	for _, n := range numbers {
+		b = binary.LittleEndian.AppendUint32(b, n)
+	}
+	return b
+}
+
+// number returns number i of those that appendNumbers has written.
+func number(b []byte, i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }

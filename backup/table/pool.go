@@ -1,0 +1,255 @@
+package table
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math/bits"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"coffer/backup/chunk"
+	"coffer/backup/pack"
+)
+
+// The block of a pack has a record for each chunk, and then one for each segment. Each record ends with a checksum.
+const (
+	idSize      = len(chunk.ID{})
+	chunkSize   = idSize + 4*4 + crc32.Size // id, segment, offset, length and stored size
+	segmentSize = 4*4 + crc32.Size          // offset, stored size, plain size and flags
+
+	flagTree       = 1
+	flagCompressed = 2
+
+	tagByte = 8 // the bytes of an id before it choose the slot
+)
+
+var errDamaged = errors.New("the table of chunks in the cache folder is damaged")
+
+// pool contains the packs of a Table and its siblings. It only grows, and is safe for concurrent use.
+type pool struct {
+	conf   Config
+	broken atomic.Bool
+
+	mu     sync.RWMutex // protects the rest
+	packs  []*entry
+	firsts []uint32 // for each pack, the number of chunks in the packs before it
+	byName map[pack.Name]*entry
+	chunks int
+
+	// slots is a hash table with linear probing. A slot contains the number of a chunk plus one, and its tag is one byte
+	// of the id. So a lookup rarely reads the record of another chunk.
+	slots []uint32
+	tags  []byte
+
+	file   *blockFile // nil until the first block needs it; it never changes afterwards
+	inFile int64      // bytes of the blocks that the pool reads from the file
+}
+
+// entry is a pack of a pool. It never changes.
+type entry struct {
+	name     pack.Name
+	size     uint32
+	number   uint32 // in the pool
+	chunks   uint32
+	segments uint32
+	block    []byte // nil if the block is in the file
+	at       int64  // offset of the block in the file
+}
+
+func newPool(c Config) *pool {
+	const slots = 16
+	return &pool{conf: c, byName: make(map[pack.Name]*entry), slots: make([]uint32, slots), tags: make([]byte, slots)}
+}
+
+// seed returns the seed for the checksum of the record at an offset of a block. So a record fits nowhere else.
+func seed(name pack.Name, offset int) uint32 { return number(name[:], 0) + uint32(offset) }
+
+// encode returns the block of a pack.
+func encode(r *pack.Record) []byte {
+	places := Places(r)
+	b := make([]byte, 0, r.Len()*chunkSize+len(places)*segmentSize)
+
+	r.Each(func(i int, off uint32, c pack.Chunk) {
+		plain := uint64(max(places[i].Plain, 1))
+		share := (uint64(c.Len)*uint64(places[i].Stored) + plain - 1) / plain
+		start := len(b)
+		b = appendNumbers(append(b, c.ID[:]...), uint32(i), off, c.Len, uint32(share))
+		b = appendChecksum(b, chunkSize, seed(r.Name, start))
+	})
+
+	for _, p := range places {
+		var flags uint32
+		if p.Tree {
+			flags |= flagTree
+		}
+		if p.Compressed {
+			flags |= flagCompressed
+		}
+		start := len(b)
+		b = appendNumbers(b, p.Off, p.Stored, p.Plain, flags)
+		b = appendChecksum(b, segmentSize, seed(r.Name, start))
+	}
+	return b
+}
+
+// find returns the pack with this name, or nil.
+func (p *pool) find(name pack.Name) *entry {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.byName[name]
+}
+
+// add returns the pack that r describes. It adds the pack if it is new.
+func (p *pool) add(r *pack.Record) *entry {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if e := p.byName[r.Name]; e != nil {
+		return e
+	}
+
+	block := encode(r)
+	e := &entry{
+		name:     r.Name,
+		size:     r.Size,
+		number:   uint32(len(p.packs)),
+		chunks:   uint32(r.Len()),
+		segments: uint32(len(r.Segments)),
+		block:    block,
+	}
+	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" {
+		p.spill(e)
+	}
+
+	p.makeRoom(p.chunks + r.Len())
+	p.link(p.chunks, block[:r.Len()*chunkSize])
+	p.packs = append(p.packs, e)
+	p.firsts = append(p.firsts, uint32(p.chunks))
+	p.byName[r.Name] = e
+	p.chunks += r.Len()
+	return e
+}
+
+// spill moves the block of a new pack to the file. If that fails, for example on a full disk, it stays in memory.
+func (p *pool) spill(e *entry) {
+	if p.file == nil {
+		file, err := openBlockFile(p.conf.File)
+		if err != nil {
+			return
+		}
+		p.file = file
+	}
+
+	at, err := p.file.keep(e.name, e.block)
+	if err != nil {
+		return
+	}
+	p.inFile += int64(headerSize + len(e.block))
+	e.at = at
+	e.block = nil
+}
+
+// makeRoom enlarges the hash table if this many chunks would fill more than four fifths of it.
+func (p *pool) makeRoom(chunks int) {
+	if chunks < len(p.slots)/5*4 {
+		return
+	}
+
+	p.slots = make([]uint32, 2*chunks)
+	p.tags = make([]byte, len(p.slots))
+	for n, e := range p.packs {
+		// After an error, the pool is broken.
+		if records, err := p.chunkRecords(e); err == nil {
+			p.link(int(p.firsts[n]), records)
+		}
+	}
+}
+
+// home returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that collide.
+func (p *pool) home(id []byte) int {
+	slot, _ := bits.Mul64(binary.LittleEndian.Uint64(id), uint64(len(p.slots)))
+	return int(slot)
+}
+
+// next returns the slot after slot i.
+func (p *pool) next(i int) int {
+	if i+1 == len(p.slots) {
+		return 0
+	}
+	return i + 1
+}
+
+// link gives each of some consecutive chunks the first free slot. n is the number of the first chunk.
+func (p *pool) link(n int, records []byte) {
+	for record := range slices.Chunk(records, chunkSize) {
+		i := p.home(record)
+		for p.slots[i] != 0 {
+			i = p.next(i)
+		}
+		n++
+		p.slots[i] = uint32(n)
+		p.tags[i] = record[tagByte]
+	}
+}
+
+// each calls fn for each place of a chunk, with its number in the pack and its record. fn must not use the pool.
+func (p *pool) each(id chunk.ID, fn func(e *entry, n int, record []byte)) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	for i := p.home(id[:]); p.slots[i] != 0; i = p.next(i) {
+		if p.tags[i] != id[tagByte] {
+			continue
+		}
+
+		after, _ := slices.BinarySearch(p.firsts, p.slots[i])
+		e := p.packs[after-1]
+		n := int(p.slots[i] - 1 - p.firsts[after-1])
+		record, err := p.read(e, n*chunkSize, 1, chunkSize)
+		if err == nil && chunk.ID(record) == id {
+			fn(e, n, record)
+		}
+	}
+}
+
+func (p *pool) chunkRecords(e *entry) ([]byte, error) { return p.read(e, 0, int(e.chunks), chunkSize) }
+
+func (p *pool) segmentRecords(e *entry) ([]byte, error) {
+	return p.read(e, int(e.chunks)*chunkSize, int(e.segments), segmentSize)
+}
+
+// read returns count records of one size, from an offset of a block. An error marks the pool as broken.
+func (p *pool) read(e *entry, offset, count, size int) ([]byte, error) {
+	if e.block != nil {
+		return e.block[offset : offset+count*size], nil
+	}
+
+	records := make([]byte, count*size)
+	if _, err := p.file.file.ReadAt(records, e.at+int64(offset)); err != nil {
+		p.broken.Store(true)
+		return nil, fmt.Errorf("%w: %w", errDamaged, err)
+	}
+	for at := 0; at < len(records); at += size {
+		if !checksumFits(records[at:at+size], seed(e.name, offset+at)) {
+			p.broken.Store(true)
+			return nil, errDamaged
+		}
+	}
+	return records, nil
+}
+
+// trim implements [Table.Trim].
+func (p *pool) trim() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.file != nil {
+		p.file.found = nil
+	}
+
+	if info, err := os.Stat(p.conf.File); err == nil && info.Size() > 2*p.inFile {
+		// If this fails, the next call tries again.
+		_ = os.Remove(p.conf.File)
+	}
+}
