@@ -114,8 +114,17 @@ func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	return next, false
 }
 
-// runTask runs a task once, records the result, and decides when the task runs again.
+// runTask runs a task once, records the result, and decides when the task runs again. If the task must wait for its
+// turn, it stays due.
 func (t *target) runTask(ctx context.Context, task upkeep.Task) {
+	if task.TakeTurn != nil {
+		release, ok := task.TakeTurn()
+		if !ok {
+			return
+		}
+		defer release()
+	}
+
 	defer t.work()()
 	r := t.record(task)
 	ctx, cancel := context.WithCancelCause(retry.Long(ctx))

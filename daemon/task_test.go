@@ -308,3 +308,28 @@ func TestReadClocks(t *testing.T) {
 		t.Errorf("%+v after %+v", b, a)
 	}
 }
+
+// A task that needs the machine's turn stays due while another one has it. Then it runs, and returns the turn.
+func TestTaskWaitsForTurn(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var turn sync.Mutex
+		c := new(counted)
+		turn.Lock()
+		begin(t, state, func(b bench, cfg *setup) {
+			withTask(c, newMachineClock(), week)(b, cfg)
+			cfg.tasks[0].TakeTurn = func() (func(), bool) { return turn.Unlock, turn.TryLock() }
+		})
+
+		time.Sleep(week / 5)
+		if n := c.runs(); n != 0 {
+			t.Fatalf("%d runs without the turn", n)
+		}
+
+		turn.Unlock()
+		time.Sleep(2 * lookEvery)
+		synctest.Wait()
+		if n := c.runs(); n != 1 || !turn.TryLock() {
+			t.Errorf("%d runs, or the task has kept the turn", n)
+		}
+	})
+}

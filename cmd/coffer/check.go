@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -123,11 +124,35 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 	return []*machine.Target{t}, err
 }
 
+// awaitTurn waits until [machine.Machine.TakeTurn] succeeds, and tells the user why.
+func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func(), err error) {
+	for first := true; ; first = false {
+		if release, ok := m.TakeTurn(); ok {
+			return release, nil
+		}
+		if first {
+			a.note("Waiting for another check or prune on this computer. If the service runs it, \"coffer pause\" stops it.")
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-time.After(time.Second):
+		}
+	}
+}
+
 func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags) (c checked, err error) {
 	c.Target = repo.Name
 	if f.accept {
 		repo.Accept()
 	}
+	release, err := a.awaitTurn(ctx, m)
+	if err != nil {
+		return c, err
+	}
+	defer release()
+
 	meter := a.meter(repo.Name)
 	if f.repair {
 		var repaired maintenance.RepairReport

@@ -160,9 +160,14 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 		}
 	}
 	for i := 0; f.free && !f.dryRun && i < len(repos); i++ {
+		release, err := a.awaitTurn(ctx, t.Machine)
+		if err != nil {
+			return r, err
+		}
 		meter := a.meter(repos[i].Name)
 		report, err := repos[i].Prune(ctx, maintenance.PruneOptions{Now: true, Progress: meter.update})
 		meter.stop()
+		release()
 		if errors.Is(err, maintenance.ErrListsLate) {
 			a.printText("%s: %v.", t.Name, err)
 			break

@@ -30,6 +30,9 @@ type Task struct {
 	// Run examines a part of the data at a target. If the part has no Width, Run chooses one. If it finds [Damage],
 	// the result still has the part.
 	Run func(ctx context.Context, target string, part Part) (Result, error)
+
+	// TakeTurn is [machine.Machine.TakeTurn] if Run needs the turn, and nil otherwise.
+	TakeTurn func() (release func(), ok bool)
 }
 
 // Part is a part of the data at a target. Damage is reported until a later run finds none in the same part.
@@ -63,8 +66,9 @@ type work func(ctx context.Context, t *machine.Target, repos []*machine.Reposito
 
 // Tasks returns the tasks that the settings turn on, in the order in which they run if all are due.
 func Tasks(m *machine.Machine) (all []Task) {
-	add := func(name string, every config.Interval, do work) {
-		run := func(ctx context.Context, target string, part Part) (Result, error) {
+	add := func(task Task, every config.Interval, do work) {
+		task.Every = time.Duration(every)
+		task.Run = func(ctx context.Context, target string, part Part) (Result, error) {
 			t, err := m.Target(target)
 			if err != nil {
 				return Result{}, err
@@ -76,14 +80,14 @@ func Tasks(m *machine.Machine) (all []Task) {
 			return do(ctx, t, repos, part)
 		}
 		if every > 0 {
-			all = append(all, Task{Name: name, Every: time.Duration(every), Run: run})
+			all = append(all, task)
 		}
 	}
 
 	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins}
-	add("clean", k.Maintenance.Prune, whole(k.clean, k.clean))
-	add(Check, k.Maintenance.Check, k.checkPart)
-	add("rehearse", k.Maintenance.Rehearse, whole(k.rehearse, nil))
+	add(Task{Name: "clean", TakeTurn: m.TakeTurn}, k.Maintenance.Prune, whole(k.clean, k.clean))
+	add(Task{Name: Check, TakeTurn: m.TakeTurn}, k.Maintenance.Check, k.checkPart)
+	add(Task{Name: "rehearse"}, k.Maintenance.Rehearse, whole(k.rehearse, nil))
 	return all
 }
 
