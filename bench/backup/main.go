@@ -188,5 +188,5 @@ func report() {
 	if rows := "database/rows/sent"; samples["restic "+rows] != nil {
 		bench.Want(rows, samples.Median("coffer "+rows)/samples.Median("restic "+rows), "<=", 0.5)
 	}
-	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 256)
+	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
 }

@@ -23,6 +23,7 @@ import (
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
+	"coffer/internal/collector"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
@@ -31,6 +32,7 @@ import (
 )
 
 func main() {
+	collector.Limit()
 	r := restorer{in: bufio.NewScanner(os.Stdin), asks: term.IsTerminal(int(os.Stdin.Fd()))}
 	err := r.run(context.Background())
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/internal/collector"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
@@ -28,6 +29,7 @@ type page struct {
 }
 
 func main() {
+	collector.Limit()
 	p := &page{ctx: context.Background()}
 	js.Global().Call("started", map[string]any{
 		"choose": export(p.choose), "number": export(p.number), "sheet": export(p.sheet), "sheets": export(p.sheets),

@@ -15,12 +15,14 @@ import (
 	"github.com/inconshreveable/mousetrap"
 	"github.com/spf13/cobra"
 
+	"coffer/internal/collector"
 	"coffer/service"
 	"coffer/upstream/retry"
 )
 
 func main() {
 	hideMemory()
+	collector.Limit()
 	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
 		os.Exit(service.Main(os.Args[1:]))
 	}
