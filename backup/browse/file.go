@@ -79,6 +79,9 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 	if f.at == i {
 		return f.data, nil
 	}
+	if f.at == i-1 {
+		f.r.st.PrefetchSpans(ctx, f.spans, i)
+	}
 	data, err := f.r.st.Chunk(ctx, f.spans[i].ID, i > 0 && f.at == i-1)
 	if err == nil {
 		f.at, f.data = i, data

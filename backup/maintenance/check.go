@@ -76,6 +76,7 @@ type checker struct {
 	bad     sync.Map           // has the key [2]int{pack, segment} for each unreadable segment of the table
 	clean   map[chunk.ID]bool  // directories in which everything is readable
 	walked  map[walkedDir]bool // all other directories
+	lists   map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
 	touched map[[2]string]bool // object and path of each element of Touches
 }
 
@@ -99,6 +100,7 @@ func (x *reading) progress() report.Progress {
 
 func (m *Maintainer) newChecker(x *reading) *checker {
 	return &checker{survey: m.newSurvey(m.st.FetchIndex), reading: x, // not from the cache, which would hide damage
+		lists: make(map[chunk.ID]bool),
 		clean: make(map[chunk.ID]bool), walked: make(map[walkedDir]bool), touched: make(map[[2]string]bool)}
 }
 
@@ -331,6 +333,23 @@ func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
 
 // file is like dir, for a file.
 func (c *checker) file(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
+	if e.Flags&tree.Indirect == 0 {
+		return c.content(ctx, s, path, e)
+	}
+
+	c.prefetch(ctx, slices.DeleteFunc(slices.Clone(e.Content), func(id chunk.ID) bool { return c.lists[id] }))
+	clean = true
+	for i, id := range e.Content {
+		if !c.lists[id] {
+			c.lists[id] = c.content(ctx, s, path, e.List(i))
+		}
+		clean = clean && c.lists[id]
+	}
+	return clean
+}
+
+// content is like file, but examines all chunks, even if another version has them, too.
+func (c *checker) content(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return c.fetch(ctx, s, path, id) })
 	clean = err == nil || c.parsed(s, path, e.Content[0], err)
 	for _, id := range ids {

@@ -24,6 +24,8 @@ type Needs struct {
 	// Undecodable lists the nodes that are authentic, but have a wrong format. No reader can reach anything below them,
 	// so the walk continues.
 	Undecodable []chunk.ID
+
+	lists map[chunk.ID]bool // the lists of ids that were walked
 }
 
 // Walk visits the chunks of snapshots.
@@ -81,7 +83,28 @@ func (u *Needs) node(ctx context.Context, id chunk.ID) error {
 	return nil
 }
 
+// file walks each list of ids once, because the versions of a database share most of them.
 func (u *Needs) file(ctx context.Context, e *tree.Entry) error {
+	if e.Flags&tree.Indirect == 0 {
+		return u.content(ctx, e)
+	}
+
+	if u.lists == nil {
+		u.lists = make(map[chunk.ID]bool)
+	}
+	for i, id := range e.Content {
+		if u.lists[id] {
+			continue
+		}
+		if err := u.content(ctx, e.List(i)); err != nil {
+			return err
+		}
+		u.lists[id] = true
+	}
+	return nil
+}
+
+func (u *Needs) content(ctx context.Context, e *tree.Entry) error {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) {
 		u.Data(id)
 		return u.Read(ctx, id)

@@ -1,6 +1,8 @@
 package snapshot
 
 import (
+	"maps"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -243,10 +245,24 @@ func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
 	return nil
 }
 
+// inStoredOrder sorts chunks by the places where they are or were stored. Many small chunks share a segment, so another
+// order would fetch each segment many times.
+func (c *Catalog) inStoredOrder(chunks ChunkSet) []chunk.ID {
+	places := make(map[chunk.ID]store.Place, len(chunks))
+	for id := range chunks {
+		places[id], _ = c.Store.Lookup(id) // unknown chunks come first
+	}
+	return slices.SortedFunc(maps.Keys(chunks), func(a, b chunk.ID) int {
+		x, y := places[a], places[b]
+		return cmp.Or(cmp.Compare(x.Pack, y.Pack), cmp.Compare(x.Segment, y.Segment), cmp.Compare(x.Off, y.Off))
+	})
+}
+
 // Recover gets chunks from fetch and stores them again. It returns the chunks that fetch could not find.
 func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch func(context.Context, chunk.ID, bool) ([]byte, error)) (lost []chunk.ID, err error) {
 	w := c.Store.NewWriter(ctx)
-	for id, node := range missing {
+	for _, id := range c.inStoredOrder(missing) {
+		node := missing[id]
 		data, err := fetch(ctx, id, false)
 		switch {
 		case store.IsLost(err):

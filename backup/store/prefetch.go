@@ -28,6 +28,9 @@ func (s *Store) Prefetch(ctx context.Context, nodes []chunk.ID) {
 // It fetches only small segments, and only as many as stay in memory. It reports no error, because the caller reads the
 // nodes afterwards, and gets the error then.
 func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
+	if len(nodes) < 2 {
+		return
+	}
 	places := s.smallSegments(ctx, nodes)
 	if len(places) < 2 {
 		return
@@ -93,4 +96,20 @@ func Leaves(branch []tree.Branch) (nodes []chunk.ID) {
 		nodes = append(nodes, leaf.ID)
 	}
 	return nodes
+}
+
+// PrefetchSpans prepares the read of span i of a file that is read in order. After many small changes, the pieces of a
+// database are in many packs.
+func (s *Store) PrefetchSpans(ctx context.Context, spans []Span, i int) {
+	if i%Fetchers != 0 {
+		return
+	}
+
+	var ids []chunk.ID
+	for _, span := range spans[i:min(i+Fetchers, len(spans))] {
+		if !span.Hole && span.Len <= SmallRead {
+			ids = append(ids, span.ID)
+		}
+	}
+	s.PrefetchStored(ctx, ids)
 }

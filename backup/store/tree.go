@@ -78,6 +78,9 @@ func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, erro
 
 // FileIDs returns the ids of the chunks of a file.
 func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) {
+	if e.Flags&tree.Indirect != 0 {
+		s.PrefetchStored(ctx, e.Content)
+	}
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, true) })
 	if errors.Is(err, tree.ErrFormat) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)

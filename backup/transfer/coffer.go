@@ -81,19 +81,22 @@ type dataReader struct {
 	ctx   context.Context
 	st    *store.Store
 	spans []store.Span
+	next  int // in spans
 	rest  []byte
 	err   error
 }
 
 func (d *dataReader) Read(p []byte) (int, error) {
 	for len(d.rest) == 0 && d.err == nil {
-		switch {
-		case len(d.spans) == 0:
+		if d.next == len(d.spans) {
 			return 0, io.EOF
-		case !d.spans[0].Hole:
-			d.rest, d.err = d.st.Chunk(d.ctx, d.spans[0].ID, true)
 		}
-		d.spans = d.spans[1:]
+
+		d.st.PrefetchSpans(d.ctx, d.spans, d.next)
+		if span := d.spans[d.next]; !span.Hole {
+			d.rest, d.err = d.st.Chunk(d.ctx, span.ID, true)
+		}
+		d.next++
 	}
 	if d.err != nil {
 		return 0, d.err

@@ -7,18 +7,34 @@ import (
 	"coffer/backup/chunk"
 )
 
-// directIDs is the largest number of ids in an entry. Files with more chunks, from about 10 GB, have lists of ids.
-const directIDs = 8192
+const (
+	// directIDs is the largest number of ids in an entry. Files with more chunks, from about 10 GB, have lists of ids.
+	directIDs = 8192
+
+	// directPieces replaces directIDs if the chunks of a file are at most smallChunk bytes long on average, as in a
+	// database. Otherwise, the ids would cost more than the changed chunks.
+	directPieces = 256
+	smallChunk   = 64 << 10
+)
 
 // SetContent sets the chunks of a file. If there are many, it calls store with lists of their ids, and the entry gets
-// the ids of these lists.
+// the ids of these lists. The caller has set e.Size.
 func (e *Entry) SetContent(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) (err error) {
-	if e.Content = ids; len(ids) > directIDs {
+	direct := directIDs
+	if e.Size <= int64(len(ids))*smallChunk {
+		direct = directPieces
+	}
+
+	e.Content = ids
+	if len(ids) > direct {
 		e.Flags |= Indirect
-		e.Content, err = Lists(ids, store)
+		e.Content, err = lists(ids, direct, store)
 	}
 	return err
 }
+
+// List returns the part of an indirect file that one of its lists describes. Only the chunks of the result are valid.
+func (e *Entry) List(i int) *Entry { return &Entry{Flags: Indirect, Content: e.Content[i : i+1]} }
 
 // ChunkIDs returns the ids of a file's chunks. It calls fetch for each list of ids.
 func (e *Entry) ChunkIDs(fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, error) {
@@ -43,12 +59,18 @@ func (e *Entry) ChunkIDs(fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, erro
 // Lists cuts the ids of a large file into lists. The borders depend on the ids, so a change affects
 // one list. It calls store for each list and returns the results.
 func Lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
+	return lists(ids, directIDs, store)
+}
+
+// lists is like [Lists]. A list has about 1.5 times as many ids as usual, which is a power of two.
+func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
 	var out []chunk.ID
 	var b []byte
 	for i := range ids {
 		b = append(b, ids[i][:]...)
 		n := len(b) / len(ids[i])
-		if i == len(ids)-1 || n >= 4*directIDs || n >= directIDs/2 && binary.LittleEndian.Uint16(ids[i][:])&(directIDs-1) == 0 {
+		border := n >= usual/2 && int(binary.LittleEndian.Uint16(ids[i][:]))%usual == 0
+		if border || n >= 4*usual || i == len(ids)-1 {
 			id, err := store(b)
 			if err != nil {
 				return nil, err
