@@ -84,6 +84,9 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 				t.Errorf("checked %d backups: %v, %v", report.Snapshots, report.Problems, err)
 			}
 		})
+		count("a comparison of the first and the last backup", 30, func(all []*Snapshot) {
+			testfiles.Must(t, f.repo.Diff(ctx, all[0], all[backups-1], "/", func(Change) error { return nil }))
+		})
 		count("a list of the changes", 30, func(all []*Snapshot) {
 			f.repo.Prefetch(ctx, all)
 			changes := 0

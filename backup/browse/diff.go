@@ -54,12 +54,28 @@ func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn fu
 	if err = cmp.Or(err, err2); err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
+	r.st.Prefetch(ctx, differingDirs(olds, news))
 	for x, y := range tree.Pairs(olds, news) {
 		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// differingDirs returns the nodes of the directories that a comparison of two lists of entries enters.
+func differingDirs(olds, news []tree.Entry) (nodes []chunk.ID) {
+	for x, y := range tree.Pairs(olds, news) {
+		if x != nil && y != nil && x.Subtree == y.Subtree {
+			continue
+		}
+		for _, e := range []*tree.Entry{saved(x), saved(y)} {
+			if e != nil && e.Type == tree.Dir {
+				nodes = append(nodes, e.Subtree)
+			}
+		}
+	}
+	return nodes
 }
 
 func saved(e *tree.Entry) *tree.Entry {
