@@ -408,7 +408,7 @@ func (w *world) judgeKept(d *drive, applied bool) {
 		switch mustStay := w.mustStay(b); {
 		case mustStay && !isListed && !w.exists(b):
 			w.complain("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
-		case !mustStay && isListed && b.maker == w.pc && !othersMayStay && !w.justReplaced(b):
+		case !mustStay && isListed && b.maker == w.pc && !othersMayStay && !w.sparedForNow(b):
 			w.complain("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
 		}
 	}

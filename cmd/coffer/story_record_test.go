@@ -337,6 +337,23 @@ func (w *world) mustStay(b *madeBackup) bool {
 	return keeps(b.maker.keep, b.at, later)
 }
 
+// sparedForNow reports whether b may stay because a backup on any disk was just replaced. Such a pin keeps the last
+// backup up to that one on each disk. Backups of the same second have any order.
+func (w *world) sparedForNow(b *madeBackup) bool {
+	return slices.ContainsFunc(w.backups, func(replaced *madeBackup) bool {
+		if replaced.folder != b.folder || replaced.at.Before(b.at) || !w.justReplaced(replaced) {
+			return false
+		}
+		if replaced.disk == b.disk {
+			return replaced == b
+		}
+		return !slices.ContainsFunc(w.backups, func(other *madeBackup) bool {
+			isBetween := other.at.After(b.at) && other.at.Before(replaced.at)
+			return other.disk == b.disk && other.folder == b.folder && isBetween
+		})
+	})
+}
+
 // justReplaced reports whether b was the last backup on its disk with a file that has gone in the last hour. Such a
 // backup may stay, because it may turn out to be the last good one.
 func (w *world) justReplaced(b *madeBackup) bool {
