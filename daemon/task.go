@@ -160,7 +160,12 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		r.LastRun, e.Kind, e.Error, e.Hint = now, TaskFailed, r.Error, r.Hint
 		if r.Found {
 			r.reached(result.Part, false)
-		} else if wait = soon; before.Found { // a check that fails repairs nothing
+		} else {
+			wait = max(soon, result.Rest)
+		}
+
+		// A check that fails repairs nothing.
+		if before.Found && !r.Found {
 			before.Failures = r.Failures
 			r.failed = before
 		}

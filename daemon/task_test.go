@@ -333,3 +333,28 @@ func TestTaskWaitsForTurn(t *testing.T) {
 		}
 	})
 }
+
+// A check that fails after its downloads does not repeat them until its budget allows it.
+func TestFailedTaskRests(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		const rest = 5 * time.Hour
+		c := &counted{fault: errors.New("the connection broke")}
+		begin(t, state, func(b bench, cfg *setup) {
+			task := c.task("check", 24*time.Hour)
+			run := task.Run
+			task.Run = func(ctx context.Context, target string, part upkeep.Part) (upkeep.Result, error) {
+				_, err := run(ctx, target, part)
+				return upkeep.Result{Rest: rest}, err
+			}
+			cfg.tasks = []upkeep.Task{task}
+			cfg.system.clocks = newMachineClock().read
+		})
+
+		for c.runs() < 2 {
+			time.Sleep(time.Hour)
+		}
+		if waited := c.at[1].Sub(c.at[0]); waited < rest {
+			t.Errorf("the check ran again after %v", waited)
+		}
+	})
+}

@@ -1,11 +1,11 @@
 package snapshot
 
 import (
-	"maps"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 

@@ -55,7 +55,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		return err
 	}
 	if full {
-		s.Findings = append(checkup.All(ctx, m), s.checked()...)
+		s.Findings = append(checkup.All(ctx, m), s.checkRounds(m)...)
 	} else {
 		s.Findings = append(checkup.Keys(m), checkup.DiskRisks(m)...)
 		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
@@ -158,14 +158,18 @@ func (s *status) problems() (rest []machine.Finding) {
 	return rest
 }
 
-// checked returns the results of the service's last checks. They say how long it takes to read all data.
-func (s *status) checked() (all machine.Findings) {
-	for _, t := range cmp.Or(s.Service, new(daemon.Status)).Targets {
-		for _, x := range t.Tasks {
-			if x.Name == upkeep.Check && x.Result != "" && x.Error == "" {
-				all.OK("check", "last check of %q: %s", t.Name, x.Result)
-			}
+// checkRounds says how long the service's checks take to read all data of each target.
+func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
+	if s.Service == nil || m.Settings.Maintenance.Check <= 0 {
+		return nil
+	}
+	for _, state := range s.Service.Targets {
+		t, err := m.Target(state.Name)
+		if err != nil || state.Used == 0 {
+			continue
 		}
+		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, state.Used)
+		all.OK("check", "the checks of %q read all its data once in %s", t.Name, length)
 	}
 	return all
 }

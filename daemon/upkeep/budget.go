@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -8,19 +9,17 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
 )
-
-// Check is the name of the task that checks a target.
-const Check = "check"
 
 const (
 	// fewestParts is the number of checks that together read all data, if the budget allows it.
 	fewestParts = 26
 
-	// plannedShare is the share of the budget for the data of files. The rest is for the index and the directories, which
-	// each check reads, and for parts that are larger than the average.
+	// plannedShare is the share of the budget for the data of files. The rest is for the index and the directories,
+	// which each check reads, and for parts that are larger than the average.
 	plannedShare = 0.9
 
 	week = 7 * 24 * time.Hour
@@ -29,45 +28,56 @@ const (
 
 // checkPart checks all repositories of a target, and reads the same part of each.
 func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error) {
-	width, err := k.partWidth(ctx, t, repos)
-	if err != nil {
-		return Result{}, err
+	var stored int64
+	unmeasured := make(map[*backup.Repo]error)
+	for _, r := range repos {
+		unmeasured[r.Repo] = r.Store.Refresh(ctx)
+		stored += r.Store.Used()
 	}
-	if part.Width == 0 {
-		part.Width = width
-	}
+	part.Width = cmp.Or(part.Width, partWidth(k.Maintenance, t.Target, stored))
 
-	check := func(ctx context.Context, repo *backup.Repo) (string, error) { return k.check(ctx, repo, part) }
+	var read int64
+	check := func(ctx context.Context, repo *backup.Repo) (string, error) {
+		if err := unmeasured[repo]; err != nil {
+			return "", fmt.Errorf("checking: %w", err)
+		}
+		r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
+		read += r.Bytes
+		if err != nil {
+			return "", err
+		}
+		return fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes)), k.sound(r)
+	}
 	text, err := visit(ctx, repos, check, check)
-	text += ". The checks read all data once in " + roundLength(width, time.Duration(k.Maintenance.Check))
-	return Result{Text: text, Part: part}, err
+
+	result := Result{Text: text, Part: part}
+	if hasBudget(t.Target) {
+		weeks := float64(read) / float64(k.Maintenance.Download)
+		result.Rest = time.Duration(min(weeks*float64(week), float64(k.Maintenance.Check)))
+	}
+	return result, err
 }
 
-// partWidth returns the width of the part that one check may read. Downloads from a network target may cost money, so
-// they have a budget.
-func (k keeper) partWidth(ctx context.Context, t *machine.Target, repos []*machine.Repository) (uint32, error) {
-	share := 1.0 / fewestParts
-	if t.URL != "" {
-		var stored int64
-		for _, r := range repos {
-			if err := r.Store.Refresh(ctx); err != nil {
-				return 0, fmt.Errorf("checking: %w", err)
-			}
-			stored += r.Store.Used()
-		}
+// hasBudget reports whether downloads from a target may cost money.
+func hasBudget(t config.Target) bool { return t.URL != "" }
 
-		weeks := float64(k.Maintenance.Check) / float64(week)
-		budget := plannedShare * weeks * float64(k.Maintenance.Download)
+// partWidth returns the width of the part that one check reads, if the target has stored bytes.
+func partWidth(settings config.Maintenance, t config.Target, stored int64) uint32 {
+	share := 1.0 / fewestParts
+	if hasBudget(t) {
+		weeks := float64(settings.Check) / float64(week)
+		budget := plannedShare * weeks * float64(settings.Download)
 		share = min(share, budget/float64(max(stored, 1)))
 	}
-	return uint32(max(math.Ceil(share*maintenance.WholeWidth), 1)), nil
+	return uint32(max(math.Ceil(share*maintenance.WholeWidth), 1))
 }
 
-// roundLength says how long checks of this width take to read all data, if one runs in each interval.
-func roundLength(width uint32, interval time.Duration) string {
-	checks := math.Ceil(maintenance.WholeWidth / float64(width))
-	if years := checks * float64(interval) / float64(year); years >= 2 {
-		return human.Count(int64(math.Round(years)), "year")
+// RoundLength says in words how long the checks take to read all data of a target with stored bytes.
+func RoundLength(settings config.Maintenance, t config.Target, stored int64) string {
+	checks := math.Ceil(maintenance.WholeWidth / float64(partWidth(settings, t, stored)))
+	length := checks * float64(settings.Check)
+	if length >= 2*float64(year) {
+		return human.Count(int64(math.Round(length/float64(year))), "year")
 	}
-	return human.Roughly(time.Duration(checks) * interval)
+	return human.Roughly(time.Duration(length))
 }

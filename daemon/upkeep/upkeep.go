@@ -42,6 +42,9 @@ type Part = maintenance.Part
 type Result struct {
 	Text string // one line; a rehearsal adds a line for each dump
 	Part Part   // that the run has examined; without a Width, everything
+
+	// Rest is the time after which the budget has paid for the downloads of this run.
+	Rest time.Duration
 }
 
 // Damage is the error of a task that worked, and found damaged backups.
@@ -86,7 +89,7 @@ func Tasks(m *machine.Machine) (all []Task) {
 
 	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins}
 	add(Task{Name: "clean", TakeTurn: m.TakeTurn}, k.Maintenance.Prune, whole(k.clean, k.clean))
-	add(Task{Name: Check, TakeTurn: m.TakeTurn}, k.Maintenance.Check, k.checkPart)
+	add(Task{Name: "check", TakeTurn: m.TakeTurn}, k.Maintenance.Check, k.checkPart)
 	add(Task{Name: "rehearse"}, k.Maintenance.Rehearse, whole(k.rehearse, nil))
 	return all
 }
@@ -143,15 +146,6 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(r.RemovedBytes)), nil
-}
-
-// check verifies that everything is there, and reads a part of the data.
-func (k keeper) check(ctx context.Context, repo *backup.Repo, part Part) (string, error) {
-	r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes)), k.sound(r)
 }
 
 // sound returns an error if a check found damage.

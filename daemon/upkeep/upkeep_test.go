@@ -173,48 +173,55 @@ func TestRead(t *testing.T) {
 	wantFound(t, err, "damaged or missing")
 }
 
-// Checks of a network target keep their budget. They still find damage anywhere, also while the target grows.
+// The checks of a network target share the data according to their budget.
 func TestBudget(t *testing.T) {
 	h := newHome(t)
-	h.write("file", noise(1<<20))
-	h.backup("laptop", time.Now())
-	damaged := h.packs()
-	for pack := range damaged {
-		h.flip(pack)
+	const files, fileSize, budget = 10, 100_000, 30_000
+	for range files {
+		h.write("file", noise(fileSize))
+		h.backup("laptop", time.Now())
 	}
-
-	const budget = 30_000
 	h.c.Maintenance = config.Maintenance{Check: config.Interval(week), Download: budget}
 	bucket := config.Target{URL: "https://example.com/bucket"}
-	var part Part
-	found := false
-	for read := uint64(0); read < maintenance.WholeWidth; read += uint64(part.Width) {
-		if !found && read < maintenance.WholeWidth/4 {
-			h.write("more", noise(50_000))
-			h.backup("laptop", time.Now())
-		}
-		stored := h.repo.Store.Used()
 
+	var part Part
+	var checks, resting int
+	for covered := uint64(0); covered < maintenance.WholeWidth; covered += uint64(part.Width) {
 		result, err := h.check(bucket, Part{From: part.End()})
+		if err != nil {
+			t.Fatal(err)
+		}
 		part = result.Part
-		found = found || errors.As(err, new(Damage))
-		if expected := stored * int64(part.Width) / maintenance.WholeWidth; !found && (expected > budget || expected < budget/2) {
-			t.Fatalf("a check of %d bytes reads about %d, want nearly %d", stored, expected, budget)
+		checks++
+		if result.Rest == week {
+			resting++
 		}
 	}
-	if !found {
-		t.Error("a whole round has not found the damage")
+	if checks < files*fileSize/budget || checks > 2*files*fileSize/budget {
+		t.Errorf("a round takes %d checks", checks)
+	}
+
+	// Each pack is larger than the budget, and is in one part. Only the first part is read twice.
+	if resting == 0 || resting > files+1 {
+		t.Errorf("%d of %d checks have read a pack", resting, checks)
 	}
 }
 
 func TestRoundLength(t *testing.T) {
-	for width, want := range map[uint32]string{
-		maintenance.WholeWidth/fewestParts + 1: "182 days",
-		maintenance.WholeWidth / 444:           "9 years",
-		1:                                      "82,369,236 years",
+	settings := config.Maintenance{Check: config.Interval(week), Download: 10e9}
+	bucket := config.Target{URL: "https://example.com/bucket"}
+	for _, c := range []struct {
+		target config.Target
+		stored int64
+		want   string
+	}{
+		{config.Target{}, 4e12, "182 days"},
+		{bucket, 100e9, "182 days"},
+		{bucket, 500e9, "392 days"},
+		{bucket, 4e12, "9 years"},
 	} {
-		if got := roundLength(width, week); got != want {
-			t.Errorf("width %d: %s, want %s", width, got, want)
+		if got := RoundLength(settings, c.target, c.stored); got != c.want {
+			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }

@@ -211,6 +211,7 @@ func TestMaintenance(t *testing.T) {
 		"[keep]\ndaily = -1\n":             ":6:1: keep.daily: ",
 		"[keep]\ndayly = 7\n":              ":6:1: keep.dayly: unknown key",
 		"[maintenance]\ncheck = '1m'\n":    ":6:1: maintenance.check: 1m is too often",
+		"[maintenance]\ndownload = '0'\n":  `maintenance.download: "0" is too small`,
 		"[maintenance]\ncheck = 'often'\n": ":6:9: maintenance.check: ",
 	} {
 		if _, err := LoadUser(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {

@@ -84,7 +84,7 @@ type Maintenance struct {
 	Prune    Interval `toml:"prune,omitempty"`    // delete backups that [keep] does not keep, and free their space; default 1d
 	Check    Interval `toml:"check,omitempty"`    // check that everything is there, and read a part of the data; default 1w
 	Rehearse Interval `toml:"rehearse,omitempty"` // restore a few files and compare them; default 1w
-	Download Size     `toml:"download,omitempty"` // how much the checks of one bucket, server or cloud drive read in a week; default 10GB
+	Download Budget   `toml:"download,omitempty"` // how much the checks of one bucket, server or cloud drive read in a week; default 10GB
 }
 
 func (m *Maintenance) complete(d *document) {

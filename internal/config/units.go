@@ -89,6 +89,21 @@ func (s *Size) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// Budget is a [Size] that is not 0. In the settings, 0 would look like a missing value, and select the default.
+type Budget Size
+
+func (b Budget) MarshalText() ([]byte, error) { return Size(b).MarshalText() }
+
+func (b *Budget) UnmarshalText(text []byte) error {
+	if err := (*Size)(b).UnmarshalText(text); err != nil {
+		return err
+	}
+	if *b == 0 {
+		return fmt.Errorf("%q is too small: to download almost nothing, write \"1MB\"", text)
+	}
+	return nil
+}
+
 // Rate is a number of bytes per second, such as "2MiB/s".
 type Rate int64
 
