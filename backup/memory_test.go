@@ -82,7 +82,7 @@ func TestMemoryOfIndex(t *testing.T) {
 	}
 }
 
-// A reader that has skimmed the index finds its chunks after prunes have moved them, and have deleted the index objects.
+// A reader that has skimmed the index finds its chunks after prunes have moved them, and have merged the index.
 func TestSkimmedIndexIsPruned(t *testing.T) {
 	f := newFixture(t)
 	f.conf.CacheDir = ""

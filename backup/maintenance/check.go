@@ -109,6 +109,7 @@ func (m *Maintainer) newChecker(x *reading) *checker {
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
 	x := &reading{o: o, started: time.Now()}
 	defer report.Every(o.Progress, x.progress)()
+	defer m.st.DropSegments()
 	ctx = retry.Long(ctx)
 	before, _ := m.cat.ReadRemovals(ctx) // run reads them again, and returns the error
 	for range 5 {

@@ -95,6 +95,7 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 			next.Replaces = append(next.Replaces, chosen[0])
 			size += p.indexes[chosen[0]].Size
 		}
+
 		err := p.m.st.EachIndex(ctx, next.Replaces, p.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
 			if err != nil {
 				return err

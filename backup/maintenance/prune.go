@@ -202,6 +202,7 @@ func (p *pruner) isDue(n pack.Name) bool {
 // use marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which chunks
 // it needs.
 func (p *pruner) use(ctx context.Context) error {
+	defer p.m.st.DropSegments()
 	p.used = make(slots, p.table.Len()/64+1)
 	walked, lost := slices.Clone(p.used), 0
 	note := func(id chunk.ID) (l table.Loc, exists bool) {
@@ -262,7 +263,7 @@ func (p *pruner) delete(ctx context.Context) error {
 	var names []string
 	for n, i := range p.packs {
 		if _, known := p.table.Number(n); p.isDue(n) && !p.held[n] && (known || !p.stuck) {
-			names = append(names, i.Name)
+			names = append(names, store.PackName(n))
 			delete(p.packs, n)
 			p.rep.Removed++
 			p.rep.RemovedBytes += i.Size

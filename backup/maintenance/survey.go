@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"coffer/backup/pack"
 	"coffer/backup/store"
@@ -22,13 +23,19 @@ type survey struct {
 	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the storage
 
 	indexes   map[pack.Name]*indexObject
-	packs     map[pack.Name]upstream.Info // packs that exist
-	table     *table.Table                // also contains packs that do not exist, with the state Lost
-	unindexed []*pack.Record              // see readFooters
+	packs     map[pack.Name]listedPack // packs that exist
+	table     *table.Table             // also contains packs that do not exist, with the state Lost
+	unindexed []*pack.Record           // see readFooters
 
 	mu       sync.Mutex
 	problems map[string]*Problem // by object
 	damaged  map[pack.Name]bool  // packs that are certainly missing or damaged
+}
+
+// listedPack is the part of an [upstream.Info] that a survey keeps for each pack.
+type listedPack struct {
+	Size    int64
+	ModTime time.Time
 }
 
 // indexObject is an index object that the storage lists.
@@ -55,8 +62,8 @@ func (v *survey) take(ctx context.Context) error {
 	err := v.m.st.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		v.table = v.m.st.EmptyTable()
 		v.indexes = make(map[pack.Name]*indexObject)
-		v.packs = make(map[pack.Name]upstream.Info)
-		if err := v.m.st.List(ctx, store.PackDir, func(n pack.Name, i upstream.Info) { v.packs[n] = i }); err != nil {
+		v.packs = make(map[pack.Name]listedPack)
+		if err := v.m.st.List(ctx, store.PackDir, v.notePack); err != nil {
 			return err
 		}
 		return v.m.st.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
@@ -92,6 +99,11 @@ func (v *survey) take(ctx context.Context) error {
 	return nil
 }
 
+// notePack records that a pack exists.
+func (v *survey) notePack(n pack.Name, i upstream.Info) {
+	v.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime}
+}
+
 // add adds a pack to the table, and returns its number.
 func (v *survey) add(rec *pack.Record) int {
 	state := table.Valid
@@ -118,7 +130,8 @@ func (v *survey) examine(ctx context.Context, n int) error {
 		case err != nil:
 			return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
 		default:
-			if v.packs[name] = i; i.Size == size {
+			v.notePack(name, i)
+			if i.Size == size {
 				return nil
 			}
 			err = fmt.Errorf("%d bytes, want %d: %w", i.Size, size, store.ErrCorrupt)
@@ -143,7 +156,7 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
-		rec, err := v.m.st.Footer(ctx, n, i)
+		rec, err := v.m.st.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
 			v.unindexed = append(v.unindexed, rec)

@@ -35,7 +35,7 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 		}
 		last = i.Name
 		n, err := pack.ParseName(path.Base(i.Name))
-		if err != nil || i.Name != dir+n.String() && i.Name != PackName(n) {
+		if err != nil || i.Name != objectName(dir, n) {
 			s.log.Warn("a foreign object is in the repository", zap.String("object", i.Name))
 			return nil
 		}
@@ -47,6 +47,14 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 		return fmt.Errorf("listing %s: %w", dir, err)
 	}
 	return nil
+}
+
+// objectName returns the name in the bucket of an object in one of the folders of the repository.
+func objectName(dir string, n pack.Name) string {
+	if dir == PackDir {
+		return PackName(n)
+	}
+	return dir + n.String()
 }
 
 // maxListed is the number of objects in a folder that a reader accepts. This many packs contain 400

@@ -83,6 +83,17 @@ func (c *segmentCache) put(k segmentKey, data []byte) {
 	}
 }
 
+// DropSegments frees the memory of recently read segments. A walk through all directories fills it with segments that
+// nobody needs again.
+func (s *Store) DropSegments() {
+	c := s.reads
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.order.Init()
+	clear(c.items)
+	c.bytes = 0
+}
+
 // Pack returns information about a pack in the table.
 func (s *Store) Pack(n pack.Name) (table.Info, error) {
 	s.mu.RLock()

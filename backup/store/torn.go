@@ -268,7 +268,9 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 		}
 		return lost
 	})
-	s.absent = absent
+
+	// The map has contained all packs, and a map never shrinks.
+	s.absent = maps.Collect(maps.All(absent))
 	s.judge()
 	return len(absent)
 }

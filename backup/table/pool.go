@@ -158,7 +158,7 @@ func (p *pool) makeRoom(chunks int) {
 		return
 	}
 
-	p.slots = make([]uint32, 2*chunks)
+	p.slots = make([]uint32, chunks*5/3)
 	p.tags = make([]byte, len(p.slots))
 	for n, e := range p.packs {
 		// After an error, the pool is broken.

@@ -2,7 +2,7 @@
 // forgets one. Only the [State] of a pack changes.
 //
 // A Table keeps the places of its first chunks in memory, in 52 to 72 bytes each. It keeps the others in a file, which
-// later processes use again. A hash table in memory finds them, and takes 6 to 10 bytes for each chunk.
+// later processes use again. A hash table in memory finds them, and takes 6 to 9 bytes for each chunk.
 package table
 
 import (
