@@ -191,6 +191,10 @@ bench-gateway: ## the gateway against rclone serve s3 over crypt, both over MinI
 bench-daemon: ## the cost of cofferd with a million files, and the time until a saved file is at the target (ARGS="-scale 0.05" for a short look)
 	go run ./bench/daemon $(ARGS)
 
+.PHONY: bench-memory
+bench-memory: ## the memory of the service, a restore and recover.html with two targets of 4 TB; needs Node.js (ARGS="-terabytes 0.5 -parts restore" for a short look)
+	go run ./bench/memory $(ARGS)
+
 FUZZTIME ?= 60s
 
 .PHONY: fuzz

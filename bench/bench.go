@@ -58,6 +58,7 @@ func (s Samples) Median(name string) float64 {
 type Cost struct {
 	Wall, CPU float64 // seconds; CPU is user and system time
 	RSS, Peak float64 // MiB of resident memory: now, and at most
+	Written   float64 // MB written to files; only from Used
 }
 
 // Run runs a program that must succeed, and returns its cost.
@@ -87,6 +88,7 @@ func Used(p *testuser.Process) Cost {
 	return Cost{
 		CPU: (field(p, "stat", ")", utime) + field(p, "stat", ")", stime)) / ticks,
 		RSS: field(p, "status", "VmRSS:", 0) / 1024, Peak: field(p, "status", "VmHWM:", 0) / 1024,
+		Written: field(p, "io", "write_bytes:", 0) / 1e6,
 	}
 }
 
