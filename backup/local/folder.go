@@ -64,8 +64,8 @@ func (f *Folder) reload() {
 // mostKept is the size in bytes at which Keep empties its cache.
 const mostKept = 512 << 20
 
-// Keep adds a node of an old snapshot to the folder dir. Several processes may do this at the same time. Keep ignores
-// errors, and does nothing if dir is empty.
+// Keep adds a node of an old snapshot or of a partial scan to the folder dir. Several processes may do this at the same
+// time. Keep ignores errors, and does nothing if dir is empty.
 func Keep(dir string, id chunk.ID, node []byte) {
 	if dir == "" {
 		return

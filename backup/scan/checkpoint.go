@@ -313,9 +313,6 @@ func (n *run) storeNode(node []byte) (chunk.ID, error) {
 	if err := n.w.Tree(id, node); err != nil {
 		return id, err
 	}
-	n.next.Add(id, node)
-	if n.o.outer != nil {
-		n.o.outer.next.Add(id, node)
-	}
+	n.cacheNode(id, node)
 	return id, nil
 }

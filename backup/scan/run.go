@@ -43,8 +43,11 @@ type Options struct {
 
 	Shares Shares // finds the shares below Path, which the scan leaves out; nil: none
 
+	// Touched limits the scan to these absolute paths and everything below them. The rest is as in Parent. A path that
+	// ends in "/." stands for a directory without its entries. Nil: scan everything.
+	Touched []string
+
 	Parent   *tree.Entry // root of the previous snapshot, or nil
-	Touched  []string    // scan only these paths, and take the rest from Parent; nil: scan everything
 	Trees    string      // path of the cache of directories; "": no cache
 	Log      *zap.Logger // required
 	Progress func(report.Progress)
@@ -161,6 +164,9 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	n := newRun(&o)
 	n.st = st
 	o.Targets = append(slices.Clone(o.Targets), st.Target())
+	if o.Touched != nil {
+		o.Trees = "" // see cacheNode
+	}
 	n.prev = local.OpenTrees(o.Trees, st.Sum)
 	n.next = local.NewTreeWriter(o.Trees)
 	n.w = st.NewWriter(ctx)
@@ -313,10 +319,26 @@ func (n *run) prevChunk(id chunk.ID) ([]byte, error) {
 	return n.st.Chunk(n.ctx, id, true)
 }
 
-// cachedNode returns a node that the previous run or this run has stored, or nil.
+// cachedNode returns a node that an earlier run or this run has stored, or nil.
 func (n *run) cachedNode(id chunk.ID) []byte {
 	if data := n.prev.Node(id); data != nil {
 		return data
 	}
-	return n.next.Node(id, n.st.Sum)
+	if data := n.next.Node(id, n.st.Sum); data != nil {
+		return data
+	}
+	return n.st.CachedNode(id)
+}
+
+// cacheNode keeps a node for later runs. A full scan replaces the cache of its source. A scan of some paths only adds
+// its new nodes to the cache of the store, because the cache of the source is as large as all its directories.
+func (n *run) cacheNode(id chunk.ID, node []byte) {
+	switch {
+	case n.o.outer != nil:
+		n.o.outer.cacheNode(id, node)
+	case n.o.Touched != nil:
+		n.st.CacheNode(id, node)
+	default:
+		n.next.Add(id, node)
+	}
 }

@@ -53,11 +53,12 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 		return
 	}
 
-	differs := func(kind string) bool {
-		kept, err := os.Stat(s.CacheFile(kind, n.String()))
-		return err == nil && kept.Size() != listed.Size
+	// Both copies have the same bytes, so one is enough.
+	kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
+	if err != nil {
+		kept, err = os.Stat(s.CacheFile(writing, n.String()))
 	}
-	torn := listed.Size == 0 || differs(path.Base(dir)) || differs(writing)
+	torn := listed.Size == 0 || (err == nil && kept.Size() != listed.Size)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,6 +34,13 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 // CachedNode returns an encoded node from the cache folder; nil if it is not there.
 func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
 
+// CacheNode adds an encoded node to the cache folder, unless it is there.
+func (s *Store) CacheNode(id chunk.ID, node []byte) {
+	if s.CachedNode(id) == nil {
+		local.Keep(s.nodes.Dir, id, node)
+	}
+}
+
 // Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
 func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
 	entries, leaves, err := tree.Select(node, keep)

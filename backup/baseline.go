@@ -1,0 +1,155 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"weak"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/chunk"
+	"coffer/backup/report"
+	"coffer/backup/scan"
+	"coffer/backup/store"
+)
+
+// Baseline remembers the last backup of one source to one target, so that the next backup can scan only
+// [BackupOptions.Touched]. Such a backup is called partial, although its snapshot describes the whole source. The zero
+// value remembers nothing. Only one backup may use a Baseline at a time.
+type Baseline struct {
+	Partial bool     // the last backup scanned only the touched paths
+	Differs []string // absolute paths that the last backup found changed; each includes all paths below it
+
+	snapshot string // ID; empty: the next backup scans everything
+	store    weak.Pointer[store.Store]
+	losses   int          // [store.Store.Losses] before the scan
+	chooses  scan.Options // the rules that chose the files
+	found    Report       // what is wrong with the files
+}
+
+// errNeedsFullScan means that the result of a partial scan must not be published.
+var errNeedsFullScan = errors.New("the whole source must be scanned")
+
+// touchedPaths returns the paths that the run scans, or nil if it must scan everything.
+func (x *run) touchedPaths() []string {
+	b := x.o.Baseline
+	if b == nil || x.o.Touched == nil || x.o.RereadAll || x.o.Losses.Accept {
+		return nil
+	}
+
+	// Untouched directories are not read, so the repository must still have all their data.
+	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.Single
+	nothingLost := b.store.Value() == x.r.Store && b.losses == x.losses && x.p.LostPacks == 0
+	if !sameParent || !nothingLost || !reflect.DeepEqual(b.chooses, x.o.chooses()) {
+		return nil
+	}
+
+	paths := []string{}
+	for _, path := range x.o.Touched {
+		path = filepath.ToSlash(path)
+		if !strings.HasPrefix(path, strings.TrimSuffix(x.o.Path, "/")+"/") {
+			return nil
+		}
+		paths = append(paths, path)
+	}
+
+	// No event says that a program has unlocked a file.
+	for _, f := range b.found.Failed {
+		if f.Err == ErrInUse.Error() {
+			paths = append(paths, f.Path)
+		}
+	}
+	return paths
+}
+
+// compare finds the paths that the scan has found changed. It makes the result of a partial scan describe the whole
+// source, or returns errNeedsFullScan.
+func (x *run) compare(ctx context.Context, res *scan.Result) error {
+	x.differs = []string{x.o.Path}
+	if x.o.Baseline == nil || x.parent == nil || res.Single {
+		return nil
+	}
+
+	partial := x.touched != nil
+	read := func(id chunk.ID) ([]byte, error) { return x.r.Store.NodeData(ctx, id) }
+	difference, err := res.Since(&x.parent.Root, partial, read)
+	if err != nil {
+		x.r.Log.Warn("the changes since the last backup cannot be listed", zap.Error(err))
+	} else {
+		x.differs = difference.Paths
+	}
+	if !partial {
+		return nil
+	}
+
+	// The other names of a hard link have changed, too, and get no event.
+	if err != nil || difference.Linked {
+		return errNeedsFullScan
+	}
+	x.addUntouched(res, difference.Totals)
+	return nil
+}
+
+// addUntouched adds what is known about the other paths to the result of a partial scan. more is the change of the
+// totals.
+func (x *run) addUntouched(res *scan.Result, more Statistics) {
+	r, before := &res.Report, x.parent.Stats
+	r.Files = max(before.Files+more.Files, 0)
+	r.Dirs = max(before.Dirs+more.Dirs, 0)
+	r.Others = max(before.Others+more.Others, 0)
+	r.Bytes = max(before.Bytes+more.Bytes, 0)
+	r.Unchanged = max(r.Files-r.New-r.Changed, 0)
+
+	res.Users = merged(x.parent.Users, res.Users)
+	res.Groups = merged(x.parent.Groups, res.Groups)
+
+	examined := scan.Examined(x.o.Path, x.touched)
+	examinedFile := func(f FileError) bool { return examined(f.Path) }
+	found := &x.o.Baseline.found
+	kept := Report{
+		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
+		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
+		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b Busy) bool { return examined(b.Path) }),
+	}
+	stillPartial := x.parent.Partial && len(kept.Warnings)+len(kept.Busy) > 0
+	res.Partial = res.Partial || stillPartial || len(kept.Failed) > 0
+
+	kept.AddErrors(r)
+	r.Failed = kept.Failed
+	r.Warnings = kept.Warnings
+	r.Busy = kept.Busy
+	r.InCloud = max(r.InCloud, found.InCloud)
+}
+
+// merged returns the names of both maps. Those of newer win.
+func merged(older, newer map[uint32]string) map[uint32]string {
+	all := make(map[uint32]string, len(older))
+	maps.Copy(all, older)
+	maps.Copy(all, newer)
+	return all
+}
+
+// remember updates the baseline with the result of the run.
+func (x *run) remember(s *Snapshot, rep *Report, err error) {
+	b := x.o.Baseline
+	if b == nil {
+		return
+	}
+
+	*b = Baseline{Partial: x.touched != nil, Differs: x.differs}
+	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
+	if err != nil || !listsAll {
+		return
+	}
+
+	b.snapshot = s.ID
+	b.store = weak.Make(x.r.Store)
+	b.losses = x.losses
+	b.chooses = x.o.chooses()
+	b.found = Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
+}

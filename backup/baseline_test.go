@@ -1,0 +1,143 @@
+package backup
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/seal"
+	"coffer/upstream/folder"
+)
+
+// tracked is a source whose backups share a Baseline.
+type tracked struct {
+	t             *testing.T
+	repo          *Repo
+	target, cache string
+	options       BackupOptions
+}
+
+// newTracked makes the first backup of a source with 30 directories.
+func newTracked(t *testing.T) *tracked {
+	s := &tracked{t: t, target: filepath.Join(t.TempDir(), "target"), cache: t.TempDir()}
+	bucket, err := folder.Create(s.target)
+	s.must(err)
+	t.Cleanup(func() { bucket.Close() })
+	s.repo, err = Open(Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: s.cache})
+	s.must(err)
+
+	s.options = BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(Baseline), RereadDir: t.TempDir()}
+	for i := range 300 {
+		s.write(fmt.Sprint(i/10, "/", i%10))
+	}
+	s.backup()
+	return s
+}
+
+func (s *tracked) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// write gives a file a new content, and returns its path.
+func (s *tracked) write(name string) string {
+	path := filepath.Join(s.options.Path, name)
+	s.must(os.MkdirAll(filepath.Dir(path), 0o700))
+	s.must(os.WriteFile(path, []byte(name+time.Now().String()), 0o600))
+	return path
+}
+
+func (s *tracked) backup(touched ...string) *Snapshot {
+	s.t.Helper()
+	o := s.options
+	o.Touched = touched
+	snapshot, _, err := s.repo.Backup(s.t.Context(), o)
+	s.must(err)
+	return snapshot
+}
+
+// files describes the files below dir whose folder has the name parent. An empty name accepts all.
+func (s *tracked) files(dir, parent string) map[string]fs.FileInfo {
+	all := make(map[string]fs.FileInfo)
+	s.must(filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() && (parent == "" || filepath.Base(filepath.Dir(path)) == parent) {
+			all[path] = info
+		}
+		return err
+	}))
+	return all
+}
+
+// A partial backup reads one file, writes two directories to the cache, and does not move the rounds of rereading.
+func TestPartialBackupCostsItsChange(t *testing.T) {
+	s := newTracked(t)
+	before, rounds := s.files(s.cache, "trees"), s.files(s.options.RereadDir, "")
+	s.write("2/unreported")
+	letter := s.write("1/letter")
+
+	got := s.backup(letter).Stats
+	if b := s.options.Baseline; got.Files != 301 || got.New != 1 || !slices.Equal(b.Differs, []string{filepath.ToSlash(letter)}) {
+		t.Errorf("got %+v, with the changes %q", got, b.Differs)
+	}
+
+	var whole, written int64
+	for path, info := range s.files(s.cache, "trees") {
+		if old := before[path]; old != nil && os.SameFile(old, info) {
+			whole += old.Size()
+			written -= old.Size()
+		}
+		written += info.Size()
+	}
+	if written == 0 || written > whole/4 {
+		t.Errorf("%d bytes were written to a cache of %d bytes", written, whole)
+	}
+
+	for path, info := range s.files(s.options.RereadDir, "") {
+		if !os.SameFile(rounds[path], info) {
+			t.Error("the state of rereading was written")
+		}
+	}
+}
+
+// A backup scans everything if it cannot rely on the last one.
+func TestPartialBackupNeedsItsBaseline(t *testing.T) {
+	causes := map[string]func(s *tracked){
+		"new rules": func(s *tracked) { s.options.Exclude = []string{"*.tmp"} },
+		"backup by another process": func(s *tracked) {
+			o := s.options
+			o.Baseline = nil
+			_, _, err := s.repo.Backup(s.t.Context(), o)
+			s.must(err)
+		},
+		"lost packs": func(s *tracked) {
+			for path := range s.files(s.target, "") {
+				if slices.Contains(strings.Split(filepath.ToSlash(path), "/"), "packs") {
+					s.must(os.Remove(path))
+				}
+			}
+			s.options.Doubted = time.Now()
+		},
+		"hard link": func(s *tracked) {
+			s.must(os.Link(s.write("1/letter"), filepath.Join(s.options.Path, "3/link")))
+			s.must(os.Remove(filepath.Join(s.options.Path, "3/0")))
+		},
+	}
+	for name, cause := range causes {
+		t.Run(name, func(t *testing.T) {
+			s := newTracked(t)
+			s.write("2/unreported")
+			cause(s)
+			got := s.backup(s.write("1/letter"))
+			if s.options.Baseline.Partial || got.Stats.Files != 302 {
+				t.Errorf("the backup has %d files, want 302 from a full scan", got.Stats.Files)
+			}
+		})
+	}
+}
