@@ -188,7 +188,7 @@ bench-gateway: ## the gateway against rclone serve s3 over crypt, both over MinI
 	go run ./bench/gateway $(ARGS)
 
 .PHONY: bench-daemon
-bench-daemon: ## the cost of cofferd with a million files, and the time until a saved file is at the target (ARGS="-scale 0.05" for a short look)
+bench-daemon: ## the cost of cofferd with a million files, and the time until a saved file is at the target, next to busy files (ARGS="-scale 0.05" for a short look)
 	go run ./bench/daemon $(ARGS)
 
 .PHONY: bench-memory
@@ -216,6 +216,12 @@ stories: SEED ?= 101
 stories: DURATION ?= 1h
 stories: ## random life stories against the commands and the service; prints each failure as one line (SEED=n DURATION=1h)
 	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer -args -story.seed=$(SEED) -story.time=$(DURATION)
+
+.PHONY: test-watch
+test-watch: SEED ?= 3
+test-watch: ROUNDS ?= 10000
+test-watch: ## random operations on a watched folder; each backup of the changed paths must equal a full scan (SEED=n ROUNDS=n)
+	go test -count=1 -timeout 0 -v -run '^TestChangedPathsEqualFullScan$$' ./daemon -args -watch.seed=$(SEED) -watch.rounds=$(ROUNDS)
 
 .PHONY: story
 story: ## replays one story, and shows what coffer says (STORY='backup, wipe, lose')

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,11 +74,13 @@ type fakeRepo struct {
 	mu      sync.Mutex
 	begun   []time.Time
 	folders []string
+	touched [][]string // in the options of each backup, sorted
 	running map[string]int
 	most    int // largest number of backups at the same time
 	takes   map[string]time.Duration
 	fault   error
 	failed  []backup.FileError
+	differs []string  // see [backup.Baseline]
 	doubted time.Time // in the options of the last backup
 }
 
@@ -88,6 +91,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	}
 	r.begun, r.folders = append(r.begun, time.Now()), append(r.folders, f.Name)
 	r.doubted = o.Doubted
+	r.touched = append(r.touched, slices.Sorted(slices.Values(o.Touched)))
 	r.running[f.Name]++
 	if r.running[f.Name] > 1 {
 		panic("two backups of one folder")
@@ -115,6 +119,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	if fault != nil {
 		return nil, backup.Report{}, fault
 	}
+	o.Baseline.Differs = r.differs
 	return &backup.Snapshot{ID: id, Stats: backup.Statistics{Files: 3, Bytes: 84e9}}, backup.Report{Failed: failed}, nil
 }
 
@@ -773,56 +778,6 @@ func TestFirstFailure(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		if h := b.Status().Headline; h.State != "waiting" || h.Hint != "The last one failed: the folder is gone" {
 			t.Errorf("got %+v", h)
-		}
-	})
-}
-
-// TestQuiet: a backup waits for a pause between changes, but not forever. Changes during a backup belong to the next
-// one.
-func TestQuiet(t *testing.T) {
-	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
-		time.Sleep(10 * time.Second)
-		for range 4 { // at 10, 12, 14, 16
-			b.change("/docs/a")
-			time.Sleep(2 * time.Second)
-		}
-		time.Sleep(10 * time.Second) // 28
-		wantRuns(t, b.home, start, 0, 21)
-		time.Sleep(72 * time.Second) // 100
-		for range 40 {               // not quiet at 100, 103.5, ... 236.5
-			b.change("/docs/a")
-			time.Sleep(3500 * time.Millisecond)
-		}
-		time.Sleep(20 * time.Second)
-		wantRuns(t, b.home, start, 0, 21, 160, 223, 241.5) // MaxWait after 100 and 163, Quiet after 236.5
-	})
-}
-
-// TestBusy: files that change all the time do not cause a backup each time.
-func TestBusy(t *testing.T) {
-	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
-		time.Sleep(time.Minute)
-		changes := func(n int) int {
-			synctest.Wait()
-			before := len(b.home.runs())
-			for range n {
-				b.change("/docs/a")
-				time.Sleep(10 * time.Second)
-			}
-			synctest.Wait()
-			return len(b.home.runs()) - before
-		}
-		if n := changes(12); n != 12 {
-			t.Errorf("%d backups of the first 12 changes", n)
-		}
-		if n := changes(6 * 60); n < 59 || n > 75 {
-			t.Errorf("%d backups in the next hour, want one each minute", n)
-		}
-		time.Sleep(30 * time.Minute)
-		if n := changes(6); n != 6 {
-			t.Errorf("%d backups of 6 changes after a quiet time", n)
 		}
 	})
 }

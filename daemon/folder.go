@@ -63,11 +63,24 @@ func (f *folder) run(ctx context.Context) {
 	}
 }
 
-// changed tells the jobs that something may have changed. path is "" if it is unknown.
+// changed tells the jobs that something may have changed. path is everything if it is unknown.
 func (f *folder) changed(path string, op change) {
+	path, op, size := describe(path, op)
 	for _, j := range f.d.now.Load().jobs {
 		if j.f == f {
-			j.changed(path, op)
+			j.changed(path, op, size)
+		}
+	}
+}
+
+// share tells the other jobs what a backup of finder has found changed. Some changes have no event. Otherwise, a later
+// backup to another target could have older files, and a restore would choose that backup.
+func (f *folder) share(finder *job, paths []string) {
+	for _, j := range f.d.now.Load().jobs {
+		if j.f == f && j != finder {
+			j.mu.Lock()
+			j.changes.addRiders(paths)
+			j.mu.Unlock()
 		}
 	}
 }
@@ -77,71 +90,5 @@ func (f *folder) overflowed() {
 	f.d.metrics.overflows.Inc()
 	f.d.log.Warn("events lost, the folder is scanned", zap.String("folder", f.c.Name))
 	f.d.events.publish(Event{Kind: Overflow, Folder: f.c.Name})
-	f.changed("", written)
-}
-
-// change says what happened to a path.
-type change int
-
-const (
-	written change = iota
-	created
-	removed
-	directory // counts as a change, but not as a file
-)
-
-// maxPaths is the number of changed paths that a job remembers.
-const maxPaths = 10_000
-
-// changes are the changes that a job has not saved yet.
-type changes struct {
-	first, last time.Time       // times of the oldest and the newest change; zero: none
-	paths       map[string]bool // changed files; true: the file is new
-	unknown     bool            // paths is incomplete
-}
-
-func (c *changes) add(path string, op change, now time.Time) {
-	if c.first.IsZero() {
-		c.first, c.paths = now, make(map[string]bool)
-	}
-	c.last = now
-	fresh, known := c.paths[path]
-	switch {
-	case path == "":
-		c.unknown = true
-	case op == directory:
-	case op == removed && fresh: // a temporary file
-		delete(c.paths, path)
-	case known:
-	case len(c.paths) < maxPaths:
-		c.paths[path] = op == created
-	default:
-		c.unknown = true
-	}
-}
-
-// before adds older changes, which a failed backup has not saved.
-func (c *changes) before(older changes) {
-	if older.first.IsZero() {
-		return
-	}
-	newer := *c
-	*c = older
-	c.unknown = c.unknown || newer.unknown
-	if newer.last.After(c.last) {
-		c.last = newer.last
-	}
-	for path, fresh := range newer.paths {
-		if _, known := c.paths[path]; !known {
-			c.paths[path] = fresh
-		}
-	}
-}
-
-// files counts the changed files; -1: unknown.
-func (c *changes) files() int {
-	if c.unknown {
-		return -1
-	}
-	return len(c.paths)
+	f.changed(everything, written)
 }

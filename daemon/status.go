@@ -107,12 +107,12 @@ type BackupStatus struct {
 	Hint     string           `json:"hint,omitempty"`
 	Progress *backup.Progress `json:"progress,omitempty"`
 
-	began    time.Time // of the running backup
-	moved    time.Time // when it last made progress
-	byHand   bool      // a person asked for it
-	cause    string
-	used     int64
-	patience time.Duration // a folder counts as up to date while its changes wait no longer than this
+	began   time.Time // of the running backup
+	moved   time.Time // when it last made progress
+	byHand  bool      // a person asked for it
+	cause   string
+	used    int64
+	overdue time.Time // until this time, a folder counts as up to date although its changes wait
 }
 
 // Status describes the service at this moment.
@@ -220,25 +220,27 @@ func (j *job) status(now time.Time) BackupStatus {
 		r.failed = failed{}
 	}
 	s := BackupStatus{
-		Folder: j.f.c.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot, Changed: j.changes.first, Waiting: j.changes.files(),
+		Folder: j.f.c.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
+		Changed: j.changes.oldest(), Waiting: j.changes.files(),
 		Reason: reason, Failures: r.Failures, Error: r.Error, Hint: r.Hint,
-		cause: r.Cause, used: r.Used, patience: 3 * time.Duration(j.f.c.MaxWait),
+		cause: r.Cause, used: r.Used,
 	}
+	due := j.changes.due()
 	if wait < never/2 {
 		s.Next = now.Add(max(wait, 0))
 	}
 	switch {
 	case j.turn != nil:
 		s.State, s.Progress, s.began, s.moved, s.byHand = "running", j.turn.progress, j.turn.began, j.turn.moved, j.turn.byHand
-		if first := j.turn.saving.first; !first.IsZero() {
-			s.Changed = first
-		}
+		s.Changed = earliest(s.Changed, j.turn.saving.oldest())
+		due = earliest(due, j.turn.saving.due())
 		s.Next, s.Reason = time.Time{}, ""
 	case r.Failures > 0:
 		s.State = "retrying"
-	case !j.changes.first.IsZero(), !j.scanAt.After(now):
+	case !s.Changed.IsZero(), !j.scanAt.After(now):
 		s.State = "waiting"
 	}
+	s.overdue = due.Add(2 * j.changes.maxWait)
 	if s.Changed.IsZero() && !j.scanAt.After(now) {
 		s.Waiting = -1 // the service has not watched all the time since the last backup
 	}

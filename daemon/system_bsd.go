@@ -4,7 +4,6 @@ package daemon
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -18,10 +17,12 @@ func uptime() time.Duration {
 }
 
 // watcher watches nothing, because kqueue needs an open file for each watched file. The regular scan finds the changes.
-type watcher struct{ lost atomic.Bool }
+type watcher struct{}
 
 func newWatcher(*folder) *watcher { return new(watcher) }
 
 func (*watcher) sync() {}
+
+func (*watcher) checkMounts() {}
 
 func (*watcher) run(context.Context) {}

@@ -15,6 +15,16 @@ func uptime() time.Duration {
 	return time.Duration(up.Nano())
 }
 
+// inode identifies a file.
+type inode struct{ device, number uint64 }
+
+func inodeOf(info os.FileInfo) inode {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return inode{device: st.Dev, number: st.Ino}
+	}
+	return inode{}
+}
+
 // device returns the number of the file system that a file is in.
 func device(info os.FileInfo) uint64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

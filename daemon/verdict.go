@@ -195,7 +195,7 @@ func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
 	return at, ok
 }
 
-// upToDate returns whether the folder is saved, except for changes of the last minutes.
+// upToDate returns whether the folder is saved, except for busy files and the changes of the last minutes.
 func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	switch {
 	case b.Saved.IsZero() || b.Failures > 0:
@@ -203,7 +203,7 @@ func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	case !here:
 		return b.Waiting == 0 && b.Changed.IsZero()
 	}
-	return b.Changed.IsZero() || now.Sub(b.Changed) < b.patience || b.Reason == "schedule"
+	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
 }
 
 // waitingHeadline says what the folder waits for.

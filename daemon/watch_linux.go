@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -32,13 +33,15 @@ type watcher struct {
 	root string // path of the folder, or of its parent if it is a file
 	only string // name of that file
 
-	trouble signal      // sent when events were lost, or the inotify instance was replaced
-	lost    atomic.Bool // some watches may be missing; the next scan adds them
+	trouble signal                 // sent when events were lost, or the inotify instance was replaced
+	lost    atomic.Bool            // some watches may be missing; the next full scan adds them
+	mounts  atomic.Pointer[mounts] // as they were when the watches were added; nil: there are no watches
 
 	mu      sync.Mutex // held for long while sync walks the tree
 	fs      *fsnotify.Watcher
-	dirs    map[string]struct{} // absolute paths of the watched directories
-	most    int                 // limit of len(dirs), so that other programs can watch directories, too
+	dirs    map[string]inode // the watched directories, by their absolute paths
+	paths   map[inode]string // the reverse of dirs
+	most    int              // limit of len(dirs), so that other programs can watch directories, too
 	limited bool
 	device  uint64 // of root
 
@@ -48,10 +51,42 @@ type watcher struct {
 }
 
 func newWatcher(f *folder) *watcher {
-	return &watcher{f: f, trouble: newSignal(), dirs: make(map[string]struct{})}
+	return &watcher{f: f, trouble: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
 }
 
-// sync adds missing watches. It is called before each scan.
+// mounts are the file systems of a folder.
+type mounts struct {
+	root  string // without symlinks
+	table map[string]string
+}
+
+// readMounts returns the mounts that matter for the folder at root. It does not access the folder.
+func (w *watcher) readMounts(root string) *mounts {
+	table := disk.MountsAround(root)
+	maps.DeleteFunc(table, func(point, _ string) bool {
+		rel, inside := below(root, point)
+		return inside && w.f.ignore.Excludes(rel, true)
+	})
+	return &mounts{root: root, table: table}
+}
+
+// checkMounts requests a full scan if a file system of the folder was mounted or unmounted. inotify has no event for
+// this.
+func (w *watcher) checkMounts() {
+	before := w.mounts.Load()
+	if before == nil {
+		return
+	}
+
+	now := w.readMounts(before.root)
+	if !maps.Equal(before.table, now.table) {
+		w.mounts.CompareAndSwap(before, now)
+		w.lost.Store(true)
+		w.f.changed(everything, written)
+	}
+}
+
+// sync adds missing watches. It is called before each full scan.
 func (w *watcher) sync() {
 	if _, simulated := env.As[Env](); simulated {
 		w.f.mu.Lock()
@@ -62,7 +97,8 @@ func (w *watcher) sync() {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.lost.Swap(false) {
+	lost := w.lost.Swap(false)
+	if lost {
 		w.close() // after a missed rename, watches have wrong names
 	}
 	if config.OnShare(w.f.c.Path) { // it may hang, and the system reports only the changes of this machine
@@ -75,9 +111,10 @@ func (w *watcher) sync() {
 		return
 	}
 	w.most = w.quota()
-	w.findShares()
+	w.findMounts()
 	before := w.dirs
-	w.dirs = make(map[string]struct{}, len(before))
+	w.dirs = make(map[string]inode, len(before))
+	clear(w.paths)
 	limited := w.limited
 	w.limited = false
 	w.add(w.root)
@@ -87,6 +124,9 @@ func (w *watcher) sync() {
 		}
 	}
 	w.report(nil)
+	if lost {
+		w.f.changed(everything, written) // all jobs have missed the changes since close
+	}
 	if w.limited && !limited {
 		w.f.d.log.Warn("watch limit reached", zap.String("folder", w.f.c.Name),
 			zap.Int("watched", len(w.dirs)), zap.String("hint", limitHint))
@@ -120,13 +160,14 @@ func (w *watcher) quota() int {
 	return limit
 }
 
-// findShares finds the network disks below the root. The caller holds mu.
-func (w *watcher) findShares() {
+// findMounts finds the file systems of the folder, and the network disks below the root. The caller holds mu.
+func (w *watcher) findMounts() {
 	w.shares = make(map[string]bool)
 	real, err := filepath.EvalSymlinks(w.root)
 	if err != nil {
 		return
 	}
+	w.mounts.Store(w.readMounts(real))
 	for _, share := range disk.Shares() {
 		if rel, ok := below(real, share.Path); ok {
 			w.shares[filepath.Join(w.root, rel)] = true
@@ -177,6 +218,7 @@ func (w *watcher) close() {
 		w.fs = nil
 	}
 	clear(w.dirs)
+	clear(w.paths)
 }
 
 // report updates the status. The caller holds mu.
@@ -242,6 +284,8 @@ func (w *watcher) ended(events <-chan fsnotify.Event) {
 	defer w.mu.Unlock()
 	if w.fs != nil && w.fs.Events == events {
 		w.close()
+		w.lost.Store(true)
+		w.f.changed(everything, written)
 	}
 }
 
@@ -250,52 +294,68 @@ func (w *watcher) handle(e fsnotify.Event) {
 	if e.Op == 0 {
 		return
 	}
+	path := filepath.Clean(e.Name)
 	w.mu.Lock()
 	root, only := w.root, w.only
-	_, dir := w.dirs[e.Name]
+	_, watched := w.dirs[path]
 	w.mu.Unlock()
 	if only != "" {
-		if filepath.Base(e.Name) == only {
+		if name := filepath.Base(path); name == only || isLogOf(name, only) {
 			w.f.changed(w.f.c.Path, written) // the backup does not know the file by its name behind a symlink
 		}
 		return
 	}
-	rel, inside := below(root, e.Name)
-	if e.Has(fsnotify.Create) {
-		info, err := os.Lstat(e.Name)
+
+	// A new mode may have made a directory readable.
+	dir := watched
+	if e.Has(fsnotify.Create) || (e.Has(fsnotify.Chmod) && !watched) {
+		info, err := os.Lstat(path)
 		dir = err == nil && info.IsDir()
 	}
-	if inside && w.f.ignore.Match(rel, dir) {
+	if rel, inside := below(root, path); inside && w.f.ignore.Match(rel, dir) {
 		return
 	}
 	w.f.d.metrics.events.Inc()
-	if !dir {
-		w.f.changed(e.Name, changeOf(e))
+	if !dir && !watched {
+		w.f.changed(path, changeOf(e))
 		return
 	}
-	w.mu.Lock()
-	switch {
-	case w.fs == nil:
-	case e.Has(fsnotify.Create):
-		w.add(e.Name)
-		w.report(nil)
-	case e.Has(fsnotify.Remove):
-		delete(w.dirs, e.Name) // the kernel has removed the watch
-		w.report(nil)
-	case e.Has(fsnotify.Rename):
-		w.forget(e.Name)
-		w.report(nil)
-	}
-	if e.Has(fsnotify.Rename) || e.Name == w.root {
-		// The next scan adds missing watches. If a directory was renamed, it may have been watched under its
-		// new name already, and forget has removed that watch, too. If the root was replaced, all watches are
-		// missing.
+
+	if path == root && e.Op != fsnotify.Chmod {
 		w.lost.Store(true)
+		w.f.changed(everything, written)
+		return
 	}
-	w.mu.Unlock()
-	// Tell the jobs last. This starts a backup, which reads w.lost. The backup also finds files that were written to a
-	// new directory before it was watched.
-	w.f.changed(e.Name, directory)
+	if !watched || e.Op != fsnotify.Chmod {
+		w.rewatch(path, e.Has(fsnotify.Remove))
+	}
+
+	// Tell the jobs last. Their backups scan everything below path, and so find the changes that had no watch.
+	w.f.changed(path, directory)
+}
+
+// rewatch makes the watches at and below path match the directories that are there now. It asks the disk, because
+// the event may be old. empty says that the earlier directory had no entries.
+func (w *watcher) rewatch(path string, empty bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.fs == nil {
+		return
+	}
+
+	if empty {
+		w.drop(path)
+	} else {
+		w.forget(path)
+	}
+	w.add(path)
+	w.report(nil)
+}
+
+// isLogOf reports whether name is the name of a log of an SQLite database.
+func isLogOf(name, database string) bool {
+	of, isLog := osfs.DatabaseOf(name)
+	return isLog && of == database
 }
 
 func changeOf(e fsnotify.Event) change {
@@ -310,12 +370,23 @@ func changeOf(e fsnotify.Event) change {
 
 // forget removes the watches on the directory top and on those below it. The caller holds mu.
 func (w *watcher) forget(top string) {
+	if _, watched := w.dirs[top]; !watched {
+		return
+	}
 	for dir := range w.dirs {
-		if dir == top || strings.HasPrefix(dir, top+"/") {
-			_ = w.fs.Remove(dir) // fsnotify may have removed it
-			delete(w.dirs, dir)
+		if rest, ok := strings.CutPrefix(dir, top); ok && (rest == "" || rest[0] == '/') {
+			w.drop(dir)
 		}
 	}
+}
+
+// drop removes the watch on one directory. The caller holds mu.
+func (w *watcher) drop(dir string) {
+	_ = w.fs.Remove(dir) // fsnotify may have removed it
+	if id := w.dirs[dir]; w.paths[id] == dir {
+		delete(w.paths, id)
+	}
+	delete(w.dirs, dir)
 }
 
 // add watches top and the directories below it, those near the top first. It watches
@@ -333,23 +404,65 @@ func (w *watcher) add(top string) {
 			return
 		}
 		if err != nil {
-			if !errors.Is(err, os.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, os.ErrPermission) { // the backup reports these
+			backupReports := errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, os.ErrPermission)
+			if !backupReports && !errors.Is(err, errSecondPath) {
 				w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
 			}
 			continue
 		}
-		w.dirs[dir] = struct{}{}
 		if w.only == "" {
 			queue = w.list(dir, queue)
 		}
 	}
 }
 
+// errSecondPath means that a directory is watched under another path, because it is mounted twice.
+var errSecondPath = errors.New("the directory has two paths")
+
+// watchOne watches one directory. The caller holds mu.
 func (w *watcher) watchOne(dir string) error {
-	if w.watchDir != nil {
-		return w.watchDir(dir)
+	id, err := w.identify(dir)
+	if err != nil {
+		return err
 	}
-	return w.fs.Add(dir)
+
+	// A directory has only one watch. If it has just moved, the event for its old path would remove this watch.
+	if old, watched := w.paths[id]; watched && old != dir {
+		if there, err := w.identify(old); err == nil && there == id {
+			return errSecondPath
+		}
+		w.forget(old)
+	}
+	if old, watched := w.dirs[dir]; watched && old != id {
+		w.forget(dir)
+	}
+
+	add := w.fs.Add
+	if w.watchDir != nil {
+		add = w.watchDir
+	}
+	if err := add(dir); err != nil {
+		return err
+	}
+	w.dirs[dir] = id
+	w.paths[id] = dir
+	return nil
+}
+
+// identify returns the inode of a directory. Only the root may be a symlink.
+func (w *watcher) identify(dir string) (inode, error) {
+	stat := os.Lstat
+	if dir == w.root {
+		stat = os.Stat
+	}
+	info, err := stat(dir)
+	if err != nil {
+		return inode{}, err
+	}
+	if !info.IsDir() {
+		return inode{}, syscall.ENOTDIR
+	}
+	return inodeOf(info), nil
 }
 
 // isZFSControl reports whether dir shows the snapshots of ZFS. Entering them would mount each one.

@@ -53,7 +53,7 @@ func (w watching) seen(t *testing.T, must bool) bool {
 	}
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		w.mu.Lock()
-		noted := !w.changes.first.IsZero()
+		noted := len(w.changes.waiting) > 0
 		w.mu.Unlock()
 		if noted {
 			if must {
@@ -69,9 +69,12 @@ func (w watching) seen(t *testing.T, must bool) bool {
 func (w watching) settle() {
 	for {
 		w.mu.Lock()
-		quiet := time.Since(w.changes.last) > 100*time.Millisecond // a busy machine delivers events late
+		quiet := true
+		for _, p := range w.changes.waiting {
+			quiet = quiet && time.Since(p.last) > 100*time.Millisecond // a busy machine delivers events late
+		}
 		if quiet {
-			w.changes = changes{}
+			w.changes = newChanges(w.f.c.Folder)
 		}
 		w.mu.Unlock()
 		if quiet {
@@ -195,8 +198,8 @@ func TestWatchMoved(t *testing.T) {
 	w.wantDirectories(t, 3)
 }
 
-// TestWatchMovedAtOnce: the watcher is adding a new directory, and another directory is moved into it. The next backup
-// makes the watcher add the moved directory, too.
+// TestWatchMovedAtOnce: the watcher is adding a new directory, and another directory is moved into it. The watcher
+// adds the moved directory, too.
 func TestWatchMovedAtOnce(t *testing.T) {
 	root := t.TempDir()
 	const n = 20
@@ -219,9 +222,6 @@ func TestWatchMovedAtOnce(t *testing.T) {
 	w.w.mu.Lock()
 	w.w.watchDir = nil
 	w.w.mu.Unlock()
-	if w.w.lost.Load() { // as the backup does
-		w.w.sync()
-	}
 	for i := range n {
 		write(t, fmt.Sprint(root, "/new", i, "/moved/file"), "1")
 		w.want(t, fmt.Sprint("write in ", i))

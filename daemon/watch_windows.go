@@ -6,9 +6,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 
 	"go.uber.org/zap"
@@ -18,8 +18,7 @@ import (
 // watcher watches a whole folder through one handle. fsnotify would open each directory, and Windows does not let users
 // rename the parents of open directories.
 type watcher struct {
-	f    *folder
-	lost atomic.Bool // the watch has failed; the next scan starts another one
+	f *folder
 
 	mu    sync.Mutex
 	stop  func() // ends the current watch
@@ -39,7 +38,6 @@ func (w *watcher) sync() {
 	defer w.stop() // after the new watch has begun, so that no change falls in between
 	w.stop = func() {}
 	t, err := watchTree(w.f.c.Path)
-	w.lost.Store(err != nil)
 	st := WatchStatus{Mode: "watching", Directories: 1}
 	if err != nil {
 		st = WatchStatus{Mode: "failed", Error: err.Error()}
@@ -52,6 +50,9 @@ func (w *watcher) sync() {
 	w.f.watch = st
 	w.f.mu.Unlock()
 }
+
+// checkMounts does nothing, because Windows reports a new mount point as a change of its directory.
+func (*watcher) checkMounts() {}
 
 // run ends the watch when ctx is done.
 func (w *watcher) run(ctx context.Context) {
@@ -84,12 +85,14 @@ func (w *watcher) read(t *treeWatch) {
 		}
 		if !errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
 			w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
-			w.lost.Store(true)
-			w.f.changed("", written)
+			w.f.changed(everything, written) // the scan starts another watch
 		}
 		return
 	}
 }
+
+// shortName matches paths that may contain an 8.3 name, such as LETTER~1.DOC. A backup knows only the long names.
+var shortName = regexp.MustCompile(`(^|\\)[^a-z\\~]{1,6}~\d+(\.[^a-z\\.]{1,3})?($|\\)`)
 
 // handle tells the jobs about a change. name is relative to the root of t.
 func (w *watcher) handle(t *treeWatch, name string, action uint32) {
@@ -107,6 +110,8 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 	}
 	w.f.d.metrics.events.Inc()
 	switch {
+	case shortName.MatchString(name):
+		w.f.changed(everything, written)
 	case dir && action == windows.FILE_ACTION_MODIFIED: // a file in it has its own event, or is excluded
 	case dir:
 		w.f.changed(full, directory)

@@ -25,8 +25,8 @@ type Folder struct {
 	After          string   `toml:"after,omitempty"`           // shell command that always runs afterwards
 	User           string   `toml:"user,omitempty"`            // user for the commands; default: the user of the service
 	ScanOnly       bool     `toml:"scan_only,omitempty"`       // do not watch for changes: for network file systems, and for more folders than the system can watch
-	Quiet          Duration `toml:"quiet,omitempty"`           // back up when nothing has changed for this time; default 5s
-	MaxWait        Duration `toml:"max_wait,omitempty"`        // back up at the latest after this time; default 5m
+	Quiet          Duration `toml:"quiet,omitempty"`           // back up a file when it has not changed for this time; default 5s
+	MaxWait        Duration `toml:"max_wait,omitempty"`        // back up a file that is never quiet after this time; default 5m
 	Scan           Duration `toml:"scan,omitempty"`            // interval of full scans; default 1h, at least 1m
 	PingFile       string   `toml:"ping_file,omitempty"`       // file (0600) with the address of a dead man's switch, such as healthchecks.io
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"` // also back up if the folder is suddenly empty or not a mount point any more

@@ -56,6 +56,19 @@ func Shares() (all []Share) {
 	return append(all, bsdShares()...)
 }
 
+// MountsAround describes the mounts above, at and below dir, which contains no symlinks. The keys are the mount points.
+// A value changes if another file system is mounted there. Only Linux has such a table.
+func MountsAround(dir string) map[string]string {
+	around := make(map[string]string)
+	table, _ := mounts()
+	for _, m := range table {
+		if below(dir, m.path) || below(m.path, dir) {
+			around[m.path] += m.number + " " + m.root + "\n"
+		}
+	}
+	return around
+}
+
 // MissingMount returns a mount point at or above dir that the file fstab lists, and at which nothing is mounted. It
 // returns "" if there is none, or if this is unknown.
 func MissingMount(dir, fstab string) string {

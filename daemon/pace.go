@@ -1,0 +1,258 @@
+package daemon
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"coffer/backup/osfs"
+	"coffer/internal/config"
+)
+
+// Each changed path has its own pace, so that a busy file delays no other. docs/OPERATIONS.md states these numbers for
+// users, and docs/decisions/0101-each-path-has-its-pace.md explains them.
+const (
+	// bytesPerSecond gives a large file a longer first wait, because a backup reads the whole file.
+	bytesPerSecond = 16 << 20
+
+	// restFactor times its first wait is the time after which an unchanged path is not busy any more.
+	restFactor = 24
+
+	// maxPaths is the number of changed paths that a job remembers.
+	maxPaths = 10_000
+
+	// everything stands for changes whose paths are unknown.
+	everything = ""
+)
+
+// change says what happened to a path.
+type change int
+
+const (
+	written change = iota
+	created
+	removed
+	directory // counts as a change, but not as a file
+)
+
+// describe returns the path whose pace a change follows, and the number of bytes that its backup reads. The logs of a
+// database follow the database. A file that was only renamed counts as small, or backups would lack it while it waits.
+func describe(path string, op change) (string, change, int64) {
+	if database, isLog := osfs.DatabaseOf(path); isLog && op != directory {
+		if info, err := os.Lstat(database); err == nil && info.Mode().IsRegular() {
+			return database, written, info.Size()
+		}
+	}
+	if op == created || op == directory {
+		return path, op, 0
+	}
+
+	info, err := os.Lstat(path)
+	switch {
+	case err != nil:
+		return path, op, 0
+	case op == removed: // an exchange of two names ends with such an event
+		return path, created, 0
+	}
+	return path, op, info.Size()
+}
+
+// pace is the recent history of a path.
+type pace struct {
+	first, last time.Time     // the oldest and the newest change that is not saved
+	firstWait   time.Duration // follows from the size
+	doublings   int           // number of backups that the path has caused since it last rested
+	op          change        // of the oldest change
+}
+
+// rested returns when the path stops being busy, unless it changes again.
+func (p pace) rested() time.Time { return p.last.Add(restFactor * p.firstWait) }
+
+// changes are the changes that a job has not saved yet.
+type changes struct {
+	quiet, maxWait, scan time.Duration // from the settings of the folder
+
+	waiting map[string]pace
+	saved   map[string]pace     // paths that may still be busy
+	riders  map[string]struct{} // paths that join the next backup, and do not cause one
+	planned time.Time           // the last result of due, or an earlier time that add has found since
+}
+
+func newChanges(f config.Folder) changes {
+	return changes{
+		quiet:   time.Duration(f.Quiet),
+		maxWait: time.Duration(f.MaxWait),
+		scan:    time.Duration(f.Scan),
+		waiting: make(map[string]pace),
+		saved:   make(map[string]pace),
+		riders:  make(map[string]struct{}),
+	}
+}
+
+// add records a change of a file with size bytes. It reports whether a backup is now due earlier than planned.
+func (c *changes) add(path string, op change, size int64, now time.Time) (earlier bool) {
+	p, waits := c.waiting[path]
+	if waits && p.op == created && op == removed {
+		// Each temporary file has a new name, so their directory has the pace. "." stands for its list of names.
+		delete(c.waiting, path)
+		return c.add(filepath.Dir(path)+string(filepath.Separator)+".", directory, 0, now)
+	}
+	if !waits && path != everything && len(c.waiting) >= maxPaths {
+		return c.add(everything, written, 0, now)
+	}
+
+	if !waits {
+		var known bool
+		p, known = c.saved[path]
+		delete(c.saved, path)
+		p.first = now
+		p.op = op
+		if known && op == created {
+			p.op = written
+		}
+	}
+	if !now.Before(p.rested()) {
+		p.doublings = 0
+	}
+	p.last = now
+	p.firstWait = max(c.quiet, min(time.Duration(size/bytesPerSecond), c.scan/time.Second)*time.Second)
+	c.waiting[path] = p
+
+	due := c.dueAt(path, p)
+	earlier = c.planned.IsZero() || due.Before(c.planned)
+	if earlier {
+		c.planned = due
+	}
+	return earlier
+}
+
+// addRiders lets the next backup look at paths, unless they wait for their own turn.
+func (c *changes) addRiders(paths []string) {
+	for _, path := range paths {
+		if len(c.riders) >= maxPaths {
+			path = everything
+		}
+		c.riders[filepath.FromSlash(path)] = struct{}{}
+	}
+}
+
+// dueAt returns when a waiting path needs a backup.
+func (c *changes) dueAt(path string, p pace) time.Time {
+	// Unknown changes may include a letter.
+	longest := c.scan
+	if path == everything {
+		longest = min(longest, c.maxWait)
+	}
+	wait := p.firstWait
+	for i := 0; i < p.doublings && wait < longest; i++ {
+		wait = min(2*wait, longest)
+	}
+
+	quiet := earliest(p.last.Add(wait), p.rested())
+	return earliest(quiet, p.first.Add(max(wait, c.maxWait)))
+}
+
+// earliest returns the earlier of two times. The zero time counts as never.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
+		return b
+	}
+	return a
+}
+
+// due returns when the next path needs a backup, or the zero time if no path waits.
+func (c *changes) due() time.Time {
+	c.planned = time.Time{}
+	for path, p := range c.waiting {
+		c.planned = earliest(c.planned, c.dueAt(path, p))
+	}
+	return c.planned
+}
+
+// joins reports whether a backup that begins now saves a waiting path. It takes paths that are nearly due, too. So both
+// halves of a move are in one backup, and backups begin at least the quiet time apart.
+func (c *changes) joins(path string, now time.Time) bool {
+	p, waits := c.waiting[path]
+	return waits && !c.dueAt(path, p).After(now.Add(c.quiet))
+}
+
+// needsScan reports whether a backup that begins now must scan the whole folder.
+func (c *changes) needsScan(now time.Time) bool {
+	_, rides := c.riders[everything]
+	return rides || c.joins(everything, now)
+}
+
+// take removes and returns the changes that a backup saves if it begins now, and the riders that it looks at. A full
+// scan saves all changes.
+func (c *changes) take(now time.Time, full bool) (taken changes, riders []string) {
+	maps.DeleteFunc(c.saved, func(_ string, p pace) bool { return !now.Before(p.rested()) })
+
+	taken = changes{quiet: c.quiet, maxWait: c.maxWait, scan: c.scan, waiting: make(map[string]pace)}
+	for path, p := range c.waiting {
+		joins := c.joins(path, now) && (full || path != everything)
+		if !joins && !full {
+			continue
+		}
+
+		taken.waiting[path] = p
+		delete(c.waiting, path)
+		if joins {
+			p.doublings++
+		}
+		if len(c.saved) < maxPaths || p.doublings > 1 || path == everything {
+			c.saved[path] = p
+		}
+	}
+
+	for path := range c.riders {
+		if _, waits := c.waiting[path]; !waits {
+			riders = append(riders, path)
+		}
+	}
+	clear(c.riders)
+	return taken, riders
+}
+
+// putBack adds the changes that a failed backup has not saved.
+func (c *changes) putBack(taken changes) {
+	for path, p := range taken.waiting {
+		if newer, waits := c.waiting[path]; waits {
+			p.last = newer.last
+			p.firstWait = newer.firstWait
+		}
+		c.waiting[path] = p
+		delete(c.saved, path)
+	}
+}
+
+// oldest returns the time of the oldest change, or the zero time if no path waits.
+func (c *changes) oldest() (first time.Time) {
+	for _, p := range c.waiting {
+		first = earliest(first, p.first)
+	}
+	return first
+}
+
+// waitingSince counts the paths with a change that is not later than t.
+func (c *changes) waitingSince(t time.Time) (n int) {
+	for _, p := range c.waiting {
+		if !p.first.After(t) {
+			n++
+		}
+	}
+	return n
+}
+
+// files counts the changed files; -1: unknown.
+func (c *changes) files() (n int) {
+	if _, unknown := c.waiting[everything]; unknown {
+		return -1
+	}
+	for _, p := range c.waiting {
+		if p.op != directory {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,213 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coffer/internal/disk"
+)
+
+// backupsOf returns when the backups began that looked at path alone or among others. "" asks for the full scans.
+func (r *fakeRepo) backupsOf(path string) (began []time.Time) {
+	synctest.Wait()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, touched := range r.touched {
+		if slices.Contains(touched, path) || (path == "" && len(touched) == 0) {
+			began = append(began, r.begun[i])
+		}
+	}
+	return began
+}
+
+// keepBusy calls change regularly until the test ends.
+func keepBusy(t *testing.T, every time.Duration, change func()) {
+	go func() {
+		for tick := time.Tick(every); ; {
+			select {
+			case <-t.Context().Done():
+				return
+			case <-tick:
+				change()
+			}
+		}
+	}()
+}
+
+// A backup waits for a pause between the changes of a file, but not for ever.
+func TestQuiet(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		time.Sleep(10 * time.Second)
+		for range 4 {
+			b.change("/docs/a")
+			time.Sleep(2 * time.Second)
+		}
+		time.Sleep(182 * time.Second)
+		for range 20 {
+			b.change("/docs/a")
+			time.Sleep(3500 * time.Millisecond)
+		}
+		time.Sleep(20 * time.Second)
+
+		// Quiet after 16 s, MaxWait after 200 s, and twice Quiet after 266.5 s.
+		wantRuns(t, b.home, start, 0, 21, 260, 276.5)
+	})
+}
+
+// Whatever keeps a folder busy, it causes few backups, delays no letter and no hourly scan, and the status stays calm.
+func TestBusyFilesDelayNothing(t *testing.T) {
+	programs := map[string]struct {
+		every  time.Duration
+		change func(f *folder, i int)
+	}{
+		"log":     {time.Second, func(f *folder, _ int) { f.changed("/docs/log", written) }},
+		"session": {15 * time.Second, func(f *folder, _ int) { f.changed("/docs/session", created) }},
+		"temporary files": {time.Second, func(f *folder, i int) {
+			f.changed(fmt.Sprint("/docs/tmp", i), created)
+			f.changed(fmt.Sprint("/docs/tmp", i), removed)
+		}},
+	}
+	for name, program := range programs {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, state string, _ time.Time) {
+				b := begin(t, state, nil, testFolder("docs"))
+				changes := 0
+				keepBusy(t, program.every, func() {
+					changes++
+					program.change(b.now.Load().folders[0], changes)
+				})
+
+				const letters = 30
+				for range letters {
+					time.Sleep(10 * time.Minute)
+					wantHeadline(t, b, "ok", "Everything is backed up")
+
+					saved := time.Now()
+					b.change("/docs/letter")
+					time.Sleep(7 * time.Second)
+					backups := slices.Concat(b.home.backupsOf("/docs/letter"), b.home.backupsOf(""))
+					if !slices.ContainsFunc(backups, func(at time.Time) bool { return !at.Before(saved) }) {
+						t.Fatalf("the letter of %v is not saved", saved)
+					}
+				}
+
+				if n := len(b.home.runs()) - letters; n > 22 {
+					t.Errorf("%d other backups in five hours", n)
+				}
+				if n := len(b.home.backupsOf("")); n < 5 || n > 6 {
+					t.Errorf("%d full scans in five hours", n)
+				}
+			})
+		})
+	}
+}
+
+// The last version of a busy file is saved two minutes after its last change. Then the file begins a new pace.
+func TestBusyFileRests(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		for range 150 {
+			time.Sleep(10 * time.Second)
+			b.change("/docs/a")
+		}
+		for _, wait := range []time.Duration{2 * time.Minute, 5 * time.Second} {
+			want := time.Now().Add(wait)
+			time.Sleep(3 * time.Minute)
+			if got := b.home.backupsOf("/docs/a"); !got[len(got)-1].Equal(want) {
+				t.Errorf("the last backup began at %v, want %v", got[len(got)-1], want)
+			}
+			b.change("/docs/a")
+		}
+	})
+}
+
+// A large file waits longer, also if only the log of this database changes. After a move, it does not wait.
+func TestLargeFileWaits(t *testing.T) {
+	large := filepath.Join(t.TempDir(), "large")
+	if err := errors.Join(os.WriteFile(large, nil, 0o600), os.Truncate(large, 1<<30)); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range []struct {
+		path string
+		op   change
+		wait float64
+	}{{large, written, 64}, {large + "-wal", created, 64}, {large, created, 5}} {
+		inBubble(t, func(t *testing.T, state string, start time.Time) {
+			b := begin(t, state, nil, testFolder("docs"))
+			time.Sleep(10 * time.Second)
+			b.now.Load().folders[0].changed(c.path, c.op)
+			time.Sleep(2 * time.Minute)
+			wantRuns(t, b.home, start, 0, 10+c.wait)
+		})
+	}
+}
+
+// A backup scans the whole folder whenever the changed paths may be incomplete.
+func TestFullScans(t *testing.T) {
+	causes := map[string]func(t *testing.T, b bench){
+		"lost events": func(_ *testing.T, b bench) { b.now.Load().folders[0].overflowed() },
+		"many paths": func(_ *testing.T, b bench) {
+			for i := range maxPaths + 1 {
+				b.change(fmt.Sprint("/docs/", i))
+			}
+		},
+		"failure": func(_ *testing.T, b bench) {
+			b.usb.set(func() { b.usb.fault = errors.New("full") })
+			b.change("/docs/a")
+			time.Sleep(10 * time.Second)
+			b.usb.set(func() { b.usb.fault = nil })
+		},
+		"disk was away": func(_ *testing.T, b bench) {
+			b.disks.plug()
+			b.change("/docs/a")
+			time.Sleep(time.Minute)
+			b.disks.plug(usbDisk)
+		},
+		"command": func(t *testing.T, b bench) {
+			if _, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil {
+				t.Error(err)
+			}
+		},
+	}
+	for name, cause := range causes {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, state string, _ time.Time) {
+				b := begin(t, state, func(b bench, c *setup) {
+					bothTargets(b, c)
+					b.disks.plugged = []disk.Disk{usbDisk}
+				}, testFolder("docs"))
+				time.Sleep(time.Minute)
+				cause(t, b)
+				time.Sleep(5 * time.Minute)
+				if n := len(b.usb.backupsOf("")); n != 2 || b.at(1).State != "idle" {
+					t.Errorf("%d full scans, want 2: %+v", n, b.at(1))
+				}
+			})
+		})
+	}
+}
+
+// A change without an event that one target has saved is in the next backup to the other target, too.
+func TestTargetsShareFindings(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(b bench, c *setup) {
+			bothTargets(b, c)
+			b.disks.plugged = []disk.Disk{usbDisk}
+			b.home.differs = []string{"/docs/mapped"}
+		}, testFolder("docs"))
+		time.Sleep(time.Minute)
+		b.change("/docs/letter")
+		time.Sleep(time.Minute)
+		if got := b.usb.backupsOf("/docs/mapped"); len(got) != 1 {
+			t.Errorf("the file is in %d backups, want 1", len(got))
+		}
+	})
+}

@@ -1,0 +1,341 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	flags "flag"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/backup"
+	"coffer/backup/osfs"
+	"coffer/internal/config"
+	"coffer/internal/testuser"
+	"coffer/seal"
+	storage "coffer/upstream/folder"
+)
+
+var (
+	watchRounds = flags.Int("watch.rounds", 100, "rounds of TestChangedPathsEqualFullScan")
+	watchSeed   = flags.Int("watch.seed", 1, "its first seed")
+)
+
+// roundsPerSeed is the number of rounds in one folder.
+const roundsPerSeed = 50
+
+// TestChangedPathsEqualFullScan does random operations on a folder with the real watcher. After each round, the backup
+// of the job must equal a full scan. The test starts itself again with the right to mount.
+func TestChangedPathsEqualFullScan(t *testing.T) {
+	const variable = "COFFER_TEST_ROUNDS"
+	if os.Getenv(variable) == "" {
+		t.Setenv(variable, fmt.Sprint(*watchSeed, *watchRounds))
+	}
+	var first, rounds int
+	if _, err := fmt.Sscan(os.Getenv(variable), &first, &rounds); err != nil {
+		t.Fatal(err)
+	}
+	if !testuser.Alone(t) {
+		t.Logf("%d rounds were requested", rounds)
+		return
+	}
+
+	partial := 0
+	for seed := first; seed < first+rounds/roundsPerSeed && !t.Failed(); seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			s := newShaker(t, seed)
+			for range roundsPerSeed {
+				s.round()
+				if s.baseline.Partial {
+					partial++
+				}
+			}
+		})
+	}
+	if partial < rounds/3 && !t.Failed() {
+		t.Errorf("only %d of %d backups scanned nothing but the changed paths", partial, rounds)
+	}
+}
+
+// lastBackup is a store that keeps the result of its last backup.
+type lastBackup struct {
+	realRepo
+	snapshot *backup.Snapshot
+	report   backup.Report
+	err      error
+}
+
+func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+	l.snapshot, l.report, l.err = l.realRepo.Backup(ctx, f, o)
+	return l.snapshot, l.report, l.err
+}
+
+// shaker changes a watched folder at random.
+type shaker struct {
+	watching
+	t       *testing.T
+	random  *rand.Rand
+	outside string
+	repo    *lastBackup
+	mounts  []int    // descriptors of the mounted file systems, which may move
+	steps   []string // all operations so far
+}
+
+// inMemory mounts a new file system until the test ends.
+func inMemory(t *testing.T) string {
+	dir := t.TempDir()
+	if err := unix.Mount("none", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+func newShaker(t *testing.T, seed int) *shaker {
+	s := &shaker{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), outside: t.TempDir()}
+	own := inMemory(t)
+	bucket, err := storage.Create(filepath.Join(own, "target"))
+	s.must(err)
+	t.Cleanup(func() { bucket.Close() })
+	keys := seal.NewKey().Keys(seal.NewStoreID())
+	repo, err := backup.Open(backup.Config{Bucket: bucket, Keys: keys, CacheDir: filepath.Join(own, "cache")})
+	s.must(err)
+	s.repo = &lastBackup{realRepo: realRepo{open: func() (*backup.Repo, error) { return repo, nil }}}
+
+	root := t.TempDir()
+	t.Cleanup(func() {
+		for len(s.mounts) > 0 {
+			s.must(s.unmount(""))
+		}
+	})
+	for _, dir := range []string{"a", "b", "c"} {
+		s.must(fill(filepath.Join(root, dir)))
+	}
+	s.watching = watch(t, root, func(f *folderPlan) {
+		f.Quiet, f.MaxWait = 1, 1
+		f.Options.ExcludeCaches = true
+		f.Options.AllowUnmounted = seed%2 == 0
+		f.Options.Losses.Off = true
+	})
+	s.job.t = newTarget(s.d, s.job.t.c, s.repo)
+	return s
+}
+
+func (s *shaker) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatalf("%v, after:\n%s", err, strings.Join(s.steps, "\n"))
+	}
+}
+
+// fill creates a small tree.
+func fill(dir string) error {
+	return errors.Join(
+		os.MkdirAll(filepath.Join(dir, "a/b"), 0o700),
+		os.WriteFile(filepath.Join(dir, "c"), []byte(dir), 0o600),
+		os.WriteFile(filepath.Join(dir, "a/b/d"), []byte(dir), 0o600),
+	)
+}
+
+// anyPath returns a path in one of the directories. There are few names, so it often exists.
+func (s *shaker) anyPath() string {
+	var dirs []string
+	s.must(filepath.WalkDir(s.root, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			dirs = append(dirs, path)
+		}
+		return err
+	}))
+	return filepath.Join(dirs[s.random.IntN(len(dirs))], string(rune('a'+s.random.IntN(4))))
+}
+
+// operation changes a path. An error only means that it does not apply to this path.
+type operation struct {
+	name   string
+	weight int
+	do     func(path string) error
+}
+
+func (s *shaker) operations() []operation {
+	text := func() []byte { return []byte(strconv.Itoa(s.random.Int())) }
+	elsewhere := func() string { return filepath.Join(s.outside, string(text())) }
+	other := func() string {
+		path := s.anyPath()
+		s.steps[len(s.steps)-1] += " " + path
+		return path
+	}
+	return []operation{
+		{"write", 30, func(path string) error { return os.WriteFile(path, text(), 0o600) }},
+		{"replace", 8, func(path string) error {
+			return errors.Join(os.WriteFile(path+".new", text(), 0o600), os.Rename(path+".new", path))
+		}},
+		{"temporary", 5, func(path string) error { return errors.Join(os.WriteFile(path, text(), 0o600), os.Remove(path)) }},
+		{"remove", 10, os.RemoveAll},
+		{"fill", 8, fill},
+		{"rename", 25, func(path string) error { return unix.Rename(path, other()) }},
+		{"exchange", 25, func(path string) error {
+			return unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, other(), unix.RENAME_EXCHANGE)
+		}},
+		{"move out", 5, func(path string) error { return unix.Rename(path, elsewhere()) }},
+		{"move in", 8, func(path string) error {
+			from := elsewhere()
+			return errors.Join(fill(from), unix.Rename(from, path))
+		}},
+		{"symlink", 3, func(path string) error { return os.Symlink("/nowhere/at/all", path) }},
+		{"link", 4, func(path string) error { return os.Link(path, other()) }},
+		{"mode", 10, func(path string) error { return os.Chmod(path, 0o700|fs.FileMode(s.random.IntN(0o100))) }},
+		{"attribute", 10, func(path string) error { return unix.Lsetxattr(path, "user.coffer", text(), 0) }},
+		{"time", 5, func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(s.random.Int64N(1e9), 0)) }},
+		{"cache tag", 3, toggleCacheTag},
+		{"mount", 3, s.mount},
+		{"unmount", 2, s.unmount},
+		{"overflow", 1, s.overflow},
+	}
+}
+
+func toggleCacheTag(dir string) error {
+	tag := filepath.Join(dir, osfs.CacheTag)
+	if os.Remove(tag) == nil {
+		return nil
+	}
+	return os.WriteFile(tag, []byte("Signature: 8a477f597d28d172789f06886806bc55"), 0o600)
+}
+
+func (s *shaker) mount(dir string) error {
+	if err := unix.Mount("none", dir, "tmpfs", 0, ""); err != nil {
+		return err
+	}
+	fd, err := unix.Open(dir, unix.O_PATH, 0)
+	s.must(err)
+	s.mounts = append(s.mounts, fd)
+	s.w.checkMounts()
+	return fill(dir)
+}
+
+// unmount unmounts the file system that was mounted last.
+func (s *shaker) unmount(string) error {
+	if len(s.mounts) == 0 {
+		return fs.ErrNotExist
+	}
+	fd := s.mounts[len(s.mounts)-1]
+	s.mounts = s.mounts[:len(s.mounts)-1]
+	s.must(unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_DETACH))
+	s.must(unix.Close(fd))
+	s.w.checkMounts()
+	return nil
+}
+
+// overflow stops the watcher until the kernel drops events, and creates a tree at path meanwhile.
+func (s *shaker) overflow(path string) error {
+	text, err := os.ReadFile("/proc/sys/fs/inotify/max_queued_events")
+	s.must(err)
+	queue, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	s.must(err)
+
+	// The kernel merges equal events, so two files take turns.
+	files := []string{filepath.Join(s.root, "flood0"), filepath.Join(s.root, "flood1")}
+	write(s.t, files[0], "")
+	write(s.t, files[1], "")
+	s.catchUp()
+
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer cancel()
+	events := s.d.Subscribe(ctx)
+	func() {
+		s.w.mu.Lock()
+		defer s.w.mu.Unlock()
+		for i := range queue + 3*eventBuffer {
+			s.must(os.Chmod(files[i%2], 0o600))
+		}
+		err = fill(path)
+	}()
+	for e := range events {
+		if e.Kind == Overflow {
+			break
+		}
+	}
+	return err
+}
+
+// catchUp waits until the watcher has handled all events so far, or has asked for a full scan.
+func (s *shaker) catchUp() {
+	marker := filepath.Join(s.root, fmt.Sprint("marker", rand.Int()))
+	write(s.t, marker, "")
+	waits := func(path string) bool { return !s.changes.waiting[path].first.IsZero() }
+	s.waitFor(func() bool { return waits(marker) || waits(everything) })
+	s.must(os.Remove(marker))
+	s.waitFor(func() bool { return !waits(marker) || waits(everything) })
+}
+
+// waitFor waits until done returns true. It calls done with the lock of the job.
+func (s *shaker) waitFor(done func() bool) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		s.mu.Lock()
+		ok := done()
+		s.mu.Unlock()
+		if ok {
+			return
+		}
+	}
+	s.must(errors.New("the watcher has missed an event"))
+}
+
+// round does some operations, and compares the next backup with a full scan.
+func (s *shaker) round() {
+	var choices []operation
+	for _, o := range s.operations() {
+		choices = append(choices, slices.Repeat([]operation{o}, o.weight)...)
+	}
+	for range 1 + s.random.IntN(16) {
+		o := choices[s.random.IntN(len(choices))]
+		path := s.anyPath()
+		s.steps = append(s.steps, o.name+" "+path)
+		err := o.do(path)
+		if err != nil {
+			s.steps[len(s.steps)-1] += " (failed)"
+		}
+
+		// If a new link went again before the backup, the first name would have changed without any event.
+		if err == nil && o.name == "link" {
+			break
+		}
+	}
+	s.catchUp()
+
+	// A scan does not trust the change time of a file that has changed just now.
+	time.Sleep(30 * time.Millisecond)
+	s.backup(s.t.Context())
+	s.must(s.repo.err)
+	got := s.outcome()
+	s.steps = append(s.steps, fmt.Sprint("backup, partial: ", s.baseline.Partial))
+
+	full := s.f.c.Folder
+	full.Name = "full"
+	_, _, err := s.repo.Backup(s.t.Context(), full, s.f.c.Options)
+	s.must(err)
+	if want := s.outcome(); got != want {
+		s.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", got, want))
+	}
+}
+
+// outcome describes the last backup.
+func (s *shaker) outcome() string {
+	var failed []string
+	for _, f := range s.repo.report.Failed {
+		failed = append(failed, f.Path)
+	}
+	slices.Sort(failed)
+
+	b := s.repo.snapshot
+	totals := []int64{b.Stats.Files, b.Stats.Dirs, b.Stats.Others, b.Stats.Bytes}
+	return fmt.Sprintf("root %+v, totals %v, partial %v, failed %q", b.Root, totals, b.Partial, failed)
+}
