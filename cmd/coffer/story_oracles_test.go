@@ -353,9 +353,9 @@ func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time
 func isAboutThePast(kind string) bool { return kind == "no backup" || kind == "loss" }
 
 // isOneOf reports whether files is one of the states. After an interruption, it may be a checkpoint, which has files of
-// two states.
+// two states. So has a backup during which a busy file waited.
 func (w *world) isOneOf(files fileSet, states []fileSet) bool {
-	if !w.interrupted {
+	if !w.interrupted && !w.busyFileWaited {
 		return slices.ContainsFunc(states, func(state fileSet) bool { return maps.Equal(state, files) })
 	}
 
@@ -459,6 +459,30 @@ func (w *world) judgeStatus(quiet time.Duration) (good bool) {
 		}
 	}
 	return sign == "✓"
+}
+
+// judgeLetter requires that a file which the user has just saved is on each sound disk, unless the backups of its
+// folder fail. A busy file must not make the status pending.
+func (w *world) judgeLetter(letter string) {
+	want := w.observe().files[letter]
+	st := w.readStatus()
+	for _, t := range st.Targets {
+		d := w.drive(t.Name)
+		failed := slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 })
+		if d.faulty() || failed {
+			continue
+		}
+
+		r := w.coffer("restore", "~/"+letter, "--target", d.name, "--to", "-")
+		if r.stdout != want {
+			w.complain("a busy file delays a letter", "%s on %s: %s", letter, d.name, r)
+		}
+	}
+
+	sign := st.Headline.Sign()
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.cardAway {
+		w.complain("a busy file makes the status pending", "%s %s", sign, st.Headline)
+	}
 }
 
 // readStatus returns the status of the service. Its sign, exit status, JSON and metric must agree.

@@ -45,6 +45,7 @@ type happened struct {
 	forked          bool // a third machine may have replaced the first, because the second one's backups were in the drawer
 	partlyRecovered bool // a new machine has begun without its files, or without one of the disks
 	comparedTimes   bool // the last restore has advised to take versions with later times
+	busyFileWaited  bool // a backup of the service has left out a change
 	lastBackupGone  bool // the only disk with the last backup was removed from the settings
 }
 

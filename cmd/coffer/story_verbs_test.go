@@ -28,6 +28,7 @@ var verbs = map[string]func(w *world, n int){
 	"grow":   (*world).growAlbum,
 	"move":   (*world).moveAlbum,
 	"tidy":   (*world).tidy,
+	"busy":   (*world).writeNextToLog,
 
 	// She backs up, and looks after the backups.
 	"backup":  func(w *world, _ int) { w.backup() },
@@ -237,6 +238,35 @@ func (w *world) tidy(n int) {
 	for i := range managedFiles {
 		w.write(fmt.Sprintf("%s/%d.jpg", folder, i), fmt.Sprint("thumbnail ", w.sequence))
 	}
+}
+
+// busyLog is a file that a program writes to all the time. The record ignores it.
+const busyLog = "docs/app.log"
+
+// writeNextToLog lets a program write to its log for some time, while the service runs. Then the user saves a letter.
+func (w *world) writeNextToLog(n int) {
+	w.startService()
+	work := func(d time.Duration) {
+		for end := time.Now().Add(d); time.Now().Before(end); w.sleep(3 * time.Second) {
+			// The files of the record stay as they are.
+			w.must(os.WriteFile(filepath.Join(w.pc.home, busyLog), []byte(time.Now().String()), 0o600))
+			w.sim.announce(filepath.Join(w.pc.home, busyLog))
+		}
+	}
+	if w.observe().files[anchors[0]] == "" {
+		return
+	}
+
+	// After two minutes, no earlier edit of the letter makes it wait.
+	work(pick(n, 2*time.Minute, 7*time.Minute))
+	letter := fmt.Sprint("docs/letter", n)
+	w.edit(letter)
+	work(9 * time.Second)
+	w.judgeLetter(letter)
+
+	// The program ends, and deletes its log.
+	w.write(busyLog, "")
+	w.sleep(3 * time.Minute)
 }
 
 // backup types "coffer backup", and records each success that it reports.

@@ -169,10 +169,17 @@ func (w *world) sleep(d time.Duration) {
 	for _, entry := range w.sim.log.TakeAll() {
 		fields := entry.ContextMap()
 		fmt.Fprintf(w.transcript, "  service: %s %s %v\n", entry.Time.Format(time.TimeOnly), entry.Message, fields)
-		if entry.Message == "backup saved" {
-			began := entry.Time.Add(-fields["took"].(time.Duration))
-			w.noteBackup(fields["target"].(string), fields["folder"].(string), fields["snapshot"].(string), began)
+		if entry.Message != "backup saved" {
+			continue
 		}
+
+		// A backup that lets a busy file wait may have files of several moments.
+		if fields["waiting"].(int64) > 0 {
+			w.busyFileWaited = true
+			continue
+		}
+		began := entry.Time.Add(-fields["took"].(time.Duration))
+		w.noteBackup(fields["target"].(string), fields["folder"].(string), fields["snapshot"].(string), began)
 	}
 }
 
@@ -372,7 +379,7 @@ func (w *world) readFiles(dir string, folders ...string) fileSet {
 				return err
 			case slices.Contains(managedFolders, path):
 				return fs.SkipDir
-			case entry.IsDir():
+			case entry.IsDir(), strings.HasSuffix(path, busyLog):
 				return nil
 			}
 
