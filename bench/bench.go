@@ -92,6 +92,16 @@ func Used(p *testuser.Process) Cost {
 	}
 }
 
+// ExactCPU returns the processor time of a process in seconds, without the rounding of [Used]. It does not count
+// threads that have ended, but those of Go programs hardly ever do.
+func ExactCPU(p *testuser.Process) (seconds float64) {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.Cmd.Process.Pid))
+	for _, thread := range threads {
+		seconds += field(p, "task/"+thread.Name()+"/schedstat", "", 0) / 1e9
+	}
+	return seconds
+}
+
 // field returns the nth number after a text in one of the files that proc(5) describes.
 func field(p *testuser.Process, file, after string, n int) (value float64) {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Cmd.Process.Pid, file))

@@ -1,75 +1,156 @@
 // Command daemon measures cofferd with a large tree: its cost while nothing changes, and the time until a saved file is
-// at the target. It also measures processor time, which hardly depends on other programs on the machine.
+// at the target while a log and a database are busy. It compares the processor time of this backup with that in a small
+// tree. Processor time hardly depends on other programs on the machine.
 package main
 
 import (
 	"flag"
 	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"coffer/bench"
 	"coffer/daemon"
+	"coffer/internal/testsqlite"
 	"coffer/internal/testuser"
 	"coffer/service"
 )
 
 var (
 	scale = flag.Float64("scale", 1, "size of the tree, 1 is 20,000 directories with a million files")
-	saves = flag.Int("saves", 9, "files saved, of which the median counts")
+	saves = flag.Int("saves", 15, "files saved, of which the median counts")
 	idle  = flag.Duration("idle", time.Minute, "how long nothing happens")
+)
+
+const (
+	filesPerDir = 50
+	smallDirs   = 10_000 / filesPerDir
 )
 
 func main() { bench.Main("/dev/shm", run) }
 
 func run(t *testing.T) {
-	m, dirs := testuser.New(t), max(int(20_000**scale), 10)
-	dir := func(i int) string { return fmt.Sprintf("src/top%04d/folder%02d/", i/100, i%100) }
-	for i := range 50 * dirs {
-		m.Write(fmt.Sprint(dir(i/50), i%50), fmt.Sprint("file ", i))
+	small := start(t, smallDirs)
+	smallSaves := small.saveLetters()
+	small.service.Stop()
+
+	large := start(t, max(int(20_000**scale), 10))
+	scan := large.cpu(func() { large.Must("coffer", "backup") })
+	fmt.Printf("scan   of all files: %.2f s of the processor\n", scan)
+
+	// There is one scan every hour.
+	core := large.cpu(func() { time.Sleep(*idle) })/idle.Seconds() + scan/time.Hour.Seconds()
+	rss := bench.Used(large.service).RSS
+	largeSaves := large.saveLetters()
+
+	bench.Want("daemon-start-seconds", large.started, "<=", 10)
+	bench.Want("daemon-idle-core", core, "<=", 0.01)
+	bench.Want("daemon-idle-MiB", rss, "<=", 200)
+	bench.Want("daemon-peak-MiB", bench.Used(large.service).Peak, "<=", 200)
+	bench.Want("daemon-safe-p50-seconds", largeSaves.Median("safe"), "<=", 10)
+	bench.Want("daemon-safe-max-seconds", slices.Max(largeSaves["safe"]), "<=", 10)
+	bench.Want("daemon-save-cpu-large-to-small", largeSaves.Median("cpu")/smallSaves.Median("cpu"), "<=", 2)
+}
+
+// machine runs the service for one tree.
+type machine struct {
+	*testuser.Machine
+	t       *testing.T
+	dirs    int
+	service *testuser.Process
+	client  *service.Client
+	started float64 // seconds until all directories were watched
+}
+
+func dir(i int) string { return fmt.Sprintf("src/top%04d/folder%02d/", i/100, i%100) }
+
+// start creates a tree, starts the service, and waits for the first backup.
+func start(t *testing.T, dirs int) *machine {
+	m := &machine{Machine: testuser.New(t), t: t, dirs: dirs}
+	for i := range filesPerDir * dirs {
+		m.Write(fmt.Sprint(dir(i/filesPerDir), i%filesPerDir), fmt.Sprint("file ", i))
 	}
 	m.SetUp(m.Path("target"))
 
-	service, client := m.Start("cofferd"), service.NewClient(m.Path(".local/state/coffer/control.sock"))
-	var backup daemon.BackupStatus
-	// until waits for a status, and returns the seconds that it has waited.
-	until := func(ok func(daemon.FolderStatus) bool) float64 {
-		for began := time.Now(); !service.Ended(); time.Sleep(50 * time.Millisecond) {
-			if st, err := client.Status(t.Context()); err == nil && len(st.Folders) == 1 {
-				if backup = st.Targets[0].Backups[0]; backup.Error != "" {
-					break
-				} else if ok(st.Folders[0]) {
-					return time.Since(began).Seconds()
-				}
-			}
-		}
-		t.Fatal("the service has failed: ", backup.Error)
-		return 0
-	}
-	cpu := func(f func()) float64 {
-		before := bench.Used(service).CPU
-		f()
-		return bench.Used(service).CPU - before
-	}
-	started := until(func(f daemon.FolderStatus) bool { return f.Watch.Directories >= dirs })
-	first := until(func(daemon.FolderStatus) bool { return !backup.Saved.IsZero() && backup.State == "idle" })
-	fmt.Printf("first  backup of %d directories saved after %.1f s\n", dirs, started+first)
-	scan := cpu(func() { m.Must("coffer", "backup") })
-	fmt.Printf("scan   of all files: %.2f s of the processor\n", scan)
-	core := cpu(func() { time.Sleep(*idle) })/idle.Seconds() + scan/time.Hour.Seconds() // there is one scan every hour
-	rss, samples := bench.Used(service).RSS, bench.Samples{}
-	until(func(daemon.FolderStatus) bool { return true })
-	saving := cpu(func() {
-		for i := range *saves {
-			before := backup.Snapshot
-			m.Write(fmt.Sprint(dir(i*7919%dirs), "saved-", i), "new")
-			samples.Add("safe", until(func(daemon.FolderStatus) bool { return backup.Snapshot != before }))
-		}
+	m.service = m.Start("cofferd")
+	m.client = service.NewClient(m.Path(".local/state/coffer/control.sock"))
+	m.started = m.until(func(f daemon.FolderStatus, _ daemon.BackupStatus) bool { return f.Watch.Directories >= dirs })
+	first := m.until(func(_ daemon.FolderStatus, b daemon.BackupStatus) bool {
+		return !b.Saved.IsZero() && b.State == "idle"
 	})
-	fmt.Printf("safe   after %.1f s, with a quiet time of 5 s; %.2f s of the processor for each file\n", samples["safe"], saving/float64(*saves))
-	bench.Want("daemon-start-seconds", started, "<=", 10)
-	bench.Want("daemon-idle-core", core, "<=", 0.01)
-	bench.Want("daemon-idle-MiB", rss, "<=", 200)
-	bench.Want("daemon-peak-MiB", bench.Used(service).Peak, "<=", 200)
-	bench.Want("daemon-safe-p50-seconds", samples.Median("safe"), "<=", 10)
+	fmt.Printf("first  backup of %d files saved after %.1f s\n", filesPerDir*dirs, m.started+first)
+	return m
+}
+
+// until waits for a status, and returns the seconds that it has waited.
+func (m *machine) until(ok func(daemon.FolderStatus, daemon.BackupStatus) bool) float64 {
+	for began := time.Now(); !m.service.Ended(); time.Sleep(50 * time.Millisecond) {
+		st, err := m.client.Status(m.t.Context())
+		if err != nil || len(st.Folders) != 1 {
+			continue
+		}
+
+		backup := st.Targets[0].Backups[0]
+		if backup.Error != "" {
+			m.t.Fatal("the backup has failed: ", backup.Error)
+		}
+		if ok(st.Folders[0], backup) {
+			return time.Since(began).Seconds()
+		}
+	}
+	m.t.Fatal("the service has ended")
+	return 0
+}
+
+// cpu returns the seconds of processor time that the service uses during do.
+func (m *machine) cpu(do func()) float64 {
+	before := bench.ExactCPU(m.service)
+	do()
+	return bench.ExactCPU(m.service) - before
+}
+
+// saveLetters saves letters while a log and a database change four times a second. For each letter, it measures the
+// seconds until it is at the target ("safe"), and the processor time of the service ("cpu").
+func (m *machine) saveLetters() bench.Samples {
+	database := testsqlite.Open(m.t, m.Path("src/app.db"), "pragma journal_mode=wal; create table visits(data);")
+	defer database.Close()
+	samples := bench.Samples{}
+
+	for i := range *saves {
+		letter := fmt.Sprint(dir(i*7919%m.dirs), "letter-", i)
+		before := m.snapshots()
+		samples.Add("cpu", m.cpu(func() {
+			m.Write(letter, letter)
+			began := time.Now()
+
+			// Requests for the status would cost more than the backup.
+			for m.snapshots() == before {
+				m.Sh("date >>src/app.log")
+				database.Do("insert into visits values(randomblob(1000));")
+				time.Sleep(250 * time.Millisecond)
+			}
+			samples.Add("safe", time.Since(began).Seconds())
+			time.Sleep(time.Second)
+		}))
+
+		if got := m.Must("coffer", "restore", m.Path(letter), "--to", "-"); !strings.Contains(got, letter) {
+			m.t.Fatalf("the backup has %q in %s", got, letter)
+		}
+	}
+
+	fmt.Printf("safe   after %.1f s, with a quiet time of 5 s\n", samples["safe"])
+	fmt.Printf("cpu    for each letter: %.3f s\n", samples["cpu"])
+	return samples
+}
+
+// snapshots counts the snapshots at the target.
+func (m *machine) snapshots() int {
+	files, err := filepath.Glob(m.Path("target/repo/*/snapshots/[0-9a-f]*"))
+	if err != nil || len(files) == 0 {
+		m.t.Fatal("the target has no snapshots: ", err)
+	}
+	return len(files)
 }
