@@ -122,7 +122,7 @@ func newShaker(t *testing.T, seed int) *shaker {
 	}
 	s.watching = watch(t, root, func(f *folderPlan) {
 		f.Quiet, f.MaxWait = 1, 1
-		f.Options.ExcludeCaches = true
+		f.Options.ExcludeCaches = seed%3 == 1
 		f.Options.AllowUnmounted = seed%2 == 0
 		f.Options.Losses.Off = true
 	})
@@ -173,6 +173,13 @@ func (s *shaker) operations() []operation {
 		s.steps[len(s.steps)-1] += " " + path
 		return path
 	}
+
+	// A change through a name that is left out waits for the hourly scan, like one through a name outside the folder.
+	links := 4
+	if s.f.c.Options.ExcludeCaches {
+		links = 0
+	}
+
 	return []operation{
 		{"write", 30, func(path string) error { return os.WriteFile(path, text(), 0o600) }},
 		{"replace", 8, func(path string) error {
@@ -191,7 +198,7 @@ func (s *shaker) operations() []operation {
 			return errors.Join(fill(from), unix.Rename(from, path))
 		}},
 		{"symlink", 3, func(path string) error { return os.Symlink("/nowhere/at/all", path) }},
-		{"link", 4, func(path string) error { return os.Link(path, other()) }},
+		{"link", links, func(path string) error { return os.Link(path, other()) }},
 		{"mode", 10, func(path string) error { return os.Chmod(path, 0o700|fs.FileMode(s.random.IntN(0o100))) }},
 		{"attribute", 10, func(path string) error { return unix.Lsetxattr(path, "user.coffer", text(), 0) }},
 		{"time", 5, func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(s.random.Int64N(1e9), 0)) }},
