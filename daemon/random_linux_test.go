@@ -19,6 +19,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/internal/testuser"
 	"coffer/seal"
@@ -329,13 +330,36 @@ func (s *shaker) round() {
 	full.Name = "full"
 	_, _, err := s.repo.Backup(s.t.Context(), full, s.f.c.Options)
 	s.must(err)
-	if want := s.outcome(); got != want {
-		s.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", got, want))
+	if want := s.outcome(); !slices.Equal(got, want) {
+		s.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", without(got, want), without(want, got)))
 	}
 }
 
+// without returns the lines that others lacks.
+func without(lines, others []string) string {
+	isShared := func(line string) bool { return slices.Contains(others, line) }
+	return strings.Join(slices.DeleteFunc(slices.Clone(lines), isShared), "\n")
+}
+
+// entries describes an entry of a backup, and all entries below it.
+func (s *shaker) entries(path string, e *tree.Entry) []string {
+	lines := []string{fmt.Sprintf("%s: %+v", path, *e)}
+	if e.Type != tree.Dir {
+		return lines
+	}
+
+	repo, err := s.repo.open()
+	s.must(err)
+	children, err := repo.Store.Dir(s.t.Context(), e.Subtree)
+	s.must(err)
+	for _, child := range children {
+		lines = append(lines, s.entries(path+"/"+child.Name, &child)...)
+	}
+	return lines
+}
+
 // outcome describes the last backup.
-func (s *shaker) outcome() string {
+func (s *shaker) outcome() []string {
 	var failed []string
 	for _, f := range s.repo.report.Failed {
 		failed = append(failed, f.Path)
@@ -344,5 +368,5 @@ func (s *shaker) outcome() string {
 
 	b := s.repo.snapshot
 	totals := []int64{b.Stats.Files, b.Stats.Dirs, b.Stats.Others, b.Stats.Bytes}
-	return fmt.Sprintf("root %+v, totals %v, partial %v, failed %q", b.Root, totals, b.Partial, failed)
+	return append(s.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed))
 }
