@@ -176,8 +176,9 @@ func (s *shaker) operations() []operation {
 	}
 
 	// A change through a name that is left out waits for the hourly scan, like one through a name outside the folder.
+	// So does the new number of links, if a name is deleted in a mount point that must stay as it was.
 	links := 4
-	if s.f.c.Options.ExcludeCaches {
+	if o := s.f.c.Options; o.ExcludeCaches || !o.AllowUnmounted {
 		links = 0
 	}
 
