@@ -520,6 +520,30 @@ func TestTaskBeforeUnplugging(t *testing.T) {
 	})
 }
 
+// A disk is safe to remove while its task waits for the check of another target.
+func TestUnplugWhileTaskWaits(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		task := new(counted).task("check", time.Hour)
+		task.TakeTurn = func() (func(), bool) { return nil, false }
+		b := begin(t, state, func(b bench, c *setup) {
+			bothTargets(b, c)
+			c.targets = c.targets[1:]
+			c.tasks = []upkeep.Task{task}
+		}, testFolder("docs"))
+
+		time.Sleep(2*time.Hour + time.Second)
+		b.disks.plug(usbDisk)
+		time.Sleep(5 * time.Second)
+		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+
+		time.Sleep(lookEvery)
+		b.told.want(t, `news: Done. You can unplug "usb".`)
+		if st := b.Status().Targets[0]; !st.SafeToRemove {
+			t.Errorf("%+v", st)
+		}
+	})
+}
+
 // TestNotRestored: after a recovery without the files, the folder is the problem, not the target.
 func TestNotRestored(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {

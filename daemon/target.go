@@ -59,6 +59,7 @@ type target struct {
 	released  time.Time // identifies the last holder whose writes were flushed; see held
 
 	settled    time.Duration // on the clock; no task starts earlier
+	waited     time.Duration // how long the due task has waited for its turn
 	task       string        // the running task
 	cancelTask context.CancelCauseFunc
 }
@@ -430,7 +431,7 @@ func (t *target) expectsWork() bool {
 		return t.backsUp(0)
 	}
 	_, task := t.dueTask(unplugTime)
-	return task || t.backsUp(unplugTime)
+	return (task && !t.waitsForTurn()) || t.backsUp(unplugTime)
 }
 
 // backsUp reports whether a backup to the target runs, or is due within a time.

@@ -13,8 +13,14 @@ import (
 	"coffer/upstream/retry"
 )
 
-// taskSettle is how long tasks wait after a start and after sleep, so that backups go first.
-const taskSettle = 5 * time.Minute
+const (
+	// taskSettle is how long tasks wait after a start and after sleep, so that backups go first.
+	taskSettle = 5 * time.Minute
+
+	// turnPatience is how long a task waits for its turn. The turn only saves memory, so a check that hangs must not
+	// stop the prunes and object locks of other targets.
+	turnPatience = 12 * time.Hour
+)
 
 // taskRecord is the part of the state file about one task.
 type taskRecord struct {
@@ -79,6 +85,7 @@ func (t *target) settle() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.settled = t.d.clock() + jitter(taskSettle, 2)
+	t.waited = 0
 }
 
 // runTasks runs the tasks that are due, one at a time, until ctx is done.
@@ -117,13 +124,11 @@ func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 // runTask runs a task once, records the result, and decides when the task runs again. If the task must wait for its
 // turn, it stays due.
 func (t *target) runTask(ctx context.Context, task upkeep.Task) {
-	if task.TakeTurn != nil {
-		release, ok := task.TakeTurn()
-		if !ok {
-			return
-		}
-		defer release()
+	release, ok := t.takeTurn(task)
+	if !ok {
+		return
 	}
+	defer release()
 
 	defer t.work()()
 	r := t.record(task)
@@ -177,6 +182,41 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	}
 	t.d.metrics.ended(e)
 	t.d.events.publish(e)
+}
+
+// takeTurn reports whether a due task may run now. If so, the caller calls release afterwards.
+func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
+	if task.TakeTurn == nil {
+		return func() {}, true
+	}
+	release, ok = task.TakeTurn()
+	if !ok {
+		release = func() {}
+	}
+
+	t.mu.Lock()
+	first := t.waited == 0
+	t.waited += lookEvery
+	ok = ok || t.waited > turnPatience
+	if ok {
+		t.waited = 0
+	}
+	t.mu.Unlock()
+
+	if first && !ok {
+		t.d.log.Info("task waits for another prune or check", zap.String("task", task.Name), zap.String("target", t.c.Name))
+
+		// The end of a use tells the user that she can unplug the disk.
+		t.use()()
+	}
+	return release, ok
+}
+
+// waitsForTurn reports whether a task is due, but another prune or check runs.
+func (t *target) waitsForTurn() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.waited > 0
 }
 
 func (t *target) setTask(name string, cancel context.CancelCauseFunc) {

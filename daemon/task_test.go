@@ -309,18 +309,23 @@ func TestReadClocks(t *testing.T) {
 	}
 }
 
+// withTurn adds a task that is due within some hours, and needs turn.
+func withTurn(c *counted, turn *sync.Mutex) func(bench, *setup) {
+	return func(b bench, cfg *setup) {
+		withTask(c, newMachineClock(), 24*time.Hour)(b, cfg)
+		cfg.tasks[0].TakeTurn = func() (func(), bool) { return turn.Unlock, turn.TryLock() }
+	}
+}
+
 // A task that needs the machine's turn stays due while another one has it. Then it runs, and returns the turn.
 func TestTaskWaitsForTurn(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var turn sync.Mutex
 		c := new(counted)
 		turn.Lock()
-		begin(t, state, func(b bench, cfg *setup) {
-			withTask(c, newMachineClock(), week)(b, cfg)
-			cfg.tasks[0].TakeTurn = func() (func(), bool) { return turn.Unlock, turn.TryLock() }
-		})
+		begin(t, state, withTurn(c, &turn))
 
-		time.Sleep(week / 5)
+		time.Sleep(turnPatience / 2)
 		if n := c.runs(); n != 0 {
 			t.Fatalf("%d runs without the turn", n)
 		}
@@ -330,6 +335,21 @@ func TestTaskWaitsForTurn(t *testing.T) {
 		synctest.Wait()
 		if n := c.runs(); n != 1 || !turn.TryLock() {
 			t.Errorf("%d runs, or the task has kept the turn", n)
+		}
+	})
+}
+
+// A check that hangs does not stop the tasks of other targets for good.
+func TestTaskRunsWithoutTurnInTheEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var turn sync.Mutex
+		c := new(counted)
+		turn.Lock()
+		begin(t, state, withTurn(c, &turn))
+
+		time.Sleep(turnPatience + 6*time.Hour)
+		if n := c.runs(); n != 1 || turn.TryLock() {
+			t.Errorf("%d runs, or the task has released a turn that it did not have", n)
 		}
 	})
 }
@@ -350,8 +370,9 @@ func TestFailedTaskRests(t *testing.T) {
 			cfg.system.clocks = newMachineClock().read
 		})
 
-		for c.runs() < 2 {
-			time.Sleep(time.Hour)
+		time.Sleep(3 * rest)
+		if c.runs() < 2 {
+			t.Fatalf("%d runs", c.runs())
 		}
 		if waited := c.at[1].Sub(c.at[0]); waited < rest {
 			t.Errorf("the check ran again after %v", waited)

@@ -131,7 +131,8 @@ func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func()
 			return release, nil
 		}
 		if first {
-			a.note("Waiting for another check or prune on this computer. If the service runs it, \"coffer pause\" stops it.")
+			a.note("Waiting for another check or prune. If the service runs it, \"coffer pause\" stops it.")
+			a.note("That also stops backups for an hour, or until \"coffer pause off\".")
 		}
 
 		select {
