@@ -146,3 +146,27 @@ func TestIndexShrinks(t *testing.T) {
 		t.Errorf("the letter is %q", got)
 	}
 }
+
+// The file of the table is damaged while a process uses it. That is no damage of the repository.
+func TestCheckWithDamagedTable(t *testing.T) {
+	f := newFixture(t)
+	f.conf.format.InMemory = 2
+	f.reopen()
+	f.write("file", random(1, 200_000))
+	f.backup()
+	must(t, f.repo.Store.Refresh(t.Context()))
+
+	path := f.repo.Store.CacheFile("table")
+	info, err := os.Stat(path)
+	must(t, err)
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	defer file.Close()
+	_, err = file.WriteAt(make([]byte, info.Size()/2), info.Size()/4)
+	must(t, err)
+
+	report, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
+	if err != nil || len(report.Problems) > 0 || report.Snapshots != 1 {
+		t.Errorf("%+v, %v", report, err)
+	}
+}

@@ -99,9 +99,15 @@ func (x *reading) progress() report.Progress {
 }
 
 func (m *Maintainer) newChecker(x *reading) *checker {
-	return &checker{survey: m.newSurvey(m.st.FetchIndex), reading: x, // not from the cache, which would hide damage
-		lists: make(map[chunk.ID]bool),
-		clean: make(map[chunk.ID]bool), walked: make(map[walkedDir]bool), touched: make(map[[2]string]bool)}
+	return &checker{
+		// The index does not come from the cache, which would hide damage.
+		survey:  m.newSurvey(m.st.FetchIndex),
+		reading: x,
+		clean:   make(map[chunk.ID]bool),
+		walked:  make(map[walkedDir]bool),
+		lists:   make(map[chunk.ID]bool),
+		touched: make(map[[2]string]bool),
+	}
 }
 
 // Check verifies the repository as the options say. It reads the storage, not the cache. Damage is in
@@ -113,12 +119,21 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	ctx = retry.Long(ctx)
 	before, _ := m.cat.ReadRemovals(ctx) // run reads them again, and returns the error
 	for range 5 {
-		if rep, err = m.newChecker(x).run(ctx); err == nil && len(rep.Problems) == 0 {
+		c := m.newChecker(x)
+		rep, err = c.run(ctx)
+
+		// Damage in the cache says nothing about the target. The next attempt gets a new table.
+		if c.table.Broken() {
+			rep, err = CheckReport{Bytes: rep.Bytes}, table.ErrDamaged
+			continue
+		}
+		if err == nil && len(rep.Problems) == 0 {
 			break
 		}
+
 		after, rerr := m.cat.ReadRemovals(ctx)
 		if rerr != nil && !errors.Is(rerr, snapshot.ErrBadRemoval) { // an unplugged disk is not damaged
-			return CheckReport{}, fmt.Errorf("checking: %w", rerr)
+			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", rerr)
 		}
 		// Try again if a prune has written a removal or deleted an index object meanwhile.
 		if !slices.ContainsFunc(after, func(x *snapshot.Removal) bool { return !slices.Contains(before, x) }) && !errors.Is(err, store.ErrNotExist) {

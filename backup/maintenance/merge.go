@@ -91,9 +91,11 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 	for len(chosen) > 0 {
 		// Merge a part at a time, to limit the memory.
 		var next pack.Index
-		for size := int64(0); len(chosen) > 0 && size < store.IndexSize*3/4; chosen = chosen[1:] {
+		var size int64
+		for len(chosen) > 0 && size < store.IndexSize*3/4 {
 			next.Replaces = append(next.Replaces, chosen[0])
 			size += p.indexes[chosen[0]].Size
+			chosen = chosen[1:]
 		}
 
 		err := p.m.st.EachIndex(ctx, next.Replaces, p.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
@@ -108,10 +110,10 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 			}
 			return nil
 		})
-		if err == nil {
-			_, _, err = p.m.st.PutIndex(ctx, &next)
-		}
 		if err != nil {
+			return err
+		}
+		if _, _, err := p.m.st.PutIndex(ctx, &next); err != nil {
 			return err
 		}
 		p.rep.Indexes += len(next.Replaces)

@@ -225,7 +225,11 @@ func (p *pruner) use(ctx context.Context) error {
 			lost++
 		}
 	}
-	if err := u.Walk(ctx, p.snaps.Counted...); err != nil {
+	err := u.Walk(ctx, p.snaps.Counted...)
+	if p.table.Broken() {
+		return table.ErrDamaged
+	}
+	if err != nil {
 		return err
 	}
 	if p.stuck = lost > 0; p.stuck {

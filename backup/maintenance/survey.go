@@ -67,7 +67,8 @@ func (v *survey) take(ctx context.Context) error {
 			return err
 		}
 		return v.m.st.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
-			if v.indexes[n] = (&indexObject{Info: listed[n], err: err}); err == nil {
+			v.indexes[n] = &indexObject{Info: listed[n], err: err}
+			if err == nil {
 				v.indexes[n].replaces = x.Replaces
 				for _, rec := range x.Records {
 					v.indexes[n].packs = append(v.indexes[n].packs, v.add(rec))

@@ -298,6 +298,9 @@ func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 			return nil, err
 		}
 		at, ok := s.best(id, func(at Place) bool { return !slices.Contains(tried, at.Name) })
+		if !ok && s.isTableBroken() {
+			return nil, table.ErrDamaged
+		}
 		if !ok {
 			return nil, err
 		}
@@ -306,6 +309,13 @@ func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 		}
 		tried = append(tried, at.Name)
 	}
+}
+
+// isTableBroken reports whether lookups may miss chunks until the next refresh.
+func (s *Store) isTableBroken() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.table.Broken()
 }
 
 // noteLoss calls Lose. For each pack, it reads the index again once, because a prune may have moved the chunks. Other

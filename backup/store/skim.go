@@ -47,9 +47,9 @@ func summarize(x *pack.Index, chunks int) []summary {
 	return all
 }
 
-// Skim is like [Store.Refresh], but needs much less memory in a large repository. It is enough for all methods that
-// take a context. The others, such as [Store.Lookup] and [Store.Has], may miss chunks until Refresh is called. From
-// then on, Skim does the same as Refresh.
+// Skim is like [Store.Refresh], but needs much less memory in a large repository. It is enough for [Store.Locate], and
+// for the methods that read chunks, directories and files. All others, such as [Store.Lookup], [Store.Has] and
+// [Store.Verify], may miss chunks until Refresh is called. From then on, Skim does the same as Refresh.
 func (s *Store) Skim(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
@@ -76,16 +76,7 @@ func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	for try := 1; ; try++ {
-		err := s.EachIndex(ctx, s.skimmedWith(id), s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			if err != nil {
-				s.noteBroken(n, err)
-				return nil
-			}
-			s.expandObject(n, x, id)
-			return nil
-		})
+		err := s.expandOnce(ctx, id)
 		if !errors.Is(err, ErrNotExist) {
 			return err
 		}
@@ -98,6 +89,33 @@ func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 			return err
 		}
 	}
+}
+
+// expandOnce is one attempt of expand. The caller holds s.refreshing.
+func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
+	read := func(ctx context.Context, n pack.Name) ([]byte, error) {
+		payload, err := s.ReadIndex(ctx, n)
+
+		// The storage may still list the deleted object, so a refresh must not take it for known.
+		if errors.Is(err, ErrNotExist) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			delete(s.skimmed, n)
+			delete(s.covered, n)
+		}
+		return payload, err
+	}
+
+	return s.EachIndex(ctx, s.skimmedWith(id), read, func(n pack.Name, x *pack.Index, err error) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err != nil {
+			s.noteBroken(n, err)
+			return nil
+		}
+		s.expandObject(n, x, id)
+		return nil
+	})
 }
 
 // skimmedWith returns the index objects whose skimmed records may contain a chunk.

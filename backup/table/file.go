@@ -29,8 +29,8 @@ type blockFile struct {
 // openBlockFile opens the file at path. If it is missing or damaged, openBlockFile begins a new one.
 func openBlockFile(path string) (*blockFile, error) {
 	f, err := scanBlockFile(path)
-	if err == nil {
-		return f, nil
+	if !errors.Is(err, ErrDamaged) && !errors.Is(err, io.EOF) {
+		return f, err
 	}
 	if err := os.Remove(path); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (f *blockFile) scan() error {
 		f.found[pack.Name(header)] = at
 		at += int64(binary.LittleEndian.Uint32(header[nameSize:]))
 		if !checksumFits(header, 0) || at > info.Size() {
-			return errDamaged
+			return ErrDamaged
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
 	// On a network share, the appends of two processes may overlap.
 	at := end - int64(len(block))
 	if !f.has(at, block) {
-		return 0, errDamaged
+		return 0, ErrDamaged
 	}
 	return at, nil
 }

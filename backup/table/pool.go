@@ -27,7 +27,8 @@ const (
 	tagByte = 8 // the bytes of an id before it choose the slot
 )
 
-var errDamaged = errors.New("the table of chunks in the cache folder is damaged")
+// ErrDamaged means that the file of a table cannot be read. It says nothing about the repository.
+var ErrDamaged = errors.New("the table of chunks in the cache folder is damaged")
 
 // pool contains the packs of a Table and its siblings. It only grows, and is safe for concurrent use.
 type pool struct {
@@ -46,7 +47,8 @@ type pool struct {
 	tags  []byte
 
 	file   *blockFile // nil until the first block needs it; it never changes afterwards
-	inFile int64      // bytes of the blocks that the pool reads from the file
+	failed bool       // the file could not be opened or written, so all later blocks stay in memory
+	bytes  int64      // that all blocks would take in the file
 }
 
 // entry is a pack of a pool. It never changes.
@@ -120,8 +122,9 @@ func (p *pool) add(r *pack.Record) *entry {
 		segments: uint32(len(r.Segments)),
 		block:    block,
 	}
-	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" {
-		p.spill(e)
+	p.bytes += int64(headerSize + len(block))
+	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" && !p.failed {
+		p.failed = p.spill(e) != nil
 	}
 
 	p.makeRoom(p.chunks + r.Len())
@@ -134,22 +137,22 @@ func (p *pool) add(r *pack.Record) *entry {
 }
 
 // spill moves the block of a new pack to the file. If that fails, for example on a full disk, it stays in memory.
-func (p *pool) spill(e *entry) {
+func (p *pool) spill(e *entry) error {
 	if p.file == nil {
 		file, err := openBlockFile(p.conf.File)
 		if err != nil {
-			return
+			return err
 		}
 		p.file = file
 	}
 
 	at, err := p.file.keep(e.name, e.block)
 	if err != nil {
-		return
+		return err
 	}
-	p.inFile += int64(headerSize + len(e.block))
 	e.at = at
 	e.block = nil
+	return nil
 }
 
 // makeRoom enlarges the hash table if this many chunks would fill more than four fifths of it.
@@ -229,12 +232,12 @@ func (p *pool) read(e *entry, offset, count, size int) ([]byte, error) {
 	records := make([]byte, count*size)
 	if _, err := p.file.file.ReadAt(records, e.at+int64(offset)); err != nil {
 		p.broken.Store(true)
-		return nil, fmt.Errorf("%w: %w", errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	for at := 0; at < len(records); at += size {
 		if !checksumFits(records[at:at+size], seed(e.name, offset+at)) {
 			p.broken.Store(true)
-			return nil, errDamaged
+			return nil, ErrDamaged
 		}
 	}
 	return records, nil
@@ -248,7 +251,7 @@ func (p *pool) trim() {
 		p.file.found = nil
 	}
 
-	if info, err := os.Stat(p.conf.File); err == nil && info.Size() > 2*p.inFile {
+	if info, err := os.Stat(p.conf.File); err == nil && info.Size() > 2*p.bytes {
 		// If this fails, the next call tries again.
 		_ = os.Remove(p.conf.File)
 	}

@@ -227,7 +227,7 @@ func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
 	}
 
 	if t.Broken() {
-		return errDamaged
+		return ErrDamaged
 	}
 	return nil
 }

@@ -74,8 +74,8 @@ func TestTable(t *testing.T) {
 			records = append(records, record(n, ids(n*100, 100)...))
 			tab.Add(records[n], Valid)
 		}
-		if (tab.pool.inFile > 0) != (conf.Spill > 0) {
-			t.Errorf("%+v: the table has %d bytes in its file", conf, tab.pool.inFile)
+		if inFile := tab.pool.packs[59].block == nil; inFile != (conf.Spill > 0) {
+			t.Errorf("%+v: the last pack is in the file: %t", conf, inFile)
 		}
 		for i := range 6000 {
 			if holds(t, tab, id(i), records[i/100]); tab.Has(id(1<<20+i), nil) {

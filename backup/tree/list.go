@@ -62,7 +62,7 @@ func Lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.I
 	return lists(ids, directIDs, store)
 }
 
-// lists is like [Lists]. A list has about 1.5 times as many ids as usual, which is a power of two.
+// lists is like [Lists]. The parameter usual is a power of two, and a list has about 1.5*usual ids.
 func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
 	var out []chunk.ID
 	var b []byte

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"testing"
+	"time"
 )
 
 // The limit follows the live heap, up and down.
@@ -12,9 +13,13 @@ func TestLimit(t *testing.T) {
 	Limit()
 	await := func(want uint64) {
 		now := []metrics.Sample{{Name: "/gc/gogc:percent"}}
-		for metrics.Read(now); now[0].Value.Uint64() != want; metrics.Read(now) {
-			runtime.GC()
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); runtime.GC() {
+			metrics.Read(now)
+			if now[0].Value.Uint64() == want {
+				return
+			}
 		}
+		t.Fatalf("the limit is %d percent, want %d", now[0].Value.Uint64(), want)
 	}
 
 	large := make([]byte, 10*minGarbage)
