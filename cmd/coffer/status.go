@@ -165,11 +165,12 @@ func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
 	}
 	for _, state := range s.Service.Targets {
 		t, err := m.Target(state.Name)
-		if err != nil || state.Used == 0 {
+		failing := slices.ContainsFunc(state.Tasks, func(x daemon.TaskStatus) bool { return x.Error != "" })
+		if err != nil || state.Used == 0 || failing {
 			continue
 		}
 		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, state.Used)
-		all.OK("check", "the checks of %q read all its data once in %s", t.Name, length)
+		all.OK("check", "the checks of %q are planned to read all its data in %s", t.Name, length)
 	}
 	return all
 }

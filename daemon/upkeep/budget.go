@@ -31,8 +31,15 @@ func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machi
 	var stored int64
 	unmeasured := make(map[*backup.Repo]error)
 	for _, r := range repos {
-		unmeasured[r.Repo] = r.Store.Refresh(ctx)
+		if err := r.Store.Refresh(ctx); err != nil {
+			unmeasured[r.Repo] = err
+		}
 		stored += r.Store.Used()
+	}
+
+	// A part with damage is repeated later, so it must also be narrow enough for a repository of unknown size.
+	if len(unmeasured) > 0 {
+		stored = math.MaxInt64
 	}
 	part.Width = cmp.Or(part.Width, partWidth(k.Maintenance, t.Target, stored))
 
