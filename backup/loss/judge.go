@@ -14,6 +14,9 @@ import (
 
 // Judgment is what a [Watch] finds out about one snapshot.
 type Judgment struct {
+	// KeepsMounts means that the snapshot has the old files of a mount that is out of reach. Set it before Judge.
+	KeepsMounts bool
+
 	w        *Watch
 	now      Side
 	record   record
@@ -312,11 +315,15 @@ func (j *Judgment) count(ctx context.Context) {
 	q := Query{Loss: j.record.Loss, Now: j.now, Elsewhere: j.neighbors(all), LeftOut: j.w.o.LeftOut, MountsMayGo: j.w.o.MountsMayGo}
 	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
 
+	// Absent files are not back only because this target keeps them. Otherwise, each backup to a target that has never
+	// had them would open the loss again.
+	mayBeAbsent := j.now.Incomplete || (j.record.Loss.Absent && j.KeepsMounts)
+
 	found, err := Find(ctx, q)
 	switch {
 	case err != nil:
 		j.w.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
-	case found.Resolved() && !j.now.Incomplete:
+	case found.Resolved() && !mayBeAbsent:
 		j.close()
 	case found.Complete && len(found.Lost) > 0:
 		j.record.Loss.Files = int64(len(found.Lost))

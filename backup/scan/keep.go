@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"slices"
 
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
@@ -18,6 +19,12 @@ var (
 	errUnreachable = errors.New("cannot be mounted: its server or disk may be offline; it stays as in the last backup")
 	errMountGone   = errors.New("was a mount point, and is gone; it stays as in the last backup. If it is gone for good: coffer backup --accept")
 )
+
+// KeepsMounts reports whether the result has the old files of a mount that is out of reach.
+func (r *Result) KeepsMounts() bool {
+	reasons := []string{errUnmounted.Error(), errUnreachable.Error(), errMountGone.Error()}
+	return slices.ContainsFunc(r.Report.Failed, func(f report.FileError) bool { return slices.Contains(reasons, f.Err) })
+}
 
 // asBefore gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
 func (n *run) asBefore(e, old *tree.Entry) {
