@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"slices"
 
+	"coffer/backup/chunk"
 	"coffer/backup/report"
 	"coffer/backup/tree"
 )
@@ -113,7 +114,15 @@ func (n *run) stored(old *tree.Entry) bool {
 	if all := n.st.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
 		return all
 	}
-	ids, err := old.ChunkIDs(n.prevChunk)
+
+	// The scan does not store the lists of an unchanged file again, so it must cache them here.
+	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) {
+		list, err := n.prevChunk(id)
+		if err == nil {
+			n.cacheNode(id, list)
+		}
+		return list, err
+	})
 	return err == nil && n.st.HasAll(ids)
 }
 
