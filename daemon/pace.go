@@ -77,6 +77,7 @@ type changes struct {
 	saved   map[string]pace     // paths that may still be busy
 	riders  map[string]struct{} // paths that join the next backup, and do not cause one
 	planned time.Time           // the last result of due, or an earlier time that add has found since
+	load    load
 }
 
 func newChanges(f config.Folder) changes {
@@ -87,6 +88,7 @@ func newChanges(f config.Folder) changes {
 		waiting: make(map[string]pace),
 		saved:   make(map[string]pace),
 		riders:  make(map[string]struct{}),
+		load:    load{root: f.Path},
 	}
 }
 
@@ -111,15 +113,15 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 		if known && op == created {
 			p.op = written
 		}
-	}
-	if !now.Before(p.rested()) {
-		p.doublings = 0
+		if !now.Before(p.rested()) {
+			p.doublings = 0
+		}
 	}
 	p.last = now
 	p.firstWait = max(c.quiet, min(time.Duration(size/bytesPerSecond), c.scan/time.Second)*time.Second)
 	c.waiting[path] = p
 
-	due := c.dueAt(path, p)
+	due := c.causesBackupAt(path, p)
 	earlier = c.planned.IsZero() || due.Before(c.planned)
 	if earlier {
 		c.planned = due
@@ -137,7 +139,7 @@ func (c *changes) addRiders(paths []string) {
 	}
 }
 
-// dueAt returns when a waiting path needs a backup.
+// dueAt returns from when on backups save a waiting path.
 func (c *changes) dueAt(path string, p pace) time.Time {
 	// Unknown changes may include a letter.
 	longest := c.scan
@@ -153,6 +155,32 @@ func (c *changes) dueAt(path string, p pace) time.Time {
 	return earliest(quiet, p.first.Add(max(wait, c.maxWait)))
 }
 
+// causesBackupAt returns when a waiting path needs a backup, if no other backup has saved it.
+func (c *changes) causesBackupAt(path string, p pace) time.Time {
+	due := c.dueAt(path, p)
+	if slow := c.load.last.Add(c.maxWait); due.Before(slow) && !c.load.allows(path, p) {
+		return slow
+	}
+	return due
+}
+
+// quickCause returns the path that causes a backup now, less than maxWait after the last one.
+func (c *changes) quickCause(now time.Time) (cause string, found bool) {
+	if !now.Before(c.load.last.Add(c.maxWait)) {
+		return "", false
+	}
+
+	first := now
+	for path, p := range c.waiting {
+		if at := c.causesBackupAt(path, p); !at.After(first) {
+			first = at
+			cause = path
+			found = true
+		}
+	}
+	return cause, found
+}
+
 // earliest returns the earlier of two times. The zero time counts as never.
 func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
@@ -165,7 +193,7 @@ func earliest(a, b time.Time) time.Time {
 func (c *changes) due() time.Time {
 	c.planned = time.Time{}
 	for path, p := range c.waiting {
-		c.planned = earliest(c.planned, c.dueAt(path, p))
+		c.planned = earliest(c.planned, c.causesBackupAt(path, p))
 	}
 	return c.planned
 }
@@ -189,6 +217,13 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 	maps.DeleteFunc(c.saved, func(_ string, p pace) bool { return !now.Before(p.rested()) })
 
 	taken = changes{quiet: c.quiet, maxWait: c.maxWait, scan: c.scan, waiting: make(map[string]pace)}
+	taken.load = c.load
+	cause, quick := c.quickCause(now)
+	c.load = c.load.faded(now)
+	if quick {
+		c.load.charge(cause)
+	}
+
 	for path, p := range c.waiting {
 		joins := c.joins(path, now) && (full || path != everything)
 		if !joins && !full {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -105,6 +106,66 @@ func TestBusyFilesDelayNothing(t *testing.T) {
 					t.Errorf("%d full scans in five hours", n)
 				}
 			})
+		})
+	}
+}
+
+// A program that uses many paths causes few backups, too. Its own changes wait at most max_wait longer, and a letter
+// does not wait.
+func TestManyPathsCauseFewBackups(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	programs := map[string]struct {
+		letter string
+		path   func(second int) string
+	}{
+		"camera":            {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/camera/", s) }},
+		"camera at the top": {"/docs/letters/a", func(s int) string { return fmt.Sprint("/docs/", s) }},
+		"camera next door":  {"/docs/a/b/letter", func(s int) string { return fmt.Sprint("/docs/a/b/c/", s) }},
+		"five cameras":      {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/", s/7%5, "/", s) }},
+		"new directories":   {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/new/", s, "/a") }},
+		"albums":            {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/copy/", s/100, "/", s) }},
+		"slow rewrites":     {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/state/", s%180) }},
+		"logs out of step":  {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/logs/", s%(s/200+1)) }},
+		"logs next door":    {"/docs/letter", func(s int) string { return fmt.Sprint("/docs/", s%min(s/70+1, 5)) }},
+		"hashed names": {"/docs/letter", func(s int) string {
+			return fmt.Sprint("/docs/store/", random.IntN(16), "/", random.IntN(16), "/", s)
+		}},
+	}
+	for name, program := range programs {
+		t.Run(name, func(t *testing.T) {
+			c := newChanges(testFolder("docs").Folder)
+			c.maxWait = 5 * time.Minute
+
+			const hours = 6
+			backups := 0
+			now := time.Now()
+			for second := range hours * 3600 {
+				now = now.Add(time.Second)
+				c.add(filepath.FromSlash(program.path(second)), created, 0, now)
+				letter := filepath.FromSlash(program.letter)
+				if second%1200 == 1000 {
+					c.add(letter, created, 0, now)
+				}
+				if c.planned.After(now) {
+					continue
+				}
+
+				for path, p := range c.waiting {
+					letterIsLate := path == letter && now.Sub(p.first) > c.quiet
+					if letterIsLate || now.Sub(c.dueAt(path, p)) > c.maxWait {
+						t.Fatalf("in second %d, %s has waited for %v", second, path, now.Sub(p.first))
+					}
+				}
+				if !c.due().After(now) {
+					c.take(now, false)
+					c.due()
+					backups++
+				}
+			}
+			t.Log(backups/hours, "backups an hour")
+			if backups > 60*hours {
+				t.Errorf("%d backups in %d hours", backups, hours)
+			}
 		})
 	}
 }
