@@ -86,6 +86,9 @@ func TestPartialBackupCostsItsChange(t *testing.T) {
 	if b := s.options.Baseline; got.Files != 301 || got.New != 1 || !slices.Equal(b.Differs, []string{filepath.ToSlash(letter)}) {
 		t.Errorf("got %+v, with the changes %q", got, b.Differs)
 	}
+	if got.Read > 1000 || len(rounds) == 0 {
+		t.Errorf("%d bytes were read, and the state of rereading has %d files", got.Read, len(rounds))
+	}
 
 	var whole, written int64
 	for path, info := range s.files(s.cache, "trees") {
@@ -102,6 +105,23 @@ func TestPartialBackupCostsItsChange(t *testing.T) {
 	for path, info := range s.files(s.options.RereadDir, "") {
 		if !os.SameFile(rounds[path], info) {
 			t.Error("the state of rereading was written")
+		}
+	}
+}
+
+// A partial backup keeps ordinary files whose names look like those of the logs of a database.
+func TestPartialBackupKeepsNamesOfLogs(t *testing.T) {
+	s := newTracked(t)
+	names := []string{"1-journal", "2-wal", "plain", "plain-shm"}
+	for _, name := range names {
+		s.write(name)
+	}
+	s.backup()
+
+	root := s.backup(s.write("1/letter")).Root
+	for _, name := range names {
+		if _, err := s.repo.Store.Child(t.Context(), root.Subtree, name); err != nil || !s.options.Baseline.Partial {
+			t.Errorf("%s in a partial backup: %v", name, err)
 		}
 	}
 }

@@ -156,7 +156,8 @@ func (s *shaker) anyPath() string {
 		}
 		return err
 	}))
-	return filepath.Join(dirs[s.random.IntN(len(dirs))], string(rune('a'+s.random.IntN(4))))
+	names := []string{"a", "b", "c", "d", "a", "b", "c", "d", "a-journal", "c-shm"}
+	return filepath.Join(dirs[s.random.IntN(len(dirs))], names[s.random.IntN(len(names))])
 }
 
 // operation changes a path. An error only means that it does not apply to this path.

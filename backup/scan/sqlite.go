@@ -108,10 +108,11 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 		if _, listed := slices.BinarySearch(names, db); !listed {
 			continue // its logs are ordinary files
 		}
-		if n.touches(db) {
-			if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
-				continue
-			}
+		if !n.touches(db) {
+			continue // it may be no database, and its logs stay like all untouched entries
+		}
+		if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
+			continue
 		}
 		var logs []tree.Entry
 		for _, suffix := range dbFiles[1:] {
@@ -119,7 +120,7 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 				logs = append(logs, *old)
 			}
 		}
-		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
+		if slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
 			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
 			n.before = chunk.ID{}
 		}

@@ -214,7 +214,7 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 		}
 		return err
 	case tree.File:
-		if database, isLog := osfs.DatabaseOf(e.Name); !isLog || find(neighbors, database) == nil {
+		if !mayBeLog(e, neighbors) {
 			c.Totals.Files += sign
 			c.Totals.Bytes += sign * e.Size
 		}
@@ -222,4 +222,11 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 		c.Totals.Others += sign
 	}
 	return nil
+}
+
+// mayBeLog reports whether e has the name of a log of one of the neighboring files.
+func mayBeLog(e *tree.Entry, neighbors []tree.Entry) bool {
+	name, isLog := osfs.DatabaseOf(e.Name)
+	database := find(neighbors, name)
+	return isLog && database != nil && database.Type == tree.File
 }
