@@ -128,6 +128,9 @@ func (m *machine) saveLetters() bench.Samples {
 
 			// Requests for the status would cost more than the backup.
 			for m.snapshots() == before {
+				if time.Since(began) > 10*time.Minute {
+					m.t.Fatal("no backup has saved ", letter)
+				}
 				m.Sh("date >>src/app.log")
 				database.Do("insert into visits values(randomblob(1000));")
 				time.Sleep(250 * time.Millisecond)
