@@ -996,7 +996,7 @@ func TestBackupNow(t *testing.T) {
 			t.Error(err)
 		}
 		b.change("/docs/a") // a requested backup does not wait for the delay after a failure
-		time.Sleep(20 * time.Second)
+		time.Sleep(30 * time.Second)
 		if st := b.at(0); st.State != "idle" || st.Waiting != 0 {
 			t.Errorf("after a success: %+v", st)
 		}

@@ -73,18 +73,6 @@ func (f *folder) changed(path string, op change) {
 	}
 }
 
-// share tells the other jobs what a backup of finder has found changed. Some changes have no event. Otherwise, a later
-// backup to another target could have older files, and a restore would choose that backup.
-func (f *folder) share(finder *job, paths []string) {
-	for _, j := range f.d.now.Load().jobs {
-		if j.f == f && j != finder {
-			j.mu.Lock()
-			j.changes.addRiders(paths)
-			j.mu.Unlock()
-		}
-	}
-}
-
 // overflowed requests a backup, because the system has dropped events.
 func (f *folder) overflowed() {
 	f.d.metrics.overflows.Inc()

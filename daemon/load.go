@@ -48,7 +48,7 @@ func (l load) allows(path string, p pace) bool {
 	for _, place := range l.places(path) {
 		sum += l.shares[place]
 	}
-	if p.doublings > 1 {
+	if p.busy() {
 		return sum < maxLoad/2
 	}
 	return sum < maxLoad

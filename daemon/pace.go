@@ -2,8 +2,10 @@ package daemon
 
 import (
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"coffer/backup/osfs"
@@ -58,6 +60,9 @@ func describe(path string, op change) (string, change, int64) {
 	return path, op, info.Size()
 }
 
+// namesOf returns the path that stands for the list of names in a directory, without the files.
+func namesOf(dir string) string { return dir + string(filepath.Separator) + "." }
+
 // pace is the recent history of a path.
 type pace struct {
 	first, last time.Time     // the oldest and the newest change that is not saved
@@ -68,6 +73,9 @@ type pace struct {
 
 // rested returns when the path stops being busy, unless it changes again.
 func (p pace) rested() time.Time { return p.last.Add(restFactor * p.firstWait) }
+
+// busy reports whether the path keeps changing. One backup proves nothing, because it may have met a running copy.
+func (p pace) busy() bool { return p.doublings > 1 }
 
 // changes are the changes that a job has not saved yet.
 type changes struct {
@@ -96,9 +104,9 @@ func newChanges(f config.Folder) changes {
 func (c *changes) add(path string, op change, size int64, now time.Time) (earlier bool) {
 	p, waits := c.waiting[path]
 	if waits && p.op == created && op == removed {
-		// Each temporary file has a new name, so their directory has the pace. "." stands for its list of names.
+		// Each temporary file has a new name, so their directory has the pace.
 		delete(c.waiting, path)
-		return c.add(filepath.Dir(path)+string(filepath.Separator)+".", directory, 0, now)
+		return c.add(namesOf(filepath.Dir(path)), directory, 0, now)
 	}
 	if !waits && path != everything && len(c.waiting) >= maxPaths {
 		return c.add(everything, written, 0, now)
@@ -118,7 +126,8 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 		}
 	}
 	p.last = now
-	p.firstWait = max(c.quiet, min(time.Duration(size/bytesPerSecond), c.scan/time.Second)*time.Second)
+	reading := time.Duration(min(size/bytesPerSecond, math.MaxInt32)) * time.Second
+	p.firstWait = max(c.quiet, min(reading, c.scan))
 	c.waiting[path] = p
 
 	due := c.causesBackupAt(path, p)
@@ -129,7 +138,7 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 	return earlier
 }
 
-// addRiders lets the next backup look at paths, unless they wait for their own turn.
+// addRiders lets the next backup look at paths.
 func (c *changes) addRiders(paths []string) {
 	for _, path := range paths {
 		if len(c.riders) >= maxPaths {
@@ -137,6 +146,19 @@ func (c *changes) addRiders(paths []string) {
 		}
 		c.riders[filepath.FromSlash(path)] = struct{}{}
 	}
+}
+
+// promised returns those of the paths that a backup has saved for good. It drops the paths that have waited since before
+// the backup began. Otherwise, two targets would pass a busy file back and forth as a rider.
+func (c *changes) promised(paths []string, began time.Time) []string {
+	waited := func(path string) bool {
+		p, waits := c.waiting[filepath.FromSlash(path)]
+		return waits && p.first.Before(began)
+	}
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
+		database, isLog := osfs.DatabaseOf(path)
+		return waited(path) || (isLog && waited(database))
+	})
 }
 
 // dueAt returns from when on backups save a waiting path.
@@ -205,10 +227,22 @@ func (c *changes) joins(path string, now time.Time) bool {
 	return waits && !c.dueAt(path, p).After(now.Add(c.quiet))
 }
 
-// needsScan reports whether a backup that begins now must scan the whole folder.
-func (c *changes) needsScan(now time.Time) bool {
+// needsScan reports whether the next backup must scan the whole folder. With unknown changes, a partial scan could miss
+// the new name of a file, and drop the old one.
+func (c *changes) needsScan() bool {
 	_, rides := c.riders[everything]
-	return rides || c.joins(everything, now)
+	_, waits := c.waiting[everything]
+	return rides || waits
+}
+
+// lastRemoval returns the time of the last removal that a backup saves if it begins now, or the zero time.
+func (c *changes) lastRemoval(now time.Time) (last time.Time) {
+	for path, p := range c.waiting {
+		if p.op == removed && p.last.After(last) && c.joins(path, now) {
+			last = p.last
+		}
+	}
+	return last
 }
 
 // take removes and returns the changes that a backup saves if it begins now, and the riders that it looks at. A full
@@ -224,9 +258,13 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 		c.load.charge(cause)
 	}
 
+	removal := c.lastRemoval(now)
 	for path, p := range c.waiting {
-		joins := c.joins(path, now) && (full || path != everything)
-		if !joins && !full {
+		// A file that was finished before a removal may be a copy of the removed file, or its encrypted form.
+		mayReplace := !p.busy() && p.last.Before(removal.Add(time.Second))
+		joins := c.joins(path, now) || mayReplace
+		takes := full || (joins && path != everything)
+		if !takes {
 			continue
 		}
 
@@ -235,16 +273,12 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 		if joins {
 			p.doublings++
 		}
-		if len(c.saved) < maxPaths || p.doublings > 1 || path == everything {
+		if len(c.saved) < maxPaths || p.busy() || path == everything {
 			c.saved[path] = p
 		}
 	}
 
-	for path := range c.riders {
-		if _, waits := c.waiting[path]; !waits {
-			riders = append(riders, path)
-		}
-	}
+	riders = slices.Collect(maps.Keys(c.riders))
 	clear(c.riders)
 	return taken, riders
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -267,8 +268,94 @@ func TestTargetsShareFindings(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.change("/docs/letter")
 		time.Sleep(time.Minute)
-		if got := b.usb.backupsOf("/docs/mapped"); len(got) != 1 {
+		if got := b.usb.backupsOf(filepath.FromSlash("/docs/mapped")); len(got) != 1 {
 			t.Errorf("the file is in %d backups, want 1", len(got))
+		}
+	})
+}
+
+// twoTargets starts a service with two targets, and lets its first backups end.
+func twoTargets(t *testing.T, state string) bench {
+	b := begin(t, state, func(b bench, c *setup) {
+		bothTargets(b, c)
+		b.disks.plugged = []disk.Disk{usbDisk}
+	}, testFolder("docs"))
+	time.Sleep(time.Minute)
+	return b
+}
+
+// If a scan at one target saves a busy file, the next backup to the other target has this file, too, although it waits
+// there. Later letters do not read the file again.
+func TestBusyFileDoesNotGoBack(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := twoTargets(t, state)
+		log := filepath.FromSlash("/docs/log")
+		keepBusy(t, time.Second, func() { b.change(log) })
+		time.Sleep(25 * time.Minute)
+
+		for _, r := range []*fakeRepo{b.home, b.usb} {
+			r.set(func() { r.differs = []string{"/docs/log"} })
+		}
+		before := len(b.home.backupsOf(log)) + len(b.usb.backupsOf(log))
+		b.now.Load().jobs[0].scanSoon(0)
+		for range 3 {
+			time.Sleep(10 * time.Second)
+			b.change("/docs/letter")
+			time.Sleep(20 * time.Second)
+		}
+		if n := len(b.home.backupsOf(log)) + len(b.usb.backupsOf(log)) - before; n != 1 {
+			t.Errorf("the log is in %d partial backups, want 1", n)
+		}
+	})
+}
+
+// A letter during a long scan at one target makes the newest snapshot at the other. That target catches up.
+func TestOvertakenScanCausesBackup(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := twoTargets(t, state)
+		b.home.set(func() {
+			b.home.takes["docs"] = time.Minute
+			b.home.differs = []string{"/docs/mapped"}
+		})
+		b.now.Load().jobs[0].scanSoon(0)
+		time.Sleep(time.Second)
+		b.change("/docs/letter")
+		time.Sleep(90 * time.Second)
+		if got := b.usb.backupsOf(filepath.FromSlash("/docs/mapped")); len(got) != 1 {
+			t.Errorf("the file is in %d backups, want 1", len(got))
+		}
+	})
+}
+
+// The backup that loses a large file also has its copy, but not a download that goes on.
+func TestRemovalTakesItsCopy(t *testing.T) {
+	c := newChanges(testFolder("docs").Folder)
+	start := time.Now()
+	c.add("/docs/film.locked", created, 0, start)
+	c.add("/docs/film.locked", written, 2<<30, start)
+	c.add("/docs/film", removed, 0, start)
+	c.add("/docs/download", written, 2<<30, start.Add(4*time.Second))
+
+	taken, _ := c.take(c.due(), false)
+	got := slices.Sorted(maps.Keys(taken.waiting))
+	if want := []string{"/docs/film", "/docs/film.locked"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// While unknown changes wait, no backup is partial.
+func TestUnknownChangesNeedScan(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		keepBusy(t, 10*time.Second, func() { b.change(everything) })
+		time.Sleep(10*time.Minute + time.Second)
+		for range 12 {
+			b.change("/docs/letter")
+			b.change(everything)
+			time.Sleep(17 * time.Second)
+		}
+		if got := b.home.backupsOf("/docs/letter"); len(got) > 0 {
+			t.Errorf("partial backups began at %v", got)
 		}
 	})
 }
