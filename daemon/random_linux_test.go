@@ -156,7 +156,7 @@ func (s *shaker) anyPath() string {
 		}
 		return err
 	}))
-	names := []string{"a", "b", "c", "d", "a", "b", "c", "d", "a-journal", "c-shm"}
+	names := []string{"a", "b", "c", "d", "a", "b", "c", "d", "a-shm", "c-shm"}
 	return filepath.Join(dirs[s.random.IntN(len(dirs))], names[s.random.IntN(len(names))])
 }
 

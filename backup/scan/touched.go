@@ -224,9 +224,10 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 	return nil
 }
 
-// mayBeLog reports whether e has the name of a log of one of the neighboring files.
+// mayBeLog reports whether e has the name of a log of one of the neighboring files. A snapshot never has the
+// shared memory of a database, so a file with such a name is an ordinary one.
 func mayBeLog(e *tree.Entry, neighbors []tree.Entry) bool {
 	name, isLog := osfs.DatabaseOf(e.Name)
 	database := find(neighbors, name)
-	return isLog && database != nil && database.Type == tree.File
+	return isLog && e.Name != name+osfs.Shm && database != nil && database.Type == tree.File
 }
