@@ -108,10 +108,11 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 		if _, listed := slices.BinarySearch(names, db); !listed {
 			continue // its logs are ordinary files
 		}
-		if !n.touches(db) {
-			continue // it may be no database, and its logs stay like all untouched entries
-		}
-		if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
+		if n.touches(db) {
+			if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
+				continue
+			}
+		} else if !mayBeDatabase(n.previous, db) {
 			continue
 		}
 		var logs []tree.Entry
@@ -120,12 +121,20 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 				logs = append(logs, *old)
 			}
 		}
-		if slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
+		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
 			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
 			n.before = chunk.ID{}
 		}
 		n.logs.Store(db, logs)
 	}
+}
+
+// mayBeDatabase reports whether a saved entry may be a database. If it is untouched, it must keep its saved logs, even
+// if they are gone from the disk.
+func mayBeDatabase(saved []tree.Entry, name string) bool {
+	isFile := func(e *tree.Entry) bool { return e != nil && e.Type == tree.File }
+	e := find(saved, name)
+	return isFile(e) && e.Flags&tree.Missing == 0 && !isFile(find(saved, name+osfs.Shm))
 }
 
 // sameLogs reports whether the logs of a file are as in the last backup. It is true if the file is no database.
