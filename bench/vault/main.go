@@ -192,7 +192,10 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
-	record := &protocol.Record{List: list, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	record := &protocol.Record{
+		Version: protocol.RecordVersion, List: list,
+		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+	}
 	for i, s := range v.servers {
 		var k protocol.KeyAnswer
 		request := protocol.NewKeyRequest(owner, s.ID, number, element)

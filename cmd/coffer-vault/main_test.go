@@ -80,7 +80,10 @@ func (m *machine) start() {
 // up runs "coffer-vault up" on the machine, and returns the line with address and code.
 func (m *machine) up() string {
 	m.t.Helper()
-	out := m.prints(0, "✓ This server is ready. Within a day, type this line on your own computer: coffer friends join\nIf a friend…\n"+m.address+" …", "up")
+	out := m.prints(0, `✓ This server is ready. Within a day, go to your own computer.
+There, type this line into "coffer setup", or into "coffer friends join" if coffer is set up.
+If a friend…
+`+m.address+" …", "up")
 	_, line, _ := strings.Cut(out, "first.\n")
 	return strings.TrimSpace(line)
 }

@@ -164,7 +164,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
 		case o.Unconnected:
 			f.Warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
-		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+		case p != nil && !o.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
 			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
 	}

@@ -35,6 +35,7 @@ type stored struct {
 	Invitations []protocol.Invitation
 	Admissions  []protocol.Admission
 	Servers     []protocol.Server
+	Votes       []protocol.Vote
 	Book        book
 }
 

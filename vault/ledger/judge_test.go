@@ -29,7 +29,13 @@ func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.Pa
 
 // record returns a record that names the public keys of servers.
 func (o *owner) record(number uint64, public ...protocol.Element) protocol.Part {
-	r := &protocol.Record{List: protocol.List{Friends: []protocol.Friend{{Name: "A"}, {Name: "B", Key: protocol.PublicKey{1}}, {Name: "C", Key: protocol.PublicKey{2}}}[:len(public)]}, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	r := &protocol.Record{
+		Version: protocol.RecordVersion,
+		List: protocol.List{Friends: []protocol.Friend{
+			{Name: "A"}, {Name: "B", Key: protocol.PublicKey{1}}, {Name: "C", Key: protocol.PublicKey{2}},
+		}[:len(public)]},
+		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+	}
 	for i, p := range public {
 		r.Shares = append(r.Shares, protocol.RecordShare{Server: protocol.ServerID{byte(i)}, Public: p})
 	}

@@ -14,6 +14,10 @@ import (
 	"unicode"
 )
 
+// Version is the number in the highest paths of a server. The messages of a path never change: a new message, item or
+// part gets a path with the next number.
+const Version = 1
+
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (

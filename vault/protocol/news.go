@@ -13,6 +13,7 @@ type Item struct {
 	Invitation *Invitation
 	Admission  *Admission
 	Server     *Server
+	Vote       *Vote
 }
 
 const (
@@ -58,6 +59,7 @@ type News struct {
 // that harms an honest friend.
 type Status struct {
 	_         struct{} `cbor:",toarray"`
+	Version   uint64   // of its highest paths; see [Version]
 	List      uint64   // number of its present list
 	Time      int64    // of its clock, in seconds since 1970
 	Stuck     bool     // its log has had no leader for minutes, so it counts no guesses

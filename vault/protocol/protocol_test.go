@@ -82,7 +82,10 @@ func TestInvitationNeedsCode(t *testing.T) {
 
 // With a threshold below the majority of its shares, a false record could test several passwords at once.
 func TestRecordHasMajority(t *testing.T) {
-	r := &Record{List: List{Friends: []Friend{{Name: "Anna"}}}, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	r := &Record{
+		Version: RecordVersion, List: List{Friends: []Friend{{Name: "Anna"}}},
+		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+	}
 	for i := range byte(2) {
 		_, public := ppss.GenerateKey()
 		r.Shares = append(r.Shares, RecordShare{Server: ServerID{i}, Public: public})

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Settings of format 1 must stay readable, and a new server writes this format.
+func TestExampleSettings(t *testing.T) {
+	example, err := readSettings(filepath.Join("testdata", "v1"))
+	must(t, err)
+	if example.Name != "Anna" || example.Address != "anna.example.org" || example.Listen != ":8470" {
+		t.Errorf("the example has %+v", example)
+	}
+
+	dir := t.TempDir()
+	must(t, new(settings).prepare(dir))
+	written, err := readSettings(dir)
+	if err != nil || written.Format != example.Format {
+		t.Errorf("a new server has %+v, %v", written, err)
+	}
+}
+
+func TestNewerFolderIsNotChanged(t *testing.T) {
+	t.Parallel()
+	const newer = `{"listen": ["a", "b"], "format": 2}`
+	pi := prepareMachine(t, "Anna")
+	must(t, os.WriteFile(settingsFile(pi.dir), []byte(newer), 0o600))
+
+	want := "! a newer version has written " + settingsFile(pi.dir) + ". Update coffer"
+	pi.prints(1, want, "up", "--foreground")
+	pi.prints(1, want, "down", "--now")
+
+	files, err := os.ReadDir(pi.dir)
+	must(t, err)
+	now, err := os.ReadFile(settingsFile(pi.dir))
+	if err != nil || string(now) != newer || len(files) != 1 {
+		t.Errorf("the folder has %v, and the settings are %s: %v", files, now, err)
+	}
+}

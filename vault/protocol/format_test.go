@@ -1,0 +1,170 @@
+package protocol
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/x509"
+	"encoding/hex"
+	"flag"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"coffer/ppss"
+)
+
+var update = flag.Bool("update", false, "write the examples in testdata")
+
+// exampleConfirmation is signed by a fixed TLS key, with the deterministic ECDSA of RFC 6979.
+func exampleConfirmation(vault VaultID, owner PublicKey) Confirmation {
+	key := must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{3}, 32)))
+	return Confirmation{
+		Info: must(x509.MarshalPKIXPublicKey(key.Public())),
+		Sig:  must(key.Sign(nil, Confirmed(vault, owner), crypto.SHA256)),
+	}
+}
+
+// exampleMessages returns each message by its name. All keys are derived from fixed values, so the examples also fix
+// the labels of the signatures and derivations.
+func exampleMessages() map[string]any {
+	vault := VaultID{1}
+	anna := OwnerKey([32]byte{1}, vault)
+	ben := Public(OwnerKey([32]byte{2}, vault))
+	box := Public(anna).BoxID()
+	card := CardKey(CardCode([32]byte{1}, vault, 1))
+	code := FriendCode(vault, ben)
+	line := LineKeys(code)
+	ticket := NewTicket(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), vault, Public(anna))
+	curve := elliptic.P256().Params()
+	element := Element(elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))
+
+	list := List{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	signedList := SignedList{List: list, Votes: []Signed{list.Vote(anna)}}
+	server := NewServer(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
+	items := []Item{
+		{List: &signedList},
+		{Invitation: NewInvitation(anna, &list, "Ben", 3, line)},
+		{Invitation: NewInvitation(anna, &list, "Cleo", 4, nil)},
+		{Admission: NewAdmission(line.Key, vault, ben)},
+		{Server: server},
+		{Vote: NewVote(anna, vault, Public(line.Key), ben)},
+	}
+	addresses := []string{"anna.example.org"}
+	tell := &Tell{Items: items, Skip: 32, Port: 8470, Addresses: addresses}
+	tell.Sign(anna, server.ID())
+	status := Status{Version: Version, List: 1, Time: 1_800_000_000, Full: true}
+
+	record := &Record{
+		Version: RecordVersion, List: list, Salt: [16]byte{4}, Time: 3, Memory: 65536, Threads: 4,
+		Shares:   []RecordShare{{Server: server.ID(), Public: element, Masked: [32]byte{5}}},
+		Envelope: make([]byte, ppss.EnvelopeSize),
+	}
+	parts := []Part{
+		NewPart(anna, KindRecord, 5, Encode(record)),
+		NewCardPart(anna, card, 1),
+		NewPart(anna, KindRound, 2, nil),
+		NewPart(anna, KindNote, 6, make([]byte, NoteSize)),
+	}
+	numbers := Numbers{5, 1, 2, 6}
+	guess := NewGuess(card, box, numbers.At(), element)
+	state := State{Numbers: numbers, Guesses: []Guess{*guess}, Key: true}
+	puts := &Puts{Owner: Public(anna), Parts: parts[:3], Guesses: state.Guesses, Ticket: ticket}
+	puts.Sign(anna)
+	keyRequest := NewKeyRequest(anna, server.ID(), 5, element)
+	keyRequest.Ticket = ticket
+
+	return map[string]any{
+		"Read":       &Read{Card: Public(card)},
+		"Contents":   &Contents{Owner: Public(anna), Parts: parts, State: state},
+		"Puts":       puts,
+		"State":      &state,
+		"KeyRequest": keyRequest,
+		"KeyAnswer":  &KeyAnswer{Public: element, Evaluated: element},
+		"Guess":      guess,
+		"Evaluation": &Evaluation{Evaluated: element},
+		"Tell":       tell,
+		"News":       &News{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
+		"Refusal":    &Refusal{Reason: Slow, Seconds: 3600},
+		"Pair": &Pair{
+			Proof: PairingProof(code, server.ID(), false),
+			Lists: []SignedList{signedList}, Owner: Public(anna), Addresses: addresses,
+		},
+		"Paired": &Paired{
+			Proof: PairingProof(code, server.ID(), true),
+			Vault: vault, Name: "Anna", Confirmation: server.Confirmation,
+		},
+	}
+}
+
+// The messages under /v1/ must not change. testdata/v1 has an example of each, in hex.
+func TestExamples(t *testing.T) {
+	for name, message := range exampleMessages() {
+		path := filepath.Join("testdata", "v1", name+".hex")
+		if *update {
+			if err := os.WriteFile(path, []byte(hex.EncodeToString(Encode(message))+"\n"), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		example := must(hex.DecodeString(strings.TrimSpace(string(text))))
+		if !bytes.Equal(Encode(message), example) {
+			t.Errorf("%s has changed", name)
+		}
+		if err := Decode(example, reflect.New(reflect.TypeOf(message).Elem()).Interface()); err != nil {
+			t.Errorf("decoding %s: %v", name, err)
+		}
+	}
+}
+
+// An unknown item may forbid something, so no machine skips it.
+func TestUnknownItemIsRefused(t *testing.T) {
+	known := []any{nil, nil, nil, nil, nil}
+	if err := Decode(Encode(known), new(Item)); err != nil {
+		t.Fatal(err)
+	}
+	if Decode(Encode(append(known, "an item of a later version")), new(Item)) == nil {
+		t.Error("the decoder accepts an item with an unknown field")
+	}
+}
+
+func TestRecordOfAnotherVersionIsRefused(t *testing.T) {
+	anna := newKey(t)
+	record := must(exampleMessages()["Puts"].(*Puts).Parts[0].Record())
+	for version := range uint64(3) {
+		record.Version = version
+		part := NewPart(anna, KindRecord, 1, Encode(record))
+		if accepted := part.Verify(Public(anna)); accepted != (version == RecordVersion) {
+			t.Errorf("version %d: accepted is %v", version, accepted)
+		}
+	}
+}
+
+func TestTicketFitsOneOwnerAndVault(t *testing.T) {
+	app := newKey(t)
+	vault := VaultID{1}
+	owner := PublicKey{2}
+	ticket := NewTicket(app, vault, owner)
+	if !VerifyTicket(Public(app), vault, owner, ticket) {
+		t.Error("the ticket is refused")
+	}
+
+	for name, accepted := range map[string]bool{
+		"another app":    VerifyTicket(Public(newKey(t)), vault, owner, ticket),
+		"another vault":  VerifyTicket(Public(app), VaultID{3}, owner, ticket),
+		"another owner":  VerifyTicket(Public(app), vault, PublicKey{3}, ticket),
+		"a short ticket": VerifyTicket(Public(app), vault, owner, ticket[1:]),
+	} {
+		if accepted {
+			t.Errorf("%s is accepted", name)
+		}
+	}
+}
