@@ -37,6 +37,9 @@ var mayImport = map[string][]string{
 	"ppss":                {},
 	"raftstore":           {},
 	"hsm":                 {},
+	"hsm/keystore":        {"hsm", "hsm/tpm", "ppss"},
+	"hsm/tpm":             {"hsm"},
+	"internal/testtoken":  {"hsm/keystore"},
 	"vault/protocol":      {"ppss"},
 	"vault/ledger":        {"vault/protocol"}, // never raftstore: Raft orders commands, it does not authorise them
 	"vault/friends":       {"ppss", "vault/protocol"},
@@ -89,7 +92,7 @@ var mayImport = map[string][]string{
 	"cmd/coffer":          {".", "backup", "backup/choose", "backup/ignore", "backup/loss", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "daemon/notify", "keyring", "machine", "machine/apps", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/choose", "backup/loss", "backup/osfs", "backup/report", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
 	"service":             {".", "backup/loss", "backup/osfs", "daemon", "daemon/notify", "daemon/power", "daemon/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/vault", "proxy", "proxy/objects", "proxy/sign", "seal", "upstream", "upstream/retry"},
-	"cmd/coffer-vault":    {".", "hsm", "vault/friends", "vault/node", "vault/protocol"},
+	"cmd/coffer-vault":    {".", "hsm", "hsm/keystore", "vault/friends", "vault/node", "vault/protocol"},
 }
 
 // homes lists the only packages that may import a large module. A name with a slash at the end includes all packages
@@ -108,7 +111,8 @@ var homes = map[string][]string{
 	"github.com/klauspost/compress":   {"backup/"},
 	"github.com/zeebo/blake3":         {"backup/"},
 	"github.com/cloudflare/circl":     {"ppss"},
-	"filippo.io/nistec":               {"ppss", "hsm"},
+	"filippo.io/nistec":               {"ppss", "hsm", "hsm/tpm"},
+	"github.com/google/go-tpm":        {"hsm/tpm"},
 	"github.com/hanwen/go-fuse":       {"cmd/coffer"},
 	"github.com/trustelem/zxcvbn":     {"internal/zxcvbn"},
 	"github.com/dustin/go-humanize":   {"internal/human", "internal/config"},

@@ -57,12 +57,13 @@ func child(role string) error {
 	if err != nil {
 		return err
 	}
-	for t.worked.Store(recycleAfter - 1); ; {
+	t.succeeded = recycleAfter - 1
+	for {
 		if _, err := t.Evaluate(ctx, anna, rec, blinded); err != nil {
 			return err
 		}
 		fmt.Println("evaluated")
-		t.worked.Add(recycleAfter/20 - 1) // so that kills hit logins too
+		t.succeeded += recycleAfter/20 - 1 // so that kills hit logins too
 	}
 }
 
@@ -255,8 +256,8 @@ func partition(t *testing.T) func() Config {
 func TestHardwareWay(t *testing.T) {
 	ctx := context.Background()
 	config := partition(t)
-	if _, err := Open(config()); !errors.Is(err, ErrProbe) {
-		t.Errorf("empty token: %v, want %v", err, ErrProbe)
+	if _, err := Open(config()); !errors.Is(err, ErrNoKeys) {
+		t.Errorf("empty token: %v, want %v", err, ErrNoKeys)
 	}
 	if err := Provision(config()); err != nil {
 		t.Fatal(err)

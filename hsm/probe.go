@@ -14,6 +14,11 @@ import (
 // probe tests the operations that the server needs. It also tries the attacks of somebody who has the PIN, because a
 // token may report an attribute without obeying it. If a step fails, the error is [ErrProbe].
 func (s *session) probe() error {
+	// A probe needs room for a key, but a full token must still answer. newKeyInside checks each key instead.
+	if s.inside() {
+		return nil
+	}
+
 	r, err := s.newKey([]byte("probe"))
 	if err == nil {
 		err = s.tryEvaluate(r)

@@ -19,7 +19,7 @@ import (
 // There must be no wrong result and no error.
 func TestConcurrentRecycle(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	tok.worked.Store(recycleAfter - 97)
+	tok.succeeded = recycleAfter - 97
 	rec, public := newKey(t, tok, anna)
 	ctx := context.Background()
 	first := tok.s
@@ -162,13 +162,13 @@ func TestWatch(t *testing.T) {
 	defer func() { longestCall, watchEvery = call, every }()
 	longestCall, watchEvery = 20*time.Millisecond, time.Millisecond
 
-	tok.turn <- struct{}{}
+	tok.queue.turn <- struct{}{}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*longestCall)
 	defer cancel()
 	if err := tok.Watch(busy{ctx, tok}); err != nil {
 		t.Errorf("a token that works for others: %v", err)
 	}
-	<-tok.turn
+	<-tok.queue.turn
 
 	hang := make(chan struct{})
 	longestCall = call
@@ -199,7 +199,7 @@ type busy struct {
 }
 
 func (b busy) Done() <-chan struct{} {
-	b.tok.worked.Add(1)
+	b.tok.queue.worked.Add(1)
 	return b.Context.Done()
 }
 

@@ -121,6 +121,11 @@ func nested(kind uint, as attributes) (a *pkcs11.Attribute, free func()) {
 func (s *session) checkKey(h pkcs11.ObjectHandle, as attributes) error {
 	want := append(slices.Clone(as), attr(pkcs11.CKA_LOCAL, true),
 		attr(pkcs11.CKA_ALWAYS_SENSITIVE, true), attr(pkcs11.CKA_NEVER_EXTRACTABLE, true))
+	return s.checkAttributes(h, want)
+}
+
+// checkAttributes returns [ErrProbe] unless an object has these attributes.
+func (s *session) checkAttributes(h pkcs11.ObjectHandle, want attributes) error {
 	for _, a := range want {
 		got, err := s.attribute(h, a.Type)
 		if err != nil {

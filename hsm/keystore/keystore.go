@@ -1,0 +1,292 @@
+// Package keystore opens the token of a vault server, and derives the server's TLS key from it. The token is SoftHSM, a
+// TPM or a PKCS#11 module.
+//
+// The package keeps the files "identity", "pin", "token" and "token.copy" in the server's folder. The caller must lock
+// this folder.
+package keystore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"coffer/hsm"
+	"coffer/hsm/tpm"
+	"coffer/internal/durable"
+	"coffer/internal/secret"
+)
+
+// Settings name a token. The zero value names a SoftHSM token in the server's folder.
+type Settings struct {
+	Module  string `json:"module,omitempty"` // path of a PKCS#11 library
+	Label   string `json:"label,omitempty"`  // of the module's token; the default is [DefaultLabel]
+	PINFile string `json:"pinFile,omitempty"`
+	Wrap    bool   `json:"wrap,omitempty"` // the module wraps the keys, and does not store them
+
+	TPM string `json:"tpm,omitempty"` // path of a TPM, instead of a module
+	// Optional means that the server uses SoftHSM for ever if the TPM fails at the first start.
+	Optional bool `json:"optional,omitempty"`
+}
+
+// DefaultLabel is the label of a token if the settings name none.
+const DefaultLabel = "coffer"
+
+// Token makes, uses and destroys keys. [hsm.Token] documents the methods.
+type Token interface {
+	NewKey(ctx context.Context, owner []byte) (record []byte, public [33]byte, err error)
+	Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) ([33]byte, error)
+	Destroy(ctx context.Context, owner, record []byte) error
+	Watch(ctx context.Context) error
+	Close() error
+}
+
+// Store is an open token. Close it after use.
+type Store struct {
+	Token
+	Certificate *tls.Certificate
+	Location    Location
+}
+
+// Location says where the keys of a server are. They are on its disk if TPM is false and HSM is empty.
+type Location struct {
+	TPM   bool
+	HSM   string // label of the token
+	NoTPM string // why the optional TPM is not used
+}
+
+var (
+	// ErrOtherToken means that the token cannot derive the TLS key of the server.
+	ErrOtherToken = errors.New("this is not the HSM or TPM that has the keys of this server, or it was cleared")
+	// ErrNoIdentity means that the server has no complete file "identity".
+	ErrNoIdentity = errors.New("this server has lost its identity")
+	// ErrNoSoftHSM means that the library of SoftHSM is in none of the usual places.
+	ErrNoSoftHSM = errors.New("SoftHSM is not installed")
+	// ErrPINFile means that the file with the PIN is missing, or has wrong permissions.
+	ErrPINFile = errors.New("reading the PIN of the HSM")
+)
+
+// Open opens the token of a server that [Create] has completed. Otherwise, the error is [ErrNoIdentity].
+func Open(dir string, s Settings) (*Store, error) {
+	i, err := readIdentity(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%w: %w", ErrNoIdentity, err)
+	case err != nil:
+		return nil, err
+	case i.Record == nil:
+		return nil, ErrNoIdentity
+	}
+	if s.Optional && !i.InTPM {
+		s = Settings{}
+	}
+
+	token, err := s.open(dir, i)
+	if errors.Is(err, hsm.ErrNoKeys) {
+		return nil, ErrOtherToken
+	}
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := i.certificate(token)
+	if err != nil {
+		return nil, errors.Join(err, token.Close())
+	}
+	return &Store{token, certificate, s.location(i)}, nil
+}
+
+// certificate derives the same TLS key as the first start, or fails.
+func (i *identity) certificate(token Token) (*tls.Certificate, error) {
+	certificate, err := deriveCertificate(token, i.Record)
+	switch {
+	case errors.Is(err, hsm.ErrRecord), errors.Is(err, hsm.ErrNoKeys):
+		return nil, ErrOtherToken
+	case err != nil:
+		return nil, fmt.Errorf("deriving the TLS key: %w", err)
+	case !bytes.Equal(keyHash(certificate), i.ID):
+		return nil, errors.New("deriving the TLS key: the token computes another key than before")
+	}
+	return certificate, nil
+}
+
+// Create makes the keys of a new server, and opens its token. It replaces the keys of an earlier call, so call it only
+// for a server that has never run, after [Open] has returned [ErrNoIdentity].
+func Create(dir string, s Settings) (*Store, error) {
+	i, err := readIdentity(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		i = &identity{Name: make([]byte, nameSize)}
+		rand.Read(i.Name)
+		err = i.write(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	store, err := s.create(dir, *i)
+	if err == nil || !s.Optional {
+		return store, err
+	}
+	i.NoTPM = err.Error()
+	return Settings{}.create(dir, *i)
+}
+
+// create writes the complete identity last. So if it exists, the server never makes a new token, whatever else is lost.
+func (s Settings) create(dir string, i identity) (*Store, error) {
+	if err := s.provision(dir, &i); err != nil {
+		return nil, err
+	}
+	token, err := s.open(dir, &i)
+	if err != nil {
+		return nil, err
+	}
+
+	i.Record, _, err = token.NewKey(context.Background(), identityOwner)
+	if err != nil {
+		return nil, errors.Join(err, token.Close())
+	}
+	certificate, err := deriveCertificate(token, i.Record)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("deriving the TLS key: %w", err), token.Close())
+	}
+	i.ID = keyHash(certificate)
+	i.InTPM = s.TPM != ""
+
+	// Each derivation is blinded differently, so a second one shows that the token multiplies correctly.
+	if _, err := i.certificate(token); err != nil {
+		return nil, errors.Join(err, token.Close())
+	}
+	if err := i.write(dir); err != nil {
+		return nil, errors.Join(err, token.Close())
+	}
+	return &Store{token, certificate, s.location(&i)}, nil
+}
+
+// provision prepares a token for its first key.
+func (s Settings) provision(dir string, i *identity) error {
+	if s.Module == "" {
+		if err := os.RemoveAll(softTokenFile(dir)); err != nil {
+			return err
+		}
+		if err := durable.WriteFile(s.PINPath(dir), hsm.NewPIN(), 0o600); err != nil {
+			return err
+		}
+	}
+	if s.TPM != "" {
+		return nil
+	}
+
+	config, err := s.config(dir, i)
+	if err != nil {
+		return err
+	}
+	if err := hsm.Provision(config); err != nil {
+		return fmt.Errorf("making the keys of this server: %w", err)
+	}
+	return nil
+}
+
+func (s Settings) open(dir string, i *identity) (Token, error) {
+	if s.TPM != "" {
+		pin, err := s.readPIN(dir)
+		if err != nil {
+			return nil, err
+		}
+		return tpm.Open(s.TPM, pin)
+	}
+
+	config, err := s.config(dir, i)
+	if err != nil {
+		return nil, err
+	}
+	return hsm.Open(config)
+}
+
+// softHSM are the paths of SoftHSM's library in different distributions.
+var softHSM = []string{
+	"/usr/lib/softhsm/libsofthsm2.so",
+	"/usr/lib64/softhsm/libsofthsm2.so",
+	"/usr/lib64/pkcs11/libsofthsm2.so",
+	"/usr/local/lib/softhsm/libsofthsm2.so",
+}
+
+func softTokenFile(dir string) string { return filepath.Join(dir, "token") }
+
+// config returns how to reach a PKCS#11 token.
+func (s Settings) config(dir string, i *identity) (hsm.Config, error) {
+	pin, err := s.readPIN(dir)
+	if err != nil {
+		return hsm.Config{}, err
+	}
+	config := hsm.Config{
+		Module:     s.Module,
+		TokenLabel: cmp.Or(s.Label, DefaultLabel),
+		PIN:        pin,
+		Server:     [nameSize]byte(i.Name),
+	}
+	if s.Module != "" {
+		config.Inside = !s.Wrap
+		return config, nil
+	}
+
+	config.Durable = softTokenFile(dir)
+	config.RunDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir)
+	for _, path := range softHSM {
+		if _, err := os.Stat(path); err == nil {
+			config.Module = path
+			return config, nil
+		}
+	}
+	return hsm.Config{}, ErrNoSoftHSM
+}
+
+// PINPath returns the file with the PIN of the token, for the server in dir.
+func (s Settings) PINPath(dir string) string {
+	if s.Module != "" {
+		return s.PINFile
+	}
+	return filepath.Join(dir, "pin")
+}
+
+func (s Settings) readPIN(dir string) (hsm.PIN, error) {
+	pin, err := secret.Read(s.PINPath(dir))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrPINFile, err)
+	}
+	return hsm.PIN(pin), nil
+}
+
+func (s Settings) location(i *identity) Location {
+	if s.Module != "" {
+		return Location{HSM: cmp.Or(s.Label, DefaultLabel)}
+	}
+	return Location{TPM: s.TPM != "", NoTPM: i.NoTPM}
+}
+
+// Erase destroys the keys of a server in a PKCS#11 module. It does nothing for SoftHSM and for a TPM, because their
+// keys are useless without the file "pin".
+func Erase(dir string, s Settings) error {
+	if s.Module == "" {
+		return nil
+	}
+	i, err := readIdentity(dir)
+	if err != nil {
+		return err
+	}
+	config, err := s.config(dir, i)
+	if err != nil {
+		return err
+	}
+
+	err = hsm.Erase(config)
+	if errors.Is(err, hsm.ErrNoKeys) && i.Record == nil {
+		// The first start has failed before it made a key.
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,257 @@
+package keystore_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"coffer/hsm"
+	"coffer/hsm/keystore"
+	"coffer/internal/testtoken"
+	"coffer/ppss"
+)
+
+// server is the folder of a server, with its token.
+type server struct {
+	*keystore.Store
+	t     *testing.T
+	kind  testtoken.Kind
+	token *testtoken.Token
+	dir   string
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newServer(t *testing.T, kind testtoken.Kind, token *testtoken.Token) *server {
+	t.Helper()
+	dir := t.TempDir()
+	store, err := keystore.Create(dir, token.Settings)
+	must(t, err)
+
+	s := &server{Store: store, t: t, kind: kind, token: token, dir: dir}
+	t.Cleanup(func() { must(t, s.Close()) })
+	return s
+}
+
+func (s *server) restart() {
+	s.t.Helper()
+	must(s.t, s.Close())
+	store, err := keystore.Open(s.dir, s.token.Settings)
+	must(s.t, err)
+	s.Store = store
+}
+
+type key struct {
+	owner  []byte
+	record []byte
+	public [33]byte
+}
+
+func (s *server) newKey(owner string) key {
+	s.t.Helper()
+	record, public, err := s.NewKey(s.t.Context(), []byte(owner))
+	must(s.t, err)
+	return key{[]byte(owner), record, public}
+}
+
+// evaluates checks that the token returns the error want. If want is nil, it compares the result with software.
+func (s *server) evaluates(k key, want error) {
+	s.t.Helper()
+	scalar, element := ppss.GenerateKey()
+	got, err := s.Evaluate(s.t.Context(), k.owner, k.record, element)
+	if !errors.Is(err, want) {
+		s.t.Errorf("evaluating: %v, want %v", err, want)
+		return
+	}
+	if product, _ := ppss.Evaluate(scalar, k.public); want == nil && got != product {
+		s.t.Errorf("the result is %x, want %x", got, product)
+	}
+}
+
+// TestTokens is the contract of all tokens. Its parts run one after the other, because a process can open only one
+// PKCS#11 token.
+func TestTokens(t *testing.T) {
+	for _, kind := range testtoken.Kinds {
+		t.Run(string(kind), func(t *testing.T) {
+			s := newServer(t, kind, testtoken.New(t, kind))
+			checkConcurrentUse(s)
+			checkBadInput(s)
+			checkRestart(s)
+			checkDestroy(s)
+			if kind.Inside() {
+				checkFull(s)
+				checkSharedToken(s)
+			}
+			if kind != testtoken.Default {
+				checkClearedToken(s)
+			}
+		})
+	}
+}
+
+func checkConcurrentUse(s *server) {
+	var all sync.WaitGroup
+	for range 4 {
+		k := s.newKey("anna")
+		all.Go(func() {
+			for range 5 {
+				s.evaluates(k, nil)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func checkBadInput(s *server) {
+	k := s.newKey("anna")
+	if _, err := s.Evaluate(s.t.Context(), k.owner, k.record, [33]byte{9}); !errors.Is(err, hsm.ErrPoint) {
+		s.t.Errorf("bytes that are no point: %v", err)
+	}
+
+	// A TPM with protection against dictionary attacks would lock itself.
+	for range 10 {
+		s.evaluates(key{owner: []byte("ben"), record: k.record}, hsm.ErrRecord)
+	}
+	for i := range k.record {
+		damaged := bytes.Clone(k.record)
+		damaged[i] ^= 1
+		s.evaluates(key{owner: k.owner, record: damaged}, hsm.ErrRecord)
+		s.evaluates(key{owner: k.owner, record: k.record[:i]}, hsm.ErrRecord)
+	}
+	s.evaluates(k, nil)
+}
+
+func checkRestart(s *server) {
+	k := s.newKey("anna")
+	closed := s.Store
+	s.restart()
+
+	s.evaluates(k, nil)
+	if !bytes.Equal(s.Certificate.Leaf.RawSubjectPublicKeyInfo, closed.Certificate.Leaf.RawSubjectPublicKeyInfo) {
+		s.t.Error("the server has another TLS key after a restart")
+	}
+	if _, _, err := closed.NewKey(s.t.Context(), k.owner); !errors.Is(err, hsm.ErrClosed) {
+		s.t.Errorf("a closed token: %v", err)
+	}
+}
+
+func checkDestroy(s *server) {
+	old := s.newKey("anna")
+	kept := s.newKey("anna")
+	for range 2 {
+		must(s.t, s.Destroy(s.t.Context(), old.owner, old.record))
+	}
+	must(s.t, s.Destroy(s.t.Context(), []byte("ben"), kept.record))
+	s.restart()
+
+	s.evaluates(kept, nil)
+	if s.kind.Inside() {
+		s.evaluates(old, hsm.ErrRecord)
+	}
+}
+
+func checkFull(s *server) {
+	k := s.newKey("anna")
+	s.token.SetFull(true)
+	s.restart()
+
+	s.evaluates(k, nil)
+	if _, _, err := s.NewKey(s.t.Context(), k.owner); !errors.Is(err, hsm.ErrFull) {
+		s.t.Errorf("a full token: %v", err)
+	}
+	s.token.SetFull(false)
+
+	// The caller gets the record of each key that takes room, even if its client has hung up.
+	ended, cancel := context.WithCancel(s.t.Context())
+	cancel()
+	_, _, err := s.NewKey(ended, k.owner)
+	must(s.t, err)
+}
+
+// checkSharedToken erases a second server in the same token.
+func checkSharedToken(s *server) {
+	k := s.newKey("anna")
+	must(s.t, s.Close())
+	other := newServer(s.t, s.kind, s.token)
+	other.evaluates(k, hsm.ErrRecord)
+	must(s.t, other.Close())
+
+	must(s.t, keystore.Erase(other.dir, s.token.Settings))
+	if _, err := keystore.Open(other.dir, s.token.Settings); !errors.Is(err, keystore.ErrOtherToken) {
+		s.t.Errorf("opening an erased server: %v", err)
+	}
+	s.restart()
+	s.evaluates(k, nil)
+}
+
+func checkClearedToken(s *server) {
+	must(s.t, s.Close())
+	s.token.Clear(s.kind)
+	if _, err := keystore.Open(s.dir, s.token.Settings); !errors.Is(err, keystore.ErrOtherToken) {
+		s.t.Errorf("a cleared token: %v", err)
+	}
+	if err := keystore.Erase(s.dir, s.token.Settings); err == nil && s.kind != testtoken.TPM {
+		s.t.Error("erasing the keys in another token succeeds")
+	}
+
+	must(s.t, newServer(s.t, s.kind, s.token).Close())
+	if _, err := keystore.Open(s.dir, s.token.Settings); !errors.Is(err, keystore.ErrOtherToken) {
+		s.t.Errorf("the token of another server: %v", err)
+	}
+}
+
+// An unplugged token finds no keys. They must count neither as lost nor as destroyed.
+func TestUnpluggedTokenLosesNoKey(t *testing.T) {
+	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))
+	k := s.newKey("anna")
+	away := s.token.Dir + ".away"
+
+	must(t, os.Rename(s.token.Dir, away))
+	s.evaluates(k, hsm.ErrUnavailable)
+	must(t, os.Rename(away, s.token.Dir))
+	s.evaluates(k, nil)
+
+	must(t, os.Rename(s.token.Dir, away))
+	if s.Destroy(t.Context(), k.owner, k.record) == nil {
+		t.Error("an unplugged token destroys a key")
+	}
+}
+
+// Only the first start decides whether a server uses its optional TPM.
+func TestOptionalTPM(t *testing.T) {
+	token := testtoken.New(t, testtoken.TPM)
+	token.PowerOff()
+	if _, err := keystore.Create(t.TempDir(), token.Settings); !errors.Is(err, hsm.ErrUnavailable) {
+		t.Errorf("a broken TPM that is not optional: %v", err)
+	}
+
+	token.Settings.Optional = true
+	without := newServer(t, testtoken.TPM, token)
+	token.PowerOn()
+	without.restart()
+	if without.Location.TPM || without.Location.NoTPM == "" {
+		t.Errorf("after a first start with a broken TPM: %+v", without.Location)
+	}
+	must(t, without.Close())
+
+	with := newServer(t, testtoken.TPM, token)
+	if !with.Location.TPM {
+		t.Errorf("after a first start with a TPM: %+v", with.Location)
+	}
+	token.PowerOff()
+	if _, err := keystore.Open(with.dir, token.Settings); !errors.Is(err, hsm.ErrUnavailable) {
+		t.Errorf("a TPM that fails later: %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(with.dir, "token")); err == nil {
+		t.Error("a server with a TPM has a SoftHSM token")
+	}
+}

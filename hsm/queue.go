@@ -1,0 +1,82 @@
+package hsm
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+// Tests lower these times.
+var (
+	longestCall = 10 * time.Second // an HSM needs less than a second
+	watchEvery  = 5 * time.Second
+)
+
+// Queue runs the operations of one device, one at a time. It is safe for concurrent use.
+type Queue struct {
+	turn   chan struct{} // has an element while an operation runs
+	worked atomic.Int64  // successful operations
+}
+
+// NewQueue returns an empty queue.
+func NewQueue() *Queue { return &Queue{turn: make(chan struct{}, 1)} }
+
+// Do runs f when no other operation runs. It waits ten seconds for its turn, and ten more for f. After that time, or
+// when ctx ends, the error is [ErrUnavailable]. Then f may still be running, because a call into a driver cannot be
+// interrupted.
+func (q *Queue) Do(ctx context.Context, f func() error) error {
+	select {
+	case q.turn <- struct{}{}:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+	case <-time.After(longestCall):
+		return fmt.Errorf("%w: other calls keep it busy", ErrUnavailable)
+	}
+
+	done := make(chan error, 1)
+	go func() {
+		defer func() { <-q.turn }()
+		err := f()
+		if err == nil {
+			q.worked.Add(1)
+		}
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+	case <-time.After(longestCall):
+		return fmt.Errorf("%w: a call does not return", ErrUnavailable)
+	}
+}
+
+// Watch runs test every few seconds, until ctx is done. It returns an error if the test fails three times in a row, and
+// no other operation succeeds meanwhile. Then end the process and start it again, because a call that never returns
+// cannot be stopped in another way.
+func (q *Queue) Watch(ctx context.Context, test func() error) error {
+	failures := 0
+	var worked int64
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(watchEvery):
+		}
+
+		err := q.Do(ctx, test)
+		failures++
+
+		// A busy device may have no time for the test.
+		if now := q.worked.Load(); now > worked {
+			failures = 0
+			worked = now
+		}
+		if failures == 3 && ctx.Err() == nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package tpm
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+
+	"filippo.io/nistec"
+	"github.com/google/go-tpm/tpm2"
+
+	"coffer/hsm"
+)
+
+// keyTemplate describes a P-256 key for ECDH that cannot leave the TPM.
+var keyTemplate = tpm2.TPMTPublic{
+	Type:    tpm2.TPMAlgECC,
+	NameAlg: tpm2.TPMAlgSHA256,
+	ObjectAttributes: tpm2.TPMAObject{
+		FixedTPM:            true,
+		FixedParent:         true,
+		SensitiveDataOrigin: true,
+		UserWithAuth:        true,
+		Decrypt:             true,
+
+		// Otherwise, power failures and wrong owners would lock the TPM.
+		NoDA: true,
+	},
+	Parameters: tpm2.NewTPMUPublicParms(tpm2.TPMAlgECC, &tpm2.TPMSECCParms{
+		CurveID: tpm2.TPMECCNistP256,
+		Scheme: tpm2.TPMTECCScheme{
+			Scheme:  tpm2.TPMAlgECDH,
+			Details: tpm2.NewTPMUAsymScheme(tpm2.TPMAlgECDH, &tpm2.TPMSKeySchemeECDH{HashAlg: tpm2.TPMAlgSHA256}),
+		},
+	}),
+}
+
+// password returns the password of a key. It binds the key to its owner.
+func password(owner []byte) []byte {
+	hash := sha256.Sum256(owner)
+	// A TPM ignores zeros at the end.
+	hash[31] |= 1
+	return hash[:]
+}
+
+// NewKey makes a key for owner, which is any bytes. It returns the key's record and its public key. The record is a
+// TPM2B_PUBLIC and a TPM2B_PRIVATE.
+func (t *Token) NewKey(ctx context.Context, owner []byte) (record []byte, public [33]byte, err error) {
+	sensitive := &tpm2.TPMSSensitiveCreate{UserAuth: tpm2.TPM2BAuth{Buffer: password(owner)}}
+	var key *tpm2.CreateResponse
+	err = t.do(ctx, func() (err error) {
+		key, err = tpm2.Create{
+			ParentHandle: t.parent,
+			InSensitive:  tpm2.TPM2BSensitiveCreate{Sensitive: sensitive},
+			InPublic:     tpm2.New2B(keyTemplate),
+		}.Execute(t.device)
+		return err
+	})
+	if err != nil {
+		return nil, public, fmt.Errorf("tpm: making a key: %w", err)
+	}
+
+	area, err := key.OutPublic.Contents()
+	if err != nil {
+		return nil, public, fmt.Errorf("tpm: reading a public key: %w", err)
+	}
+	point, err := area.Unique.ECC()
+	if err != nil {
+		return nil, public, fmt.Errorf("tpm: reading a public key: %w", err)
+	}
+	public, err = compress(point)
+	return slices.Concat(tpm2.Marshal(key.OutPublic), tpm2.Marshal(key.OutPrivate)), public, err
+}
+
+// Evaluate returns k·blinded for the key k in record. This token must have made the record for owner. Errors:
+// [hsm.ErrPoint], [hsm.ErrRecord], [hsm.ErrUnavailable].
+func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) (evaluated [33]byte, err error) {
+	point, err := expand(blinded)
+	if err != nil {
+		return evaluated, err
+	}
+
+	var product *tpm2.ECDHZGenResponse
+	err = t.do(ctx, func() error {
+		key, err := t.load(record)
+		if err != nil {
+			return err
+		}
+		defer flush(t.device, key.ObjectHandle)
+
+		handle := tpm2.AuthHandle{Handle: key.ObjectHandle, Name: key.Name, Auth: tpm2.PasswordAuth(password(owner))}
+		product, err = tpm2.ECDHZGen{KeyHandle: handle, InPoint: tpm2.New2B(point)}.Execute(t.device)
+		if errors.Is(err, tpm2.TPMRCBadAuth) {
+			return hsm.ErrRecord
+		}
+		return err
+	})
+	if err != nil {
+		return evaluated, fmt.Errorf("tpm: evaluating: %w", err)
+	}
+
+	result, err := product.OutPoint.Contents()
+	if err != nil {
+		return evaluated, fmt.Errorf("tpm: reading the result: %w", err)
+	}
+	return compress(result)
+}
+
+// load puts the key of a record into the memory of the TPM. The caller must flush it.
+func (t *Token) load(record []byte) (*tpm2.LoadResponse, error) {
+	public, err := tpm2.Unmarshal[tpm2.TPM2BPublic](record)
+	if err != nil {
+		return nil, hsm.ErrRecord
+	}
+	rest, _ := bytes.CutPrefix(record, tpm2.Marshal(public))
+	private, err := tpm2.Unmarshal[tpm2.TPM2BPrivate](rest)
+	if err != nil {
+		return nil, hsm.ErrRecord
+	}
+
+	key, err := tpm2.Load{ParentHandle: t.parent, InPublic: *public, InPrivate: *private}.Execute(t.device)
+	if refusal, ok := errors.AsType[tpm2.TPMFmt1Error](err); ok {
+		// Both parameters come from the record.
+		if isParameter, _ := refusal.Parameter(); isParameter {
+			return nil, hsm.ErrRecord
+		}
+	}
+	return key, err
+}
+
+// Destroy does nothing, because the TPM stores no keys.
+func (*Token) Destroy(context.Context, []byte, []byte) error { return nil }
+
+// expand decodes a compressed point. Points off the curve must not reach the TPM.
+func expand(compressed [33]byte) (tpm2.TPMSECCPoint, error) {
+	point, err := nistec.NewP256Point().SetBytes(compressed[:])
+	if err != nil {
+		return tpm2.TPMSECCPoint{}, hsm.ErrPoint
+	}
+	raw := point.Bytes()
+	return tpm2.TPMSECCPoint{
+		X: tpm2.TPM2BECCParameter{Buffer: raw[1:33]},
+		Y: tpm2.TPM2BECCParameter{Buffer: raw[33:]},
+	}, nil
+}
+
+// compress encodes a point from the TPM. Some TPMs omit the zeros at the beginning of a coordinate.
+func compress(p *tpm2.TPMSECCPoint) ([33]byte, error) {
+	x := p.X.Buffer
+	y := p.Y.Buffer
+	if len(x) > 32 || len(y) > 32 {
+		return [33]byte{}, errors.New("tpm: the point is too long")
+	}
+
+	const uncompressed = 4
+	raw := slices.Concat([]byte{uncompressed}, make([]byte, 32-len(x)), x, make([]byte, 32-len(y)), y)
+	point, err := nistec.NewP256Point().SetBytes(raw)
+	if err != nil {
+		return [33]byte{}, fmt.Errorf("tpm: reading a point: %w", err)
+	}
+	return [33]byte(point.BytesCompressed()), nil
+}
