@@ -57,6 +57,12 @@ func (m *memory) get(e evaluation) (result protocol.Element, ok bool) {
 	return result, ok
 }
 
+func (m *memory) forget(e evaluation) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.all, e)
+}
+
 func (m *memory) set(e evaluation, result protocol.Element) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
