@@ -22,9 +22,9 @@ scripts:
 overrides:
   deb:
     depends: [libc6]
-    recommends: [softhsm2]
+    recommends: [softhsm2, tpm-udev] # tpm-udev gives the TPM a group that the service can join
   rpm:
     depends: [glibc]
-    recommends: [softhsm]
+    recommends: [softhsm, tpm2-tss]
 rpm:
   buildhost: coffer

@@ -151,12 +151,18 @@ type Status struct {
 	Leader  bool // it knows a leader
 	Leading bool
 	Applied uint64 // last entry that was applied here
+	Size    int    // in bytes; see [MaxSize]
 }
 
 // Status returns the state of this member.
 func (l *Log) Status() Status {
 	_, leader := l.raft.LeaderWithID()
-	return Status{Leader: leader != "", Leading: l.raft.State() == raft.Leader, Applied: l.raft.AppliedIndex()}
+	return Status{
+		Leader:  leader != "",
+		Leading: l.raft.State() == raft.Leader,
+		Applied: l.raft.AppliedIndex(),
+		Size:    l.store.bytes(),
+	}
 }
 
 // consumer hands committed commands to Config.Apply.

@@ -117,6 +117,13 @@ func (s *store) apply(c *change, size int) {
 	maps.Copy(s.values, c.Values)
 }
 
+// bytes returns the size of the changes in the file.
+func (s *store) bytes() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.size
+}
+
 func (s *store) FirstIndex() (uint64, error) { return 1, nil }
 
 func (s *store) LastIndex() (uint64, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"coffer/hsm/keystore"
 	httpserve "coffer/internal/serve"
 	"coffer/vault/node"
 )
@@ -22,7 +23,7 @@ import (
 func socket(dir string) string { return filepath.Join(dir, "control") }
 
 // serveControl answers on the control socket until ctx is done.
-func serveControl(ctx context.Context, dir string, n *node.Node, stop func()) error {
+func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
 	os.Remove(socket(dir)) // left by a server that was killed
 	l, err := net.Listen("unix", socket(dir))
 	if err != nil {
@@ -35,6 +36,7 @@ func serveControl(ctx context.Context, dir string, n *node.Node, stop func()) er
 	mux := http.NewServeMux()
 	mux.HandleFunc("/line", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Pair().String()) })
 	mux.HandleFunc("/status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
+	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(keys) })
 	mux.HandleFunc("/stop", func(http.ResponseWriter, *http.Request) { stop() })
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
@@ -53,7 +55,8 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-// ask sends a command to the server in dir. "/line" returns a new line, and "/status" a [node.Status].
+// ask sends a command to the server in dir. "/line" returns a new line, "/status" a [node.Status], and "/keys" a
+// [keystore.Location].
 func ask(dir, command string, answer any) error {
 	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,

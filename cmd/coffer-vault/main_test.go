@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/hsm/keystore"
 	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/ppss"
@@ -21,6 +23,7 @@ import (
 
 func TestMain(m *testing.M) {
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	protocol.CardMemory = 64
 	testuser.Main(m, "coffer-vault", main)
 }
 
@@ -80,7 +83,8 @@ func (m *machine) start() {
 // up runs "coffer-vault up" on the machine, and returns the line with address and code.
 func (m *machine) up() string {
 	m.t.Helper()
-	out := m.prints(0, `✓ This server is ready. Within a day, go to your own computer.
+	out := m.prints(0, `The keys are …
+✓ This server is ready. Within a day, go to your own computer.
 There, type this line into "coffer setup", or into "coffer friends join" if coffer is set up.
 If a friend…
 `+m.address+" …", "up")
@@ -93,6 +97,8 @@ type person struct {
 	t    *testing.T
 	key  [32]byte
 	card protocol.Access
+
+	laptop *client.Client
 }
 
 func (p *person) recovers() {
@@ -121,19 +127,19 @@ func (m *machine) registerAlone() *person {
 		r, err = c.Register(m.t.Context(), "right", false)
 	}
 	must(m.t, err)
-	return &person{m.t, c.Keys[0], r.Card}
+	return &person{m.t, c.Keys[0], r.Card, c}
 }
 
 func TestUpStatusDown(t *testing.T) {
 	t.Parallel()
 	pi := newMachine(t, "Anna")
-	pi.prints(1, "! This server belongs to nobody yet. …", "status")
+	pi.prints(1, "! This server belongs to nobody yet. …\nThe keys are on this disk.", "status")
 	anna := pi.registerAlone()
 	pi.Kill()
 	pi.prints(1, "! the server is not running…\n  start it: …", "status")
 	pi.start()
 	anna.recovers()
-	pi.prints(0, "✓ Anna's server works, and keeps 1 password. Friends: Anna.", "status")
+	pi.prints(0, "✓ Anna's server works, and keeps 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
 	pi.prints(1, "! this server has other settings already\n  change them in …", "up", "--foreground", "--name", "Ben")
 	pi.prints(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
 	pi.prints(0, "Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.", "down")
@@ -156,7 +162,7 @@ func TestLostFile(t *testing.T) {
 		testuser.Eventually(t, "the start", func() bool { return m.Ended() || m.answers() })
 		ended := m.Ended()
 		m.Kill()
-		if want := slices.Contains([]string{"ledger", "pin", "tls.pem", "token"}, file.Name()); ended != want {
+		if want := slices.Contains([]string{"identity", "ledger", "pin", "token"}, file.Name()); ended != want {
 			t.Errorf("without %s, the server refuses to start: %v", file.Name(), ended)
 		}
 		must(t, errors.Join(os.RemoveAll(path), os.Rename(away, path)))
@@ -203,7 +209,7 @@ func TestKilledFirstStart(t *testing.T) {
 				}
 			}
 			if hardware { // as if the server was killed after the token had made the keys
-				must(t, errors.Join(os.Rename(filepath.Join(m.dir, "tls.pem"), filepath.Join(m.dir, "tls.new")), os.Remove(filepath.Join(m.dir, "ledger"))))
+				m.undoFirstStart()
 			}
 			m.start()
 			m.up()
@@ -234,6 +240,21 @@ func TestStartedTwice(t *testing.T) {
 	anna.recovers()
 }
 
+// identity returns the fields of the file "identity", or nil.
+func (m *machine) identity() (fields map[string]any) {
+	if content, err := os.ReadFile(filepath.Join(m.dir, "identity")); err == nil {
+		must(m.t, json.Unmarshal(content, &fields))
+	}
+	return fields
+}
+
+// undoFirstStart leaves only the name in the file "identity", and removes the ledger.
+func (m *machine) undoFirstStart() {
+	content := fmt.Appendf(nil, `{"name": %q}`, m.identity()["name"])
+	must(m.t, os.WriteFile(filepath.Join(m.dir, "identity"), content, 0o600))
+	must(m.t, os.Remove(filepath.Join(m.dir, "ledger")))
+}
+
 func (m *machine) answers() bool {
 	return ask(m.dir, "/status", new(any)) == nil
 }
@@ -248,7 +269,7 @@ func (m *machine) initToken() (keep func()) {
 		os.WriteFile(conf, []byte("directories.tokendir = "+tokens+"\n"), 0o600))
 	must(m.t, err)
 	m.Env = append(m.Env, "SOFTHSM2_CONF="+conf)
-	m.flags = append(m.flags, "--hsm", softHSM[0], "--hsm-pin", pin)
+	m.flags = append(m.flags, "--hsm", "/usr/lib/softhsm/libsofthsm2.so", "--hsm-pin", pin)
 	m.Must("softhsm2-util", "--init-token", "--free", "--label", "coffer", "--so-pin", "12345678", "--pin", "1234")
 	object, err := filepath.Glob(filepath.Join(tokens, "*", "token.object"))
 	if err != nil || len(object) != 1 {
@@ -261,7 +282,7 @@ func (m *machine) initToken() (keep func()) {
 	}
 	return func() {
 		var err error
-		if _, missing := os.Stat(filepath.Join(m.dir, "tls.pem")); missing == nil {
+		if m.identity()["record"] != nil {
 			err = os.WriteFile(object[0], token, 0o600)
 		} else {
 			err = errors.Join(os.RemoveAll(tokens), os.CopyFS(tokens, os.DirFS(before)))
@@ -321,7 +342,7 @@ func TestRelativePIN(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for range 2 { // the second time, the settings exist
-		s := &settings{HSM: token{Module: "module.so", PINFile: "pin"}}
+		s := &settings{HSM: keystore.Settings{Module: "module.so", PINFile: "pin"}}
 		must(t, s.prepare(dir))
 	}
 	if s, err := readSettings(dir); err != nil || s.HSM.PINFile != filepath.Join(dir, "pin") {

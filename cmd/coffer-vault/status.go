@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/hsm/keystore"
 	"coffer/internal/human"
 	"coffer/vault/node"
 )
@@ -19,6 +20,12 @@ func (a *app) status() *cobra.Command {
 			if err := ask(a.dir, "/status", &s); err != nil {
 				return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
 			}
+			var keys keystore.Location
+			if err := ask(a.dir, "/keys", &keys); err != nil {
+				return err
+			}
+			defer fmt.Println(" ", describeKeys(keys))
+
 			switch friends := strings.Join(s.Friends, ", "); {
 			case s.Friends == nil:
 				fmt.Printf("! This server belongs to nobody yet. Get a line for your own computer: sudo coffer-vault up\n")

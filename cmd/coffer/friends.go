@@ -64,6 +64,7 @@ friend has this name already, the person takes his place.`,
 			return a.removeFriend(ctx, m, args[0])
 		}),
 	})
+	cmd.AddCommand(a.groupCommand())
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/hsm/keystore"
 	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/raftstore"
@@ -34,14 +35,13 @@ const hostileEnv = "COFFER_CHAOS_HOSTILE"
 const floodEnv = "COFFER_CHAOS_FLOOD"
 
 func hostileServer(ctx context.Context, dir string) error {
-	pem, err := os.ReadFile(filepath.Join(dir, "tls.pem"))
+	keys, err := keystore.Open(dir, keystore.Settings{})
 	if err != nil {
 		return err
 	}
-	certificate, err := tls.X509KeyPair(pem, pem)
-	if err != nil {
-		return err
-	}
+	defer keys.Close()
+	certificate := *keys.Certificate
+
 	v := new(friends.Vault)
 	b, err := os.ReadFile(filepath.Join(dir, "news"))
 	if err = errors.Join(err, v.UnmarshalBinary(b)); err != nil {

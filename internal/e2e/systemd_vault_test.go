@@ -44,3 +44,52 @@ func TestSystemdVault(t *testing.T) {
 	b.Must("coffer-vault", "down", "--yes")
 	becomes("=inactive")
 }
+
+// TestSystemdTPM: "up" chooses the TPM of the machine, and SoftHSM if the TPM is unusable. A booted machine has its own
+// /dev, so this test cannot reach a real TPM.
+func TestSystemdTPM(t *testing.T) {
+	t.Parallel()
+	const (
+		onDisk = "The keys are on this disk, because this machine has no usable TPM."
+		inTPM  = "The keys are in this machine's TPM."
+		dropIn = "/etc/systemd/system/coffer-vault.service.d/tpm.conf"
+	)
+	b := boot(t, "coffer-vault")
+	up := func(want string, usesTPM bool, flags ...string) {
+		t.Helper()
+		if out := b.Must("coffer-vault", append([]string{"up"}, flags...)...); !testuser.Contains(out, want) {
+			t.Errorf("up prints\n%s\nwant\n%s", out, want)
+		}
+		if has := b.Succeeds("test", "-e", dropIn); has != usesTPM {
+			t.Errorf("after %q, the drop-in exists: %v", want, has)
+		}
+	}
+
+	up(onDisk+"\n✓ …", false)
+	b.Must("coffer-vault", "down", "--yes")
+
+	// This device is /dev/null.
+	b.Sh("groupadd -f tss; mknod -m 660 /dev/tpmrm0 c 1 3; chgrp tss /dev/tpmrm0")
+	up(onDisk+"\nAt the first start, the TPM has failed: …/dev/tpmrm0…", false)
+
+	// The server keeps its choice when the TPM works.
+	b.Sh("rm /dev/tpmrm0; mkdir /run/tpm")
+	b.Must("systemd-run", "swtpm", "socket", "--tpm2", "--tpmstate", "dir=/run/tpm",
+		"--server", "type=unixio,path=/dev/tpmrm0", "--flags", "not-need-init,startup-clear")
+	b.Shows(0, "", "test", "-S", "/dev/tpmrm0")
+	b.Sh("chown root:tss /dev/tpmrm0; chmod 660 /dev/tpmrm0; systemctl stop coffer-vault")
+	up(onDisk, false)
+	b.Must("coffer-vault", "down", "--yes")
+
+	up("The keys are on this disk.", false, "--tpm", "none")
+	b.Must("coffer-vault", "down", "--yes")
+
+	up(inTPM, true)
+	before := b.property("coffer-vault", "MainPID")
+	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-boxes", "5")
+	if b.property("coffer-vault", "MainPID") == before {
+		t.Error("--app has not restarted the server")
+	}
+	b.Must("coffer-vault", "down", "--yes")
+	b.Must("test", "!", "-e", dropIn)
+}

@@ -24,12 +24,14 @@ func newVault(t *testing.T) *vault {
 }
 
 // up starts a new server, and returns its line.
-func (v *vault) up(name string) (line string) {
+func (v *vault) up(name string, flags ...string) (line string) {
 	t := v.m.T
 	t.Helper()
 	dir, metrics := filepath.Join(v.dir, strconv.Itoa(len(v.servers))), testuser.FreeAddress(t)
 	v.metrics = append(v.metrics, metrics)
-	v.servers = append(v.servers, v.m.Start("coffer-vault", "up", "--foreground", "--dir", dir, "--listen", testuser.FreeAddress(t), "--name", name, "--metrics", metrics))
+	args := []string{"up", "--foreground", "--dir", dir, "--listen", testuser.FreeAddress(t), "--name", name}
+	args = append(args, "--metrics", metrics)
+	v.servers = append(v.servers, v.m.Start("coffer-vault", append(args, flags...)...))
 	testuser.Eventually(t, name+"'s server", func() bool {
 		out, _, code := v.m.Run("coffer-vault", "up", "--dir", dir)
 		line = lastLine(out)
@@ -45,11 +47,17 @@ func lastLine(text string) string {
 
 func startVault(t *testing.T) *vault {
 	t.Helper()
+	return startVaultWith(t, [3][]string{})
+}
+
+// startVaultWith passes more flags to each server.
+func startVaultWith(t *testing.T, flags [3][]string) *vault {
+	t.Helper()
 	v := newVault(t)
 	for i, name := range []string{"Anna", "Ben", "Cleo"} {
 		m := newMachine(t)
 		m.Must("coffer", "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
-		lines := []string{v.up(name)}
+		lines := []string{v.up(name, flags[i]...)}
 		if i > 0 {
 			lines = []string{v.invite(name), lines[0]}
 		}

@@ -13,6 +13,9 @@ func (n *Node) registerMetrics() {
 	gauge("boxes", "Boxes in the ledger.", func(s *Status) float64 { return float64(s.Boxes) })
 	gauge("list", "Number of the present list of friends.", func(s *Status) float64 { return float64(s.List) })
 	gauge("log_applied", "Last entry of the log that was applied.", func(s *Status) float64 { return float64(s.Applied) })
+	gauge("log_bytes", "Size of today's log. At 128 MiB, it orders no more guesses.", func(s *Status) float64 {
+		return float64(s.LogSize)
+	})
 	gauge("has_leader", "1 if the log has a leader.", func(s *Status) float64 {
 		if !s.Leader {
 			return 0

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"coffer/vault/protocol"
+)
+
+// appSettings say whose tickets admit users to this server.
+type appSettings struct {
+	Apps     []string `json:"apps,omitempty"` // Ed25519 public keys in hex
+	MaxBoxes int      `json:"maxBoxes,omitempty"`
+}
+
+func (a *appSettings) addFlags(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&a.Apps, "app", nil,
+		"admit the users of the app with this Ed25519 public `KEY` in hex, or of \"none\"; repeat it for a second key")
+	flags.IntVar(&a.MaxBoxes, "max-boxes", 0, "admit no new user of an app if this server has `N` passwords")
+}
+
+// given reports whether a has any value.
+func (a appSettings) given() bool { return len(a.Apps) > 0 || a.MaxBoxes != 0 }
+
+// update returns the settings after these flags have changed them.
+func (a appSettings) update(flags appSettings) (appSettings, error) {
+	if slices.Equal(flags.Apps, []string{none}) {
+		a = appSettings{}
+	} else if len(flags.Apps) > 0 {
+		a.Apps = flags.Apps
+	}
+	if flags.MaxBoxes != 0 {
+		a.MaxBoxes = flags.MaxBoxes
+	}
+
+	_, err := a.keys()
+	return a, err
+}
+
+// keys returns the public keys of the apps, or an error if the settings are not valid.
+func (a appSettings) keys() ([]protocol.PublicKey, error) {
+	var keys []protocol.PublicKey
+	for _, text := range a.Apps {
+		// The error does not repeat the text, because it may be a private key.
+		key, err := hex.DecodeString(text)
+		if err != nil || len(key) != len(protocol.PublicKey{}) {
+			return nil, errors.New("--app needs an Ed25519 public key of 64 hex digits")
+		}
+		keys = append(keys, protocol.PublicKey(key))
+	}
+
+	switch {
+	case len(keys) > 0 && a.MaxBoxes < 1:
+		return nil, fmt.Errorf("--app needs --max-boxes with a number above 0, not %d", a.MaxBoxes)
+	case len(keys) == 0 && a.MaxBoxes != 0:
+		return nil, errors.New("--max-boxes needs --app")
+	}
+	return keys, nil
+}

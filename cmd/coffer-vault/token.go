@@ -1,0 +1,96 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"coffer/hsm"
+	"coffer/hsm/keystore"
+)
+
+const (
+	// defaultTPM is the kernel's resource manager for the first TPM.
+	defaultTPM = "/dev/tpmrm0"
+
+	// none is the value of a flag that switches its feature off.
+	none = "none"
+)
+
+func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
+	flags.StringVar(&s.TPM, "tpm", "",
+		"keep the keys in the TPM 2.0 at `DEVICE`, or in \"none\"; the default is "+defaultTPM+" if it works, unless you give --dir")
+	flags.StringVar(&s.Module, "hsm", "", "keep the keys in the hardware security module with this PKCS#11 `LIBRARY`")
+	flags.StringVar(&s.Label, "hsm-token", "", "`LABEL` of the module's token; the default is "+keystore.DefaultLabel)
+	flags.StringVar(&s.PINFile, "hsm-pin", "", "`FILE` with the PIN of the module's token")
+	flags.BoolVar(&s.Wrap, "hsm-wrap", false, "let the module only wrap the keys, so that it needs no room for them")
+}
+
+// chooseToken returns the token that the flags name for a new server in dir. Its paths are absolute, because the
+// service has another working directory.
+func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings, err error) {
+	wantsTPM := flags.TPM != "" && flags.TPM != none
+	switch {
+	case flags.Module != "" && wantsTPM:
+		return chosen, errors.New("--hsm and --tpm exclude each other")
+	case flags.Module != "" && flags.PINFile == "":
+		return chosen, errors.New("--hsm needs --hsm-pin")
+	case flags.Module != "":
+		chosen = keystore.Settings{Module: flags.Module, Label: cmp.Or(flags.Label, keystore.DefaultLabel), Wrap: flags.Wrap}
+		chosen.PINFile, err = filepath.Abs(flags.PINFile)
+		return chosen, err
+	case flags != keystore.Settings{TPM: flags.TPM}:
+		return chosen, errors.New("--hsm-pin, --hsm-token and --hsm-wrap need --hsm")
+	case strings.ContainsAny(flags.TPM, " \t\r\n:%\\\"'"):
+		// The path becomes a part of a systemd unit.
+		return chosen, fmt.Errorf("%q is not the path of a TPM", flags.TPM)
+	case wantsTPM:
+		chosen.TPM, err = filepath.Abs(flags.TPM)
+		return chosen, err
+	case flags.TPM == "" && dir == defaultDir:
+		return keystore.Settings{TPM: defaultTPM, Optional: true}, nil
+	}
+	return chosen, nil
+}
+
+// openKeys opens the token of the server. At the first start, it creates the keys.
+func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
+	store, err := keystore.Open(dir, s)
+	_, noLedger := os.Stat(filepath.Join(dir, "ledger"))
+	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(noLedger, os.ErrNotExist) {
+		store, err = keystore.Create(dir, s)
+	}
+
+	switch {
+	case errors.Is(err, keystore.ErrOtherToken):
+		return nil, hinted(err, "connect the right one. If it is lost, "+beginAgain)
+	case errors.Is(err, keystore.ErrNoIdentity):
+		return nil, hinted(err, beginAgain)
+	case errors.Is(err, keystore.ErrNoSoftHSM):
+		return nil, hinted(err, "install it: apt install softhsm2")
+	case errors.Is(err, keystore.ErrPINFile):
+		pin := s.PINPath(dir)
+		return nil, hinted(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
+	case errors.Is(err, hsm.ErrProbe) && s.Wrap:
+		return nil, hinted(err, "most modules work only without --hsm-wrap")
+	}
+	return store, err
+}
+
+// describeKeys returns a sentence that says where the keys of a server are.
+func describeKeys(at keystore.Location) string {
+	switch {
+	case at.TPM:
+		return "The keys are in this machine's TPM. If a firmware update clears it, replace the server."
+	case at.HSM != "":
+		return fmt.Sprintf("The keys are in the HSM %q.", at.HSM)
+	case at.NoTPM != "":
+		return "The keys are on this disk, because this machine has no usable TPM."
+	}
+	return "The keys are on this disk."
+}

@@ -1,0 +1,212 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/hsm/keystore"
+	"coffer/internal/testtoken"
+	"coffer/internal/testuser"
+	"coffer/ppss"
+	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+// machineWith starts a server with a new token.
+func machineWith(t *testing.T, kind testtoken.Kind) (*machine, *testtoken.Token) {
+	t.Helper()
+	token := testtoken.New(t, kind)
+	m := prepareMachine(t, "Anna")
+	m.flags = append(m.flags, token.Flags()...)
+	m.start()
+	return m, token
+}
+
+// copyDisk kills the server and starts it again. The result replaces its folder with a copy from this moment.
+func (m *machine) copyDisk() (restore func()) {
+	m.Kill()
+	m.Must("cp", "-a", m.dir, "copy")
+	m.start()
+	return func() {
+		m.Kill()
+		must(m.t, os.RemoveAll(m.dir))
+		m.Must("cp", "-a", "copy", m.dir)
+		m.start()
+	}
+}
+
+// tries types a password until the server answers.
+func (p *person) tries(password string) (result error) {
+	p.t.Helper()
+	recovery, err := client.Find(p.t.Context(), p.card)
+	must(p.t, err)
+	testuser.Eventually(p.t, "an answer", func() bool {
+		_, result = recovery.Try(p.t.Context(), password)
+		return !errors.As(result, new(*client.Unreachable))
+	})
+	return result
+}
+
+func (p *person) mistypes(times int) {
+	p.t.Helper()
+	for range times {
+		if err := p.tries("wrong"); !errors.As(err, new(*client.WrongPassword)) {
+			p.t.Fatalf("a wrong password: %v", err)
+		}
+	}
+}
+
+func (m *machine) hasKeyFile() bool {
+	files, err := filepath.Glob(filepath.Join(m.dir, "keys", "*", "*"))
+	must(m.t, err)
+	return len(files) > 0
+}
+
+// TestEachToken follows a server from "up" to "down".
+func TestEachToken(t *testing.T) {
+	t.Parallel()
+	for kind, sentence := range map[testtoken.Kind]string{
+		testtoken.Default: "The keys are on this disk.",
+		testtoken.TPM:     "The keys are in this machine's TPM. If a firmware update clears it, replace the server.",
+		testtoken.SoftHSM: `The keys are in the HSM "coffer".`,
+		testtoken.Wrap:    `The keys are in the HSM "coffer".`,
+		testtoken.NSS:     `The keys are in the HSM "NSS Certificate DB".`,
+	} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			m, _ := machineWith(t, kind)
+			anna := m.registerAlone()
+			restore := m.copyDisk()
+			anna.recovers()
+			m.prints(0, "✓ Anna's server works…\n"+sentence, "status")
+			if m.Succeeds("grep", "-rq", "PRIVATE KEY", m.dir) {
+				t.Error("the TLS key is on the disk")
+			}
+
+			anna.mistypes(protocol.Budget)
+			m.Until("the end of the key", func() bool { return !m.hasKeyFile() })
+			restore()
+			if !kind.Inside() {
+				anna.recovers()
+			} else if err := anna.tries("right"); !errors.Is(err, client.ErrLost) {
+				t.Errorf("with an older copy of the disk: %v", err)
+			}
+
+			m.prints(0, "✓ …", "down", "--yes")
+		})
+	}
+}
+
+func TestOtherToken(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []testtoken.Kind{testtoken.TPM, testtoken.SoftHSM, testtoken.Wrap, testtoken.NSS} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			m, token := machineWith(t, kind)
+			m.Stop()
+			m.prints(1, "! this server has chosen its HSM or TPM already\nbegin again…", "up", "--foreground", "--tpm", "none")
+
+			token.Clear(kind)
+			const want = "! this is not the HSM or TPM that has the keys of this server, or it was cleared\n…begin again…"
+			m.prints(1, want, "up", "--foreground")
+		})
+	}
+}
+
+// A full token refuses a new password, and the old password still works.
+func TestFullToken(t *testing.T) {
+	t.Parallel()
+	m, token := machineWith(t, testtoken.SoftHSM)
+	anna := m.registerAlone()
+	token.SetFull(true)
+
+	_, err := anna.laptop.Register(t.Context(), "another", false)
+	if refusal, ok := errors.AsType[*protocol.Refusal](err); !ok || refusal.Reason != protocol.Full {
+		t.Errorf("a new password: %v", err)
+	}
+	m.Kill()
+	m.start()
+	anna.recovers()
+}
+
+// The server dies after the token has destroyed a key, and before the key file has changed. The next start removes the
+// rest. The key stays destroyed, and the tenth guess still gets its answer.
+func TestKilledWhileDestroying(t *testing.T) {
+	t.Parallel()
+	m, token := machineWith(t, testtoken.SoftHSM)
+	objects := func() int {
+		files, err := filepath.Glob(filepath.Join(token.Dir, "*", "*.object"))
+		must(t, err)
+		return len(files)
+	}
+	before := objects()
+	anna := m.registerAlone()
+	restore := m.copyDisk()
+	anna.mistypes(protocol.Budget - 1)
+
+	token.KillAfterDestroy()
+	key := protocol.CardKey(anna.card.Code)
+	server := &friends.Peer{Address: m.address}
+	var box protocol.Contents
+	must(t, server.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box))
+	_, element := ppss.GenerateKey()
+	tenth := protocol.NewGuess(key, box.Owner.BoxID(), box.State.Numbers.At(), element)
+	guess := func() error { return server.Call(t.Context(), protocol.PathGuess, tenth, new(protocol.Evaluation)) }
+	testuser.Eventually(t, "the kill", func() bool {
+		// The kill may come before the answer.
+		_ = guess()
+		return m.Ended()
+	})
+	if !m.hasKeyFile() {
+		t.Fatal("the key file has changed before the token")
+	}
+
+	m.start()
+	m.Until("the end of the key file", func() bool { return !m.hasKeyFile() })
+	testuser.Retry(t, "the answer to the tenth guess", guess)
+	if now := objects(); now != before {
+		t.Errorf("the token has %d objects, want %d", now, before)
+	}
+	restore()
+	if err := anna.tries("right"); !errors.Is(err, client.ErrLost) {
+		t.Errorf("with an older copy of the disk: %v", err)
+	}
+}
+
+// Only a server in the default folder uses the TPM of the machine unasked. So no test can reach a real TPM.
+func TestChooseToken(t *testing.T) {
+	for _, c := range []struct {
+		dir         string
+		flags, want keystore.Settings
+	}{
+		{dir: defaultDir, want: keystore.Settings{TPM: defaultTPM, Optional: true}},
+		{dir: defaultDir, flags: keystore.Settings{TPM: none}},
+		{dir: defaultDir, flags: keystore.Settings{TPM: "/dev/tpmrm1"}, want: keystore.Settings{TPM: "/dev/tpmrm1"}},
+		{dir: t.TempDir()},
+	} {
+		if got, err := chooseToken(c.flags, c.dir); err != nil || got != c.want {
+			t.Errorf("%+v in %s: %+v, %v", c.flags, c.dir, got, err)
+		}
+	}
+}
+
+func TestWrongFlags(t *testing.T) {
+	t.Parallel()
+	m := prepareMachine(t, "Anna")
+	key := strings.Repeat("ab", 32)
+	for flags, want := range map[string]string{
+		"--hsm a.so --hsm-pin pin --tpm b": "--hsm and --tpm exclude each other",
+		"--hsm a.so":                       "--hsm needs --hsm-pin",
+		"--hsm-wrap":                       "… need --hsm",
+		"--app abcd --max-boxes 5":         "--app needs an Ed25519 public key of 64 hex digits",
+		"--app " + key:                     "--app needs --max-boxes …",
+		"--max-boxes 5":                    "--max-boxes needs --app",
+	} {
+		m.prints(2, "! "+want+"\nsee: coffer-vault up --help", strings.Fields("up --foreground "+flags)...)
+	}
+	m.prints(2, "! with --dir, --app and --max-boxes need --foreground\nsee: …", "up", "--app", key)
+}

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+// TicketFunc asks the server of an app for the ticket of an owner key; see [protocol.NewTicket]. A client calls it at
+// most once in each operation, and only if it has something to send.
+type TicketFunc func(ctx context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error)
+
+// Group returns the list of friends and the addresses of their servers, for [Client.JoinGroup].
+func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
+	var group *protocol.Group
+	err := c.do(ctx, func(s *session) error {
+		// The list of this machine may be old, so enough servers must confirm it.
+		list := s.Vault.List()
+		if servers := s.servers(); len(servers) < list.Threshold() {
+			return s.unreachable(servers, list.Threshold(), "Nothing has changed.")
+		}
+		group = &protocol.Group{List: *list, Addresses: s.addresses()}
+		return nil
+	})
+	return group, err
+}
+
+// JoinGroup makes a group the vault of this machine. It asks no server. If the machine uses this vault already, it only
+// learns the addresses. The error is [ErrOtherVault] if the machine uses another vault.
+func (c *Client) JoinGroup(text string) error {
+	group, err := protocol.ParseGroup(text)
+	if err != nil {
+		return err
+	}
+	vault, err := friends.New(protocol.SignedList{List: group.List})
+	if err != nil {
+		return err
+	}
+	vault.Hint(group.Addresses...)
+
+	return c.locked(func(s *session) error {
+		if s.Vault != nil && s.Vault.List().Vault != group.List.Vault {
+			return ErrOtherVault
+		}
+		return s.move(vault)
+	})
+}
+
+// admitted reports whether the servers should accept changes of the box.
+func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.box.Owner) }
+
+// ticket returns the ticket for the box, or nil if this client belongs to no app.
+func (s *session) ticket(ctx context.Context) ([]byte, error) {
+	if s.Ticket == nil || s.box.ticket != nil {
+		return s.box.ticket, nil
+	}
+
+	ticket, err := s.Ticket(ctx, s.Vault.List().Vault, s.box.Owner)
+	if err != nil {
+		return nil, fmt.Errorf("getting a ticket from the app's server: %w", err)
+	}
+	s.box.ticket = ticket
+	return ticket, nil
+}
+
+// ErrTicket means that a server does not know the key of the app, or that the ticket is for another owner or vault.
+var ErrTicket = errors.New("the server does not accept the app's ticket")
+
+// Refused means that so many servers refuse a change that the others are too few.
+type Refused struct {
+	Reasons []error // each names the owner of a server, and wraps a [protocol.Refusal] or [ErrTicket]
+	Effect  string  // a sentence: what has changed, or whether a try was counted
+}
+
+func (e *Refused) Error() string {
+	var reasons []string
+	for _, reason := range e.Reasons {
+		reasons = append(reasons, reason.Error())
+	}
+	slices.Sort(reasons)
+	return fmt.Sprintf("the servers refuse the change (%s). %s", strings.Join(reasons, "; "), e.Effect)
+}
+
+func (e *Refused) Unwrap() []error { return e.Reasons }
+
+// noteRefusal remembers the error of a server, if the server has refused parts or guesses.
+func (s *session) noteRefusal(by server, err error) {
+	switch why := reason(err); {
+	case why == 0:
+		return
+	case why == protocol.Invite && s.Ticket != nil:
+		err = ErrTicket
+	}
+	s.box.refusals = append(s.box.refusals, fmt.Errorf("%s: %w", by.Name, err))
+}
+
+// tooFew returns [Refused] if the refusals alone leave too few servers with all parts, and otherwise e.
+func (s *session) tooFew(e *Unreachable) error {
+	list := s.Vault.List()
+	if len(list.Friends)-len(s.box.refusals) < list.Threshold() {
+		return &Refused{Reasons: s.box.refusals, Effect: e.Effect}
+	}
+	return e
+}

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"slices"
+
+	"coffer/vault/protocol"
+)
+
+// hasTicket reports whether an app of this server has admitted the owner.
+func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
+	vault := n.vault.Load()
+	if vault == nil {
+		return false
+	}
+	id := vault.List().Vault
+	return slices.ContainsFunc(n.c.Apps, func(app protocol.PublicKey) bool {
+		return protocol.VerifyTicket(app, id, owner, ticket)
+	})
+}
+
+// putWithTicket stores parts and guesses for the user of an app. They skip the log, because the users would fill it.
+func (n *Node) putWithTicket(p *protocol.Puts) error {
+	if !n.hasTicket(p.Owner, p.Ticket) {
+		return &protocol.Refusal{Reason: protocol.Invite}
+	}
+
+	// Without the lock, concurrent requests could exceed the limit.
+	n.admitting.Lock()
+	defer n.admitting.Unlock()
+	if !n.ledger.Knows(p.Owner.BoxID()) && n.ledger.Boxes() >= n.c.MaxBoxes {
+		return &protocol.Refusal{Reason: protocol.Full}
+	}
+	_, err := n.ledger.Put(p)
+	return err
+}

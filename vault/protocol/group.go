@@ -1,0 +1,38 @@
+package protocol
+
+import (
+	"encoding/base64"
+	"errors"
+	"strings"
+)
+
+// Group tells the users of an app which servers protect their passwords. It contains no secret, but a client trusts its
+// list. So an app must get it from a trusted source.
+type Group struct {
+	_         struct{} `cbor:",toarray"`
+	List      List
+	Addresses []string
+}
+
+const groupPrefix = "coffer-group-1."
+
+// String returns the group as one word: a prefix with the version, and then CBOR in base64url.
+func (g *Group) String() string {
+	return groupPrefix + base64.RawURLEncoding.EncodeToString(Encode(g))
+}
+
+// ParseGroup reads the result of [Group.String].
+func ParseGroup(text string) (*Group, error) {
+	invalid := errors.New(`this is not the output of "coffer friends group"`)
+	encoded, hasPrefix := strings.CutPrefix(strings.TrimSpace(text), groupPrefix)
+	raw, err := base64.RawURLEncoding.DecodeString(encoded)
+	if !hasPrefix || err != nil {
+		return nil, invalid
+	}
+
+	g := new(Group)
+	if Decode(raw, g) != nil || !g.List.Valid() || len(g.Addresses) == 0 {
+		return nil, invalid
+	}
+	return g, nil
+}
