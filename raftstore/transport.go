@@ -53,7 +53,8 @@ func newTransport(l *Log, self raft.ServerID) *transport {
 		}
 		config := &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{l.c.Certificate},
-			InsecureSkipVerify: true, // VerifyConnection compares the key instead
+			CurvePreferences:   []tls.CurveID{tls.X25519MLKEM768}, // resists quantum computers
+			InsecureSkipVerify: true,                              // VerifyConnection compares the key instead
 			VerifyConnection: func(s tls.ConnectionState) error {
 				if shown(&s) != memberID(key) {
 					return errors.New("another server has the address of this member")

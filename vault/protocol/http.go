@@ -29,11 +29,15 @@ const (
 	PathPair  = "/v1/pair"  // Pair -> Paired
 )
 
+// KeyExchange is the only key exchange of a vault. It resists quantum computers, so recorded traffic stays private.
+const KeyExchange = tls.X25519MLKEM768
+
 // ServerTLS returns a client's TLS settings for the server with this key. They ignore names and certificate
 // authorities. A nil key accepts any server: the caller must verify everything that it answers.
 func ServerTLS(key *ServerID) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
+		CurvePreferences:   []tls.CurveID{KeyExchange},
 		InsecureSkipVerify: true, // VerifyConnection compares the key instead
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if key != nil && Shown(&s) != *key {

@@ -62,7 +62,7 @@ type Status struct {
 	Version   uint64   // of its highest paths; see [Version]
 	List      uint64   // number of its present list
 	Time      int64    // of its clock, in seconds since 1970
-	Stuck     bool     // its log has had no leader for minutes, so it counts no guesses
+	Stuck     bool     // its log has had no leader for minutes, so it allows one guess an hour
 	Full      bool     // its disk is full
 	Unreached bool     // it reaches other servers, but none of them reaches it
 }
