@@ -165,15 +165,28 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 			return Recovered(d.Got), nil
 		case d.Password != "":
 			return nil, err
-		case errors.As(err, &away), errors.As(err, &wrong) && len(wrong.Missing) > 0:
+		case errors.As(err, &away):
 			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
 			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
+		case errors.As(err, &wrong) && len(wrong.Missing) > 0:
+			prompt = perhapsWrong(wrong)
 		case errors.As(err, &wrong) && wrong.Left > 0:
 			prompt = fmt.Sprintf("✗ Wrong password. %s left: ", tries(wrong.Left))
 		default:
 			return nil, err
 		}
 	}
+}
+
+// perhapsWrong returns the prompt after a password that may be right, because one server may lie while others are
+// offline.
+func perhapsWrong(wrong *client.WrongPassword) string {
+	back := wrong.Missing[0] + "'s server is back"
+	if len(wrong.Missing) > 1 {
+		back = "the servers of " + human.And(wrong.Missing) + " are back"
+	}
+	return "✗ Wrong password. " + tries(wrong.Left) + " left.\n" +
+		"  Are you sure of it? Enter it here again when " + back + ". That costs no try.\nPassword: "
 }
 
 func tries(n int) string {

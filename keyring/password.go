@@ -10,7 +10,7 @@ import (
 )
 
 // Requirements for a password. They exclude passwords that can be guessed in ten tries. The vault does not limit the
-// guesses of an attacker who controls most of its servers. Only a strong password protects against him.
+// guesses of an attacker who has the card and controls most of its servers. Only a strong password stops him.
 const (
 	minLength = 10 // characters
 	minScore  = 3  // on zxcvbn's scale from 0 to 4: at least 10^8 guesses

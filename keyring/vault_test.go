@@ -2,7 +2,9 @@ package keyring
 
 import (
 	"errors"
+	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"coffer/internal/testvault"
@@ -52,5 +54,32 @@ func TestAskPasswordDuringOutage(t *testing.T) {
 	got, err := d.Keys(t.Context())
 	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || asked < 2 {
 		t.Errorf("asked %d times: %+v, %v", asked, d.Got, err)
+	}
+}
+
+// While a server is offline, another one could lie about the right password.
+func TestWrongPasswordWhileServerIsOffline(t *testing.T) {
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	v := testvault.New(t, 3)
+	set, err := v.Laptops[0].Register(t.Context(), goodPassword, false)
+	must(t, err)
+	v.Servers[0].Stop()
+
+	var d Dialog
+	must(t, d.UseCard(t.Context(), set.Card))
+	var prompt string
+	d.AskSecret = func(text string) (string, error) {
+		if strings.Contains(text, "Wrong password") {
+			prompt = text
+			return "", io.EOF
+		}
+		return "a typing mistake", nil
+	}
+
+	_, err = d.Keys(t.Context())
+	const want = "✗ Wrong password. 9 tries left.\n" +
+		"  Are you sure of it? Enter it here again when Anna's server is back. That costs no try.\nPassword: "
+	if !errors.Is(err, io.EOF) || prompt != want {
+		t.Errorf("got %q, %v", prompt, err)
 	}
 }

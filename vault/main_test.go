@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -181,7 +180,10 @@ func element() protocol.Element {
 
 // again reports whether the same request may succeed later.
 func again(err error) bool {
-	return err != nil && !errors.As(err, new(*protocol.Refusal)) || refused(err, protocol.Busy) || refused(err, protocol.Unavailable)
+	if !errors.As(err, new(*protocol.Refusal)) {
+		return err != nil
+	}
+	return refused(err, protocol.Busy) || refused(err, protocol.Unavailable) || refused(err, protocol.Slow)
 }
 
 // steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have
@@ -221,24 +223,5 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 
 // forge lets a server change its answers for one path.
 func forge[A any](s *testvault.Server, path string, change func(*A)) {
-	f := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
-		if r.URL.Path == path {
-			w = forger[A]{w, change}
-		}
-		h.ServeHTTP(w, r)
-	}
-	s.Fault.Store(&f)
-}
-
-type forger[A any] struct {
-	http.ResponseWriter
-	change func(*A)
-}
-
-func (f forger[A]) Write(b []byte) (int, error) {
-	if answer := new(A); protocol.Decode(b, answer) == nil {
-		f.change(answer)
-		b = protocol.Encode(answer)
-	}
-	return f.ResponseWriter.Write(b)
+	testvault.Forge(s, path, change)
 }

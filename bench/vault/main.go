@@ -34,7 +34,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, serve(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
-	boxes := flag.Int("boxes", 2000, "boxes to guess at, at most 2,700; each gets four guesses")
+	boxes := flag.Int("boxes", 250, "boxes to guess at, at most 250; each gets nine guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
@@ -74,15 +74,13 @@ func with(t *testing.T, keys string, measure func(*vault) (float64, error)) floa
 func (v *vault) join(ctx context.Context, home string) error {
 	name := fmt.Sprint("Friend ", len(v.laptops))
 	c := &client.Client{Path: home + ".vault", Keys: [][32]byte{{byte(len(v.laptops))}}}
-	if v.laptops = append(v.laptops, c); len(v.laptops) > 1 {
-		i, err := v.laptops[0].Invite(ctx, name, func() (string, error) { return "", nil })
-		if err == nil {
-			_, err = c.Join(ctx, i.Line, "", false)
-		}
-		if err != nil {
+	v.laptops = append(v.laptops, c)
+	if len(v.laptops) > 1 {
+		if err := v.invite(ctx, name, c); err != nil {
 			return err
 		}
 	}
+
 	text, err := os.ReadFile(filepath.Join(home, codeFile))
 	for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		text, err = os.ReadFile(filepath.Join(home, codeFile))
@@ -95,7 +93,30 @@ func (v *vault) join(ctx context.Context, home string) error {
 	return err
 }
 
-// admit returns the owner keys of n new boxes, and the list. Each line admits ten keys.
+// invite lets the first friend invite a person, and vote for this person.
+func (v *vault) invite(ctx context.Context, name string, person *client.Client) error {
+	invitation, err := v.laptops[0].Invite(ctx, name, func() (string, error) { return "", nil })
+	if err != nil {
+		return err
+	}
+	if _, err := person.Join(ctx, invitation.Line, "", false); err != nil {
+		return err
+	}
+
+	code, err := person.Code()
+	if err != nil {
+		return err
+	}
+	_, err = v.laptops[0].Confirm(ctx, name, code)
+	return err
+}
+
+const (
+	keysPerLine   = 3
+	guessesPerBox = 9 // the tenth would destroy the key
+)
+
+// admit returns the owner keys of n new boxes, and the list.
 func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.List, err error) {
 	err = v.servers[0].Read(ctx, func(news *protocol.News) bool {
 		list = news.Items[1].List.List
@@ -103,10 +124,10 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 	})
 	protocol.CardMemory = 64
 	for err == nil && len(owners) < n {
-		friend := protocol.OwnerKey(v.laptops[len(owners)%3].Keys[0], list.Vault)
+		friend := protocol.OwnerKey(v.laptops[len(owners)/keysPerLine%3].Keys[0], list.Vault)
 		line := protocol.LineKeys(protocol.NewCode())
 		t := &protocol.Tell{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
-		for by := line.Key; len(t.Items) <= 10; by = owners[len(owners)-1] {
+		for by := line.Key; len(t.Items) <= keysPerLine; by = owners[len(owners)-1] {
 			_, owner, _ := ed25519.GenerateKey(nil)
 			owners, t.Items = append(owners, owner), append(t.Items, protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
 		}
@@ -153,7 +174,7 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 	for _, s := range v.servers {
 		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID), MaxIdleConnsPerHost: clients}})
 	}
-	all := make([]*protocol.Guess, 4*boxes)
+	all := make([]*protocol.Guess, guessesPerBox*boxes)
 	if err := each(boxes, clients, func(i int) error {
 		own, err := v.box(ctx, links, owners[i], list)
 		for j, g := range own {
@@ -183,7 +204,7 @@ func (v *vault) cpu() time.Duration {
 	return time.Duration(sum * float64(time.Second))
 }
 
-// box creates a box at the servers, and returns four guesses for it.
+// box creates a box at the servers, and returns its guesses for it.
 func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.List) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -212,7 +233,7 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 		}
 	}
 	var guesses []*protocol.Guess
-	for range 4 {
+	for range guessesPerBox {
 		_, element := ppss.GenerateKey()
 		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).BoxID(), state.Numbers.At(), element))
 	}

@@ -34,7 +34,7 @@ func (a *app) status() *cobra.Command {
 			case s.Full:
 				fmt.Printf("! The disk is full. Free some space. The server then continues by itself.\n")
 			case s.Trouble != "":
-				fmt.Printf("! This server counts no guesses: %s\n", s.Trouble)
+				fmt.Printf("! This server allows only one guess an hour: %s\n", s.Trouble)
 			case s.Unreached:
 				fmt.Printf("! Your friends cannot reach this server. Forward its TCP port in your router.\n")
 			case !s.Leader:

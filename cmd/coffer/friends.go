@@ -27,8 +27,8 @@ func (a *app) friendsCommand() *cobra.Command {
 		Use:   "friends",
 		Short: "Show or change who protects your password",
 		Long: `Each friend runs one server, and has one vote. More than half of the friends decide who
-else belongs to them. A thief of your card has ten tries. If one of three friends helps him,
-he has twenty. Two of three friends together can try without a limit.`,
+else belongs to them. Without your card, nobody can guess your password. A thief of your card
+has ten tries. If one of three friends helps him, he has twenty. If two do, he has no limit.`,
 		RunE: show,
 	}
 	var f passwordFlags
@@ -50,11 +50,21 @@ without a code says where a server is now. In a script, write the line to standa
 	cmd.AddCommand(&cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}, join, &cobra.Command{
 		Use:   "invite NAME",
 		Short: "Print a line for a person",
-		Long: `Invite prints a line with which a person can use the servers. It is also your vote: with a
-server and lines from more than half of the friends, this person becomes a friend. If a
-friend has this name already, the person takes his place.`,
+		Long: `Invite prints a line with which a person can use the servers. The line is no vote. If the
+person has a server and should become a friend, also run "coffer friends confirm".`,
 		Args: cobra.ExactArgs(1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
+	}, &cobra.Command{
+		Use:   "confirm NAME",
+		Short: "Vote to make an invited person a friend",
+		Long: `Confirm asks for the code that "coffer friends" shows on the person's computer. Get it by
+telephone or in person. It proves who has used your line. With a server and the votes of more
+than half of the friends, the person becomes a friend, and replaces a friend of the same name.
+In a script, write the code to standard input.`,
+		Args: cobra.ExactArgs(1),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.confirmFriend(ctx, m, args[0])
+		}),
 	}, &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Vote to remove a friend",
@@ -72,6 +82,7 @@ friend has this name already, the person takes his place.`,
 type friendsShown struct {
 	Friends  []friendShown     `json:"friends"`
 	Findings []machine.Finding `json:"findings"`
+	Code     string            `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
 }
 
 type friendShown struct {
@@ -91,6 +102,9 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	}
 	a.printFriends(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
+	if r.Candidacy != nil {
+		out.Code = r.Candidacy.Code.String()
+	}
 	if table {
 		a.printText("")
 	}
@@ -109,10 +123,13 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	}
 	for _, l := range r.Lines {
 		state := "○ has no server"
-		if l.Users == 0 {
+		switch {
+		case l.Users == 0:
 			state = "○ can use your line until " + l.End.Format("2 January")
-		} else if l.Server {
-			state = "○ has a server, and waits for more friends"
+		case l.Server && l.Voted:
+			state = "○ has your vote, and waits for more friends"
+		case l.Server:
+			state = "○ has a server, and waits for your vote"
 		}
 		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
 	}
@@ -125,7 +142,10 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 func (a *app) printFriends(found []machine.Finding) {
 	for _, f := range found {
 		mark := "!"
-		if f.State == "ok" {
+		switch {
+		case f.Check == vault.Joining:
+			mark = "○"
+		case f.State == "ok":
 			mark = tick
 		}
 		a.printText("%s %s", mark, human.Sentence(f.Text))
@@ -246,11 +266,53 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 		return err
 	}
 	if i.Replaces {
-		a.printText("! %s is a friend already. With lines from most friends, whoever uses them takes this place.", i.Name)
+		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.", i.Name)
 	}
-	a.printText("Each server needs its own home and owner. Whoever has most of the servers can try passwords without a limit.")
+	a.printText("Each server needs its own home and owner. " +
+		"Whoever has a card and most of the servers can try passwords without a limit.")
 	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
 	return a.answer(invited{i.Name, i.Line.String(), i.End.UTC()})
+}
+
+func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
+	code, err := a.friendCode(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	name, err = vault.Client(m).Confirm(ctx, name, code)
+	if errors.Is(err, client.ErrFriendCode) {
+		return hint(err, fmt.Sprintf("Remove %s, and invite %[1]s again.", name))
+	}
+	if err != nil {
+		return err
+	}
+
+	a.done("You have voted for %s.", name)
+	return a.showFriends(ctx, m, false)
+}
+
+// friendCode gets a person's code from the terminal, or from standard input. No flag or answer can replace the code.
+func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, err error) {
+	parse := func(typed string) (err error) {
+		code, err = protocol.ParseCode(typed)
+		if err != nil {
+			return hint(err, `It has 16 characters. "coffer friends" shows it on `+name+"'s computer.")
+		}
+		return nil
+	}
+
+	if a.interactive() {
+		err = a.askUntil(ctx, name+"'s code, by telephone or in person: ", parse)
+		return code, err
+	}
+
+	typed, err := a.readSecret("-")
+	if err != nil {
+		return "", err
+	}
+	err = parse(typed)
+	return code, err
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {

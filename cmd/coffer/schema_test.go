@@ -36,7 +36,7 @@ var answers = map[string]any{
 // like maps a command to another one that prints the same type.
 var like = map[string]string{
 	"key list": "key", "target list": "target", "s3 on": "s3 key add",
-	"friends join": "friends", "friends list": "friends", "friends remove": "friends",
+	"friends confirm": "friends", "friends join": "friends", "friends list": "friends", "friends remove": "friends",
 }
 
 // silent matches the commands that print no JSON. Most of them only change something, so their exit status is enough.

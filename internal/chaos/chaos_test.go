@@ -73,6 +73,9 @@ func newVault(t *testing.T, names ...string) *vault {
 			v.must("", err)
 			_, err = c.Join(t.Context(), invitation.Line, "", false)
 			v.must("", err)
+			code, err := c.Code()
+			v.must("", err)
+			v.must(v.laptops[0].Confirm(t.Context(), name, code))
 		}
 		line, err := client.ParseCard(lines[len(lines)-1])
 		v.must("", err)

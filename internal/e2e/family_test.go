@@ -116,6 +116,15 @@ func (h *home) sees(want string) {
 	})
 }
 
+// confirms calls a person who has a server, and types the code that this person's laptop shows.
+func (h *home) confirms(name string, person *home) {
+	h.t.Helper()
+	h.sees("! " + name + " has a server.\nCall " + name + ", and ask for the code: coffer friends confirm " + name)
+	person.sees(", and read out this code: ")
+	code := friendCode.FindString(person.screen)
+	h.types("friends confirm "+name, "code, by telephone or in person: ", code, "✓ You have voted for "+name+".")
+}
+
 const askLine = "Line from a friend, or from your own server…: "
 
 func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
@@ -148,7 +157,8 @@ func TestFamily(t *testing.T) {
 	allSee := func(names string, homes ...*home) {
 		t.Helper()
 		for _, h := range homes {
-			h.sees("✓ " + names + " protect your password. Two of them together could guess it. One of them cannot. One server may fail.")
+			h.sees("✓ " + names + " protect your password. " +
+				"Without your card, nobody can guess it, not even all of them. One server may fail.")
 		}
 	}
 	// A laptop renews its password by itself once a day, but the test cannot move the clocks.
@@ -175,9 +185,11 @@ func TestFamily(t *testing.T) {
 	anna.setUp(anna.newServer(), "✓ Your server protects your password.")
 	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address, "Send Ben this line"))
 	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.")
-	ben.types("friends join", askLine, ben.newServer(), "✓ Your server is ready. It takes part when a third friend has one")
+	ben.types("friends join", askLine, ben.newServer(), "It takes part when Anna has the codes of two friends.")
+	anna.confirms("Ben", ben)
 	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
-	cleo.types("friends join", askLine, cleo.newServer(), "✓ Your server is ready.")
+	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
+	anna.confirms("Cleo", cleo)
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("Each address changes, one after the other")
@@ -209,6 +221,8 @@ func TestFamily(t *testing.T) {
 	dora.setUp(line, "✓ Hello Dora.")
 	dora.types("friends join", askLine, dora.newServer(), "Your server needs a line from Ben or Cleo, too.")
 	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
+	anna.confirms("Dora", dora)
+	ben.confirms("Dora", dora)
 	anna.sees("")
 	allSee("Anna, Ben, Cleo and Dora", ben, anna)
 	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")

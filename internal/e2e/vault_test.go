@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -66,6 +67,9 @@ func startVaultWith(t *testing.T, flags [3][]string) *vault {
 				t.Fatalf("joining: %s%s", out, errOut)
 			}
 		}
+		if i > 0 {
+			v.confirm(name, m)
+		}
 		v.laptops = append(v.laptops, m)
 	}
 	testuser.Eventually(t, "Anna's laptop reaches all servers", func() bool {
@@ -79,3 +83,14 @@ func (v *vault) invite(person string) string {
 	v.m.T.Helper()
 	return lastLine(v.laptops[0].Must("coffer", "friends", "invite", person))
 }
+
+// confirm lets Anna type the code that a person's laptop shows.
+func (v *vault) confirm(name string, laptop *machine) {
+	v.m.T.Helper()
+	code := friendCode.FindString(laptop.Must("coffer", "friends"))
+	if out, errOut, status := v.laptops[0].Pipe(code, "coffer", "friends", "confirm", name); status != 0 {
+		v.m.T.Fatalf("confirming %s: %s%s", name, out, errOut)
+	}
+}
+
+var friendCode = regexp.MustCompile(`\b[0-9A-Z]{4}(-[0-9A-Z]{4}){3}\b`)

@@ -69,19 +69,37 @@ const SeeFriends = "To see what is wrong: coffer friends"
 
 var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
-// Protection says who protects the password, and who could guess it.
+// Protection says who protects the password, and who could guess it. It says only what is also true for all past
+// records, because their servers may have kept their keys.
 func Protection(r *client.Report) string {
 	var names []string
 	for _, f := range r.Friends {
 		names = append(names, f.Name)
 	}
+
 	switch {
 	case len(names) > 1:
-		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", human.And(names), numbers[r.Threshold], numbers[r.Threshold-1])
+		return human.And(names) + " protect your password. Without your card, nobody can guess it, not even all of them."
 	case r.Listed:
-		return "Your server protects your password. But a thief of this server can try passwords without a limit."
+		return "Your server protects your password. A thief of this server and of your card or a backup disk can guess it."
 	}
-	return fmt.Sprintf("%s's server protects your password. For now, %[1]s could guess it.", names[0])
+	return fmt.Sprintf("%s's server protects your password. "+
+		"If %[1]s ever gets your card or a backup disk, %[1]s can guess it.", names[0])
+}
+
+// blocked names the friends whose servers prevent a renewal.
+func (f *findings) blocked(r *client.Report, names []string) {
+	for _, name := range names {
+		if r.Listed && name == r.Name {
+			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server prevents the renewal of your password")
+			continue
+		}
+		fix := "Call " + name + ". Otherwise: coffer friends remove " + human.ShellWord(name)
+		if !r.Listed {
+			fix = "Call " + name + ". Otherwise, tell the other friends."
+		}
+		f.Warn("vault", fix, "%s's server prevents the renewal of your password", name)
+	}
 }
 
 func (f *findings) password(r *client.Report, patience time.Duration) {
@@ -105,13 +123,18 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}
 	waiting := slices.ContainsFunc(r.Friends, func(o client.Friend) bool { return !o.Silent.IsZero() && time.Since(o.Silent) < patience })
+	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
 	switch {
 	case r.Name == "":
 		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join", "the friend who invited you is gone, so coffer cannot renew your password")
 	case errors.Is(p.Renewal, client.ErrUnknownPassword):
 		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
 	case errors.Is(p.Renewal, client.ErrFewer):
-		f.Warn("vault", "If you agree: coffer password --renew", "there are fewer friends now. With their servers, %s of them together could guess your password", strings.ToLower(numbers[r.Threshold]))
+		f.Warn("vault", "If you agree: coffer password --renew",
+			"there are fewer friends now. With your card, %s of them together could guess your password",
+			strings.ToLower(numbers[r.Threshold]))
+	case isBlocked:
+		f.blocked(r, blocked.Names)
 	case p.Renewal != nil:
 		f.Warn("vault", "", "renewing your password: %v", p.Renewal)
 	}
@@ -163,7 +186,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 		case o.Unreached:
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
 		case o.Unconnected:
-			f.Warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
+			f.Warn("vault", call, "%s is not connected to the others, so it allows only one try an hour", whose)
 		case p != nil && !o.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
 			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
@@ -180,27 +203,50 @@ func (f *findings) votes(r *client.Report) {
 		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
 	}
 	for _, l := range r.Lines {
-		if l.Users > 1 {
+		switch {
+		case l.Users > 1:
 			f.Warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
+		case l.Server && !l.Voted:
+			fix := "Call " + l.Name + ", and ask for the code: coffer friends confirm " + human.ShellWord(l.Name)
+			f.Warn("vault", fix, "%s has a server", l.Name)
 		}
 	}
-	if r.Listed || r.Server == "" {
-		return
+	if r.Candidacy != nil {
+		f.candidacy(r)
 	}
+}
+
+// Joining is the check of the findings that tell a person how to become a friend. They are neither faults nor results.
+const Joining = "joining"
+
+// candidacy says what a person with a server must do to become a friend.
+func (f *findings) candidacy(r *client.Report) {
+	c := r.Candidacy
+	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
+	firstFriends := fmt.Sprintf("It takes part when %s has the codes of two friends", r.Friends[0].Name)
+	readOut := fmt.Sprintf("Call %s, and read out this code: %s", human.And(c.Inviters), c.Code)
+	switch alone := len(r.Friends) == 1; {
+	case votesLacking <= 0 && alone:
+		f.OK(Joining, "your server is ready. %s", firstFriends)
+	case votesLacking <= 0:
+		f.OK(Joining, "your server is ready. It takes part when the laptops of %s are on", human.And(c.Backers))
+	case len(c.Inviters) > 0 && alone:
+		f.OK(Joining, "your server is ready. %s. %s", readOut, firstFriends)
+	case len(c.Inviters) > 0:
+		f.OK(Joining, "your server is ready. %s", readOut)
+	}
+
 	var others []string
 	for _, o := range r.Friends {
-		if !slices.Contains(r.Backers, o.Name) {
+		if !slices.Contains(c.Backers, o.Name) && !slices.Contains(c.Inviters, o.Name) {
 			others = append(others, o.Name)
 		}
 	}
-	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
-	case lacks > 1:
-		f.OK("vault", "your server needs %d more lines, from %s. Type each one into \"coffer friends join\"", lacks, strings.Join(others, " or "))
-	case lacks == 1:
-		f.OK("vault", "your server needs a line from %s, too. Type it into \"coffer friends join\"", strings.Join(others, " or "))
-	case len(r.Friends) == 1:
-		f.OK("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
-	default:
-		f.OK("vault", "your server is ready. It takes part when the laptops of %s are on", human.And(r.Backers))
+	from := strings.Join(others, " or ")
+	switch linesLacking := votesLacking - len(c.Inviters); {
+	case linesLacking > 1:
+		f.OK(Joining, `your server needs %d more lines, from %s. Type each one into "coffer friends join"`, linesLacking, from)
+	case linesLacking == 1:
+		f.OK(Joining, `your server needs a line from %s, too. Type it into "coffer friends join"`, from)
 	}
 }

@@ -12,9 +12,14 @@ import (
 
 // Limits, so that a hostile friend cannot fill the disks of the others.
 const (
-	maxVotes = 8   // of one friend, for lists that are not in force
-	maxLines = 100 // of one friend, and as many removals
-	maxKeys  = 10  // that one line or one friend admits
+	maxVotes      = 8   // of one friend, for lists that are not in force
+	maxLines      = 30  // of one friend
+	maxRemovals   = 100 // of one friend
+	maxLineKeys   = 3   // that one line admits: its user's key, and two that replace it
+	maxFriendKeys = 10  // that replace the key of one friend
+
+	// MaxBoxes is how many boxes one friend can admit, including his own. The key of a line can have a box, too.
+	MaxBoxes = 1 + maxFriendKeys + maxLines*(1+maxLineKeys)
 )
 
 // Vault is what one machine knows about a vault. It is safe for concurrent use.
@@ -93,6 +98,7 @@ func (v *Vault) rebuild() {
 		}
 	}
 	v.s.Servers = slices.DeleteFunc(v.s.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
+	v.s.Votes = slices.DeleteFunc(v.s.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
 }
 
 // Add verifies items, and keeps those that are new and count. It reports whether there were any.
@@ -100,21 +106,31 @@ func (v *Vault) rebuild() {
 // An admission does not say when it was signed. So Add accepts one for a line that has ended only if late is set: the
 // items come from a friend or a server, who may have accepted it in time.
 func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, i := range items {
-		switch {
-		case i.List != nil:
-			changed = v.addList(i.List) || changed
-		case i.Invitation != nil:
-			changed = v.addInvitation(i.Invitation) || changed
-		case i.Admission != nil:
-			changed = v.addAdmission(i.Admission, now, late) || changed
-		case i.Server != nil:
-			changed = v.addServer(i.Server) || changed
+	for _, item := range items {
+		if v.addItem(item, now, late) {
+			changed = true
 		}
 	}
 	return changed
+}
+
+// addItem takes the lock for one item only, so that a stranger's false items do not delay other requests.
+func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	switch {
+	case item.List != nil:
+		return v.addList(item.List)
+	case item.Invitation != nil:
+		return v.addInvitation(item.Invitation)
+	case item.Admission != nil:
+		return v.addAdmission(item.Admission, now, late)
+	case item.Server != nil:
+		return v.addServer(item.Server)
+	case item.Vote != nil:
+		return v.addVote(item.Vote)
+	}
+	return false
 }
 
 func signedBy(s *protocol.SignedList) func(protocol.PublicKey) bool {
@@ -185,7 +201,13 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 			count++
 		}
 	}
-	if present := v.list(); count >= maxLines || i.List.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
+
+	limit := maxLines
+	if i.Removes() {
+		limit = maxRemovals
+	}
+	present := v.list()
+	if count >= limit || i.List.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
 		return false
 	}
 	v.s.Invitations = append(v.s.Invitations, *i)
@@ -219,7 +241,11 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bo
 // machines learn that a thief has used it, whichever key they saw first.
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
-	if !known || v.keys[root] >= maxKeys || a.Owner == (protocol.PublicKey{}) {
+	limit := maxLineKeys
+	if v.list().Has(root) {
+		limit = maxFriendKeys
+	}
+	if !known || v.keys[root] >= limit || a.Owner == (protocol.PublicKey{}) {
 		return false
 	}
 	if users, line := v.users[a.Signed.By]; line {
@@ -239,6 +265,26 @@ func (v *Vault) admit(a *protocol.Admission) {
 	if _, admitted := v.roots[a.Owner]; !admitted {
 		v.roots[a.Owner] = root
 	}
+}
+
+func (v *Vault) addVote(vote *protocol.Vote) bool {
+	if v.hasVote(vote.Signed.By, vote.Line, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.list().Vault) {
+		return false
+	}
+	v.s.Votes = append(v.s.Votes, *vote)
+	return true
+}
+
+func (v *Vault) hasVote(by, line, user protocol.PublicKey) bool {
+	return slices.ContainsFunc(v.s.Votes, func(vote protocol.Vote) bool {
+		return vote.Signed.By == by && vote.Line == line && vote.Friend == user
+	})
+}
+
+// mayVote reports whether a vote is for a user of one of its signer's lines. So a line has two votes at most.
+func (v *Vault) mayVote(vote *protocol.Vote) bool {
+	ownLine := func(i protocol.Invitation) bool { return i.Line == vote.Line && i.Signed.By == vote.Signed.By }
+	return slices.Contains(v.users[vote.Line], vote.Friend) && slices.ContainsFunc(v.s.Invitations, ownLine)
 }
 
 // mayChoose reports whether a key may choose a server: it is in the list, or has used a line.
@@ -296,6 +342,9 @@ func (v *Vault) Items() (all []protocol.Item) {
 	}
 	for _, s := range v.s.Servers {
 		all = append(all, protocol.Item{Server: &s})
+	}
+	for _, vote := range v.s.Votes {
+		all = append(all, protocol.Item{Vote: &vote})
 	}
 	return all
 }

@@ -12,28 +12,48 @@ import (
 // pace limits how fast a box changes, so that no owner can fill the disk. A restart resets it.
 type pace struct {
 	day     uint16 // of the last change
-	changes uint8  // accepted puts and new keys on this day
+	changes uint8  // accepted parts on this day
+	keys    uint8  // new keys on this day
 }
 
-const maxChanges = 100 // in one day
+// The limits of one box in one day.
+const (
+	// With the guesses that it permits, a part adds less than 3 kB to the ledger.
+	maxChanges = 25
+	// Keys add nothing to the ledger. They have their own limit, so that spoiled renewals use up no changes.
+	maxNewKeys = 100
+)
 
-// errChanges means that the box has used up its changes of this day.
+// errChanges means that the box has used up its changes or its new keys of this day.
 var errChanges = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
 
-// left returns how often the box may still change today.
-func (p *pace) left(now time.Time) int {
+// advance clears the counts on a new day.
+func (p *pace) advance(now time.Time) {
 	if today := uint16(now.Unix() / (24 * 60 * 60)); p.day != today {
-		p.day, p.changes = today, 0
+		*p = pace{day: today}
 	}
+}
+
+// left returns how many parts the box may still accept today.
+func (p *pace) left(now time.Time) int {
+	p.advance(now)
 	return maxChanges - int(p.changes)
 }
 
-// take counts a change, and reports whether it is within the limit.
-func (p *pace) take(now time.Time) bool {
-	if p.left(now) == 0 {
+// take counts an accepted part.
+func (p *pace) take(now time.Time) {
+	if p.left(now) > 0 {
+		p.changes++
+	}
+}
+
+// takeKey counts a new key, and reports whether it is within the limit.
+func (p *pace) takeKey(now time.Time) bool {
+	p.advance(now)
+	if p.keys == maxNewKeys {
 		return false
 	}
-	p.changes++
+	p.keys++
 	return true
 }
 

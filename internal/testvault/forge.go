@@ -1,0 +1,38 @@
+package testvault
+
+import (
+	"net/http"
+	"strings"
+
+	"coffer/vault/protocol"
+)
+
+// Forge lets a server change its answers of the type A, for the paths that begin with prefix. It keeps the server's
+// other faults.
+func Forge[A any](s *Server, prefix string, change func(*A)) {
+	before := s.Fault.Load()
+	fault := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
+		if strings.HasPrefix(r.URL.Path, prefix) {
+			w = forger[A]{w, change}
+		}
+		if before != nil {
+			(*before)(w, r, h)
+			return
+		}
+		h.ServeHTTP(w, r)
+	}
+	s.Fault.Store(&fault)
+}
+
+type forger[A any] struct {
+	http.ResponseWriter
+	change func(*A)
+}
+
+func (f forger[A]) Write(b []byte) (int, error) {
+	if answer := new(A); protocol.Decode(b, answer) == nil {
+		f.change(answer)
+		b = protocol.Encode(answer)
+	}
+	return f.ResponseWriter.Write(b)
+}

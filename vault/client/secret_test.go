@@ -1,0 +1,143 @@
+package client_test
+
+import (
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testvault"
+	"coffer/ppss"
+	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/ledger"
+	"coffer/vault/protocol"
+)
+
+// loot is what the owner of a vault's only server can copy about a box.
+type loot struct {
+	t     *testing.T
+	box   protocol.BoxID
+	parts []protocol.Part
+	key   [32]byte // of the server
+}
+
+func copyBox(t *testing.T, s *testvault.Server) *loot {
+	files, err := filepath.Glob(filepath.Join(s.Dir, "keys", "*", "*"))
+	testfiles.Must(t, err)
+	file, err := os.ReadFile(files[0])
+	testfiles.Must(t, err)
+	var keys []ledger.Key
+	testfiles.Must(t, protocol.DecodeOwn(file, &keys))
+	id, err := hex.DecodeString(filepath.Base(files[0]))
+	testfiles.Must(t, err)
+
+	var contents protocol.Contents
+	peer := &friends.Peer{Address: s.Address()}
+	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Box: protocol.BoxID(id)}, &contents))
+	return &loot{t: t, box: protocol.BoxID(id), parts: contents.Parts, key: [32]byte(keys[0].Wrapped)}
+}
+
+// opens tests a password offline. If secret is nil, it uses the hash of the password alone.
+func (l *loot) opens(password string, secret []byte) bool {
+	part := l.parts[protocol.KindRecord]
+	record, err := part.Record()
+	testfiles.Must(l.t, err)
+	vault := record.List.Vault
+	epoch := binary.BigEndian.AppendUint64(nil, part.Number)
+
+	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], l.box[:], record.Argon())
+	testfiles.Must(l.t, err)
+	if secret != nil {
+		mixed, err := hkdf.Extract(sha256.New, hash[:], secret)
+		testfiles.Must(l.t, err)
+		hash = [32]byte(mixed)
+	}
+
+	blinded, err := ppss.Blind(ppss.Input(vault[:], l.box[:], epoch, hash))
+	testfiles.Must(l.t, err)
+	evaluated, err := ppss.Evaluate(l.key, blinded.Element())
+	testfiles.Must(l.t, err)
+	rho, err := blinded.Finalize(evaluated)
+	testfiles.Must(l.t, err)
+
+	share := record.Shares[0]
+	bare := *record
+	bare.Envelope = nil
+	bare.Shares = []protocol.RecordShare{{Server: share.Server, Public: share.Public}}
+	header := slices.Concat(l.box[:], epoch, protocol.Encode(&bare))
+	answers := []ppss.Answer{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
+	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, answers)
+	return err == nil
+}
+
+// Anna has all that the only server knows about Ben's box. Even his right password opens nothing without his card.
+func TestServersCannotGuessWithoutCard(t *testing.T) {
+	v := testvault.New(t, 1)
+	ben := v.NewLaptop()
+	v.Join(ben, v.Line(v.Laptops[0], "Ben"))
+	set, err := ben.Register(t.Context(), "right", false)
+	testfiles.Must(t, err)
+
+	anna := copyBox(t, v.Servers[0])
+	card, err := anna.parts[protocol.KindCard].Card()
+	testfiles.Must(t, err)
+	for _, secret := range [][]byte{nil, make([]byte, 32), card.Masked[:]} {
+		if anna.opens("right", secret) {
+			t.Errorf("Anna can test passwords with the secret %x", secret)
+		}
+	}
+
+	// This is a limit in THREAT-MODEL.md. It also shows that the attack above lacks nothing but the card.
+	secret := card.Secret(protocol.CardKey(set.Card.Code), anna.box)
+	if !anna.opens("right", secret[:]) || anna.opens("wrong", secret[:]) {
+		t.Error("Anna cannot test passwords with the card")
+	}
+}
+
+// A newer coffer has set the password. Only the owner's signature makes a client believe this.
+func TestRecordOfNewerVersion(t *testing.T) {
+	v := testvault.New(t, 1)
+	anna := v.Laptops[0]
+	set, err := anna.Register(t.Context(), "right", false)
+	testfiles.Must(t, err)
+	old := copyBox(t, v.Servers[0]).parts[protocol.KindRecord]
+	record, err := old.Record()
+	testfiles.Must(t, err)
+
+	var shown atomic.Pointer[protocol.Part]
+	signNewer := func(backupKey [32]byte) {
+		owner := protocol.OwnerKey(backupKey, record.List.Vault)
+		part := protocol.NewPart(owner, protocol.KindRecord, old.Number+1, protocol.Encode([]any{2, "other fields"}))
+		shown.Store(&part)
+	}
+	testvault.Forge(v.Servers[0], protocol.PathRead, func(c *protocol.Contents) {
+		c.Parts = append(c.Parts, *shown.Load())
+	})
+
+	signNewer([32]byte{})
+	recovery, err := client.Find(t.Context(), set.Card)
+	if err != nil {
+		t.Fatalf("a server has invented the record: %v", err)
+	}
+
+	signNewer(anna.Keys[0])
+	_, findErr := client.Find(t.Context(), set.Card)
+	_, checkErr := anna.Check(t.Context())
+	_, registerErr := anna.Register(t.Context(), "new", false)
+	for _, err := range []error{findErr, checkErr, registerErr} {
+		if !errors.Is(err, protocol.ErrRecordVersion) {
+			t.Errorf("got %v", err)
+		}
+	}
+	if left := recovery.Left(); left != protocol.Budget {
+		t.Errorf("%d tries are left", left)
+	}
+}

@@ -1,0 +1,107 @@
+package client
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"coffer/vault/protocol"
+)
+
+// ErrFriendCode means that somebody with another code has used the line.
+var ErrFriendCode = errors.New("this code does not fit. If you typed it correctly, somebody else has used your line")
+
+// Code returns the code that this person reads out to the friends. It asks no server.
+func (c *Client) Code() (protocol.Code, error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return "", err
+	}
+
+	s := &session{Client: *c, saved: known}
+	return protocol.FriendCode(s.Vault.List().Vault, s.candidate()), nil
+}
+
+// candidate returns the newest key of this person that is in the list, or has used a line. After a new backup key, it
+// differs from [session.self] until the friends have voted for it.
+func (s *session) candidate() protocol.PublicKey {
+	owners := s.owners()
+	newest := slices.IndexFunc(owners, func(key ed25519.PrivateKey) bool {
+		return s.Vault.Name(protocol.Public(key)) != ""
+	})
+	return protocol.Public(owners[max(newest, 0)])
+}
+
+// Confirm votes to make a person a friend. code must be the [Client.Code] of the only user of this friend's newest line
+// for name. Otherwise, the error is [ErrFriendCode]. Confirm returns the name as the friends write it.
+func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (spelling string, err error) {
+	err = c.do(ctx, func(s *session) error {
+		if len(s.peers) == 0 {
+			return s.unreachable(nil, 1, "Nothing has changed.")
+		}
+
+		line, err := s.newestLine(name)
+		if err != nil {
+			return err
+		}
+		spelling = line.Name
+
+		vault := s.Vault.List().Vault
+		users, _ := s.Vault.Users(line.Line)
+		if len(users) == 0 {
+			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
+		}
+		if len(users) > 1 || protocol.FriendCode(vault, users[0]) != code {
+			return ErrFriendCode
+		}
+
+		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Line, users[0])})
+		return s.announce(ctx)
+	})
+	return spelling, err
+}
+
+// newestLine returns this friend's newest invitation for a name, unless he has removed the name since.
+func (s *session) newestLine(name string) (*protocol.Invitation, error) {
+	me := protocol.Public(s.self())
+	if !s.Vault.List().Has(me) {
+		return nil, ErrNoVote
+	}
+
+	for _, word := range s.Vault.Words(me) {
+		if strings.EqualFold(word.Name, name) && !word.Removes() {
+			return &word, nil
+		}
+	}
+	return nil, fmt.Errorf("you have not invited %q. Send a line first", name)
+}
+
+// Candidacy is the state of a person who has a server, but whose key is not in the list.
+type Candidacy struct {
+	Code     protocol.Code // to read out to the inviters
+	Backers  []string      // the friends who have voted for the key
+	Inviters []string      // the other friends whose lines the key has used
+}
+
+// candidacy returns nil unless this person waits for votes.
+func (s *session) candidacy() *Candidacy {
+	v := s.Vault
+	key := s.candidate()
+	if server, _ := v.Server(key); server == (protocol.ServerID{}) || v.List().Has(key) {
+		return nil
+	}
+
+	c := &Candidacy{Code: protocol.FriendCode(v.List().Vault, key)}
+	backers := v.Backers(key)
+	for _, f := range v.Inviters(key) {
+		if slices.Contains(backers, f) {
+			c.Backers = append(c.Backers, f.Name)
+		} else {
+			c.Inviters = append(c.Inviters, f.Name)
+		}
+	}
+	return c
+}

@@ -1,0 +1,53 @@
+package ledger
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+// A hostile friend changes all of his boxes as often as he can, with each kind of part, and uses all guesses.
+func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
+	const first = math.MaxUint64 - 1000 // large numbers need the most bytes
+	for kind, part := range map[string]func(o *owner, number uint64) protocol.Part{
+		"card":  func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
+		"round": func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindRound, n, nil) },
+		"note": func(o *owner, n uint64) protocol.Part {
+			return o.part(protocol.KindNote, n, make([]byte, protocol.NoteSize))
+		},
+	} {
+		s := newServer(t)
+		o := newOwner()
+		s.register(o, first)
+		s.put(o, protocol.NewCardPart(o.key, o.card, first), o.part(protocol.KindRound, first, nil))
+		s.ahead += 24 * time.Hour
+
+		before := s.log.size
+		for n := range uint64(maxChanges + 2) {
+			// A hostile server writes to the log directly.
+			entry := &protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{part(o, first+1+n)}}
+			if err := s.Apply([]*protocol.Puts{entry}); err != nil {
+				t.Fatal(err)
+			}
+
+			at := must(s.box(o.id)).Numbers.At()
+			entry.Parts = nil
+			for range protocol.Budget {
+				entry.Guesses = append(entry.Guesses, *o.guess(at, element()))
+			}
+			if err := s.Apply([]*protocol.Puts{entry}); err != nil {
+				t.Fatal(err)
+			}
+			s.settle()
+		}
+
+		total := (s.log.size - before) * friends.MaxBoxes
+		t.Logf("%s: %d bytes a day", kind, total)
+		if total > 10_000_000 {
+			t.Errorf("with %ss, a friend adds %d bytes a day", kind, total)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"coffer/vault/protocol"
+)
+
+// aloneEvery is how often a server counts a guess without the log, for each box, card and round.
+//
+// After a short outage, each of n servers has at most one guess that the others lack. These n evaluations test only one
+// password, because n < 2t. So the limit stays ten, unless the servers are apart for hours.
+const aloneEvery = time.Hour
+
+// alone remembers when this server has counted guesses without the log.
+type alone struct {
+	started time.Time // the server has forgotten what it did before
+
+	mu      sync.Mutex
+	counted map[round]time.Time // only of the last hour
+}
+
+// round names the guesses that share one budget.
+type round struct {
+	box         protocol.BoxID
+	card, round uint64
+}
+
+// countAlone counts a guess that the log has not ordered, or refuses it with [protocol.Slow]. entry is the entry of the
+// log for this guess.
+func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
+	n.alone.mu.Lock()
+	defer n.alone.mu.Unlock()
+
+	// The log or a repeated request may have counted the guess meanwhile.
+	if !n.ledger.Accepts(g) {
+		return nil
+	}
+	before, err := n.ledger.Parts(g.Box)
+	if err != nil {
+		return err
+	}
+
+	now := n.c.Now()
+	key := round{g.Box, g.At[protocol.KindCard], g.At[protocol.KindRound]}
+	if wait := n.alone.wait(key, len(before.Guesses) > 0, now); wait > 0 {
+		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}
+	}
+
+	n.alone.counted[key] = now
+	if err := n.apply([][]byte{entry}); err != nil {
+		return err
+	}
+
+	// Propose returns when the log has the entry, or ends. The next log gets the guess from addAgain.
+	if l := n.log.Load(); l != nil {
+		go l.Propose(context.Background(), entry)
+	}
+	return nil
+}
+
+// wait returns how long the server must wait before it counts a guess of this round alone. guessed means that the
+// round has guesses already. The caller holds the lock.
+func (a *alone) wait(key round, guessed bool, now time.Time) time.Duration {
+	// Abs prevents a long wait after the clock was set back.
+	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since).Abs()) }
+	maps.DeleteFunc(a.counted, func(_ round, at time.Time) bool { return left(at) == 0 })
+
+	if at, ok := a.counted[key]; ok {
+		return left(at)
+	}
+
+	// The server may have counted a guess alone just before its start. So a restart gives a thief no guess.
+	if guessed {
+		return left(a.started)
+	}
+	return 0
+}

@@ -1,0 +1,134 @@
+package node_test
+
+import (
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testvault"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+// The tests in this file measure the whole process, so they must not run in parallel.
+
+// newStranger returns a connection to the server of a new vault.
+func newStranger(t *testing.T) *friends.Peer {
+	return &friends.Peer{Address: testvault.New(t, 1).Servers[0].Address()}
+}
+
+// A null of one byte decodes to a whole struct. So nested arrays of nulls grow most.
+func TestStrangerCannotFillMemory(t *testing.T) {
+	stranger := newStranger(t)
+	for _, width := range []int{protocol.MaxItems, 64, 128} {
+		nulls := make([]any, width)
+		list := []any{[]any{protocol.VaultID{}, 1, nulls}, nulls}
+		item := []any{list, nil, nil, nil, nil}
+		for path, request := range map[string][]any{
+			protocol.PathPair: {[32]byte{}, slices.Repeat([]any{list}, width), [32]byte{}, []string{}},
+			protocol.PathNews: {slices.Repeat([]any{item}, width), 0, 0, []string{}, protocol.Signed{}},
+		} {
+			const requests = 10
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for range requests {
+				if err := stranger.Call(t.Context(), path, request, new(any)); !errors.As(err, new(*protocol.Refusal)) {
+					t.Fatalf("%s with arrays of %d: %v", path, width, err)
+				}
+			}
+			runtime.ReadMemStats(&after)
+
+			// This includes the client, and all garbage.
+			if each := (after.TotalAlloc - before.TotalAlloc) / requests; each > 2<<20 {
+				t.Errorf("%s with arrays of %d allocates %d bytes", path, width, each)
+			}
+		}
+	}
+}
+
+// processorTime returns the processor time of this process while f runs. Other programs hardly change it.
+func processorTime(t *testing.T, f func()) time.Duration {
+	used := func() time.Duration {
+		var usage syscall.Rusage
+		testfiles.Must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	before := used()
+	f()
+	return used() - before
+}
+
+// A stranger sends false choices of a server. The slowest curve must cost no more than a false signature.
+func TestStrangerCannotStallServer(t *testing.T) {
+	stranger := newStranger(t)
+	var news protocol.News
+	testfiles.Must(t, stranger.Call(t.Context(), protocol.PathNews, &protocol.Tell{}, &news))
+	anna := news.Items[0].List.List.Friends[0].Key
+
+	const requests = 10
+	_, key, err := ed25519.GenerateKey(nil)
+	testfiles.Must(t, err)
+	falseSig := ed25519.Sign(key, nil)
+	signatures := processorTime(t, func() {
+		for range requests * protocol.MaxItems {
+			ed25519.Verify(anna[:], nil, falseSig)
+		}
+	})
+
+	for _, curve := range []elliptic.Curve{elliptic.P256(), elliptic.P521()} {
+		serverKey, err := ecdsa.GenerateKey(curve, rand.Reader)
+		testfiles.Must(t, err)
+		info, err := x509.MarshalPKIXPublicKey(serverKey.Public())
+		testfiles.Must(t, err)
+		item := protocol.Item{Server: &protocol.Server{
+			Number:       math.MaxUint64,
+			Confirmation: protocol.Confirmation{Info: info, Sig: []byte{0x30, 6, 2, 1, 1, 2, 1, 2}},
+			Signed:       protocol.Signed{By: anna, Sig: protocol.Signature(falseSig)},
+		}}
+		tell := &protocol.Tell{Items: slices.Repeat([]protocol.Item{item}, protocol.MaxItems), Skip: math.MaxUint32}
+
+		flood := processorTime(t, func() {
+			for range requests {
+				testfiles.Must(t, stranger.Call(t.Context(), protocol.PathNews, tell, new(protocol.News)))
+			}
+		})
+		t.Logf("%s: %v, and %v for as many signatures", curve.Params().Name, flood, signatures)
+		if flood > 12*signatures {
+			t.Errorf("the requests with %s cost too much", curve.Params().Name)
+		}
+	}
+}
+
+func TestKeyExchangeMustResistQuantumComputers(t *testing.T) {
+	classic := []tls.CurveID{tls.X25519, tls.CurveP256, tls.CurveP384, tls.CurveP521}
+
+	conn, err := tls.Dial("tcp", newStranger(t).Address, &tls.Config{InsecureSkipVerify: true, CurvePreferences: classic})
+	if err == nil {
+		conn.Close()
+		t.Error("a server accepts a classic key exchange")
+	}
+
+	oldServer := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("a client accepts a classic key exchange")
+	}))
+	oldServer.TLS = &tls.Config{CurvePreferences: classic}
+	oldServer.StartTLS()
+	defer oldServer.Close()
+	peer := &friends.Peer{Address: oldServer.Listener.Addr().String()}
+	if peer.Call(t.Context(), protocol.PathNews, &protocol.Tell{}, new(protocol.News)) == nil {
+		t.Error("the call has succeeded")
+	}
+}
