@@ -27,7 +27,7 @@ func (c *computer) pipe(status int, line string, args ...string) string {
 	return out.String()
 }
 
-// Somebody reads Anna's first line for Ben, and uses it with a server. He gets no vote, because he has another code.
+// A thief reads Anna's first line for Ben, and uses it with a server. He gets no vote, because he has another code.
 func TestConfirmFriend(t *testing.T) {
 	v := testvault.New(t, 0)
 	says := func(out, want string) {

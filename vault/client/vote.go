@@ -11,7 +11,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// ErrFriendCode means that somebody with another code has used the line.
+// ErrFriendCode means that the user of the line has another code, or that the line has two users.
 var ErrFriendCode = errors.New("this code does not fit. If you typed it correctly, somebody else has used your line")
 
 // Code returns the code that this person reads out to the friends. It asks no server.
