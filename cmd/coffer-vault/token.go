@@ -23,8 +23,8 @@ const (
 )
 
 func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
-	flags.StringVar(&s.TPM, "tpm", "",
-		"keep the keys in the TPM 2.0 at `DEVICE`, or in \"none\"; the default is "+defaultTPM+" if it works, unless you give --dir")
+	flags.StringVar(&s.TPM, "tpm", "", "keep the keys in the TPM 2.0 at `DEVICE`, or in \"none\"; "+
+		"without --dir, the default is "+defaultTPM+" if it works")
 	flags.StringVar(&s.Module, "hsm", "", "keep the keys in the hardware security module with this PKCS#11 `LIBRARY`")
 	flags.StringVar(&s.Label, "hsm-token", "", "`LABEL` of the module's token; the default is "+keystore.DefaultLabel)
 	flags.StringVar(&s.PINFile, "hsm-pin", "", "`FILE` with the PIN of the module's token")
