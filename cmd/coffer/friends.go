@@ -51,8 +51,8 @@ without a code says where a server is now. In a script, write the line to standa
 		Use:   "invite NAME",
 		Short: "Print a line for a person",
 		Long: `Invite prints a line with which a person can use the servers. The line is no vote. If the
-person has a server and should become a friend, also run "coffer friends confirm".`,
-		Args: cobra.ExactArgs(1),
+person has a server and should become a friend, also run "coffer friends confirm NAME".`,
+		Args: arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
 	}, &cobra.Command{
 		Use:   "confirm NAME",
@@ -61,7 +61,7 @@ person has a server and should become a friend, also run "coffer friends confirm
 telephone or in person. It proves who has used your line. With a server and the votes of more
 than half of the friends, the person becomes a friend, and replaces a friend of the same name.
 In a script, write the code to standard input.`,
-		Args: cobra.ExactArgs(1),
+		Args: arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.confirmFriend(ctx, m, args[0])
 		}),
@@ -69,7 +69,7 @@ In a script, write the code to standard input.`,
 		Use:   "remove NAME",
 		Short: "Vote to remove a friend",
 		Long:  `Remove takes effect when more than half of the friends have run it. It also ends your lines for this name.`,
-		Args:  cobra.ExactArgs(1),
+		Args:  arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.removeFriend(ctx, m, args[0])
 		}),

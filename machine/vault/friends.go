@@ -94,7 +94,7 @@ func (f *findings) blocked(r *client.Report, names []string) {
 			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server prevents the renewal of your password")
 			continue
 		}
-		fix := "Call " + name + ". Otherwise: coffer friends remove " + human.ShellWord(name)
+		fix := fmt.Sprintf("Call %s. Otherwise: coffer friends remove %s", name, human.ShellWord(name))
 		if !r.Listed {
 			fix = "Call " + name + ". Otherwise, tell the other friends."
 		}
@@ -207,7 +207,7 @@ func (f *findings) votes(r *client.Report) {
 		case l.Users > 1:
 			f.Warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
 		case l.Server && !l.Voted:
-			fix := "Call " + l.Name + ", and ask for the code: coffer friends confirm " + human.ShellWord(l.Name)
+			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name, human.ShellWord(l.Name))
 			f.Warn("vault", fix, "%s has a server", l.Name)
 		}
 	}
