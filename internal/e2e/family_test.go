@@ -224,7 +224,7 @@ func TestFamily(t *testing.T) {
 	anna.confirms("Dora", dora)
 	ben.confirms("Dora", dora)
 	anna.sees("")
-	allSee("Anna, Ben, Cleo and Dora", ben, anna)
+	dayPasses("Anna, Ben, Cleo and Dora", ben, anna)
 	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")
 	ben.sees("! Anna wants to remove Cleo.\nDo you, too? coffer friends remove Cleo")
 	ben.types("friends remove Cleo")
