@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,6 +15,7 @@ import (
 // /64 network.
 type listener struct {
 	net.Listener
+	small bool // the limit is smallConnections
 
 	mu        sync.Mutex
 	open      int
@@ -27,10 +29,17 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := &conn{Conn: accepted, l: l, from: network(accepted.RemoteAddr())}
+	c.ended, c.end = context.WithCancel(context.Background())
+	limit := maxConnections
+	if l.small {
+		limit = smallConnections
+	}
+
 	l.mu.Lock()
 	l.strangers[c.from] = append(l.strangers[c.from], c)
 	var victim *conn
-	if l.open++; l.open > maxConnections {
+	l.open++
+	if l.open > limit {
 		most := l.strangers[c.from]
 		for _, all := range l.strangers {
 			if len(all) >= len(most) && all[0] != c {
@@ -61,6 +70,21 @@ type conn struct {
 	trusted atomic.Int32 // number of running requests that have called Trust
 	closed  atomic.Bool
 	bound   atomic.Bool // a write deadline is set
+
+	ended context.Context // done when the connection is closed
+	end   context.CancelFunc
+
+	// Only the goroutine of the TLS handshake changes these.
+	inHandshake   bool // of a small server
+	handshakeRead int  // bytes
+}
+
+// untilClosed returns a context that is also done when c is closed. net/http does not notice this if the client has
+// sent a byte after its request. So handlers that wait would pile up beyond the limit of connections.
+func (c *conn) untilClosed(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	context.AfterFunc(c.ended, cancel)
+	return ctx
 }
 
 // trust adds n to the trusted requests.
@@ -73,6 +97,7 @@ func (c *conn) trust(n int32) {
 func (c *conn) Close() error {
 	if !c.closed.Swap(true) {
 		c.update(1)
+		c.end()
 	}
 	return c.Conn.Close()
 }

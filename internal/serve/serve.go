@@ -25,17 +25,29 @@ type Server struct {
 	Handler http.Handler
 	Drain   time.Duration // time for running requests when the server stops
 	TLS     *tls.Config   // nil: plain HTTP
+
+	// Small is for a server on the internet that has little memory, and whose clients are coffer's own programs. It
+	// allows fewer connections, and only short headers and TLS handshakes.
+	Small bool
 }
 
 // build returns the http.Server, with all limits that net/http can enforce.
 func (s Server) build() *http.Server {
+	handler, headerBytes := limit(s.Handler), maxHeaderBytes
+	if s.Small {
+		handler, headerBytes = limitFields(handler), smallHeaderBytes
+	}
+
 	return &http.Server{
-		Handler: limit(s.Handler), ErrorLog: log.New(panics{}, "", 0),
-		ReadHeaderTimeout: headerTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeaderBytes,
+		Handler: handler, ErrorLog: log.New(panics{}, "", 0),
+		ReadHeaderTimeout: headerTime, IdleTimeout: idleTime, MaxHeaderBytes: headerBytes,
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
+			}
+			if accepted, ok := c.(*conn); ok {
+				ctx = accepted.untilClosed(ctx)
 			}
 			return context.WithValue(ctx, connKey{}, c)
 		},
@@ -57,8 +69,11 @@ func (panics) Write(b []byte) (int, error) {
 //
 // [http.Server.Shutdown] is not enough, because it drops the first request of a new connection.
 func (s Server) Run(ctx context.Context, l net.Listener) error {
-	l = &listener{Listener: l, strangers: make(map[netip.Prefix][]*conn)}
-	if s.TLS != nil {
+	l = &listener{Listener: l, small: s.Small, strangers: make(map[netip.Prefix][]*conn)}
+	switch {
+	case s.TLS != nil && s.Small:
+		l = smallTLSListener{l, s.TLS}
+	case s.TLS != nil:
 		l = tls.NewListener(l, s.TLS)
 	}
 	base, cut := context.WithCancel(context.WithoutCancel(ctx))

@@ -132,3 +132,31 @@ func TestKeyExchangeMustResistQuantumComputers(t *testing.T) {
 		t.Error("the call has succeeded")
 	}
 }
+
+// A connection keeps the parsed certificates of its client, so a server accepts only those that servers have.
+func TestStrangerCannotShowCostlyCertificate(t *testing.T) {
+	address := newStranger(t).Address
+	show := func(curve elliptic.Curve, names, chain int) error {
+		key, err := ecdsa.GenerateKey(curve, rand.Reader)
+		testfiles.Must(t, err)
+		template := &x509.Certificate{DNSNames: slices.Repeat([]string{"a"}, names)}
+		der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+		testfiles.Must(t, err)
+
+		config := protocol.ServerTLS(nil)
+		config.Certificates = []tls.Certificate{{Certificate: slices.Repeat([][]byte{der}, chain), PrivateKey: key}}
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+		return protocol.Call(t.Context(), c, address, protocol.PathNews, &protocol.Tell{}, new(protocol.News))
+	}
+
+	testfiles.Must(t, show(elliptic.P256(), 0, 1))
+	for what, err := range map[string]error{
+		"a slow curve": show(elliptic.P521(), 0, 1),
+		"many names":   show(elliptic.P256(), 1000, 1),
+		"a chain":      show(elliptic.P256(), 0, 2),
+	} {
+		if err == nil {
+			t.Errorf("the server accepts %s", what)
+		}
+	}
+}
