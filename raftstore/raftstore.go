@@ -47,7 +47,7 @@ type Config struct {
 const (
 	// MaxCommand is the size of the longest command in bytes.
 	MaxCommand = 8 << 10
-	// MaxSize is the size of the largest log in bytes. The log is also in memory.
+	// MaxSize is the size of the largest log in bytes.
 	MaxSize = 128 << 20
 
 	maxEntries = 64 // in one message

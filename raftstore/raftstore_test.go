@@ -433,7 +433,12 @@ func TestReplacedEntries(t *testing.T) {
 	}
 	m.stop()
 	m.start()
-	if l := m.log.Load(); len(l.store.entries) != 2 || l.store.entries[1].Term != 3 || l.raft.CurrentTerm() != 3 {
+	l := m.log.Load()
+	var last raft.Log
+	if err := l.store.GetLog(2, &last); err != nil {
+		t.Fatal(err)
+	}
+	if len(l.store.entries) != 2 || last.Term != 3 || l.raft.CurrentTerm() != 3 {
 		t.Errorf("after a restart: term %d, %d entries", l.raft.CurrentTerm(), len(l.store.entries))
 	}
 }

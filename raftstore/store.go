@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,8 +21,8 @@ import (
 	"coffer/internal/durable"
 )
 
-// store keeps raft's entries, term and vote in memory, and appends each change to a file. It implements [raft.LogStore]
-// and [raft.StableStore].
+// store appends each change of raft's entries, term and vote to a file. It reads entries from there, so that a hostile
+// member cannot fill the memory. It implements [raft.LogStore] and [raft.StableStore].
 //
 // After a failed write, the content of the file is unknown. So the first failure ends the log.
 type store struct {
@@ -30,15 +32,18 @@ type store struct {
 	end  int      // size of the file
 
 	mu      sync.RWMutex
-	entries []*raft.Log // beginning with index 1
+	entries []span // beginning with index 1
 	values  map[string][]byte
 }
 
+// span is the place of an encoded entry in the file.
+type span struct{ offset, size uint32 }
+
 // change is one write. In the file, it is CBOR after a header: its size and its CRC-32, each in four big-endian bytes.
 type change struct {
-	_       struct{}    `cbor:",toarray"`
-	Drop    uint64      // how many entries are removed from the end
-	Entries []*raft.Log // to append
+	_       struct{}          `cbor:",toarray"`
+	Drop    uint64            // how many entries are removed from the end
+	Entries []cbor.RawMessage // to append; each is a raft.Log
 	Values  map[string][]byte
 }
 
@@ -49,7 +54,7 @@ const (
 
 // openStore reads the file, and removes an interrupted write from its end.
 func openStore(l *Log) (*store, error) {
-	if info, err := os.Stat(l.c.Path); err == nil && info.Size() >= MaxSize { // reading it would need much memory
+	if info, err := os.Stat(l.c.Path); err == nil && info.Size() >= MaxSize {
 		return nil, ErrFull
 	}
 	f, err := os.OpenFile(l.c.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
@@ -57,16 +62,7 @@ func openStore(l *Log) (*store, error) {
 		return nil, err
 	}
 	s := &store{l: l, file: f, values: make(map[string][]byte)}
-	rest, err := io.ReadAll(f)
-	for err == nil && len(rest) > headerSize {
-		size, sum := binary.BigEndian.Uint32(rest), binary.BigEndian.Uint32(rest[4:])
-		body, c := rest[headerSize:min(headerSize+uint64(size), uint64(len(rest)))], new(change)
-		if crc32.ChecksumIEEE(body) != sum || cbor.Unmarshal(body, c) != nil {
-			break
-		}
-		s.apply(c, headerSize+len(body))
-		rest = rest[headerSize+len(body):]
-	}
+	err = s.replay()
 	if err == nil {
 		err = errors.Join(s.room(), f.Truncate(int64(s.size)), f.Sync(), durable.SyncDir(filepath.Dir(l.c.Path)))
 	}
@@ -74,6 +70,29 @@ func openStore(l *Log) (*store, error) {
 		f.Close()
 	}
 	return s, err
+}
+
+// replay applies the changes in the file, up to the first one that is incomplete.
+func (s *store) replay() error {
+	file := bufio.NewReader(s.file)
+	for {
+		header, err := io.ReadAll(io.LimitReader(file, headerSize))
+		if err != nil || len(header) < headerSize {
+			return err
+		}
+		size, sum := binary.BigEndian.Uint32(header), binary.BigEndian.Uint32(header[4:])
+
+		// Each change comes from one message, or from as many commands. A larger size is damaged.
+		body, err := io.ReadAll(io.LimitReader(file, min(int64(size), 2*maxMessage)))
+		if err != nil {
+			return err
+		}
+		var c change
+		if crc32.ChecksumIEEE(body) != sum || cbor.Unmarshal(body, &c) != nil {
+			return nil
+		}
+		s.apply(&c, body)
+	}
 }
 
 func (s *store) room() error {
@@ -105,15 +124,27 @@ func (s *store) write(c *change) error {
 		s.l.cancel(err)
 		return err
 	}
-	s.apply(c, headerSize+len(body))
+	s.apply(c, body)
 	return nil
 }
 
-func (s *store) apply(c *change, size int) {
+// apply records the change at the end of the file. body is its encoding.
+func (s *store) apply(c *change, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.size += size
-	s.entries = append(s.entries[:uint64(len(s.entries))-c.Drop], c.Entries...)
+
+	// The entries follow each other, and only a few bytes come before them.
+	offset := s.size + headerSize
+	if len(c.Entries) > 0 {
+		offset += bytes.Index(body, c.Entries[0])
+	}
+	s.entries = s.entries[:uint64(len(s.entries))-c.Drop]
+	for _, entry := range c.Entries {
+		s.entries = append(s.entries, span{uint32(offset), uint32(len(entry))})
+		offset += len(entry)
+	}
+
+	s.size += headerSize + len(body)
 	maps.Copy(s.values, c.Values)
 }
 
@@ -138,8 +169,16 @@ func (s *store) GetLog(index uint64, e *raft.Log) error {
 	if index == 0 || index > uint64(len(s.entries)) {
 		return raft.ErrLogNotFound
 	}
-	*e = *s.entries[index-1]
-	return nil
+
+	at := s.entries[index-1]
+	encoded := make([]byte, at.size)
+	if _, err := s.file.ReadAt(encoded, int64(at.offset)); err != nil {
+		err = fmt.Errorf("reading entry %d: %w", index, err)
+		s.l.cancel(err)
+		return err
+	}
+	*e = raft.Log{}
+	return cbor.Unmarshal(encoded, e)
 }
 
 func (s *store) StoreLog(e *raft.Log) error { return s.StoreLogs([]*raft.Log{e}) }
@@ -148,7 +187,16 @@ func (s *store) StoreLogs(entries []*raft.Log) error {
 	if last, _ := s.LastIndex(); entries[0].Index != last+1 {
 		return fmt.Errorf("entry %d cannot follow entry %d", entries[0].Index, last)
 	}
-	return s.write(&change{Entries: entries})
+
+	c := new(change)
+	for _, entry := range entries {
+		encoded, err := cbor.Marshal(entry)
+		if err != nil {
+			return err
+		}
+		c.Entries = append(c.Entries, encoded)
+	}
+	return s.write(c)
 }
 
 // DeleteRange removes entries from the end, so that the leader can replace them. It refuses to remove the first entry,
