@@ -1,6 +1,8 @@
 // Command vault measures a vault of three servers on this machine: how long a recovery takes, without Argon2, and how
 // many guesses a second the servers answer. Recoveries use SoftHSM tokens. Guesses use keys in memory, because SoftHSM
 // can only evaluate about a thousand guesses a second. TestManyBoxes in package ledger measures a million boxes.
+//
+// Then it fills three coffer-vault processes with the users of an app; see [measureApp].
 package main
 
 import (
@@ -36,12 +38,16 @@ func main() {
 	}
 	boxes := flag.Int("boxes", 250, "boxes to guess at, at most 250; each gets nine guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
+	users := flag.Int("users", 100_000, "users of the app")
+	sample := flag.Int("sample", 500, "users of the app who sign up and recover with the real client")
+	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
 		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
 		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
+		measureApp(t, *users, min(*sample, *users), *allKeys)
 	})
 }
 
