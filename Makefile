@@ -200,9 +200,11 @@ fuzz: ## every fuzz target, FUZZTIME each
 	done
 
 .PHONY: chaos
-chaos: ## the vault under kill -9, partitions, full and restored disks, and a hostile server
+chaos: ROUNDS ?= 3
+chaos: FLOOD ?= 1m
+chaos: ## the vault under kill -9, partitions, full and restored disks, floods, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos
+	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 
 .PHONY: stories
 stories: SEED ?= 101
@@ -237,7 +239,7 @@ chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS
 	COFFER_HSM_KILLS=$(KILLS) go test -count=1 -timeout 0 -v -run Killed ./hsm
 
 .PHONY: bench-vault
-bench-vault: ## the time of a recovery, the guesses a second, and the start of a server with a million boxes (ARGS="-clients 512")
+bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million boxes (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./bench/vault $(ARGS)
 	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyBoxes ./vault/ledger

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -16,7 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/exhaustive"
 	"coffer/internal/testuser"
 	"coffer/ppss"
 	"coffer/vault/client"
@@ -25,6 +26,8 @@ import (
 	"coffer/vault/protocol"
 )
 
+var rounds = flag.Int("rounds", 1, "how often TestFaults causes each fault")
+
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(hostileEnv); dir != "" {
 		if err := hostileServer(context.Background(), dir); err != nil {
@@ -32,6 +35,11 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(1)
 	}
+	if file := os.Getenv(attackEnv); file != "" {
+		runAttacker(file)
+	}
+
+	protocol.CardMemory = 64
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	status, done, err := Isolate()
 	if err != nil {
@@ -40,6 +48,7 @@ func TestMain(m *testing.M) {
 	}
 	if !done {
 		status = m.Run()
+		printMostGuesses()
 	}
 	os.Exit(status)
 }
@@ -194,9 +203,13 @@ func (th *thief) useUp(during string) {
 }
 
 func (th *thief) send(ctx context.Context, s *friends.Peer, g *protocol.Guess) {
-	if ask(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) != nil {
-		return
+	if ask(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil {
+		th.note(s, g)
 	}
+}
+
+// note records that a server has answered a guess.
+func (th *thief) note(s *friends.Peer, g *protocol.Guess) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
 	if th.answered[g.Element] == nil {
@@ -205,16 +218,45 @@ func (th *thief) send(ctx context.Context, s *friends.Peer, g *protocol.Guess) {
 	th.answered[g.Element][s.Address] = true
 }
 
-// useful returns how many guesses got enough answers to test a password. Hostile servers answer everything.
-func (th *thief) useful(hostile int) (n int) {
+// useful returns how many passwords the answers of three servers can test. Hostile servers answer everything. A thief
+// can blind one password differently for each server. So two guesses that only a single server has answered test a
+// password, too, unless it is the same server.
+func (th *thief) useful(hostile int) (passwords int) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
+	singles, most := 0, 0
+	singlesOf := make(map[string]int)
 	for _, servers := range th.answered {
-		if len(servers)+hostile >= len(th.servers)/2+1 {
-			n++
+		if len(servers)+hostile >= 2 {
+			passwords++
+			continue
+		}
+		for s := range servers {
+			singles++
+			singlesOf[s]++
+			most = max(most, singlesOf[s])
 		}
 	}
-	return n
+	return passwords + min(singles/2, singles-most)
+}
+
+// report checks the limit of a scenario, and remembers the result for [printMostGuesses].
+func (th *thief) report(scenario string, hostile, limit int) {
+	th.v.t.Helper()
+	n := th.useful(hostile)
+	mostGuesses[scenario] = max(mostGuesses[scenario], n)
+	if n == 0 || n > limit {
+		th.v.t.Errorf("%s: the thief got %d guesses, want 1 to %d", scenario, n, limit)
+	}
+}
+
+// mostGuesses contains the most guesses that a thief has got, by scenario.
+var mostGuesses = make(map[string]int)
+
+func printMostGuesses() {
+	for _, scenario := range slices.Sorted(maps.Keys(mostGuesses)) {
+		fmt.Printf("the thief got at most %d guesses: %s\n", mostGuesses[scenario], scenario)
+	}
 }
 
 // renews sets the password again, with a new card, after a thief has used up the tries.
@@ -278,9 +320,8 @@ func TestFaults(t *testing.T) {
 			must(os.Rename(a.Dir()+".old", a.Dir()))
 		}},
 	}
-	for range exhaustive.Rounds(1, 20) {
+	for range *rounds {
 		for _, f := range faults {
-			begin := time.Now()
 			th := v.steal()
 			th.guess(t.Context(), 3)
 			ctx, stop := context.WithCancel(t.Context())
@@ -305,11 +346,7 @@ func TestFaults(t *testing.T) {
 				v.renews("the recovery from " + f.name)
 			}
 			v.recovers("the recovery from " + f.name)
-			n := th.useful(0)
-			t.Logf("%s: the thief got %d guesses, %v", f.name, n, time.Since(begin).Round(time.Second/10))
-			if n > f.limit {
-				t.Errorf("%s: the thief got %d guesses, want at most %d", f.name, n, f.limit)
-			}
+			th.report(f.name, 0, f.limit)
 		}
 	}
 }

@@ -142,16 +142,22 @@ func TestFullDisks(t *testing.T) {
 	honest, hostile := v.servers[:2], v.servers[2]
 	v.turn(hostile, floodEnv+"=1")
 	v.start(hostile)
+	logSize := 0
 	testuser.Retry(v.t, "the honest servers have no room for junk", func() error {
 		v.start(v.servers...) // as systemd does
 		v.depose(honest)
 		for _, s := range honest {
-			if status := s.Status(); !status.Full {
+			status := s.Status()
+			logSize = max(logSize, status.LogSize)
+			if !status.Full {
 				return fmt.Errorf("%s: entry %d", s.Name, status.Applied)
 			}
 		}
 		return nil
 	})
+	v.servers = honest
+	t.Logf("with a log of %d MiB, a server has used at most %.0f MiB", logSize>>20, v.peakMemory())
+
 	var frees []func() error
 	for _, s := range honest {
 		free, err := s.Fill()
@@ -171,7 +177,6 @@ func TestFullDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v.servers = honest
 	v.recovers("the removal of the server that filled the disks")
 }
 
@@ -211,11 +216,7 @@ func TestHostileServer(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	n := th.useful(1)
-	t.Logf("the thief and one server got %d guesses", n)
-	if n == 0 || n > 20 {
-		t.Errorf("the thief and one server got %d guesses, want 1 to 20", n)
-	}
+	th.report("a hostile leader", 1, 2*protocol.Budget)
 
 	// The key is gone, because the thief has used up the tries. The owner's laptop makes a new card, and renews the
 	// record.

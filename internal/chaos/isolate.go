@@ -1,6 +1,6 @@
 // Package chaos tests a vault of real coffer-vault processes under faults. The tests kill servers, cut their network,
-// fill their disks, restore old disks, and make a hostile server the leader. Meanwhile, a thief guesses. The tests
-// check the promises of vault/PROTOCOL.md.
+// fill their disks, restore old disks, flood them, and make a hostile server the leader. Meanwhile, a thief guesses.
+// The tests check the promises of vault/PROTOCOL.md.
 //
 // Each server has its own network namespace, disk and SoftHSM token. The tests change nothing else on the machine.
 package chaos
