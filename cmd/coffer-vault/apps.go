@@ -23,9 +23,6 @@ func (a *appSettings) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&a.MaxBoxes, "max-boxes", 0, "admit no new user of an app if this server has `N` passwords")
 }
 
-// given reports whether a has any value.
-func (a appSettings) given() bool { return len(a.Apps) > 0 || a.MaxBoxes != 0 }
-
 // update returns the settings after these flags have changed them.
 func (a appSettings) update(flags appSettings) (appSettings, error) {
 	if slices.Equal(flags.Apps, []string{none}) {

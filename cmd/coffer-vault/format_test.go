@@ -15,7 +15,8 @@ func TestExampleSettings(t *testing.T) {
 	}
 
 	dir := t.TempDir()
-	must(t, new(settings).prepare(dir))
+	_, err = new(settings).prepare(dir)
+	must(t, err)
 	written, err := readSettings(dir)
 	if err != nil || written.Format != example.Format {
 		t.Errorf("a new server has %+v, %v", written, err)

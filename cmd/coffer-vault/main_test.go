@@ -140,11 +140,45 @@ func TestUpStatusDown(t *testing.T) {
 	pi.start()
 	anna.recovers()
 	pi.prints(0, "✓ Anna's server works, and keeps 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
-	pi.prints(1, "! this server has other settings already\n  change them in …", "up", "--foreground", "--name", "Ben")
 	pi.prints(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
-	pi.prints(0, "Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.", "down")
+	pi.prints(0, `! This is the only server for 1 password. Without it, a lost computer needs its paper key.
+Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.`, "down")
+	pi.prints(1, "! there is no server in …", "down")
 	pi.start()
 	pi.registerAlone().recovers()
+}
+
+// A server gets a name in the DNS after its first start, and keeps its keys.
+func TestLaterAddress(t *testing.T) {
+	t.Parallel()
+	pi := newMachine(t, "Anna")
+	anna := pi.registerAlone()
+	pi.Stop()
+
+	pi.flags = []string{"--address", "anna.example.org"}
+	pi.address = "anna.example.org"
+	pi.start()
+	pi.up()
+	anna.recovers()
+}
+
+// The port of the address is also the port to listen on, unless the user has ever named another one.
+func TestListenFollowsAddress(t *testing.T) {
+	for _, c := range []struct {
+		old, flags settings
+		want       string
+	}{
+		{want: ":8470"},
+		{flags: settings{Address: "pi:9000"}, want: ":9000"},
+		{old: settings{Listen: ":8470"}, flags: settings{Address: "pi:9000"}, want: ":9000"},
+		{old: settings{Address: "pi:9000", Listen: ":9000"}, flags: settings{Address: "pi"}, want: ":8470"},
+		{old: settings{Address: "pi:9000", Listen: ":8470"}, want: ":8470"},
+		{old: settings{Listen: "10.0.0.1:8470"}, flags: settings{Address: "pi:9000"}, want: "10.0.0.1:8470"},
+	} {
+		if got, err := c.old.with(&c.flags); err != nil || got.Listen != c.want {
+			t.Errorf("%+v with %+v: %+v, %v", c.old, c.flags, got, err)
+		}
+	}
 }
 
 // TestLostFile starts a server without one of its files. It may refuse to start. It never makes a new token or forgets
@@ -337,15 +371,20 @@ func TestDownWithHSM(t *testing.T) {
 	m.registerAlone().recovers()
 }
 
-// The service finds a PIN file whose path was relative.
+// The service finds a PIN file and a library whose paths were relative.
 func TestRelativePIN(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
+	must(t, os.WriteFile("pin", nil, 0o600))
+	must(t, os.WriteFile("module.so", nil, 0o600))
 	for range 2 { // the second time, the settings exist
-		s := &settings{HSM: keystore.Settings{Module: "module.so", PINFile: "pin"}}
-		must(t, s.prepare(dir))
+		s := &settings{HSM: keystore.Settings{Module: "./module.so", PINFile: "pin"}}
+		_, err := s.prepare(dir)
+		must(t, err)
 	}
-	if s, err := readSettings(dir); err != nil || s.HSM.PINFile != filepath.Join(dir, "pin") {
+
+	s, err := readSettings(dir)
+	if err != nil || s.HSM.PINFile != filepath.Join(dir, "pin") || s.HSM.Module != filepath.Join(dir, "module.so") {
 		t.Errorf("got %+v, %v", s, err)
 	}
 }

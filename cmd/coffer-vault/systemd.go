@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,10 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
+	"time"
 
 	"coffer/internal/durable"
 )
@@ -24,6 +27,27 @@ func systemctl(ctx context.Context, args ...string) error {
 		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
 	}
 	return nil
+}
+
+// printedError matches what [explain] prints: an error, and perhaps its hint.
+var printedError = regexp.MustCompile(`(?m)^! (.+)(?:\n  (.+))?`)
+
+// explainStart returns the error with which the service has ended since began. If the journal has none, it returns
+// failure with a hint.
+func explainStart(ctx context.Context, failure error, began time.Time) error {
+	const seeJournal = "see: journalctl -u " + unit
+
+	// Without the journal, the user still gets the original error.
+	_ = exec.CommandContext(ctx, "journalctl", "--sync").Run()
+	since := fmt.Sprintf("--since=@%d", began.Unix())
+	journal, _ := exec.CommandContext(ctx, "journalctl", "--unit", unit, "--output=cat", since).Output()
+
+	printed := printedError.FindAllStringSubmatch(string(journal), -1)
+	if len(printed) == 0 {
+		return hinted(failure, seeJournal)
+	}
+	last := printed[len(printed)-1]
+	return hinted(errors.New(last[1]), cmp.Or(last[2], seeJournal))
 }
 
 // allowTPM lets the service use a TPM from its next start on. It does nothing if the device does not exist.

@@ -42,6 +42,13 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		return chosen, errors.New("--hsm needs --hsm-pin")
 	case flags.Module != "":
 		chosen = keystore.Settings{Module: flags.Module, Label: cmp.Or(flags.Label, keystore.DefaultLabel), Wrap: flags.Wrap}
+
+		// The system searches for a library whose name has no slash.
+		if strings.Contains(flags.Module, "/") {
+			if chosen.Module, err = filepath.Abs(flags.Module); err != nil {
+				return chosen, err
+			}
+		}
 		chosen.PINFile, err = filepath.Abs(flags.PINFile)
 		return chosen, err
 	case flags != keystore.Settings{TPM: flags.TPM}:
@@ -56,6 +63,43 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		return keystore.Settings{TPM: defaultTPM, Optional: true}, nil
 	}
 	return chosen, nil
+}
+
+// nextToken returns the token that the flags name. It may differ from the old one only until the server has keys, so
+// that the user can correct the flags after a failed start.
+func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
+	token, err := chooseToken(flags, dir)
+	if err != nil {
+		return old, usageError(err)
+	}
+
+	if hasKeys(dir) {
+		token.Optional = old.Optional
+		if token != old {
+			return old, hinted(errors.New("this server has chosen its HSM or TPM already"), beginAgain)
+		}
+		return old, nil
+	}
+
+	needed := []string{token.PINFile}
+	if !token.Optional {
+		needed = append(needed, token.TPM)
+	}
+	if filepath.IsAbs(token.Module) {
+		needed = append(needed, token.Module)
+	}
+	for _, path := range needed {
+		if _, err := os.Stat(path); path != "" && errors.Is(err, os.ErrNotExist) {
+			return old, usageError(fmt.Errorf("%s does not exist", path))
+		}
+	}
+	return token, nil
+}
+
+// hasKeys reports whether a first start has made the keys of the server in dir. In doubt, it returns true.
+func hasKeys(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "ledger"))
+	return !errors.Is(err, os.ErrNotExist) || keystore.Created(dir)
 }
 
 // openKeys opens the token of the server. At the first start, it creates the keys.

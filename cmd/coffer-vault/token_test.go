@@ -205,8 +205,20 @@ func TestWrongFlags(t *testing.T) {
 		"--app abcd --max-boxes 5":         "--app needs an Ed25519 public key of 64 hex digits",
 		"--app " + key:                     "--app needs --max-boxes …",
 		"--max-boxes 5":                    "--max-boxes needs --app",
+		"--tpm /dev/tmp0":                  "/dev/tmp0 does not exist",
+		"--hsm a.so --hsm-pin /no/pin":     "/no/pin does not exist",
+		"--hsm /no.so --hsm-pin /dev/null": "/no.so does not exist",
+		"--address pi:84700":               `"pi:84700" is not HOST:PORT …`,
+		"--listen 8470":                    `"8470" is not HOST:PORT …`,
+		"--metrics 9100":                   `"9100" is not HOST:PORT …`,
 	} {
 		m.prints(2, "! "+want+"\nsee: coffer-vault up --help", strings.Fields("up --foreground "+flags)...)
 	}
-	m.prints(2, "! with --dir, --app and --max-boxes need --foreground\nsee: …", "up", "--app", key)
+	m.prints(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--app", key)
+	m.prints(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--address", "pi")
+
+	// A first start that fails has chosen no token.
+	m.prints(1, "! …/dev/null…", "up", "--foreground", "--tpm", "/dev/null")
+	m.flags = append(m.flags, "--tpm", "none")
+	m.start()
 }

@@ -101,6 +101,15 @@ func Open(dir string, s Settings) (*Store, error) {
 	return &Store{token, certificate, s.location(i)}, nil
 }
 
+// Created reports whether [Create] may have completed the server in dir.
+func Created(dir string) bool {
+	i, err := readIdentity(dir)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return i.Record != nil
+}
+
 // certificate derives the same TLS key as the first start, or fails.
 func (i *identity) certificate(token Token) (*tls.Certificate, error) {
 	certificate, err := deriveCertificate(token, i.Record)

@@ -65,6 +65,21 @@ func TestSystemdTPM(t *testing.T) {
 		}
 	}
 
+	startTPM := func() {
+		t.Helper()
+		b.Must("systemd-run", "--unit=swtpm", "--collect", "swtpm", "socket", "--tpm2", "--tpmstate", "dir=/run/tpm",
+			"--server", "type=unixio,path=/dev/tpmrm0", "--flags", "not-need-init,startup-clear")
+		b.Shows(0, "", "test", "-S", "/dev/tpmrm0")
+		b.Sh("chown root:tss /dev/tpmrm0; chmod 660 /dev/tpmrm0")
+	}
+
+	// The first start fails, and the user corrects the flag.
+	if _, errOut, _ := b.Run("coffer-vault", "up", "--tpm", "/dev/null"); !strings.Contains(errOut, "/dev/null") {
+		t.Errorf("with a wrong device, up prints\n%s", errOut)
+	}
+	up("The keys are on this disk.", false, "--tpm", "none")
+	b.Must("coffer-vault", "down", "--yes")
+
 	up(onDisk+"\n✓ …", false)
 	b.Must("coffer-vault", "down", "--yes")
 
@@ -74,10 +89,8 @@ func TestSystemdTPM(t *testing.T) {
 
 	// The server keeps its choice when the TPM works.
 	b.Sh("rm /dev/tpmrm0; mkdir /run/tpm")
-	b.Must("systemd-run", "swtpm", "socket", "--tpm2", "--tpmstate", "dir=/run/tpm",
-		"--server", "type=unixio,path=/dev/tpmrm0", "--flags", "not-need-init,startup-clear")
-	b.Shows(0, "", "test", "-S", "/dev/tpmrm0")
-	b.Sh("chown root:tss /dev/tpmrm0; chmod 660 /dev/tpmrm0; systemctl stop coffer-vault")
+	startTPM()
+	b.Sh("systemctl stop coffer-vault")
 	up(onDisk, false)
 	b.Must("coffer-vault", "down", "--yes")
 
@@ -90,6 +103,17 @@ func TestSystemdTPM(t *testing.T) {
 	if b.property("coffer-vault", "MainPID") == before {
 		t.Error("--app has not restarted the server")
 	}
+	up("anna.example.org …", true, "--address", "anna.example.org")
+
+	// A firmware update clears the TPM. The user reads the cause without the journal.
+	b.Sh("systemctl stop coffer-vault swtpm; rm -f /run/tpm/* /dev/tpmrm0")
+	startTPM()
+	const cleared = "! this is not the HSM or TPM that has the keys of this server, or it was cleared\n… begin again…"
+	if _, errOut, status := b.Run("coffer-vault", "up"); status != 1 || !testuser.Contains(errOut, cleared) {
+		t.Errorf("with a cleared TPM, up ends with %d and prints\n%s", status, errOut)
+	}
+	b.Must("coffer-vault", "down", "--now", "--yes")
+	up(inTPM, true)
 	b.Must("coffer-vault", "down", "--yes")
 	b.Must("test", "!", "-e", dropIn)
 }
