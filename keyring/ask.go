@@ -26,7 +26,12 @@ type Dialog struct {
 
 // UseCard finds the vault of a card. Then [Dialog.Keys] begins with the password.
 func (d *Dialog) UseCard(ctx context.Context, card client.Card) (err error) {
-	if d.Recovery, err = client.Find(ctx, card); err != nil || d.Tries == "" {
+	d.Recovery, err = client.Find(ctx, card)
+	if errors.Is(err, client.ErrCard) {
+		// Another server may have the address now, for example the new server of the same person.
+		return upstream.WithHint(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+	}
+	if err != nil || d.Tries == "" {
 		return err
 	}
 	return d.Recovery.Remember(d.Tries)

@@ -94,12 +94,18 @@ type friendShown struct {
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
 	r, found := vault.Check(ctx, m, 0)
+	return a.printReport(r, found, table)
+}
+
+// printReport prints the results of [vault.Check].
+func (a *app) printReport(r *client.Report, found []machine.Finding, table bool) error {
 	if r == nil {
 		if len(found) > 0 {
 			return errors.New(found[0].Text)
 		}
 		return client.ErrNoVault
 	}
+
 	a.printFriends(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
 	if r.Candidacy != nil {
@@ -108,6 +114,7 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	if table {
 		a.printText("")
 	}
+
 	for _, f := range r.Friends {
 		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
 		state := tick
@@ -121,6 +128,7 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 		}
 		fmt.Fprintf(t, "  %s\t%s\t%s\n", f.Name, f.Address, state)
 	}
+
 	for _, l := range r.Lines {
 		state := "○ has no server"
 		switch {
@@ -139,16 +147,20 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	return a.answer(out)
 }
 
+// markOf returns the sign that stands before a finding.
+func markOf(f machine.Finding) string {
+	switch {
+	case f.Check == vault.Joining:
+		return "○"
+	case f.State == "ok":
+		return tick
+	}
+	return "!"
+}
+
 func (a *app) printFriends(found []machine.Finding) {
 	for _, f := range found {
-		mark := "!"
-		switch {
-		case f.Check == vault.Joining:
-			mark = "○"
-		case f.State == "ok":
-			mark = tick
-		}
-		a.printText("%s %s", mark, human.Sentence(f.Text))
+		a.printText("%s %s", markOf(f), human.Sentence(f.Text))
 		for line := range strings.Lines(strings.TrimSuffix(f.Fix, vault.SeeFriends)) {
 			a.printText("  %s", strings.TrimSpace(line))
 		}
@@ -201,6 +213,10 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		}
 		r, err := v.Check(ctx)
 		return &client.Joined{Report: r}, err
+	}
+	if noCode == nil && v.Joined() {
+		err := errors.New("this is a code without an address")
+		return nil, hint(err, "Type the whole line. For the code of a new friend: coffer friends confirm NAME")
 	}
 	line, err := client.ParseCard(text)
 	if err != nil {
@@ -275,21 +291,76 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 }
 
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
+	v := vault.Client(m)
+	before, err := v.Check(ctx)
+	if err != nil {
+		return err
+	}
+	name, err = candidateName(before, name)
+	if err != nil {
+		return err
+	}
 	code, err := a.friendCode(ctx, name)
 	if err != nil {
 		return err
 	}
 
-	name, err = vault.Client(m).Confirm(ctx, name, code)
-	if errors.Is(err, client.ErrFriendCode) {
-		return hint(err, fmt.Sprintf("Remove %s, and invite %[1]s again.", name))
-	}
-	if err != nil {
+	_, err = v.Confirm(ctx, name, code)
+	switch {
+	case is[*client.OtherCode](err):
+		return hint(err, "Ask for "+name+"'s code again. If it is the same, your lines were mixed up.\n"+
+			"Then remove both names, and invite them again.")
+	case errors.Is(err, client.ErrFriendCode):
+		return hint(err, vault.InviteAgain(name))
+	case err != nil:
 		return err
 	}
 
 	a.done("You have voted for %s.", name)
-	return a.showFriends(ctx, m, false)
+	after, found := vault.Check(ctx, m, 0)
+	if after != nil && after.Password != nil && len(after.Friends) > len(before.Friends) {
+		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
+			"coffer password --card")
+	}
+	return a.printReport(after, found, false)
+}
+
+// candidateName returns the name as the friends write it, if this person can show a code and get a vote. Otherwise, the
+// error says what must happen first, so that nobody telephones in vain or types another kind of code.
+func candidateName(r *client.Report, name string) (string, error) {
+	if !r.Listed {
+		return "", client.ErrNoVote
+	}
+	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Silent.IsZero() }) {
+		silent := &client.Unreachable{Needed: 1, Effect: "Nothing has changed."}
+		for _, f := range r.Friends {
+			silent.Missing = append(silent.Missing, f.Name)
+		}
+		return "", hint(silent, "Try later. "+vault.SeeFriends)
+	}
+
+	invite := "coffer friends invite " + human.ShellWord(name)
+	at := slices.IndexFunc(r.Lines, func(l client.Line) bool { return strings.EqualFold(l.Name, name) })
+	isFriend := slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return strings.EqualFold(f.Name, name) })
+	switch {
+	case at < 0 && isFriend:
+		return "", hint(fmt.Errorf("%s is a friend already", name), "A new key needs a new line first: "+invite)
+	case at < 0:
+		return "", hint(fmt.Errorf("you have not invited %q, or your line is too old", name), "Send a line: "+invite)
+	}
+
+	switch line := r.Lines[at]; {
+	case line.Users == 0:
+		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
+		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)
+	case line.Users > 1:
+		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), vault.InviteAgain(line.Name))
+	case !line.Server:
+		err := fmt.Errorf("%s has no server, and needs no vote without one", line.Name)
+		return "", hint(err, "With a server, "+line.Name+` types its line into "coffer friends join", and gets a code.`)
+	default:
+		return line.Name, nil
+	}
 }
 
 // friendCode gets a person's code from the terminal, or from standard input. No flag or answer can replace the code.
@@ -303,6 +374,7 @@ func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, 
 	}
 
 	if a.interactive() {
+		a.note(`"coffer friends" shows the code on %s's computer. Never ask for the code of a card.`, name)
 		err = a.askUntil(ctx, name+"'s code, by telephone or in person: ", parse)
 		return code, err
 	}
@@ -325,7 +397,17 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
+	inviters, err := v.Inviters(name)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }):
+	case len(inviters) > 0:
+		a.printText("○ %s has no vote, but can still use the servers with a line. To end this, ask %s to run: "+
+			"coffer friends remove %s", name, human.And(inviters), human.ShellWord(name))
+	default:
 		a.done("%s is removed.", name)
 	}
 	return a.showFriends(ctx, m, false)

@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
 	"coffer/internal/testvault"
+	"coffer/vault/protocol"
 )
 
 // pipe runs a command that reads a line from standard input, and returns all of its output.
@@ -27,54 +29,195 @@ func (c *computer) pipe(status int, line string, args ...string) string {
 	return out.String()
 }
 
+// family is a group of people who type into coffer.
+type family struct {
+	t     *testing.T
+	vault *testvault.Vault
+}
+
+func newFamily(t *testing.T) *family { return &family{t, testvault.New(t, 0)} }
+
+// says fails the test unless out contains want, which is written as for [testuser.Transcript].
+func (f *family) says(out, want string) {
+	f.t.Helper()
+	if !testuser.Contains(out, want) {
+		f.t.Fatalf("got:\n%swant %q", out, want)
+	}
+}
+
+// member is a computer that is set up, and its server, if it has one.
+type member struct {
+	*computer
+	server *testvault.Server
+}
+
+func (f *family) person() *member {
+	c := newComputer(f.t)
+	c.coffer(exitOK, "setup", "--target", f.t.TempDir(), "--paper-key", filepath.Join(f.t.TempDir(), "key"))
+	return &member{computer: c}
+}
+
+// pair types a new line of the person's server, and returns the screen. The first call starts this server.
+func (f *family) pair(m *member, flags ...string) string {
+	if m.server == nil {
+		m.server = f.vault.NewServer()
+	}
+	return m.pipe(exitOK, m.server.Line().String(), append([]string{"friends", "join"}, flags...)...)
+}
+
+// founder returns the only friend of a new vault. She has a password.
+func (f *family) founder() *member {
+	anna := f.person()
+	screen := f.pair(anna, "--password-file", anna.write("password", vaultPassword))
+	f.says(screen, "To invite one: coffer friends invite NAME")
+	return anna
+}
+
+func (m *member) invites(name string) string {
+	var out invited
+	testfiles.Must(m.t, json.Unmarshal([]byte(m.coffer(exitOK, "friends", "invite", name, "--json")), &out))
+	return out.Line
+}
+
+func (m *member) joins(status int, line string) string {
+	return m.pipe(status, line, "friends", "join")
+}
+
+func (m *member) confirms(status int, name, code string) string {
+	return m.pipe(status, code, "friends", "confirm", name)
+}
+
+func (m *member) sees() (shown friendsShown) {
+	testfiles.Must(m.t, json.Unmarshal([]byte(m.coffer(exitOK, "friends", "--json")), &shown))
+	return shown
+}
+
+// candidate returns a new person who has used a line, and has a server.
+func (f *family) candidate(line string) *member {
+	m := f.person()
+	m.joins(exitOK, line)
+	screen := f.pair(m)
+	f.says(screen, "○ Your server is ready. Call …, and read out this code: "+m.sees().Code+".")
+	return m
+}
+
 // A thief reads Anna's first line for Ben, and uses it with a server. He gets no vote, because he has another code.
+// After each mistake with a code, coffer says what to do.
 func TestConfirmFriend(t *testing.T) {
-	v := testvault.New(t, 0)
-	says := func(out, want string) {
-		t.Helper()
-		if !strings.Contains(out, want) {
-			t.Fatalf("got:\n%swant %q", out, want)
-		}
-	}
-	person := func() *computer {
-		c := newComputer(t)
-		c.coffer(exitOK, "setup", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
-		return c
-	}
-	anna := person()
-	anna.pipe(exitOK, v.NewServer().Line().String(), "friends", "join")
-	useLine := func(c *computer, name string) (screen, code string) {
-		var line invited
-		testfiles.Must(t, json.Unmarshal([]byte(anna.coffer(exitOK, "friends", "invite", name, "--json")), &line))
-		c.pipe(exitOK, line.Line, "friends", "join")
-		screen = c.pipe(exitOK, v.NewServer().Line().String(), "friends", "join")
-		var shown friendsShown
-		testfiles.Must(t, json.Unmarshal([]byte(c.coffer(exitOK, "friends", "--json")), &shown))
-		return screen, shown.Code
-	}
+	f := newFamily(t)
+	anna := f.founder()
+	anyCode := protocol.NewCode().String()
+	f.says(anna.confirms(exitFailed, "Cleo", anyCode), "✗ You have not invited…\n…coffer friends invite Cleo")
 
-	screen, cleo := useLine(person(), "Cleo")
-	says(screen, "○ Your server is ready. Call ")
-	says(screen, ", and read out this code: "+cleo+". It takes part when ")
-	useLine(person(), "Ben")
-	says(anna.coffer(exitOK, "friends"), "! Ben has a server.\n  Call Ben, and ask for the code: coffer friends confirm Ben")
-	says(anna.pipe(exitOK, cleo, "friends", "confirm", "cleo"), "✓ You have voted for Cleo.")
+	line := anna.invites("Cleo")
+	f.says(anna.joins(exitFailed, line), "✗ You have made this line for Cleo.")
+	f.says(anna.confirms(exitFailed, "Cleo", anyCode), "✗ Nobody has used your newest line for Cleo.")
+	cleo := f.person()
+	cleo.joins(exitOK, line)
+	f.says(anna.confirms(exitFailed, "Cleo", anyCode), "✗ Cleo has no server")
 
-	says(anna.pipe(exitUsage, "yes", "friends", "confirm", "Ben"), "It has 16 characters.")
-	says(anna.pipe(exitFailed, cleo, "friends", "confirm", "Dora"), `You have not invited "Dora".`)
-	refusal := anna.pipe(exitWrongKey, cleo, "friends", "confirm", "Ben")
-	says(refusal, "✗ This code does not fit. If you typed it correctly, somebody else has used your line.")
-	says(refusal, "Remove Ben, and invite Ben again.")
+	f.says(f.pair(cleo), "It takes part when … has the codes of two friends.")
+	cleosCode := cleo.sees().Code
+	f.says(anna.coffer(exitOK, "friends"), "! Cleo has a server.\n…ask for the code: coffer friends confirm Cleo")
+	f.says(anna.joins(exitFailed, cleosCode), "coffer friends confirm NAME")
+	anna.server.Stop()
+	f.says(anna.confirms(exitNoVault, "Cleo", cleosCode), "Nothing has changed.\nTry later. To see what is wrong")
+	anna.server.Start()
+	f.says(anna.confirms(exitOK, "cleo", cleosCode), "✓ You have voted for Cleo.\n…\n○ …coffer friends invite NAME")
 
-	countFriends := func() int { return strings.Count(anna.coffer(exitOK, "friends", "--json"), `"answers"`) }
-	if n := countFriends(); n != 1 {
+	f.candidate(anna.invites("Ben"))
+	f.says(anna.confirms(exitUsage, "Ben", "yes"), "It has 16 characters.")
+	f.says(anna.confirms(exitWrongKey, "Ben", cleosCode), "✗ This is the code of … your line for Cleo.")
+	f.says(anna.confirms(exitWrongKey, "Ben", anyCode), `
+		✗ This code does not fit. If you typed it correctly, somebody else has used your line.
+		Remove Ben, and invite Ben again:
+		coffer friends remove Ben
+		coffer friends invite Ben`)
+	if n := len(anna.sees().Friends); n != 1 {
 		t.Fatalf("the vault has %d friends", n)
 	}
 
-	anna.coffer(exitOK, "friends", "remove", "Ben")
-	_, ben := useLine(person(), "Ben")
-	anna.pipe(exitOK, ben, "friends", "confirm", "Ben")
-	if n := countFriends(); n != 3 {
+	f.says(anna.coffer(exitOK, "friends", "remove", "Ben"), "✓ Ben is removed.")
+	bensCode := f.candidate(anna.invites("Ben")).sees().Code
+	f.says(anna.confirms(exitOK, "Ben", bensCode), "Print yours again…coffer password --card")
+	if n := len(anna.sees().Friends); n != 3 {
 		t.Errorf("the vault has %d friends", n)
 	}
+	f.says(anna.confirms(exitFailed, "Ben", bensCode), "✗ Ben is a friend already.")
+}
+
+// After a reinstallation, a person sets coffer up again, and types an old line or the card. Each answer names the
+// recovery, and names it before any advice that destroys keys.
+func TestOldLinesOnNewComputer(t *testing.T) {
+	f := newFamily(t)
+	anna := f.founder()
+	used := anna.invites("Ben")
+	f.person().joins(exitOK, used)
+	var set passwordSet
+	testfiles.Must(t, json.Unmarshal([]byte(anna.coffer(exitOK, "password", "--card", "--json")), &set))
+
+	empty := f.person()
+	f.says(empty.joins(exitFailed, used), "✗ This line was used.…\n…coffer recover")
+	f.says(empty.joins(exitFailed, set.Card), "If this is your card: coffer recover")
+	f.says(empty.joins(exitFailed, anna.server.Line().String()), "coffer recover\nOtherwise, destroy its keys")
+
+	// The address on the card leads to a new server, or to none.
+	other := f.vault.NewServer()
+	card := other.Address() + " " + strings.Fields(set.Card)[1]
+	password := anna.write("password", vaultPassword)
+	recovers := func(status int) string {
+		return newComputer(t).pipe(status, card, "recover", "--yes", "--card", "-", "--password-file", password)
+	}
+	f.says(recovers(exitWrongKey), "ask a friend for the addresses")
+	other.Stop()
+	f.says(recovers(exitFailed), "ask a friend for the addresses")
+}
+
+// three returns a vault of three friends.
+func (f *family) three() (anna, ben, cleo *member) {
+	anna = f.founder()
+	ben = f.candidate(anna.invites("Ben"))
+	anna.confirms(exitOK, "Ben", ben.sees().Code)
+	cleo = f.candidate(anna.invites("Cleo"))
+	anna.confirms(exitOK, "Cleo", cleo.sees().Code)
+	testuser.Eventually(f.t, "all servers answer", func() bool {
+		return strings.Count(ben.coffer(exitOK, "friends", "--json"), `"answers": true`) == 3
+	})
+	return anna, ben, cleo
+}
+
+// A friend cannot remove the guest of another friend, and one vote is too few for this guest.
+func TestGuestOfAnotherFriend(t *testing.T) {
+	f := newFamily(t)
+	anna, ben, _ := f.three()
+	dora := f.candidate(ben.invites("Dora"))
+	f.says(ben.confirms(exitOK, "Dora", dora.sees().Code), `○ Dora needs 2 votes, and has 1.…"coffer friends invite Dora"`)
+
+	screen := anna.coffer(exitOK, "friends", "remove", "Dora")
+	f.says(screen, "○ Dora has no vote, but can still use the servers…ask Ben to run: coffer friends remove Dora")
+	if strings.Contains(screen, "is removed") {
+		t.Errorf("Dora is not removed:\n%s", screen)
+	}
+	f.says(ben.coffer(exitOK, "friends", "remove", "Dora"), "✓ Dora is removed.")
+}
+
+// After "key replace", each screen names the next step, until the new key has the vote.
+func TestVoteMovesToNewKey(t *testing.T) {
+	f := newFamily(t)
+	anna, ben, cleo := f.three()
+	const oldKey = "○ Your old key still has your vote"
+	f.says(ben.coffer(exitOK, "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "key")), oldKey)
+	f.says(ben.coffer(exitOK, "friends"), oldKey+`…"coffer friends invite Ben"`)
+
+	f.says(ben.joins(exitOK, anna.invites("Ben")), "○ Your new key needs your server.")
+	f.says(f.pair(ben), "read out this code: …\n○ Your server needs a line from …yourself")
+	f.says(ben.joins(exitOK, ben.invites("Ben")), `type this code into "coffer friends confirm Ben"`)
+	code := ben.sees().Code
+	ben.confirms(exitOK, "Ben", code)
+	anna.confirms(exitOK, "Ben", code)
+
+	if screen := ben.coffer(exitOK, "friends"); strings.Contains(screen, "key") || strings.Contains(screen, "ready") {
+		t.Errorf("after the votes:\n%s", screen)
+	}
+	f.says(cleo.confirms(exitFailed, "Ben", code), "✗ Ben is a friend already.")
 }

@@ -17,6 +17,7 @@ import (
 	"coffer/machine/checkup"
 	"coffer/machine/history"
 	"coffer/machine/setup"
+	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -144,7 +145,19 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	}
 	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
 	incomplete := a.spreadKey(ctx, m, ready)
-	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m))
+	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.noteOldVote(m))
+}
+
+// noteOldVote tells a friend of a vault that the new key does not have his vote yet.
+func (a *app) noteOldVote(m *machine.Machine) error {
+	votes, err := vault.Client(m).OldKeyVotes()
+	if errors.Is(err, client.ErrNoVault) {
+		return nil
+	}
+	if votes {
+		a.printText("○ Your old key still has your vote in the vault. To see how to move it: coffer friends")
+	}
+	return err
 }
 
 // spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the

@@ -163,6 +163,9 @@ func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Mac
 			a.note("! %s", human.Sentence(err.Error()))
 		}
 		a.warn(vault.OldCards(m, f.set.Card))
+		if f.joined != nil && f.joined.Listed && len(f.joined.Friends) == 1 {
+			a.printText("  With the servers of two friends, one server may fail. To invite one: coffer friends invite NAME")
+		}
 		return nil
 	}
 	if f.got == nil {

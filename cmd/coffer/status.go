@@ -180,8 +180,7 @@ func printFindings(w io.Writer, all []machine.Finding) {
 		if i == 0 {
 			fmt.Fprintln(w)
 		}
-		mark := map[string]string{"ok": tick, "warning": "!", "failed": "!"}[f.State]
-		fmt.Fprintf(w, "  %s %s\n", mark, human.Line(human.Sentence(f.Text)))
+		fmt.Fprintf(w, "  %s %s\n", markOf(f), human.Line(human.Sentence(f.Text)))
 		if f.Fix != "" {
 			fmt.Fprintf(w, "    %s\n", strings.ReplaceAll(human.Printable(f.Fix), "\n", "\n    "))
 		}

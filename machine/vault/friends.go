@@ -126,7 +126,8 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
 	switch {
 	case r.Name == "":
-		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join", "the friend who invited you is gone, so coffer cannot renew your password")
+		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join",
+			"you were removed, or the friend who invited you is gone. So coffer cannot renew your password")
 	case errors.Is(p.Renewal, client.ErrUnknownPassword):
 		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
 	case errors.Is(p.Renewal, client.ErrFewer):
@@ -174,7 +175,11 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			if o.Address == "" && !mine { // this machine has never reached it
 				call += " Does the router there forward TCP port " + protocol.DefaultPort + " to the server?"
 			}
-			f.Warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
+			moved := "If it has a new address, type the address into: coffer friends join"
+			if mine {
+				moved = "Type its new address, or the line of a new server, into: coffer friends join"
+			}
+			f.Warn("vault", call+"\n"+moved, "%s", text)
 		case o.Full:
 			f.Warn("vault", call, "%s has a full disk", whose)
 		case o.WrongDate:
@@ -205,14 +210,50 @@ func (f *findings) votes(r *client.Report) {
 	for _, l := range r.Lines {
 		switch {
 		case l.Users > 1:
-			f.Warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
-		case l.Server && !l.Voted:
+			f.Warn("vault", InviteAgain(l.Name), "two people have used your line for %s", l.Name)
+		case !l.Server, l.Name == r.Name:
+		case l.Voted:
+			f.voted(r, l)
+		default:
 			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name, human.ShellWord(l.Name))
 			f.Warn("vault", fix, "%s has a server", l.Name)
 		}
 	}
-	if r.Candidacy != nil {
+
+	switch {
+	case r.Candidacy != nil:
 		f.candidacy(r)
+	case r.NewKeyInvited:
+		f.OK(Joining, `your new key needs your server. Run "sudo coffer-vault up" there, `+
+			`and type its line into "coffer friends join"`)
+	case r.OldKey:
+		who := "most friends run"
+		if len(r.Friends) == 1 {
+			who = "run"
+		}
+		f.OK(Joining, `your old key still has your vote. To move it to the new key, %s "coffer friends invite %s". `+
+			`Type each line into "coffer friends join"`, who, human.ShellWord(r.Name))
+	}
+}
+
+// InviteAgain is the advice for a line that the wrong person has used.
+func InviteAgain(name string) string {
+	const advice = "Remove %s, and invite %[1]s again:\ncoffer friends remove %[2]s\ncoffer friends invite %[2]s"
+	return fmt.Sprintf(advice, name, human.ShellWord(name))
+}
+
+// voted says why a person is no friend yet, although this friend has voted.
+func (f *findings) voted(r *client.Report, l client.Line) {
+	needed := len(r.Friends)/2 + 1
+	switch {
+	case len(r.Friends) == 1:
+		f.OK(Joining, "%s's server takes part when you have voted for a second friend. "+
+			`Invite one with "coffer friends invite NAME"`, l.Name)
+	case len(l.Backers) >= needed:
+		f.OK(Joining, "%s's server takes part when the laptops of %s are on", l.Name, human.And(l.Backers))
+	default:
+		f.OK(Joining, `%s needs %d votes, and has %d. Each friend sends one line with "coffer friends invite %s", `+
+			"and then confirms the code", l.Name, needed, len(l.Backers), human.ShellWord(l.Name))
 	}
 }
 
@@ -224,21 +265,34 @@ func (f *findings) candidacy(r *client.Report) {
 	c := r.Candidacy
 	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
 	firstFriends := fmt.Sprintf("It takes part when %s has the codes of two friends", r.Friends[0].Name)
-	readOut := fmt.Sprintf("Call %s, and read out this code: %s", human.And(c.Inviters), c.Code)
+
+	// After a new backup key, the old key can vote for the new one.
+	isSelf := func(name string) bool { return r.Listed && name == r.Name }
+	toCall := slices.DeleteFunc(slices.Clone(c.Inviters), isSelf)
+	readOut := fmt.Sprintf("Call %s, and read out this code: %s", human.And(toCall), c.Code)
+	if len(toCall) < len(c.Inviters) && votesLacking > 0 {
+		f.OK(Joining, `to vote for your new key, type this code into "coffer friends confirm %s": %s`,
+			human.ShellWord(r.Name), c.Code)
+	}
+
 	switch alone := len(r.Friends) == 1; {
 	case votesLacking <= 0 && alone:
 		f.OK(Joining, "your server is ready. %s", firstFriends)
 	case votesLacking <= 0:
 		f.OK(Joining, "your server is ready. It takes part when the laptops of %s are on", human.And(c.Backers))
-	case len(c.Inviters) > 0 && alone:
+	case len(toCall) > 0 && alone:
 		f.OK(Joining, "your server is ready. %s. %s", readOut, firstFriends)
-	case len(c.Inviters) > 0:
+	case len(toCall) > 0:
 		f.OK(Joining, "your server is ready. %s", readOut)
 	}
 
 	var others []string
 	for _, o := range r.Friends {
-		if !slices.Contains(c.Backers, o.Name) && !slices.Contains(c.Inviters, o.Name) {
+		switch {
+		case slices.Contains(c.Backers, o.Name), slices.Contains(c.Inviters, o.Name):
+		case isSelf(o.Name):
+			others = append(others, "yourself")
+		default:
 			others = append(others, o.Name)
 		}
 	}

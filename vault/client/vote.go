@@ -14,6 +14,17 @@ import (
 // ErrFriendCode means that the user of the line has another code, or that the line has two users.
 var ErrFriendCode = errors.New("this code does not fit. If you typed it correctly, somebody else has used your line")
 
+// OtherCode is an [ErrFriendCode] for a code that belongs to the user of another line of this friend.
+type OtherCode struct {
+	Name string // for whom this other line was made
+}
+
+func (e *OtherCode) Error() string {
+	return "this is the code of the person who has used your line for " + e.Name
+}
+
+func (e *OtherCode) Unwrap() error { return ErrFriendCode }
+
 // Code returns the code that this person reads out to the friends. It asks no server.
 func (c *Client) Code() (protocol.Code, error) {
 	known, err := load(c.Path)
@@ -54,14 +65,64 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 		if len(users) == 0 {
 			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
 		}
-		if len(users) > 1 || protocol.FriendCode(vault, users[0]) != code {
+		if len(users) > 1 {
 			return ErrFriendCode
+		}
+		if protocol.FriendCode(vault, users[0]) != code {
+			return s.wrongCode(code)
 		}
 
 		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Line, users[0])})
 		return s.announce(ctx)
 	})
 	return spelling, err
+}
+
+// wrongCode returns the error for a code that does not belong to the user of a line.
+func (s *session) wrongCode(code protocol.Code) error {
+	vault := s.Vault.List().Vault
+	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
+	for _, line := range s.Vault.Words(protocol.Public(s.self())) {
+		if users, _ := s.Vault.Users(line.Line); slices.ContainsFunc(users, hasCode) {
+			return &OtherCode{Name: line.Name}
+		}
+	}
+	return ErrFriendCode
+}
+
+// Inviters returns the friends whose lines let a person use the servers. It asks no server.
+func (c *Client) Inviters(name string) (names []string, err error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return nil, err
+	}
+
+	admits := func(line protocol.Invitation) bool {
+		users, open := known.Vault.Users(line.Line)
+		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.End()))
+	}
+	for _, f := range known.Vault.List().Friends {
+		if slices.ContainsFunc(known.Vault.Words(f.Key), admits) {
+			names = append(names, f.Name)
+		}
+	}
+	return names, nil
+}
+
+// OldKeyVotes reports whether the list has an older key of this person, and not the newest one. It asks no server.
+func (c *Client) OldKeyVotes() (bool, error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return false, err
+	}
+
+	s := &session{Client: *c, saved: known}
+	return s.oldKeyVotes(), nil
+}
+
+func (s *session) oldKeyVotes() bool {
+	list := s.Vault.List()
+	return list.Has(protocol.Public(s.self())) && !list.Has(protocol.Public(s.owner()))
 }
 
 // newestLine returns this friend's newest invitation for a name, unless he has removed the name since.
