@@ -116,13 +116,13 @@ func (h *home) sees(want string) {
 	})
 }
 
-// confirms calls a person who has a server, and types the code that this person's laptop shows.
-func (h *home) confirms(name string, person *home) {
+// confirms calls a person who has a server, and types the code that this person's laptop shows. Then coffer says next.
+func (h *home) confirms(name string, person *home, next string) {
 	h.t.Helper()
 	h.sees("! " + name + " has a server.\nCall " + name + ", and ask for the code: coffer friends confirm " + name)
 	person.sees(", and read out this code: ")
 	code := friendCode.FindString(person.screen)
-	h.types("friends confirm "+name, "code, by telephone or in person: ", code, "✓ You have voted for "+name+".")
+	h.types("friends confirm "+name, "code, by telephone or in person: ", code, "✓ You have voted for "+name+".\n"+next)
 }
 
 const askLine = "Line from a friend, or from your own server…: "
@@ -130,12 +130,14 @@ const askLine = "Line from a friend, or from your own server…: "
 func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
 
 // setUp runs "coffer setup" with a line, and waits for the first backup.
-func (h *home) setUp(line, greeting string) {
+func (h *home) setUp(line string, says ...string) {
 	h.t.Helper()
 	h.user.Sh("echo Dear diary >diary")
 	screen := h.types("setup", "1  Backup", "1", askLine, line, "New password: ", h.password(), "Again: ", h.password(), "[Y/n] ", "n", "Your card: ")
-	if !strings.Contains(screen, greeting) {
-		h.t.Errorf("setup does not say %q", greeting)
+	for _, text := range says {
+		if !strings.Contains(screen, text) {
+			h.t.Errorf("setup does not say %q", text)
+		}
 	}
 	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(screen)[1]
 	h.user.status("✓ Everything is backed up")
@@ -149,8 +151,16 @@ func (h *home) recovers(dialogue ...string) {
 	h.user.Must("grep", "Dear diary", "diary")
 }
 
-// TestFamily lives through ten years of a vault, on booted machines with the packages. It types only what coffer and
-// docs/VAULT.md say. With -v, it prints all screens.
+// addressOf returns the address of a friend's server, as "coffer friends" shows it in this home.
+func (h *home) addressOf(name string) string {
+	h.t.Helper()
+	h.sees(name + " … ✓")
+	return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)`).FindStringSubmatch(h.screen)[1]
+}
+
+// TestFamily lives through ten years of a vault, on booted machines with the packages. In the first three chapters,
+// three people make a vault, and the founder recovers after a fire. There, they type only what coffer has told them.
+// Later, they also know docs/VAULT.md. With -v, the test prints all screens.
 func TestFamily(t *testing.T) {
 	t.Parallel()
 	chapter := func(title string) { fmt.Fprintf(t.Output(), "### %s\n\n", title) }
@@ -182,27 +192,43 @@ func TestFamily(t *testing.T) {
 	anna, ben, cleo := newHome(t, internet, "anna", "203.0.113.1"), newHome(t, internet, "ben", "203.0.113.2"), newHome(t, internet, "cleo", "203.0.113.3")
 
 	chapter("From nothing to a vault with three passwords")
-	anna.setUp(anna.newServer(), "✓ Your server protects your password.")
+	anna.setUp(anna.newServer(), "✓ Your server protects your password.", "To invite one: coffer friends invite NAME")
 	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address, "Send Ben this line"))
-	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.")
+	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.", "Type its line later: coffer friends join")
 	ben.types("friends join", askLine, ben.newServer(), "It takes part when Anna has the codes of two friends.")
-	anna.confirms("Ben", ben)
+	anna.confirms("Ben", ben, "✓ …\n○ … a second friend.…coffer friends invite NAME")
 	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
 	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
-	anna.confirms("Cleo", cleo)
+	anna.confirms("Cleo", cleo, "")
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+	for _, h := range []*home{anna, ben, cleo} {
+		h.pi.Shows(0, "server works, and keeps 3 passwords", "coffer-vault", "status")
+	}
 
 	chapter("Each address changes, one after the other")
 	for i, h := range []*home{anna, ben, cleo} {
 		h.moves(fmt.Sprint("203.0.113.1", i+1))
 		allSee("Anna, Ben and Cleo", h, anna, ben, cleo)
 	}
+	if line = lastLine(anna.types("friends invite Grandma")); strings.Contains(line, "203.0.113.1,") {
+		t.Error("the line has the address that Anna has typed years ago")
+	}
+
+	chapter("A fire takes Anna's laptop and server. Her backups and the card of the first day were elsewhere")
+	anna.user.Must("coffer", "pause")
+	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
+	anna.loses(anna.pi)
+	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
+	anna.recovers("Card, or", anna.card, `does not answer…ask a friend for the addresses that "coffer friends"`, newCard)
+	anna.sees("! Your server does not answer.…\n…\n…the line of a new server, into: coffer friends join")
+	anna.types("friends join", askLine, anna.newServer(), "✓ This server replaces your old one.")
+	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("All addresses change at once")
 	for i, h := range []*home{anna, ben, cleo} {
 		h.moves(fmt.Sprint("203.0.113.2", i+1))
 	}
-	ben.sees("If it has a new address, or is new: coffer friends join")
+	ben.sees("If it has a new address, type the address into: coffer friends join")
 	ben.types("friends join", askLine, anna.address)
 	cleo.types("friends join", askLine, anna.address)
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
@@ -215,14 +241,11 @@ func TestFamily(t *testing.T) {
 
 	chapter("Cleo leaves, and Dora comes")
 	dora := newHome(t, internet, "dora", "203.0.113.4")
-	if line = lastLine(anna.types("friends invite Dora")); strings.Contains(line, "203.0.113.1,") {
-		t.Error("the line has the address that Anna has typed years ago")
-	}
-	dora.setUp(line, "✓ Hello Dora.")
+	dora.setUp(lastLine(anna.types("friends invite Dora")), "✓ Hello Dora.")
 	dora.types("friends join", askLine, dora.newServer(), "Your server needs a line from Ben or Cleo, too.")
 	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
-	anna.confirms("Dora", dora)
-	ben.confirms("Dora", dora)
+	anna.confirms("Dora", dora, "")
+	ben.confirms("Dora", dora, "")
 	anna.sees("")
 	dayPasses("Anna, Ben, Cleo and Dora", ben, anna)
 	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")
@@ -233,17 +256,9 @@ func TestFamily(t *testing.T) {
 	cleo.loses(cleo.laptop)
 	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 
-	chapter("Anna loses her laptop")
-	anna.recovers()
-	allSee("Anna, Ben and Dora", anna)
-
-	chapter("A fire takes Ben's laptop and server. He has the card of the first day, and calls Anna")
-	ben.user.Must("coffer", "pause")
-	ben.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
-	ben.loses(ben.pi)
-	ben.recovers("Card, or", ben.card, "does not answer", anna.address+" "+strings.Fields(ben.card)[1])
-	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
-	dayPasses("Anna, Ben and Dora", anna, ben, dora)
+	chapter("Ben loses his laptop. He has the disk and the password")
+	ben.recovers()
+	allSee("Anna, Ben and Dora", ben)
 
 	chapter("All servers die")
 	for _, h := range []*home{anna, ben, dora} {
