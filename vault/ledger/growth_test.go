@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/ppss"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"
 )
@@ -13,8 +14,9 @@ import (
 func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 	const first = math.MaxUint64 - 1000 // large numbers need the most bytes
 	for kind, part := range map[string]func(o *owner, number uint64) protocol.Part{
-		"card":  func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
-		"round": func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindRound, n, nil) },
+		"card":   func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
+		"record": largestRecord,
+		"round":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindRound, n, nil) },
 		"note": func(o *owner, n uint64) protocol.Part {
 			return o.part(protocol.KindNote, n, make([]byte, protocol.NoteSize))
 		},
@@ -50,4 +52,22 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 			t.Errorf("with %ss, a friend adds %d bytes a day", kind, total)
 		}
 	}
+}
+
+// largestRecord returns a record for the most friends, with the longest names.
+func largestRecord(o *owner, number uint64) protocol.Part {
+	small := o.record(number, element())
+	r := must(small.Record())
+	r.List.Number = math.MaxUint64
+	r.List.Friends = nil
+	r.Shares = nil
+	for i := range byte(ppss.MaxNodes) {
+		name := string('A' + rune(i))
+		for protocol.CheckName(name+"a") == nil {
+			name += "a"
+		}
+		r.List.Friends = append(r.List.Friends, protocol.Friend{Name: name, Key: protocol.PublicKey{i}})
+		r.Shares = append(r.Shares, protocol.RecordShare{Server: protocol.ServerID{i}, Public: element()})
+	}
+	return o.part(protocol.KindRecord, number, protocol.Encode(r))
 }

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -48,5 +50,84 @@ func TestRepeatedKeyRequestNeedsNoHSM(t *testing.T) {
 	s.keys.evaluations = 0
 	if again := must(s.MakeKey(t.Context(), request)); *again != *first || s.keys.evaluations != 0 {
 		t.Errorf("%+v after %d evaluations, want %+v", again, s.keys.evaluations, first)
+	}
+}
+
+func TestHangingUpCostsOneEvaluation(t *testing.T) {
+	s := newServer(t)
+	o := newOwner()
+	s.register(o, 5)
+	request := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())
+	guess := o.guess(protocol.At{5, 1, 0}, element())
+	s.order(o, guess)
+
+	s.keys.evaluations = 0
+	connect := func() context.Context {
+		ctx, hangUp := context.WithCancel(t.Context())
+		s.keys.evaluating = hangUp
+		return ctx
+	}
+	for range 5 {
+		// The client does not see the results.
+		_, _ = s.MakeKey(connect(), request)
+		_, _ = s.Answer(connect(), guess)
+	}
+	if s.keys.evaluations != 2 {
+		t.Errorf("two requests have cost %d evaluations", s.keys.evaluations)
+	}
+}
+
+// Guesses at a lost key use the HSM rarely. If the key works again, the server says so.
+func TestGuessesAtLostKey(t *testing.T) {
+	s := newServer(t)
+	o := newOwner()
+	s.register(o, 5)
+	s.keys.evaluations = 0
+	s.keys.fail = ErrKeyLost
+
+	e := element()
+	for range 100 {
+		if got := s.guess(o, e); got != protocol.NoKey {
+			t.Fatal(got)
+		}
+	}
+	if s.keys.evaluations > 31 {
+		t.Errorf("one guess has cost %d evaluations", s.keys.evaluations)
+	}
+
+	s.keys.fail = nil
+	s.ahead += time.Minute
+	if got := s.guess(o, e); got != 0 || !must(s.State(t.Context(), o.id)).Key {
+		t.Errorf("the key works, but counts as lost: %v", got)
+	}
+}
+
+// The retries neither fill the ledger nor evaluate again. The key counts as lost, because a part of it may be gone.
+func TestDestroyFails(t *testing.T) {
+	s := newServer(t)
+	o := newOwner()
+	s.register(o, 5)
+	for range protocol.Budget {
+		s.guess(o, element())
+	}
+	s.keys.failDestroy = errors.New("the HSM refuses")
+	fails := func() {
+		t.Helper()
+		if err := s.Settle(t.Context()); !errors.Is(err, s.keys.failDestroy) {
+			t.Fatal(err)
+		}
+	}
+
+	fails()
+	size := s.log.size
+	s.keys.evaluations = 0
+	fails()
+	if s.log.size > size || s.keys.evaluations > 0 {
+		t.Errorf("a retry costs %d bytes and %d evaluations", s.log.size-size, s.keys.evaluations)
+	}
+
+	s.put(o, o.part(protocol.KindRound, 1, nil))
+	if must(s.State(t.Context(), o.id)).Key {
+		t.Error("the server tells the owner that it has the key")
 	}
 }

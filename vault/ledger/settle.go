@@ -88,25 +88,59 @@ func (l *Ledger) settle(ctx context.Context, id protocol.BoxID) error {
 // spend destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
 // have been the right one.
 func (l *Ledger) spend(ctx context.Context, id protocol.BoxID, v *view, k Key) error {
-	a := &answers{Box: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
+	unwritten, err := l.answerAll(ctx, id, v, k)
+	if err != nil && !errors.Is(err, ErrKeyLost) {
+		return err
+	}
+	if due, err := l.retire(id, v, unwritten); !due {
+		return err
+	}
+
+	// The ledger is not locked here, because an HSM may take many seconds.
+	if err := l.keys.Destroy(id, k); err != nil {
+		return err
+	}
+	l.lostKeys.Delete(keyName{id, k.Number})
+	return nil
+}
+
+// answerAll evaluates the guesses at the present record. It returns nil if their answers are written down already.
+func (l *Ledger) answerAll(ctx context.Context, id protocol.BoxID, v *view, k Key) (*answers, error) {
+	if v.answers != nil {
+		return nil, nil
+	}
+
+	all := &answers{Box: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
 	for i, g := range v.Guesses {
 		if !v.current(g) {
 			continue
 		}
-		var err error
-		if a.Evaluated[i], err = l.evaluate(ctx, id, k, g.Element); errors.Is(err, ErrKeyLost) {
-			return l.keys.Destroy(id, k)
-		} else if err != nil {
-			return err
+		evaluated, err := l.evaluate(ctx, id, k, g.Element)
+		if err != nil {
+			return nil, err
 		}
+		all.Evaluated[i] = evaluated
 	}
-	l.mu.Lock() // until the key is destroyed, so that an owner who clears the guesses learns that it is gone
+	return all, nil
+}
+
+// retire writes down the answers, if there are any, and marks the key as lost. So an owner who clears the guesses later
+// learns that the key is gone, and renews the record. If the owner has changed the box since v, the key is not due.
+func (l *Ledger) retire(id protocol.BoxID, v *view, unwritten *answers) (due bool, err error) {
+	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.accounts[id].Numbers.At() != v.Numbers.At() {
-		return l.log.err // the owner has changed the box meanwhile
+		return false, l.log.err
 	}
-	if err := cmp.Or(l.judge(&entry{Answers: a}), l.sync()); err != nil {
-		return err
+
+	if unwritten != nil {
+		if err := l.judge(&entry{Answers: unwritten}); err != nil {
+			return false, err
+		}
 	}
-	return l.keys.Destroy(id, k)
+	if err := l.sync(); err != nil {
+		return false, err
+	}
+	l.lostKeys.Store(keyName{id, v.Numbers[protocol.KindRecord]}, true)
+	return true, nil
 }
