@@ -17,6 +17,7 @@ var (
 type Queue struct {
 	turn   chan struct{} // has an element while an operation runs
 	worked atomic.Int64  // successful operations
+	failed atomic.Bool   // an operation has failed since the last test began
 }
 
 // NewQueue returns an empty queue.
@@ -40,6 +41,8 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 		err := f()
 		if err == nil {
 			q.worked.Add(1)
+		} else {
+			q.failed.Store(true)
 		}
 		done <- err
 	}()
@@ -54,10 +57,12 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 	}
 }
 
-// Watch runs test every few seconds, until ctx is done. It returns an error if the test fails three times in a row, and
-// no other operation succeeds meanwhile. Then end the process and start it again, because a call that never returns
-// cannot be stopped in another way.
-func (q *Queue) Watch(ctx context.Context, test func() error) error {
+// Watch tests the device every few seconds, until ctx is done. The test is alive, or evaluate after a failed operation,
+// because a device may answer and still fail to use its keys.
+//
+// Watch returns an error if three tests in a row fail, and no other operation succeeds meanwhile. Then end the process
+// and start it again, because a call that never returns cannot be stopped in another way.
+func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 	failures := 0
 	var worked int64
 	for {
@@ -67,7 +72,12 @@ func (q *Queue) Watch(ctx context.Context, test func() error) error {
 		case <-time.After(watchEvery):
 		}
 
-		err := q.Do(ctx, test)
+		err := q.Do(ctx, func() error {
+			if q.failed.Swap(false) {
+				return evaluate()
+			}
+			return alive()
+		})
 		failures++
 
 		// A busy device may have no time for the test.

@@ -158,6 +158,8 @@ func TestUnavailable(t *testing.T) {
 // must learn of the last two, because it would count guesses without answering them.
 func TestWatch(t *testing.T) {
 	tok := open(t, provisioned(t)())
+	rec, _ := newKey(t, tok, anna)
+	sample := Sample{anna, rec, blinded}
 	call, every := longestCall, watchEvery
 	defer func() { longestCall, watchEvery = call, every }()
 	longestCall, watchEvery = 20*time.Millisecond, time.Millisecond
@@ -165,7 +167,7 @@ func TestWatch(t *testing.T) {
 	tok.queue.turn <- struct{}{}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*longestCall)
 	defer cancel()
-	if err := tok.Watch(busy{ctx, tok}); err != nil {
+	if err := tok.Watch(busy{ctx, tok}, sample); err != nil {
 		t.Errorf("a token that works for others: %v", err)
 	}
 	<-tok.queue.turn
@@ -177,7 +179,7 @@ func TestWatch(t *testing.T) {
 		t.Errorf("a call that hangs: %v", err)
 	}
 	longestCall = 20 * time.Millisecond
-	if watch, closing := tok.Watch(t.Context()), tok.Close(); watch == nil || closing == nil {
+	if watch, closing := tok.Watch(t.Context(), sample), tok.Close(); watch == nil || closing == nil {
 		t.Errorf("while a call hangs: %v, %v", watch, closing)
 	}
 	longestCall = call
@@ -187,7 +189,7 @@ func TestWatch(t *testing.T) {
 	if err := errors.Join(os.Remove(tok.c.Durable), tok.c.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
-	if err := tok.Watch(t.Context()); !errors.Is(err, ErrUnavailable) {
+	if err := tok.Watch(t.Context(), sample); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("unplugged: %v", err)
 	}
 }

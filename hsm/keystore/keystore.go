@@ -21,6 +21,7 @@ import (
 	"coffer/hsm/tpm"
 	"coffer/internal/durable"
 	"coffer/internal/secret"
+	"coffer/ppss"
 )
 
 // Settings name a token. The zero value names a SoftHSM token in the server's folder.
@@ -43,7 +44,7 @@ type Token interface {
 	NewKey(ctx context.Context, owner []byte) (record []byte, public [33]byte, err error)
 	Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) ([33]byte, error)
 	Destroy(ctx context.Context, owner, record []byte) error
-	Watch(ctx context.Context) error
+	Watch(ctx context.Context, sample hsm.Sample) error
 	Close() error
 }
 
@@ -52,6 +53,14 @@ type Store struct {
 	Token
 	Certificate *tls.Certificate
 	Location    Location
+
+	record []byte // of the key for TLS
+}
+
+// Watch tests the token with the key for TLS, until ctx is done. See [hsm.Queue.Watch] for its error.
+func (s *Store) Watch(ctx context.Context) error {
+	_, point := ppss.GenerateKey()
+	return s.Token.Watch(ctx, hsm.Sample{Owner: identityOwner, Record: s.record, Point: point})
 }
 
 // Location says where the keys of a server are. They are on its disk if TPM is false and HSM is empty.
@@ -98,7 +107,7 @@ func Open(dir string, s Settings) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
-	return &Store{token, certificate, s.location(i)}, nil
+	return &Store{token, certificate, s.location(i), i.Record}, nil
 }
 
 // Created reports whether [Create] may have completed the server in dir.
@@ -170,10 +179,33 @@ func (s Settings) create(dir string, i identity) (*Store, error) {
 	if _, err := i.certificate(token); err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
+	if s.Module != "" && !s.Wrap {
+		if err := checkDestroy(token); err != nil {
+			return nil, errors.Join(fmt.Errorf("%w: %w", hsm.ErrProbe, err), token.Close())
+		}
+	}
 	if err := i.write(dir); err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
-	return &Store{token, certificate, s.location(&i)}, nil
+	return &Store{token, certificate, s.location(&i), i.Record}, nil
+}
+
+// checkDestroy returns an error unless the token destroys a key. Otherwise, keys would survive ten guesses.
+func checkDestroy(token Token) error {
+	ctx := context.Background()
+	owner := []byte("coffer vault probe\n")
+	record, public, err := token.NewKey(ctx, owner)
+	if err != nil {
+		return err
+	}
+	if err := token.Destroy(ctx, owner, record); err != nil {
+		return err
+	}
+
+	if _, err := token.Evaluate(ctx, owner, record, public); !errors.Is(err, hsm.ErrRecord) {
+		return errors.Join(errors.New("it keeps a destroyed key"), err)
+	}
+	return nil
 }
 
 // provision prepares a token for its first key.
@@ -297,5 +329,8 @@ func Erase(dir string, s Settings) error {
 		// The first start has failed before it made a key.
 		return nil
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("erasing the keys whose labels begin with %q: %w", config.LabelPrefix(), err)
+	}
+	return nil
 }

@@ -255,3 +255,42 @@ func TestOptionalTPM(t *testing.T) {
 		t.Error("a server with a TPM has a SoftHSM token")
 	}
 }
+
+func TestTokenMustDestroyKeys(t *testing.T) {
+	token := testtoken.New(t, testtoken.SoftHSM)
+	token.Break(testtoken.NoDestroy)
+	store, err := keystore.Create(t.TempDir(), token.Settings)
+	if err == nil {
+		must(t, store.Close())
+	}
+	if !errors.Is(err, hsm.ErrProbe) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// A token that is away for one search neither loses a key nor keeps a destroyed one.
+func TestTokenMissesOneSearch(t *testing.T) {
+	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))
+	k := s.newKey("anna")
+	s.token.Break(testtoken.MissOnce)
+	s.evaluates(k, nil)
+
+	s.token.Break(testtoken.MissOnce)
+	must(t, s.Destroy(t.Context(), k.owner, k.record))
+	s.evaluates(k, hsm.ErrRecord)
+}
+
+func TestFailedNewKeyTakesNoRoom(t *testing.T) {
+	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))
+	objects := func() int {
+		files, err := filepath.Glob(filepath.Join(s.token.Dir, "*", "*.object"))
+		must(t, err)
+		return len(files)
+	}
+	before := objects()
+
+	s.token.Break(testtoken.LoseNewKey)
+	if _, _, err := s.NewKey(t.Context(), []byte("anna")); err == nil || objects() != before {
+		t.Errorf("%v, with %d more objects", err, objects()-before)
+	}
+}

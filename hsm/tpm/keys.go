@@ -83,18 +83,8 @@ func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]
 	}
 
 	var product *tpm2.ECDHZGenResponse
-	err = t.do(ctx, func() error {
-		key, err := t.load(record)
-		if err != nil {
-			return err
-		}
-		defer flush(t.device, key.ObjectHandle)
-
-		handle := tpm2.AuthHandle{Handle: key.ObjectHandle, Name: key.Name, Auth: tpm2.PasswordAuth(password(owner))}
-		product, err = tpm2.ECDHZGen{KeyHandle: handle, InPoint: tpm2.New2B(point)}.Execute(t.device)
-		if errors.Is(err, tpm2.TPMRCBadAuth) {
-			return hsm.ErrRecord
-		}
+	err = t.do(ctx, func() (err error) {
+		product, err = t.multiply(owner, record, point)
 		return err
 	})
 	if err != nil {
@@ -106,6 +96,21 @@ func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]
 		return evaluated, fmt.Errorf("tpm: reading the result: %w", err)
 	}
 	return compress(result)
+}
+
+func (t *Token) multiply(owner, record []byte, point tpm2.TPMSECCPoint) (*tpm2.ECDHZGenResponse, error) {
+	key, err := t.load(record)
+	if err != nil {
+		return nil, err
+	}
+	defer flush(t.device, key.ObjectHandle)
+
+	handle := tpm2.AuthHandle{Handle: key.ObjectHandle, Name: key.Name, Auth: tpm2.PasswordAuth(password(owner))}
+	product, err := tpm2.ECDHZGen{KeyHandle: handle, InPoint: tpm2.New2B(point)}.Execute(t.device)
+	if errors.Is(err, tpm2.TPMRCBadAuth) {
+		return nil, hsm.ErrRecord
+	}
+	return product, err
 }
 
 // load puts the key of a record into the memory of the TPM. The caller must flush it.

@@ -152,3 +152,18 @@ func (t *Token) SetFull(full bool) {
 
 // KillAfterDestroy makes a PKCS#11 token kill its process once, after it has destroyed a stored object.
 func (t *Token) KillAfterDestroy() { t.machine.Write("kill", "") }
+
+// Fault is a defect of a PKCS#11 token.
+type Fault string
+
+// The faults.
+const (
+	NoDestroy  Fault = "no-destroy" // it refuses to destroy stored objects
+	NoDerive   Fault = "no-derive"  // it fails to use its keys
+	NoRandom   Fault = "no-random"  // it has no generator of random bytes
+	MissOnce   Fault = "miss"       // its next search finds nothing
+	LoseNewKey Fault = "lose"       // it makes keys, but reports an error
+)
+
+// Break gives a PKCS#11 token a fault.
+func (t *Token) Break(fault Fault) { t.machine.Write(string(fault), "") }
