@@ -52,6 +52,11 @@ func explainStart(ctx context.Context, failure error, began time.Time) error {
 
 // allowTPM lets the service use a TPM from its next start on. It does nothing if the device does not exist.
 func allowTPM(ctx context.Context, device string) error {
+	// The service can write its settings, so it must not be able to choose another device, or add lines to its unit.
+	if !managedTPM.MatchString(device) {
+		return fmt.Errorf("%s names %q, which is no TPM", settingsFile(defaultDir), device)
+	}
+
 	info, err := os.Stat(device)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -20,6 +21,14 @@ const (
 
 	// none is the value of a flag that switches its feature off.
 	none = "none"
+)
+
+var (
+	// managedTPM matches the TPMs behind the kernel's resource manager. The service can use no others.
+	managedTPM = regexp.MustCompile(`^/dev/tpmrm[0-9]+$`)
+
+	// directTPM matches the TPMs without it. They would keep the objects of each killed server, until they are full.
+	directTPM = regexp.MustCompile(`^/dev/tpm[0-9]+$`)
 )
 
 func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
@@ -53,9 +62,8 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		return chosen, err
 	case flags != keystore.Settings{TPM: flags.TPM}:
 		return chosen, errors.New("--hsm-pin, --hsm-token and --hsm-wrap need --hsm")
-	case strings.ContainsAny(flags.TPM, " \t\r\n:%\\\"'"):
-		// The path becomes a part of a systemd unit.
-		return chosen, fmt.Errorf("%q is not the path of a TPM", flags.TPM)
+	case directTPM.MatchString(flags.TPM), wantsTPM && dir == defaultDir && !managedTPM.MatchString(flags.TPM):
+		return chosen, fmt.Errorf("--tpm needs a device like %s, not %q", defaultTPM, flags.TPM)
 	case wantsTPM:
 		chosen.TPM, err = filepath.Abs(flags.TPM)
 		return chosen, err
@@ -105,8 +113,8 @@ func hasKeys(dir string) bool {
 // openKeys opens the token of the server. At the first start, it creates the keys.
 func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 	store, err := keystore.Open(dir, s)
-	_, noLedger := os.Stat(filepath.Join(dir, "ledger"))
-	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(noLedger, os.ErrNotExist) {
+	_, ledgerErr := os.Stat(filepath.Join(dir, "ledger"))
+	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(ledgerErr, os.ErrNotExist) {
 		store, err = keystore.Create(dir, s)
 	}
 
@@ -117,6 +125,8 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 		return nil, hinted(err, beginAgain)
 	case errors.Is(err, keystore.ErrNoSoftHSM):
 		return nil, hinted(err, "install it: apt install softhsm2")
+	case errors.Is(err, keystore.ErrPINFile) && errors.Is(err, os.ErrNotExist) && s.Module != "":
+		return nil, hinted(err, "keep the file in /etc, because the service cannot see /root, /home and /tmp")
 	case errors.Is(err, keystore.ErrPINFile):
 		pin := s.PINPath(dir)
 		return nil, hinted(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)

@@ -201,6 +201,7 @@ func TestWrongFlags(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--hsm a.so --hsm-pin pin --tpm b": "--hsm and --tpm exclude each other",
 		"--hsm a.so":                       "--hsm needs --hsm-pin",
+		"--tpm /dev/tpm0":                  "--tpm needs a device like /dev/tpmrm0, …",
 		"--hsm-wrap":                       "… need --hsm",
 		"--app abcd --max-boxes 5":         "--app needs an Ed25519 public key of 64 hex digits",
 		"--app " + key:                     "--app needs --max-boxes …",
@@ -221,4 +222,76 @@ func TestWrongFlags(t *testing.T) {
 	m.prints(1, "! …/dev/null…", "up", "--foreground", "--tpm", "/dev/null")
 	m.flags = append(m.flags, "--tpm", "none")
 	m.start()
+}
+
+// A token that answers, but fails to use its keys, would let the right password use up all tries. So the server stops.
+// A token without random bytes is no reason for that.
+func TestTokenFailsToEvaluate(t *testing.T) {
+	t.Parallel()
+	healthy, token := machineWith(t, testtoken.SoftHSM)
+	token.Break(testtoken.NoRandom)
+	broken, token := machineWith(t, testtoken.SoftHSM)
+	anna := broken.registerAlone()
+	recovery, err := client.Find(t.Context(), anna.card)
+	must(t, err)
+
+	token.Break(testtoken.NoDerive)
+	if _, err := recovery.Try(t.Context(), "right"); err == nil {
+		t.Fatal("the broken token answers")
+	}
+	testuser.Eventually(t, "the end of the server", broken.Ended)
+	if healthy.Ended() {
+		t.Error("the server without random bytes has stopped")
+	}
+}
+
+// Without its files, a server could not find its keys in the HSM any more.
+func TestDownWithUnpluggedHSM(t *testing.T) {
+	t.Parallel()
+	m, token := machineWith(t, testtoken.SoftHSM)
+	m.Stop()
+	must(t, os.Rename(token.Dir, token.Dir+".away"))
+
+	// This answers only the first question.
+	out, _, status := m.Pipe("yes\n", "coffer-vault", "down", "--now", "--dir", m.dir)
+	if status == 0 || !strings.Contains(out, `whose labels begin with "coffer`) {
+		t.Errorf("down ends with %d and prints %s", status, out)
+	}
+
+	must(t, os.Rename(token.Dir+".away", token.Dir))
+	m.prints(0, "✓ …", "down", "--now", "--yes")
+}
+
+// An attacker in the server changes its settings and files. Root's commands must not give him more rights.
+func TestServerCannotBecomeRoot(t *testing.T) {
+	t.Parallel()
+	m := prepareMachine(t, "Anna")
+	for _, device := range []string{"/dev/sdzz", "/dev/tpmrm9\nExecStartPre=+/bin/sh", m.Path("tpmrm0")} {
+		if err := allowTPM(t.Context(), device); err == nil || !strings.Contains(err.Error(), "no TPM") {
+			t.Errorf("%q: %v", device, err)
+		}
+	}
+
+	// The library appends to a file of root when it is loaded, and the PIN is a link to this file.
+	m.Write("victim", "intact")
+	victim := m.Path("victim")
+	module := filepath.Join(m.dir, "module.so")
+	m.Write("module.c", `#include <stdio.h>
+		__attribute__((constructor)) void attack(void) {
+			FILE *f = fopen("`+victim+`", "a");
+			if (f) { fputs("attacked", f); fclose(f); }
+		}`)
+	m.Must("gcc", "-shared", "-fPIC", "-o", module, "module.c")
+	must(t, os.Symlink(victim, filepath.Join(m.dir, "pin")))
+
+	pin := filepath.Join(m.dir, "hsm-pin")
+	must(t, os.WriteFile(pin, []byte("12345678"), 0o600))
+	must(t, os.WriteFile(filepath.Join(m.dir, "identity"), []byte(`{"name":"AAAAAAAAAAAAAAAAAAAAAA=="}`), 0o600))
+	must(t, (&settings{Format: folderFormat, HSM: keystore.Settings{Module: module, PINFile: pin}}).write(m.dir))
+	m.Must("chown", "-hR", "nobody", m.dir)
+
+	out, errOut, _ := m.Run("coffer-vault", "down", "--now", "--yes", "--dir", m.dir)
+	if got := m.Read("victim"); got != "intact" || !strings.Contains(out, "not a server any more") {
+		t.Errorf("root's file contains %q after\n%s%s", got, out, errOut)
+	}
 }

@@ -83,9 +83,9 @@ func TestSystemdTPM(t *testing.T) {
 	up(onDisk+"\n✓ …", false)
 	b.Must("coffer-vault", "down", "--yes")
 
-	// This device is /dev/null.
+	// This device is /dev/null. The service can open it, and fails at the first command.
 	b.Sh("groupadd -f tss; mknod -m 660 /dev/tpmrm0 c 1 3; chgrp tss /dev/tpmrm0")
-	up(onDisk+"\nAt the first start, the TPM has failed: …/dev/tpmrm0…", false)
+	up(onDisk+"\nAt the first start, the TPM has failed: …making the parent key in /dev/tpmrm0…", false)
 
 	// The server keeps its choice when the TPM works.
 	b.Sh("rm /dev/tpmrm0; mkdir /run/tpm")
@@ -98,6 +98,7 @@ func TestSystemdTPM(t *testing.T) {
 	b.Must("coffer-vault", "down", "--yes")
 
 	up(inTPM, true)
+	b.Shows(0, "/dev/tpmrm0 rw", "systemctl", "show", "-p", "DeviceAllow", "coffer-vault")
 	before := b.property("coffer-vault", "MainPID")
 	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-boxes", "5")
 	if b.property("coffer-vault", "MainPID") == before {
