@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"coffer/internal/human"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
+	"coffer/vault/protocol"
 )
 
 // Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password.
@@ -19,6 +21,10 @@ type Dialog struct {
 	Ask, AskSecret func(prompt string) (string, error) // show a prompt, and return the line that the person types
 	Password       string                              // if not empty, it is tried once, and nobody is asked for another
 	Tries          string                              // see [client.Recovery.Remember]; may be empty
+
+	// Wait tells the person that the vault allows the next try at this time, and returns then. It is needed only with
+	// Password.
+	Wait func(ctx context.Context, until time.Time) error
 
 	Recovery *client.Recovery  // set by UseCard
 	Got      *client.Recovered // set by Keys if the key came from the vault
@@ -162,7 +168,7 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 		case typed == "":
 			continue
 		}
-		d.Got, err = d.Recovery.Try(ctx, typed)
+		d.Got, err = d.try(ctx, typed)
 		var wrong *client.WrongPassword
 		var away *client.Unreachable
 		switch {
@@ -170,6 +176,9 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 			return Recovered(d.Got), nil
 		case d.Password != "":
 			return nil, err
+		case errors.As(err, &away) && !away.Retry.IsZero():
+			prompt = "✗ " + human.Sentence(err.Error()) + "\n" +
+				"  Leave this program open, and enter the same password here then. A new start can cost a try.\nPassword: "
 		case errors.As(err, &away):
 			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
 			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
@@ -178,6 +187,24 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 		case errors.As(err, &wrong) && wrong.Left > 0:
 			prompt = fmt.Sprintf("✗ Wrong password. %s left: ", tries(wrong.Left))
 		default:
+			return nil, err
+		}
+	}
+}
+
+// try tries a password. If the vault allows the next try only later, and nobody can enter the password again, try waits
+// and repeats the guess. A new start would make a new guess, and a hostile server can have both counted.
+func (d *Dialog) try(ctx context.Context, password string) (*client.Recovered, error) {
+	for waits := 0; ; waits++ {
+		got, err := d.Recovery.Try(ctx, password)
+		away, ok := errors.AsType[*client.Unreachable](err)
+		slow := ok && !away.Retry.IsZero()
+
+		// Honest servers count a guess after each wait, so more waits cannot help.
+		if !slow || d.Password == "" || waits == protocol.Budget {
+			return got, err
+		}
+		if err := d.Wait(ctx, away.Retry); err != nil {
 			return nil, err
 		}
 	}

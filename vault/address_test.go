@@ -1,11 +1,15 @@
 package vault_test
 
 import (
+	"errors"
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
 
@@ -56,4 +60,64 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 	if got := w.check(w.anna).Password.Card.Address; got != strings.Join(want, ",") {
 		t.Errorf("the card has %s, want %s. Cleo's ports are %s", got, want, relays)
 	}
+}
+
+// byName returns a loopback address with a DNS name. Names count as public.
+func byName(address string) string { return strings.Replace(address, "127.0.0.1", "localhost", 1) }
+
+// The name of a server fails while its address changes, so the laptop stores a relay. It returns to the name later.
+func TestRelayLeavesCardWhenNameWorks(t *testing.T) {
+	w := newWorld(t, 1)
+	s := w.Servers[0]
+	var name atomic.Value
+	name.Store(byName(s.Address()))
+	forge(s, protocol.PathNews, func(n *protocol.News) { n.Addresses = []string{name.Load().(string)} })
+
+	s.Move()
+	relay := w.relay(s.Address())
+	w.must(w.anna.Hint(t.Context(), relay))
+	if got := w.check(w.anna).Password.Card.Address; got != relay {
+		t.Fatalf("the card has %s, want %s", got, relay)
+	}
+
+	name.Store(byName(s.Address()))
+	w.eventually("the card has the name", func() error {
+		if got := w.check(w.anna).Password.Card.Address; got != name.Load() {
+			return errors.New(got)
+		}
+		return nil
+	})
+}
+
+// Each silent address on a card costs five seconds, so a recovery asks all of them at once.
+func TestFindAsksAllAddressesAtOnce(t *testing.T) {
+	w := newWorld(t, 1)
+	card := w.card
+	var silent []net.Listener
+	for range 2 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		w.must(err)
+		defer l.Close()
+		silent = append(silent, l)
+		card.Address += "," + l.Addr().String()
+	}
+	found := make(chan error)
+	go func() {
+		_, err := client.Find(t.Context(), card)
+		found <- err
+	}()
+
+	first, err := silent[0].Accept()
+	w.must(err)
+	second, err := silent[1].Accept()
+	w.must(err)
+	second.Close()
+
+	// This ends with nil only if the client has hung up.
+	w.must(first.SetReadDeadline(time.Now().Add(50 * time.Millisecond)))
+	if _, err := io.Copy(io.Discard, first); err == nil {
+		t.Error("the client has given up the first address before it tried the second")
+	}
+	first.Close()
+	w.must(<-found)
 }

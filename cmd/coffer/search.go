@@ -334,6 +334,18 @@ func (a *app) lookAt(ctx context.Context, settings *config.User, keys []seal.Key
 	return public, err
 }
 
+// waitForTry implements [keyring.Dialog.Wait].
+func (a *app) waitForTry(ctx context.Context, until time.Time) error {
+	a.note("! The servers cannot reach each other, so they allow one try an hour. coffer tries again at %s.\n"+
+		"  Leave it running, because a new start can cost a try.", until.Format("15:04"))
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(time.Until(until)):
+		return nil
+	}
+}
+
 // getKeys reads a key from the files that f names, or asks for it. public describes the backups that are known.
 func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Public) (keys []seal.Key, err error) {
 	if f.paperKey != "" && (f.paperKey != "-" || !a.interactive()) {
@@ -345,6 +357,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Publi
 		Public: keyring.Public{Kits: public.Kits}, Tries: filepath.Join(filepath.Dir(a.configFile), "tries"),
 		Ask:       func(prompt string) (string, error) { return a.ask(ctx, prompt) },
 		AskSecret: func(prompt string) (string, error) { return a.password(ctx, "", prompt) },
+		Wait:      a.waitForTry,
 	}
 	if a.visiting {
 		d.Tries = ""

@@ -24,6 +24,20 @@ func Forge[A any](s *Server, prefix string, change func(*A)) {
 	s.Fault.Store(&fault)
 }
 
+// Refuse lets a server refuse all requests for a path. It replaces the server's other faults.
+func Refuse(s *Server, path string, refusal protocol.Refusal) {
+	fault := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
+		if r.URL.Path != path {
+			h.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/cbor")
+		w.WriteHeader(http.StatusConflict)
+		w.Write(protocol.Encode(&refusal))
+	}
+	s.Fault.Store(&fault)
+}
+
 type forger[A any] struct {
 	http.ResponseWriter
 	change func(*A)

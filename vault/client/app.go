@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -56,15 +57,17 @@ func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.b
 
 // ticket returns the ticket for the box, or nil if this client belongs to no app.
 func (s *session) ticket(ctx context.Context) ([]byte, error) {
-	if s.Ticket == nil || s.box.ticket != nil {
-		return s.box.ticket, nil
+	b := s.box
+	if s.Ticket == nil || b.ticket != nil || b.ticketErr != nil {
+		return b.ticket, b.ticketErr
 	}
 
-	ticket, err := s.Ticket(ctx, s.Vault.List().Vault, s.box.Owner)
+	ticket, err := s.Ticket(ctx, s.Vault.List().Vault, b.Owner)
 	if err != nil {
-		return nil, fmt.Errorf("getting a ticket from the app's server: %w", err)
+		b.ticketErr = fmt.Errorf("getting a ticket from the app's server: %w", err)
+		return nil, b.ticketErr
 	}
-	s.box.ticket = ticket
+	b.ticket = ticket
 	return ticket, nil
 }
 
@@ -78,17 +81,20 @@ type Refused struct {
 }
 
 func (e *Refused) Error() string {
-	var reasons []string
-	for _, reason := range e.Reasons {
-		reasons = append(reasons, reason.Error())
-	}
-	slices.Sort(reasons)
-	return fmt.Sprintf("the servers refuse the change (%s). %s", strings.Join(reasons, "; "), e.Effect)
+	return fmt.Sprintf("the servers refuse the change (%s). %s", joinReasons(e.Reasons), e.Effect)
 }
 
 func (e *Refused) Unwrap() []error { return e.Reasons }
 
-// noteRefusal remembers the error of a server, if the server has refused parts or guesses.
+func joinReasons(reasons []error) string {
+	var texts []string
+	for _, reason := range reasons {
+		texts = append(texts, reason.Error())
+	}
+	return strings.Join(texts, "; ")
+}
+
+// noteRefusal remembers the error of a server, if the server has refused parts, guesses or a key request.
 func (s *session) noteRefusal(by server, err error) {
 	switch why := reason(err); {
 	case why == 0:
@@ -96,14 +102,19 @@ func (s *session) noteRefusal(by server, err error) {
 	case why == protocol.Invite && s.Ticket != nil:
 		err = ErrTicket
 	}
-	s.box.refusals = append(s.box.refusals, fmt.Errorf("%s: %w", by.Name, err))
+	s.box.refusals[by.Name] = err
 }
 
-// tooFew returns [Refused] if the refusals alone leave too few servers with all parts, and otherwise e.
+// tooFew returns [Refused] if the refusals alone leave fewer servers than the threshold. Otherwise, it returns e, with
+// the refusals.
 func (s *session) tooFew(e *Unreachable) error {
+	for _, name := range slices.Sorted(maps.Keys(s.box.refusals)) {
+		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.box.refusals[name]))
+	}
+
 	list := s.Vault.List()
-	if len(list.Friends)-len(s.box.refusals) < list.Threshold() {
-		return &Refused{Reasons: s.box.refusals, Effect: e.Effect}
+	if len(list.Friends)-len(e.Refusals) < list.Threshold() {
+		return &Refused{Reasons: e.Refusals, Effect: e.Effect}
 	}
 	return e
 }

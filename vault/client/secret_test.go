@@ -137,7 +137,20 @@ func TestRecordOfNewerVersion(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
-	if left := recovery.Left(); left != protocol.Budget {
-		t.Errorf("%d tries are left", left)
+
+	// The older recovery learns of the record after its first guess, and sends no second one.
+	if _, err := recovery.Try(t.Context(), "typo"); !errors.As(err, new(*client.WrongPassword)) {
+		t.Errorf("the first try: %v", err)
+	}
+	if _, err := recovery.Try(t.Context(), "another typo"); !errors.Is(err, protocol.ErrRecordVersion) {
+		t.Errorf("the second try: %v", err)
+	}
+
+	var box protocol.Contents
+	server := &friends.Peer{Address: v.Servers[0].Address()}
+	read := &protocol.Read{Card: protocol.Public(protocol.CardKey(set.Card.Code))}
+	testfiles.Must(t, server.Call(t.Context(), protocol.PathRead, read, &box))
+	if n := len(box.State.Guesses); n != 1 {
+		t.Errorf("the server has counted %d guesses", n)
 	}
 }

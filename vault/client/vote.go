@@ -140,6 +140,16 @@ func (s *session) newestLine(name string) (*protocol.Invitation, error) {
 	return nil, fmt.Errorf("you have not invited %q. Send a line first", name)
 }
 
+// hasOpenVote reports whether this friend has voted for a person of this name who is not in the list yet.
+func (s *session) hasOpenVote(name string) bool {
+	line, err := s.newestLine(name)
+	if err != nil {
+		return false
+	}
+	users, _ := s.Vault.Users(line.Line)
+	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.List().Has)
+}
+
 // Candidacy is the state of a person who has a server, but whose key is not in the list.
 type Candidacy struct {
 	Code     protocol.Code // to read out to the inviters

@@ -19,8 +19,9 @@ const aloneEvery = time.Hour
 type alone struct {
 	started time.Time // the server has forgotten what it did before
 
-	mu      sync.Mutex
-	counted map[round]time.Time // only of the last hour
+	mu        sync.Mutex
+	counted   map[round]time.Time                   // only of the last hour
+	proposals map[protocol.BoxID]context.CancelFunc // ends the last proposal for each box
 }
 
 // round names the guesses that share one budget.
@@ -54,19 +55,36 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	if err := n.apply([][]byte{entry}); err != nil {
 		return err
 	}
+	return n.proposeCountedAlone(g.Box)
+}
 
-	// Propose returns when the log has the entry, or ends. The next log gets the guess from addAgain.
-	if l := n.log.Load(); l != nil {
-		go l.Propose(context.Background(), entry)
+// proposeCountedAlone proposes the guesses of a box until the log has them, or ends. The next log gets them from
+// addAgain. It replaces the last proposal for the box, because a blocked log would collect thousands. The caller holds
+// the lock.
+func (n *Node) proposeCountedAlone(box protocol.BoxID) error {
+	l := n.log.Load()
+	if l == nil {
+		return nil
 	}
+	counted, err := n.ledger.Parts(box, protocol.KindCard, protocol.KindRound)
+	if err != nil {
+		return err
+	}
+
+	if cancel := n.alone.proposals[box]; cancel != nil {
+		cancel()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.alone.proposals[box] = cancel
+	go l.Propose(ctx, protocol.Encode(counted))
 	return nil
 }
 
 // wait returns how long the server must wait before it counts a guess of this round alone. guessed means that the
 // round has guesses already. The caller holds the lock.
 func (a *alone) wait(key round, guessed bool, now time.Time) time.Duration {
-	// Abs prevents a long wait after the clock was set back.
-	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since).Abs()) }
+	// These times have readings of the monotonic clock, so setting the date gives no guess.
+	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since)) }
 	maps.DeleteFunc(a.counted, func(_ round, at time.Time) bool { return left(at) == 0 })
 
 	if at, ok := a.counted[key]; ok {

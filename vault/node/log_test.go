@@ -22,3 +22,28 @@ func TestLogAdmitsNobody(t *testing.T) {
 		t.Errorf("%d boxes, %v", n.ledger.Boxes(), err)
 	}
 }
+
+// A friend can end the admission of his boxes, and admit others. His server must not go on changing the old ones.
+func TestLogChangesOnlyAdmittedBoxes(t *testing.T) {
+	n, err := New(Config{Dir: t.TempDir(), Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.ledger.Close()
+	_, key, _ := ed25519.GenerateKey(nil)
+	round := func(number uint64) *protocol.Puts {
+		part := protocol.NewPart(key, protocol.KindRound, number, nil)
+		return &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{part}}
+	}
+	if _, err := n.ledger.Put(round(1)); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := n.apply([][]byte{protocol.Encode(round(2))}); err != nil {
+		t.Fatal(err)
+	}
+	state, err := n.ledger.State(t.Context(), protocol.Public(key).BoxID())
+	if err != nil || state.Numbers[protocol.KindRound] != 1 {
+		t.Errorf("%+v, %v", state, err)
+	}
+}

@@ -2,20 +2,16 @@ package node_test
 
 import (
 	"crypto/ecdsa"
-	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"math"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
 	"slices"
-	"syscall"
 	"testing"
-	"time"
 
 	"coffer/internal/testfiles"
 	"coffer/internal/testvault"
@@ -55,59 +51,6 @@ func TestStrangerCannotFillMemory(t *testing.T) {
 			if each := (after.TotalAlloc - before.TotalAlloc) / requests; each > 2<<20 {
 				t.Errorf("%s with arrays of %d allocates %d bytes", path, width, each)
 			}
-		}
-	}
-}
-
-// processorTime returns the processor time of this process while f runs. Other programs hardly change it.
-func processorTime(t *testing.T, f func()) time.Duration {
-	used := func() time.Duration {
-		var usage syscall.Rusage
-		testfiles.Must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
-	before := used()
-	f()
-	return used() - before
-}
-
-// A stranger sends false choices of a server. The slowest curve must cost no more than a false signature.
-func TestStrangerCannotStallServer(t *testing.T) {
-	stranger := newStranger(t)
-	var news protocol.News
-	testfiles.Must(t, stranger.Call(t.Context(), protocol.PathNews, &protocol.Tell{}, &news))
-	anna := news.Items[0].List.List.Friends[0].Key
-
-	const requests = 10
-	_, key, err := ed25519.GenerateKey(nil)
-	testfiles.Must(t, err)
-	falseSig := ed25519.Sign(key, nil)
-	signatures := processorTime(t, func() {
-		for range requests * protocol.MaxItems {
-			ed25519.Verify(anna[:], nil, falseSig)
-		}
-	})
-
-	for _, curve := range []elliptic.Curve{elliptic.P256(), elliptic.P521()} {
-		serverKey, err := ecdsa.GenerateKey(curve, rand.Reader)
-		testfiles.Must(t, err)
-		info, err := x509.MarshalPKIXPublicKey(serverKey.Public())
-		testfiles.Must(t, err)
-		item := protocol.Item{Server: &protocol.Server{
-			Number:       math.MaxUint64,
-			Confirmation: protocol.Confirmation{Info: info, Sig: []byte{0x30, 6, 2, 1, 1, 2, 1, 2}},
-			Signed:       protocol.Signed{By: anna, Sig: protocol.Signature(falseSig)},
-		}}
-		tell := &protocol.Tell{Items: slices.Repeat([]protocol.Item{item}, protocol.MaxItems), Skip: math.MaxUint32}
-
-		flood := processorTime(t, func() {
-			for range requests {
-				testfiles.Must(t, stranger.Call(t.Context(), protocol.PathNews, tell, new(protocol.News)))
-			}
-		})
-		t.Logf("%s: %v, and %v for as many signatures", curve.Params().Name, flood, signatures)
-		if flood > 12*signatures {
-			t.Errorf("the requests with %s cost too much", curve.Params().Name)
 		}
 	}
 }

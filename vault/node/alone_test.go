@@ -1,0 +1,53 @@
+package node_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"runtime/pprof"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+	"coffer/internal/testvault"
+	"coffer/ppss"
+	"coffer/vault/client"
+	"coffer/vault/friends"
+	"coffer/vault/protocol"
+)
+
+// While the log is blocked, a server keeps one proposal for each box, however many guesses it has counted alone.
+func TestBlockedLogCollectsNoProposals(t *testing.T) {
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	v := testvault.New(t, 3)
+	set, err := v.Laptops[0].Register(t.Context(), "right", false)
+	testfiles.Must(t, err)
+	for _, s := range v.Servers {
+		s.Stop()
+	}
+	server := v.Servers[0]
+	server.OrderTime = time.Millisecond
+	server.Start()
+
+	peer := &friends.Peer{Address: server.Address()}
+	card := protocol.CardKey(set.Card.Code)
+	var box protocol.Contents
+	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(card)}, &box))
+	for range 8 {
+		v.Wait(time.Hour)
+		_, element := ppss.GenerateKey()
+		guess := protocol.NewGuess(card, box.Owner.BoxID(), box.State.Numbers.At(), element)
+		testfiles.Must(t, peer.Call(t.Context(), protocol.PathGuess, guess, new(protocol.Evaluation)))
+	}
+
+	testuser.Retry(t, "the end of the older proposals", func() error {
+		var stacks bytes.Buffer
+		err := pprof.Lookup("goroutine").WriteTo(&stacks, 2)
+		if n := strings.Count(stacks.String(), "Alone in goroutine"); n > 1 {
+			return errors.Join(err, fmt.Errorf("%d proposals wait", n))
+		}
+		return err
+	})
+}
