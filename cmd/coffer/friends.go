@@ -28,7 +28,8 @@ func (a *app) friendsCommand() *cobra.Command {
 		Short: "Show or change who protects your password",
 		Long: `Each friend runs one server, and has one vote. More than half of the friends decide who
 else belongs to them. Without your card, nobody can guess your password. A thief of your card
-has ten tries. If one of three friends helps him, he has twenty. If two do, he has no limit.`,
+has ten tries, or a few more if he keeps the servers apart for hours. If one of three friends
+helps him, he has twenty. If two do, he has no limit.`,
 		RunE: show,
 	}
 	var f passwordFlags
@@ -284,6 +285,12 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	if i.Replaces {
 		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.", i.Name)
 	}
+	if i.EndsVote {
+		a.printText("! This line takes back your vote for %s. Confirm the code again when %[1]s has used it.", i.Name)
+	}
+	if i.Left < 10 {
+		a.printText("! You can make %s after this one. Used and expired lines count, too.", human.Count(i.Left, "line"))
+	}
 	a.printText("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
 	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
@@ -309,9 +316,9 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 	switch {
 	case is[*client.OtherCode](err):
 		return hint(err, "Ask for "+name+"'s code again. If it is the same, your lines were mixed up.\n"+
-			"Then remove both names, and invite them again.")
+			"Then invite both again.")
 	case errors.Is(err, client.ErrFriendCode):
-		return hint(err, vault.InviteAgain(name))
+		return hint(err, vault.InviteAgain(before, name))
 	case err != nil:
 		return err
 	}
@@ -354,7 +361,7 @@ func candidateName(r *client.Report, name string) (string, error) {
 		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
 		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)
 	case line.Users > 1:
-		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), vault.InviteAgain(line.Name))
+		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), vault.InviteAgain(r, line.Name))
 	case !line.Server:
 		err := fmt.Errorf("%s has no server, and needs no vote without one", line.Name)
 		return "", hint(err, "With a server, "+line.Name+` types its line into "coffer friends join", and gets a code.`)

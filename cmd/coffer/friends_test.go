@@ -144,6 +144,24 @@ func TestConfirmFriend(t *testing.T) {
 		t.Errorf("the vault has %d friends", n)
 	}
 	f.says(anna.confirms(exitFailed, "Ben", bensCode), "✗ Ben is a friend already.")
+
+	// Now a removal would be a vote against a true friend.
+	f.candidate(anna.invites("Ben"))
+	if screen := anna.confirms(exitWrongKey, "Ben", anyCode); strings.Contains(screen, "remove") {
+		t.Errorf("for a friend in the list:\n%s", screen)
+	}
+}
+
+func TestInviteSaysWhatLineCosts(t *testing.T) {
+	f := newFamily(t)
+	anna := f.founder()
+	anna.confirms(exitOK, "Ben", f.candidate(anna.invites("Ben")).sees().Code)
+	f.says(anna.coffer(exitOK, "friends", "invite", "Ben"), "! This line takes back your vote for Ben.")
+
+	for range 18 {
+		anna.invites("Cleo")
+	}
+	f.says(anna.coffer(exitOK, "friends", "invite", "Cleo"), "! You can make 9 lines after this one.")
 }
 
 // After a reinstallation, a person sets coffer up again, and types an old line or the card. Each answer names the

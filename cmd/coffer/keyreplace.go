@@ -75,7 +75,8 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	if asks {
 		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
-			a.printText("  But with it, he could also act as you among the friends who protect your password.\n  This only ends when most of them send you new lines, after you have a new key.")
+			a.printText("  But with it, he could also act as you among the friends who protect your password.\n" +
+				"  This only ends when most of them have invited your new key, and confirmed its code.")
 		}
 		if sure, err := a.sure(ctx, "Make a new key?"); err != nil {
 			return err

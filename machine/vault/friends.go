@@ -88,17 +88,24 @@ func Protection(r *client.Report) string {
 }
 
 // blocked names the friends whose servers prevent a renewal.
-func (f *findings) blocked(r *client.Report, names []string) {
-	for _, name := range names {
+func (f *findings) blocked(r *client.Report, blocked *client.Blocked) {
+	for _, name := range blocked.Names {
+		text := "prevents the renewal of your password"
+		if reason := blocked.Reasons[name]; reason != nil {
+			text += ": " + reason.Error()
+		}
+
 		if r.Listed && name == r.Name {
-			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server prevents the renewal of your password")
+			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server %s", text)
 			continue
 		}
-		fix := fmt.Sprintf("Call %s. Otherwise: coffer friends remove %s", name, human.ShellWord(name))
+
+		// The friend may be innocent: a disk can be full, and others can use up the changes of a day.
+		fix := fmt.Sprintf("Call %s. If this lasts for days: coffer friends remove %s", name, human.ShellWord(name))
 		if !r.Listed {
-			fix = "Call " + name + ". Otherwise, tell the other friends."
+			fix = "Call " + name + ". If this lasts for days, tell the other friends."
 		}
-		f.Warn("vault", fix, "%s's server prevents the renewal of your password", name)
+		f.Warn("vault", fix, "%s's server %s", name, text)
 	}
 }
 
@@ -135,7 +142,7 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 			"there are fewer friends now. With your card, %s of them together could guess your password",
 			strings.ToLower(numbers[r.Threshold]))
 	case isBlocked:
-		f.blocked(r, blocked.Names)
+		f.blocked(r, blocked)
 	case p.Renewal != nil:
 		f.Warn("vault", "", "renewing your password: %v", p.Renewal)
 	}
@@ -210,7 +217,7 @@ func (f *findings) votes(r *client.Report) {
 	for _, l := range r.Lines {
 		switch {
 		case l.Users > 1:
-			f.Warn("vault", InviteAgain(l.Name), "two people have used your line for %s", l.Name)
+			f.Warn("vault", InviteAgain(r, l.Name), "two people have used your line for %s", l.Name)
 		case !l.Server, l.Name == r.Name:
 		case l.Voted:
 			f.voted(r, l)
@@ -236,8 +243,13 @@ func (f *findings) votes(r *client.Report) {
 	}
 }
 
-// InviteAgain is the advice for a line that the wrong person has used.
-func InviteAgain(name string) string {
+// InviteAgain is the advice for a line that the wrong person has used. A removal ends this person's admission. But for
+// a name in the list, it would also be a vote against the true friend, which nobody can take back.
+func InviteAgain(r *client.Report, name string) string {
+	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
+		return fmt.Sprintf("Invite %s again: coffer friends invite %s", name, human.ShellWord(name))
+	}
+
 	const advice = "Remove %s, and invite %[1]s again:\ncoffer friends remove %[2]s\ncoffer friends invite %[2]s"
 	return fmt.Sprintf(advice, name, human.ShellWord(name))
 }
