@@ -50,7 +50,9 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 	l.mu.Unlock()
 	if victim != nil {
-		victim.Close()
+		// Closing waits for the goroutine that reads. During a flood, new connections would queue up meanwhile.
+		victim.forget()
+		go victim.Close()
 	}
 	return c, nil
 }
@@ -73,10 +75,6 @@ type conn struct {
 
 	ended context.Context // done when the connection is closed
 	end   context.CancelFunc
-
-	// Only the goroutine of the TLS handshake changes these.
-	inHandshake   bool // of a small server
-	handshakeRead int  // bytes
 }
 
 // untilClosed returns a context that is also done when c is closed. net/http does not notice this if the client has
@@ -95,11 +93,16 @@ func (c *conn) trust(n int32) {
 
 // Close implements [net.Conn].
 func (c *conn) Close() error {
+	c.forget()
+	return c.Conn.Close()
+}
+
+// forget frees the place of c, and cancels its requests.
+func (c *conn) forget() {
 	if !c.closed.Swap(true) {
 		c.update(1)
 		c.end()
 	}
-	return c.Conn.Close()
 }
 
 // update makes c the newest stranger, unless it is trusted or closed. It also frees places for other connections.

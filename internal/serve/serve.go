@@ -46,6 +46,9 @@ func (s Server) build() *http.Server {
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
 			}
+			if small, ok := c.(*smallConn); ok {
+				c = small.conn
+			}
 			if accepted, ok := c.(*conn); ok {
 				ctx = accepted.untilClosed(ctx)
 			}
@@ -72,7 +75,7 @@ func (s Server) Run(ctx context.Context, l net.Listener) error {
 	l = &listener{Listener: l, small: s.Small, strangers: make(map[netip.Prefix][]*conn)}
 	switch {
 	case s.TLS != nil && s.Small:
-		l = smallTLSListener{l, s.TLS}
+		l = newSmallTLSListener(l, s.TLS)
 	case s.TLS != nil:
 		l = tls.NewListener(l, s.TLS)
 	}

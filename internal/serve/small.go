@@ -3,9 +3,11 @@ package serve
 import (
 	"crypto/tls"
 	"errors"
+	"hash/maphash"
 	"net"
 	"net/http"
 	"net/netip"
+	"sync/atomic"
 )
 
 // The limits of a server with [Server.Small].
@@ -29,25 +31,40 @@ func limitFields(h http.Handler) http.Handler {
 
 var errLongHandshake = errors.New("the TLS handshake is too long")
 
-// smallTLSListener is a TLS listener that limits handshakes. crypto/tls accepts client certificates of 256 KiB, and
-// parses them before any check. This can take 20 MB for each connection.
+// smallTLSListener is a TLS listener that limits the size of handshakes. crypto/tls accepts client certificates of 256
+// KiB, and parses them before any check. This can take 20 MB for each connection.
+//
+// It also computes only one handshake of each network at a time. Otherwise, a stranger who replays handshakes would
+// leave no processor time for accepting the connections of others.
 type smallTLSListener struct {
 	net.Listener // returns *conn
 	config       *tls.Config
+
+	turns [1024]chan struct{} // by hash of the network
+	seed  maphash.Seed
+}
+
+func newSmallTLSListener(l net.Listener, config *tls.Config) *smallTLSListener {
+	small := &smallTLSListener{Listener: l, config: config, seed: maphash.MakeSeed()}
+	for i := range small.turns {
+		small.turns[i] = make(chan struct{}, 1)
+	}
+	return small
 }
 
 // Accept implements [net.Listener].
-func (l smallTLSListener) Accept() (net.Conn, error) {
+func (l *smallTLSListener) Accept() (net.Conn, error) {
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
 
-	c := accepted.(*conn)
-	c.inHandshake = true
+	c := &smallConn{conn: accepted.(*conn), left: smallHandshakeBytes}
+	c.turn = l.turns[maphash.Comparable(l.seed, c.from)%uint64(len(l.turns))]
 	config := l.config.Clone()
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		c.inHandshake = false
+		c.verified = true
+		c.endTurn()
 		if l.config.VerifyConnection == nil {
 			return nil
 		}
@@ -56,19 +73,64 @@ func (l smallTLSListener) Accept() (net.Conn, error) {
 	return tls.Server(c, config), nil
 }
 
+// smallConn is a connection of a [smallTLSListener]. During the handshake, it has the turn of its network from the end
+// of each Read until its next use. So it never has the turn while it waits for the client.
+type smallConn struct {
+	*conn
+	turn    chan struct{}
+	hasTurn atomic.Bool
+
+	// Only the goroutine of the handshake changes these.
+	left     int  // how many bytes the handshake may still read
+	verified bool // the costly part of the handshake is over
+}
+
+func (c *smallConn) endTurn() {
+	if c.hasTurn.Swap(false) {
+		<-c.turn
+	}
+}
+
 // Read implements [net.Conn].
-func (c *conn) Read(b []byte) (int, error) {
-	if !c.inHandshake {
-		return c.Conn.Read(b)
+func (c *smallConn) Read(b []byte) (int, error) {
+	if c.verified {
+		return c.conn.Read(b)
 	}
 
-	left := smallHandshakeBytes - c.handshakeRead
-	if left == 0 {
+	c.endTurn()
+	if c.left == 0 {
 		return 0, errLongHandshake
 	}
-	n, err := c.Conn.Read(b[:min(len(b), left)])
-	c.handshakeRead += n
-	return n, err
+	n, err := c.conn.Read(b[:min(len(b), c.left)])
+	c.left -= n
+	if err != nil {
+		return n, err
+	}
+
+	select {
+	case c.turn <- struct{}{}:
+		c.hasTurn.Store(true)
+	case <-c.ended.Done():
+	}
+
+	// Close may have come before the turn.
+	if c.closed.Load() {
+		c.endTurn()
+		return 0, net.ErrClosed
+	}
+	return n, nil
+}
+
+// Write implements [net.Conn].
+func (c *smallConn) Write(b []byte) (int, error) {
+	c.endTurn()
+	return c.conn.Write(b)
+}
+
+// Close implements [net.Conn]. net/http calls it after each handshake that has failed.
+func (c *smallConn) Close() error {
+	defer c.endTurn()
+	return c.conn.Close()
 }
 
 // Network returns the IPv4 address or the IPv6 /64 network of the client. It is zero if [Server.Run] has not received

@@ -88,3 +88,44 @@ func TestSmallHandshakes(t *testing.T) {
 		})
 	}
 }
+
+// A network computes one handshake at a time. Clients that stall or fail do not keep the turn.
+func TestHandshakesTakeTurns(t *testing.T) {
+	other := httptest.NewTLSServer(nil)
+	other.Close()
+
+	synctest.Test(t, func(t *testing.T) {
+		const clients = 3
+		computing := make(chan struct{}, clients)
+		proceed := make(chan struct{})
+		certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			computing <- struct{}{}
+			<-proceed
+			return &other.TLS.Certificates[0], nil
+		}
+		l, running := waiting(t, &tls.Config{GetCertificate: certificate, SessionTicketsDisabled: true})
+
+		for _, beginning := range []string{"\x16\x03", "no TLS at all"} {
+			c := l.dial()
+			defer c.Close()
+			io.WriteString(c, beginning)
+		}
+		for range clients {
+			c := tls.Client(l.dial(), &tls.Config{InsecureSkipVerify: true})
+			defer c.NetConn().Close()
+			go func() {
+				io.WriteString(c, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+				io.Copy(io.Discard, c)
+			}()
+		}
+
+		synctest.Wait()
+		if len(computing) != 1 {
+			t.Errorf("the server computes %d handshakes at once", len(computing))
+		}
+		close(proceed)
+		if n := running(); n != clients {
+			t.Errorf("%d handlers run, want %d", n, clients)
+		}
+	})
+}
