@@ -83,7 +83,9 @@ func newApp(t *testing.T, users int) *app {
 	a := &app{t: t, key: key}
 
 	for range 3 {
-		m, address, metrics := testuser.New(t), testuser.FreeAddress(t), testuser.FreeAddress(t)
+		m := testuser.New(t)
+		address := testuser.FreeAddress(t)
+		metrics := testuser.FreeAddress(t)
 		a.machines = append(a.machines, m)
 		a.metrics = append(a.metrics, metrics)
 		a.processes = append(a.processes, startServer(m, "--address", address, "--listen", address, "--metrics", metrics,
@@ -138,7 +140,8 @@ func (a *app) metric(server int, name string) (value float64) {
 
 // measure calls f for n users, and prints the rate and the processor time.
 func (a *app) measure(what string, n int, f func(int) error) {
-	began, all, own := time.Now(), a.cpu().Seconds(), bench.OwnCPU()
+	began := time.Now()
+	all, own := a.cpu().Seconds(), bench.OwnCPU()
 	testfiles.Must(a.t, each(n, appClients, f))
 
 	took := time.Since(began).Seconds()

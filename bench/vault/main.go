@@ -43,11 +43,15 @@ func main() {
 	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
+		if *sample < 1 || *sample >= *users {
+			t.Fatal("-sample must be at least 1, and less than -users")
+		}
+
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
 		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
 		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
-		measureApp(t, *users, min(*sample, *users), *allKeys)
+		measureApp(t, *users, *sample, *allKeys)
 	})
 }
 
