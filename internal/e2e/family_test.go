@@ -122,7 +122,10 @@ func (h *home) confirms(name string, person *home, next string) {
 	h.sees("! " + name + " has a server.\nCall " + name + ", and ask for the code: coffer friends confirm " + name)
 	person.sees(", and read out this code: ")
 	code := friendCode.FindString(person.screen)
-	h.types("friends confirm "+name, "code, by telephone or in person: ", code, "✓ You have voted for "+name+".\n"+next)
+	screen := h.types("friends confirm "+name, "or in person: ", code, "✓ You have voted for "+name+".")
+	if !strings.Contains(screen, next) {
+		h.t.Errorf("confirm does not say %q", next)
+	}
 }
 
 const askLine = "Line from a friend, or from your own server…: "
@@ -196,10 +199,10 @@ func TestFamily(t *testing.T) {
 	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address, "Send Ben this line"))
 	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.", "Type its line later: coffer friends join")
 	ben.types("friends join", askLine, ben.newServer(), "It takes part when Anna has the codes of two friends.")
-	anna.confirms("Ben", ben, "✓ …\n○ … a second friend.…coffer friends invite NAME")
+	anna.confirms("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)
 	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
 	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
-	anna.confirms("Cleo", cleo, "")
+	anna.confirms("Cleo", cleo, "coffer password --card")
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 	for _, h := range []*home{anna, ben, cleo} {
 		h.pi.Shows(0, "server works, and keeps 3 passwords", "coffer-vault", "status")
