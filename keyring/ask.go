@@ -11,7 +11,6 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
-	"coffer/vault/protocol"
 )
 
 // Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password.
@@ -195,13 +194,14 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 // try tries a password. If the vault allows the next try only later, and nobody can enter the password again, try waits
 // and repeats the guess. A new start would make a new guess, and a hostile server can have both counted.
 func (d *Dialog) try(ctx context.Context, password string) (*client.Recovered, error) {
+	left := d.Recovery.Left()
 	for waits := 0; ; waits++ {
 		got, err := d.Recovery.Try(ctx, password)
 		away, ok := errors.AsType[*client.Unreachable](err)
 		slow := ok && !away.Retry.IsZero()
 
 		// Honest servers count a guess after each wait, so more waits cannot help.
-		if !slow || d.Password == "" || waits == protocol.Budget {
+		if !slow || d.Password == "" || waits == left {
 			return got, err
 		}
 		if err := d.Wait(ctx, away.Retry); err != nil {
