@@ -1,11 +1,9 @@
 package vault_test
 
 import (
-	"errors"
 	"io"
 	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -60,33 +58,6 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 	if got := w.check(w.anna).Password.Card.Address; got != strings.Join(want, ",") {
 		t.Errorf("the card has %s, want %s. Cleo's ports are %s", got, want, relays)
 	}
-}
-
-// byName returns a loopback address with a DNS name. Names count as public.
-func byName(address string) string { return strings.Replace(address, "127.0.0.1", "localhost", 1) }
-
-// The name of a server fails while its address changes, so the laptop stores a relay. It returns to the name later.
-func TestRelayLeavesCardWhenNameWorks(t *testing.T) {
-	w := newWorld(t, 1)
-	s := w.Servers[0]
-	var name atomic.Value
-	name.Store(byName(s.Address()))
-	forge(s, protocol.PathNews, func(n *protocol.News) { n.Addresses = []string{name.Load().(string)} })
-
-	s.Move()
-	relay := w.relay(s.Address())
-	w.must(w.anna.Hint(t.Context(), relay))
-	if got := w.check(w.anna).Password.Card.Address; got != relay {
-		t.Fatalf("the card has %s, want %s", got, relay)
-	}
-
-	name.Store(byName(s.Address()))
-	w.eventually("the card has the name", func() error {
-		if got := w.check(w.anna).Password.Card.Address; got != name.Load() {
-			return errors.New(got)
-		}
-		return nil
-	})
 }
 
 // Each silent address on a card costs five seconds, so a recovery asks all of them at once.

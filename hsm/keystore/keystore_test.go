@@ -287,8 +287,16 @@ func TestFailedNewKeyTakesNoRoom(t *testing.T) {
 		must(t, err)
 		return len(files)
 	}
+	const pair = 2
 	before := objects()
 
+	s.token.Break(testtoken.LoseOnce)
+	s.evaluates(s.newKey("anna"), nil)
+	if made := objects() - before; made != pair {
+		t.Errorf("a retry has made %d objects", made)
+	}
+
+	before = objects()
 	s.token.Break(testtoken.LoseNewKey)
 	if _, _, err := s.NewKey(t.Context(), []byte("anna")); err == nil || objects() != before {
 		t.Errorf("%v, with %d more objects", err, objects()-before)

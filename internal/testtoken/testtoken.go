@@ -163,6 +163,7 @@ const (
 	NoRandom   Fault = "no-random"  // it has no generator of random bytes
 	MissOnce   Fault = "miss"       // its next search finds nothing
 	LoseNewKey Fault = "lose"       // it makes keys, but reports an error
+	LoseOnce   Fault = "lose-once"  // like LoseNewKey, but only for the next key
 )
 
 // Break gives a PKCS#11 token a fault.

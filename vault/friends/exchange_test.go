@@ -4,28 +4,50 @@ import (
 	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"coffer/vault/protocol"
 )
 
-// A server names a private address that works. It replaces a new private address, but no public one.
-func TestPreferKeepsPublicAddress(t *testing.T) {
+// withBensServer returns a vault in which Ben has a server that runs, and this server at its loopback address.
+func withBensServer(t *testing.T) (*circle, Peer) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.TLS = &tls.Config{CurvePreferences: []tls.CurveID{protocol.KeyExchange}}
 	server.StartTLS()
-	defer server.Close()
-	named := server.Listener.Addr().String()
+	t.Cleanup(server.Close)
 
 	c := newCircle(t)
 	c.s.Servers = []protocol.Server{{
 		Confirmation: protocol.Confirmation{Info: server.Certificate().RawSubjectPublicKeyInfo},
 		Signed:       protocol.Signed{By: protocol.Public(c.ben)},
 	}}
+	return c, Peer{ID: c.s.Servers[0].ID(), Address: server.Listener.Addr().String()}
+}
+
+// A server names a private address that works. It replaces a new private address, but no public one.
+func TestPreferKeepsPublicAddress(t *testing.T) {
+	c, server := withBensServer(t)
+	named := server.Address
 	for reached, want := range map[string]string{"192.168.1.9": named, "ben.example.org": "ben.example.org"} {
-		peer := Peer{ID: c.s.Servers[0].ID(), Address: reached}
-		if got := c.prefer(t.Context(), peer, []string{named}); got != want {
+		if got := c.prefer(t.Context(), Peer{ID: server.ID, Address: reached}, []string{named}); got != want {
 			t.Errorf("reached at %s: keeps %s, want %s", reached, got, want)
 		}
 	}
+}
+
+// The name of a server has failed once, so the machine has stored a relay. It returns to the name.
+func TestRelayLeavesCardWhenNameWorks(t *testing.T) {
+	c, server := withBensServer(t)
+	name := strings.Replace(server.Address, "127.0.0.1", "localhost", 1)
+	relay := Peer{ID: server.ID, Address: "mallory.example.org"}
+	c.reached(&relay, nil)
+
+	// On a busy machine, an attempt may take too long.
+	for range 100 {
+		if c.prefer(t.Context(), relay, []string{name}) == name {
+			return
+		}
+	}
+	t.Error("the relay stays")
 }
