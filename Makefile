@@ -11,7 +11,7 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
-TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables mandoc mariadb-server mergerfs openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 udisks2 wine wine64 zbar-tools zsh
+TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables libnss3-tools mandoc mariadb-server mergerfs openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 swtpm udisks2 wine wine64 zbar-tools zsh
 
 unexport AWS_CA_BUNDLE
 
@@ -207,9 +207,11 @@ fuzz: ## every fuzz target, FUZZTIME each
 	done
 
 .PHONY: chaos
-chaos: ## the vault under kill -9, partitions, full and restored disks, and a hostile server
+chaos: ROUNDS ?= 3
+chaos: FLOOD ?= 1m
+chaos: ## the vault under kill -9, partitions, full and restored disks, floods, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos
+	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 
 .PHONY: stories
 stories: SEED ?= 101
@@ -250,7 +252,7 @@ chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS
 	COFFER_HSM_KILLS=$(KILLS) go test -count=1 -timeout 0 -v -run Killed ./hsm
 
 .PHONY: bench-vault
-bench-vault: ## the time of a recovery, the guesses a second, and the start of a server with a million boxes (ARGS="-clients 512")
+bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million boxes (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./bench/vault $(ARGS)
 	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyBoxes ./vault/ledger

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"coffer/internal/human"
 	"coffer/seal"
@@ -20,13 +21,22 @@ type Dialog struct {
 	Password       string                              // if not empty, it is tried once, and nobody is asked for another
 	Tries          string                              // see [client.Recovery.Remember]; may be empty
 
+	// Wait tells the person that the vault allows the next try at this time, and returns then. It is needed only with
+	// Password.
+	Wait func(ctx context.Context, until time.Time) error
+
 	Recovery *client.Recovery  // set by UseCard
 	Got      *client.Recovered // set by Keys if the key came from the vault
 }
 
 // UseCard finds the vault of a card. Then [Dialog.Keys] begins with the password.
 func (d *Dialog) UseCard(ctx context.Context, card client.Card) (err error) {
-	if d.Recovery, err = client.Find(ctx, card); err != nil || d.Tries == "" {
+	d.Recovery, err = client.Find(ctx, card)
+	if errors.Is(err, client.ErrCard) {
+		// Another server may have the address now, for example the new server of the same person.
+		return upstream.WithHint(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+	}
+	if err != nil || d.Tries == "" {
 		return err
 	}
 	return d.Recovery.Remember(d.Tries)
@@ -157,7 +167,7 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 		case typed == "":
 			continue
 		}
-		d.Got, err = d.Recovery.Try(ctx, typed)
+		d.Got, err = d.try(ctx, typed)
 		var wrong *client.WrongPassword
 		var away *client.Unreachable
 		switch {
@@ -165,15 +175,50 @@ func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, err
 			return Recovered(d.Got), nil
 		case d.Password != "":
 			return nil, err
-		case errors.As(err, &away), errors.As(err, &wrong) && len(wrong.Missing) > 0:
+		case errors.As(err, &away) && !away.Retry.IsZero():
+			prompt = "✗ " + human.Sentence(err.Error()) + "\n" +
+				"  Leave this program open, and enter the same password here then. A new start can cost a try.\nPassword: "
+		case errors.As(err, &away):
 			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
 			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
+		case errors.As(err, &wrong) && len(wrong.Missing) > 0:
+			prompt = perhapsWrong(wrong)
 		case errors.As(err, &wrong) && wrong.Left > 0:
 			prompt = fmt.Sprintf("✗ Wrong password. %s left: ", tries(wrong.Left))
 		default:
 			return nil, err
 		}
 	}
+}
+
+// try tries a password. If the vault allows the next try only later, and nobody can enter the password again, try waits
+// and repeats the guess. A new start would make a new guess, and a hostile server can have both counted.
+func (d *Dialog) try(ctx context.Context, password string) (*client.Recovered, error) {
+	left := d.Recovery.Left()
+	for waits := 0; ; waits++ {
+		got, err := d.Recovery.Try(ctx, password)
+		away, ok := errors.AsType[*client.Unreachable](err)
+		slow := ok && !away.Retry.IsZero()
+
+		// Honest servers count a guess after each wait, so more waits cannot help.
+		if !slow || d.Password == "" || waits == left {
+			return got, err
+		}
+		if err := d.Wait(ctx, away.Retry); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// perhapsWrong returns the prompt after a password that may be right, because one server may lie while others are
+// offline.
+func perhapsWrong(wrong *client.WrongPassword) string {
+	back := wrong.Missing[0] + "'s server is back"
+	if len(wrong.Missing) > 1 {
+		back = "the servers of " + human.And(wrong.Missing) + " are back"
+	}
+	return "✗ Wrong password. " + tries(wrong.Left) + " left.\n" +
+		"  Are you sure of it? Enter it here again when " + back + ". That costs no try.\nPassword: "
 }
 
 func tries(n int) string {

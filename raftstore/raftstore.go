@@ -47,7 +47,7 @@ type Config struct {
 const (
 	// MaxCommand is the size of the longest command in bytes.
 	MaxCommand = 8 << 10
-	// MaxSize is the size of the largest log in bytes. The log is also in memory.
+	// MaxSize is the size of the largest log in bytes.
 	MaxSize = 128 << 20
 
 	maxEntries = 64 // in one message
@@ -151,12 +151,18 @@ type Status struct {
 	Leader  bool // it knows a leader
 	Leading bool
 	Applied uint64 // last entry that was applied here
+	Size    int    // in bytes; see [MaxSize]
 }
 
 // Status returns the state of this member.
 func (l *Log) Status() Status {
 	_, leader := l.raft.LeaderWithID()
-	return Status{Leader: leader != "", Leading: l.raft.State() == raft.Leader, Applied: l.raft.AppliedIndex()}
+	return Status{
+		Leader:  leader != "",
+		Leading: l.raft.State() == raft.Leader,
+		Applied: l.raft.AppliedIndex(),
+		Size:    l.store.bytes(),
+	}
 }
 
 // consumer hands committed commands to Config.Apply.

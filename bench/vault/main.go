@@ -1,6 +1,8 @@
 // Command vault measures a vault of three servers on this machine: how long a recovery takes, without Argon2, and how
 // many guesses a second the servers answer. Recoveries use SoftHSM tokens. Guesses use keys in memory, because SoftHSM
 // can only evaluate about a thousand guesses a second. TestManyBoxes in package ledger measures a million boxes.
+//
+// Then it fills three coffer-vault processes with the users of an app; see [measureApp].
 package main
 
 import (
@@ -34,14 +36,22 @@ func main() {
 		fmt.Fprintln(os.Stderr, serve(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
-	boxes := flag.Int("boxes", 2000, "boxes to guess at, at most 2,700; each gets four guesses")
+	boxes := flag.Int("boxes", 250, "boxes to guess at, at most 250; each gets nine guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
+	users := flag.Int("users", 100_000, "users of the app")
+	sample := flag.Int("sample", 500, "users of the app who sign up and recover with the real client")
+	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
+		if *sample < 1 || *sample >= *users {
+			t.Fatal("-sample must be at least 1, and less than -users")
+		}
+
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
 		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
 		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
+		measureApp(t, *users, *sample, *allKeys)
 	})
 }
 
@@ -74,15 +84,13 @@ func with(t *testing.T, keys string, measure func(*vault) (float64, error)) floa
 func (v *vault) join(ctx context.Context, home string) error {
 	name := fmt.Sprint("Friend ", len(v.laptops))
 	c := &client.Client{Path: home + ".vault", Keys: [][32]byte{{byte(len(v.laptops))}}}
-	if v.laptops = append(v.laptops, c); len(v.laptops) > 1 {
-		i, err := v.laptops[0].Invite(ctx, name, func() (string, error) { return "", nil })
-		if err == nil {
-			_, err = c.Join(ctx, i.Line, "", false)
-		}
-		if err != nil {
+	v.laptops = append(v.laptops, c)
+	if len(v.laptops) > 1 {
+		if err := v.invite(ctx, name, c); err != nil {
 			return err
 		}
 	}
+
 	text, err := os.ReadFile(filepath.Join(home, codeFile))
 	for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		text, err = os.ReadFile(filepath.Join(home, codeFile))
@@ -95,7 +103,30 @@ func (v *vault) join(ctx context.Context, home string) error {
 	return err
 }
 
-// admit returns the owner keys of n new boxes, and the list. Each line admits ten keys.
+// invite lets the first friend invite a person, and vote for this person.
+func (v *vault) invite(ctx context.Context, name string, person *client.Client) error {
+	invitation, err := v.laptops[0].Invite(ctx, name, func() (string, error) { return "", nil })
+	if err != nil {
+		return err
+	}
+	if _, err := person.Join(ctx, invitation.Line, "", false); err != nil {
+		return err
+	}
+
+	code, err := person.Code()
+	if err != nil {
+		return err
+	}
+	_, err = v.laptops[0].Confirm(ctx, name, code)
+	return err
+}
+
+const (
+	keysPerLine   = 3
+	guessesPerBox = 9 // the tenth would destroy the key
+)
+
+// admit returns the owner keys of n new boxes, and the list.
 func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.List, err error) {
 	err = v.servers[0].Read(ctx, func(news *protocol.News) bool {
 		list = news.Items[1].List.List
@@ -103,10 +134,10 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 	})
 	protocol.CardMemory = 64
 	for err == nil && len(owners) < n {
-		friend := protocol.OwnerKey(v.laptops[len(owners)%3].Keys[0], list.Vault)
+		friend := protocol.OwnerKey(v.laptops[len(owners)/keysPerLine%3].Keys[0], list.Vault)
 		line := protocol.LineKeys(protocol.NewCode())
 		t := &protocol.Tell{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
-		for by := line.Key; len(t.Items) <= 10; by = owners[len(owners)-1] {
+		for by := line.Key; len(t.Items) <= keysPerLine; by = owners[len(owners)-1] {
 			_, owner, _ := ed25519.GenerateKey(nil)
 			owners, t.Items = append(owners, owner), append(t.Items, protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
 		}
@@ -153,7 +184,7 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 	for _, s := range v.servers {
 		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID), MaxIdleConnsPerHost: clients}})
 	}
-	all := make([]*protocol.Guess, 4*boxes)
+	all := make([]*protocol.Guess, guessesPerBox*boxes)
 	if err := each(boxes, clients, func(i int) error {
 		own, err := v.box(ctx, links, owners[i], list)
 		for j, g := range own {
@@ -183,7 +214,7 @@ func (v *vault) cpu() time.Duration {
 	return time.Duration(sum * float64(time.Second))
 }
 
-// box creates a box at the servers, and returns four guesses for it.
+// box creates a box at the servers, and returns its guesses for it.
 func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.List) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -192,7 +223,10 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
-	record := &protocol.Record{List: list, Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize)}
+	record := &protocol.Record{
+		Version: protocol.RecordVersion, List: list,
+		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+	}
 	for i, s := range v.servers {
 		var k protocol.KeyAnswer
 		request := protocol.NewKeyRequest(owner, s.ID, number, element)
@@ -209,7 +243,7 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 		}
 	}
 	var guesses []*protocol.Guess
-	for range 4 {
+	for range guessesPerBox {
 		_, element := ppss.GenerateKey()
 		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).BoxID(), state.Numbers.At(), element))
 	}

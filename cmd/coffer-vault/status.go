@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/hsm/keystore"
 	"coffer/internal/human"
 	"coffer/vault/node"
 )
@@ -19,6 +20,12 @@ func (a *app) status() *cobra.Command {
 			if err := ask(a.dir, "/status", &s); err != nil {
 				return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
 			}
+			var keys keystore.Location
+			if err := ask(a.dir, "/keys", &keys); err != nil {
+				return err
+			}
+			defer fmt.Println(" ", describeKeys(keys))
+
 			switch friends := strings.Join(s.Friends, ", "); {
 			case s.Friends == nil:
 				fmt.Printf("! This server belongs to nobody yet. Get a line for your own computer: sudo coffer-vault up\n")
@@ -27,7 +34,7 @@ func (a *app) status() *cobra.Command {
 			case s.Full:
 				fmt.Printf("! The disk is full. Free some space. The server then continues by itself.\n")
 			case s.Trouble != "":
-				fmt.Printf("! This server counts no guesses: %s\n", s.Trouble)
+				fmt.Printf("! This server allows only one guess an hour: %s\n", s.Trouble)
 			case s.Unreached:
 				fmt.Printf("! Your friends cannot reach this server. Forward its TCP port in your router.\n")
 			case !s.Leader:

@@ -27,8 +27,9 @@ func (a *app) friendsCommand() *cobra.Command {
 		Use:   "friends",
 		Short: "Show or change who protects your password",
 		Long: `Each friend runs one server, and has one vote. More than half of the friends decide who
-else belongs to them. A thief of your card has ten tries. If one of three friends helps him,
-he has twenty. Two of three friends together can try without a limit.`,
+else belongs to them. Without your card, nobody can guess your password. A thief of your card
+has ten tries, or a few more if he keeps the servers apart for hours. If one of three friends
+helps him, he has twenty. If two do, he has no limit.`,
 		RunE: show,
 	}
 	var f passwordFlags
@@ -50,20 +51,31 @@ without a code says where a server is now. In a script, write the line to standa
 	cmd.AddCommand(&cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}, join, &cobra.Command{
 		Use:   "invite NAME",
 		Short: "Print a line for a person",
-		Long: `Invite prints a line with which a person can use the servers. It is also your vote: with a
-server and lines from more than half of the friends, this person becomes a friend. If a
-friend has this name already, the person takes his place.`,
-		Args: cobra.ExactArgs(1),
+		Long: `Invite prints a line with which a person can use the servers. The line is no vote. If the
+person has a server and should become a friend, also run "coffer friends confirm NAME".`,
+		Args: arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
+	}, &cobra.Command{
+		Use:   "confirm NAME",
+		Short: "Vote to make an invited person a friend",
+		Long: `Confirm asks for the code that "coffer friends" shows on the person's computer. Get it by
+telephone or in person. It proves who has used your line. With a server and the votes of more
+than half of the friends, the person becomes a friend, and replaces a friend of the same name.
+In a script, write the code to standard input.`,
+		Args: arguments(1, 1),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.confirmFriend(ctx, m, args[0])
+		}),
 	}, &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Vote to remove a friend",
 		Long:  `Remove takes effect when more than half of the friends have run it. It also ends your lines for this name.`,
-		Args:  cobra.ExactArgs(1),
+		Args:  arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.removeFriend(ctx, m, args[0])
 		}),
 	})
+	cmd.AddCommand(a.groupCommand())
 	return cmd
 }
 
@@ -71,6 +83,7 @@ friend has this name already, the person takes his place.`,
 type friendsShown struct {
 	Friends  []friendShown     `json:"friends"`
 	Findings []machine.Finding `json:"findings"`
+	Code     string            `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
 }
 
 type friendShown struct {
@@ -82,17 +95,27 @@ type friendShown struct {
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
 	r, found := vault.Check(ctx, m, 0)
+	return a.printReport(r, found, table)
+}
+
+// printReport prints the results of [vault.Check].
+func (a *app) printReport(r *client.Report, found []machine.Finding, table bool) error {
 	if r == nil {
 		if len(found) > 0 {
 			return errors.New(found[0].Text)
 		}
 		return client.ErrNoVault
 	}
+
 	a.printFriends(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
+	if r.Candidacy != nil {
+		out.Code = r.Candidacy.Code.String()
+	}
 	if table {
 		a.printText("")
 	}
+
 	for _, f := range r.Friends {
 		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
 		state := tick
@@ -106,12 +129,16 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 		}
 		fmt.Fprintf(t, "  %s\t%s\t%s\n", f.Name, f.Address, state)
 	}
+
 	for _, l := range r.Lines {
 		state := "○ has no server"
-		if l.Users == 0 {
+		switch {
+		case l.Users == 0:
 			state = "○ can use your line until " + l.End.Format("2 January")
-		} else if l.Server {
-			state = "○ has a server, and waits for more friends"
+		case l.Server && l.Voted:
+			state = "○ has your vote, and waits for more friends"
+		case l.Server:
+			state = "○ has a server, and waits for your vote"
 		}
 		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
 	}
@@ -121,13 +148,20 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	return a.answer(out)
 }
 
+// markOf returns the sign that stands before a finding.
+func markOf(f machine.Finding) string {
+	switch {
+	case f.Check == vault.Joining:
+		return "○"
+	case f.State == "ok":
+		return tick
+	}
+	return "!"
+}
+
 func (a *app) printFriends(found []machine.Finding) {
 	for _, f := range found {
-		mark := "!"
-		if f.State == "ok" {
-			mark = tick
-		}
-		a.printText("%s %s", mark, human.Sentence(f.Text))
+		a.printText("%s %s", markOf(f), human.Sentence(f.Text))
 		for line := range strings.Lines(strings.TrimSuffix(f.Fix, vault.SeeFriends)) {
 			a.printText("  %s", strings.TrimSpace(line))
 		}
@@ -180,6 +214,10 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		}
 		r, err := v.Check(ctx)
 		return &client.Joined{Report: r}, err
+	}
+	if noCode == nil && v.Joined() {
+		err := errors.New("this is a code without an address")
+		return nil, hint(err, "Type the whole line. For the code of a new friend: coffer friends confirm NAME")
 	}
 	line, err := client.ParseCard(text)
 	if err != nil {
@@ -245,11 +283,115 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 		return err
 	}
 	if i.Replaces {
-		a.printText("! %s is a friend already. With lines from most friends, whoever uses them takes this place.", i.Name)
+		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.", i.Name)
 	}
-	a.printText("Each server needs its own home and owner. Whoever has most of the servers can try passwords without a limit.")
+	if i.EndsVote {
+		a.printText("! This line takes back your vote for %s. Confirm the code again when %[1]s has used it.", i.Name)
+	}
+	if i.Left < 10 {
+		a.printText("! You can make %s after this one. Used and expired lines count, too.", human.Count(i.Left, "line"))
+	}
+	a.printText("Each server needs its own home and owner. " +
+		"Whoever has a card and most of the servers can try passwords without a limit.")
 	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
 	return a.answer(invited{i.Name, i.Line.String(), i.End.UTC()})
+}
+
+func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
+	v := vault.Client(m)
+	before, err := v.Check(ctx)
+	if err != nil {
+		return err
+	}
+	name, err = candidateName(before, name)
+	if err != nil {
+		return err
+	}
+	code, err := a.friendCode(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	_, err = v.Confirm(ctx, name, code)
+	switch {
+	case is[*client.OtherCode](err):
+		return hint(err, "Ask for "+name+"'s code again. If it is the same, your lines were mixed up.\n"+
+			"Then invite both again.")
+	case errors.Is(err, client.ErrFriendCode):
+		return hint(err, vault.InviteAgain(before, name))
+	case err != nil:
+		return err
+	}
+
+	a.done("You have voted for %s.", name)
+	after, found := vault.Check(ctx, m, 0)
+	if after != nil && after.Password != nil && len(after.Friends) > len(before.Friends) {
+		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
+			"coffer password --card")
+	}
+	return a.printReport(after, found, false)
+}
+
+// candidateName returns the name as the friends write it, if this person can show a code and get a vote. Otherwise, the
+// error says what must happen first, so that nobody telephones in vain or types another kind of code.
+func candidateName(r *client.Report, name string) (string, error) {
+	if !r.Listed {
+		return "", client.ErrNoVote
+	}
+	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Silent.IsZero() }) {
+		silent := &client.Unreachable{Needed: 1, Effect: "Nothing has changed."}
+		for _, f := range r.Friends {
+			silent.Missing = append(silent.Missing, f.Name)
+		}
+		return "", hint(silent, "Try later. "+vault.SeeFriends)
+	}
+
+	invite := "coffer friends invite " + human.ShellWord(name)
+	at := slices.IndexFunc(r.Lines, func(l client.Line) bool { return strings.EqualFold(l.Name, name) })
+	isFriend := slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return strings.EqualFold(f.Name, name) })
+	switch {
+	case at < 0 && isFriend:
+		return "", hint(fmt.Errorf("%s is a friend already", name), "A new key needs a new line first: "+invite)
+	case at < 0:
+		return "", hint(fmt.Errorf("you have not invited %q, or your line is too old", name), "Send a line: "+invite)
+	}
+
+	switch line := r.Lines[at]; {
+	case line.Users == 0:
+		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
+		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)
+	case line.Users > 1:
+		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), vault.InviteAgain(r, line.Name))
+	case !line.Server:
+		err := fmt.Errorf("%s has no server, and needs no vote without one", line.Name)
+		return "", hint(err, "With a server, "+line.Name+` types its line into "coffer friends join", and gets a code.`)
+	default:
+		return line.Name, nil
+	}
+}
+
+// friendCode gets a person's code from the terminal, or from standard input. No flag or answer can replace the code.
+func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, err error) {
+	parse := func(typed string) (err error) {
+		code, err = protocol.ParseCode(typed)
+		if err != nil {
+			return hint(err, `It has 16 characters. "coffer friends" shows it on `+name+"'s computer.")
+		}
+		return nil
+	}
+
+	if a.interactive() {
+		a.note(`"coffer friends" shows the code on %s's computer. Never ask for the code of a card.`, name)
+		err = a.askUntil(ctx, name+"'s code, by telephone or in person: ", parse)
+		return code, err
+	}
+
+	typed, err := a.readSecret("-")
+	if err != nil {
+		return "", err
+	}
+	err = parse(typed)
+	return code, err
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
@@ -262,7 +404,17 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }) {
+	inviters, err := v.Inviters(name)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }):
+	case len(inviters) > 0:
+		a.printText("○ %s has no vote, but can still use the servers with a line. To end this, ask %s to run: "+
+			"coffer friends remove %s", name, human.And(inviters), human.ShellWord(name))
+	default:
 		a.done("%s is removed.", name)
 	}
 	return a.showFriends(ctx, m, false)

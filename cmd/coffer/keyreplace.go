@@ -17,6 +17,7 @@ import (
 	"coffer/machine/checkup"
 	"coffer/machine/history"
 	"coffer/machine/setup"
+	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -74,7 +75,8 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	if asks {
 		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
-			a.printText("  But with it, he could also act as you among the friends who protect your password.\n  This only ends when most of them send you new lines, after you have a new key.")
+			a.printText("  But with it, he could also act as you among the friends who protect your password.\n" +
+				"  This only ends when most of them have invited your new key, and confirmed its code.")
 		}
 		if sure, err := a.sure(ctx, "Make a new key?"); err != nil {
 			return err
@@ -144,7 +146,19 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	}
 	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
 	incomplete := a.spreadKey(ctx, m, ready)
-	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m))
+	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.noteOldVote(m))
+}
+
+// noteOldVote tells a friend of a vault that the new key does not have his vote yet.
+func (a *app) noteOldVote(m *machine.Machine) error {
+	votes, err := vault.Client(m).OldKeyVotes()
+	if errors.Is(err, client.ErrNoVault) {
+		return nil
+	}
+	if votes {
+		a.printText("○ Your old key still has your vote in the vault. To see how to move it: coffer friends")
+	}
+	return err
 }
 
 // spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the

@@ -27,7 +27,7 @@ var update = flag.Bool("update", false, "recreate docs/json")
 var answers = map[string]any{
 	"backup": backupResult{}, "check": checkResult{}, "find": []history.Found{},
 	"forget": forgetResult{}, "heirs": heirsShown{}, "history": []history.Changed{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
-	"friends": friendsShown{}, "friends invite": invited{},
+	"friends": friendsShown{}, "friends group": groupShown{}, "friends invite": invited{},
 	"password": passwordSet{}, "recover": recovered{}, "restore": restoreResult{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setupResult{}, "skip": []skipped{}, "status": status{},
 	"target": []target{}, "web": pageLink{}, "error": failure{},
@@ -36,7 +36,7 @@ var answers = map[string]any{
 // like maps a command to another one that prints the same type.
 var like = map[string]string{
 	"key list": "key", "target list": "target", "s3 on": "s3 key add",
-	"friends join": "friends", "friends list": "friends", "friends remove": "friends",
+	"friends confirm": "friends", "friends join": "friends", "friends list": "friends", "friends remove": "friends",
 }
 
 // silent matches the commands that print no JSON. Most of them only change something, so their exit status is enough.

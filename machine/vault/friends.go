@@ -69,19 +69,44 @@ const SeeFriends = "To see what is wrong: coffer friends"
 
 var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
-// Protection says who protects the password, and who could guess it.
+// Protection says who protects the password, and who could guess it. It says only what is also true for all past
+// records, because their servers may have kept their keys.
 func Protection(r *client.Report) string {
 	var names []string
 	for _, f := range r.Friends {
 		names = append(names, f.Name)
 	}
+
 	switch {
 	case len(names) > 1:
-		return fmt.Sprintf("%s protect your password. %s of them together could guess it. %s of them cannot.", human.And(names), numbers[r.Threshold], numbers[r.Threshold-1])
+		return human.And(names) + " protect your password. Without your card, nobody can guess it, not even all of them."
 	case r.Listed:
-		return "Your server protects your password. But a thief of this server can try passwords without a limit."
+		return "Your server protects your password. A thief of this server and of your card or a backup disk can guess it."
 	}
-	return fmt.Sprintf("%s's server protects your password. For now, %[1]s could guess it.", names[0])
+	return fmt.Sprintf("%s's server protects your password. "+
+		"If %[1]s ever gets your card or a backup disk, %[1]s can guess it.", names[0])
+}
+
+// blocked names the friends whose servers prevent a renewal.
+func (f *findings) blocked(r *client.Report, blocked *client.Blocked) {
+	for _, name := range blocked.Names {
+		text := "prevents the renewal of your password"
+		if reason := blocked.Reasons[name]; reason != nil {
+			text += ": " + reason.Error()
+		}
+
+		if r.Listed && name == r.Name {
+			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server %s", text)
+			continue
+		}
+
+		// The friend may be innocent: a disk can be full, and others can use up the changes of a day.
+		fix := fmt.Sprintf("Call %s. If this lasts for days: coffer friends remove %s", name, human.ShellWord(name))
+		if !r.Listed {
+			fix = "Call " + name + ". If this lasts for days, tell the other friends."
+		}
+		f.Warn("vault", fix, "%s's server %s", name, text)
+	}
 }
 
 func (f *findings) password(r *client.Report, patience time.Duration) {
@@ -105,13 +130,19 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}
 	waiting := slices.ContainsFunc(r.Friends, func(o client.Friend) bool { return !o.Silent.IsZero() && time.Since(o.Silent) < patience })
+	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
 	switch {
 	case r.Name == "":
-		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join", "the friend who invited you is gone, so coffer cannot renew your password")
+		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join",
+			"you were removed, or the friend who invited you is gone. So coffer cannot renew your password")
 	case errors.Is(p.Renewal, client.ErrUnknownPassword):
 		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
 	case errors.Is(p.Renewal, client.ErrFewer):
-		f.Warn("vault", "If you agree: coffer password --renew", "there are fewer friends now. With their servers, %s of them together could guess your password", strings.ToLower(numbers[r.Threshold]))
+		f.Warn("vault", "If you agree: coffer password --renew",
+			"there are fewer friends now. With your card, %s of them together could guess your password",
+			strings.ToLower(numbers[r.Threshold]))
+	case isBlocked:
+		f.blocked(r, blocked)
 	case p.Renewal != nil:
 		f.Warn("vault", "", "renewing your password: %v", p.Renewal)
 	}
@@ -151,7 +182,11 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 			if o.Address == "" && !mine { // this machine has never reached it
 				call += " Does the router there forward TCP port " + protocol.DefaultPort + " to the server?"
 			}
-			f.Warn("vault", call+"\nIf it has a new address, or is new: coffer friends join", "%s", text)
+			moved := "If it has a new address, type the address into: coffer friends join"
+			if mine {
+				moved = "Type its new address, or the line of a new server, into: coffer friends join"
+			}
+			f.Warn("vault", call+"\n"+moved, "%s", text)
 		case o.Full:
 			f.Warn("vault", call, "%s has a full disk", whose)
 		case o.WrongDate:
@@ -163,8 +198,8 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 		case o.Unreached:
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
 		case o.Unconnected:
-			f.Warn("vault", call, "%s is not connected to the others, so it cannot check a password", whose)
-		case p != nil && !o.Key && p.Working < p.Shares && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+			f.Warn("vault", call, "%s is not connected to the others, so it allows only one try an hour", whose)
+		case p != nil && !o.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
 			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
 	}
@@ -180,27 +215,104 @@ func (f *findings) votes(r *client.Report) {
 		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
 	}
 	for _, l := range r.Lines {
-		if l.Users > 1 {
-			f.Warn("vault", "Remove this name, and invite it again.", "two people have used your line for %s", l.Name)
+		switch {
+		case l.Users > 1:
+			f.Warn("vault", InviteAgain(r, l.Name), "two people have used your line for %s", l.Name)
+		case !l.Server, l.Name == r.Name:
+		case l.Voted:
+			f.voted(r, l)
+		default:
+			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name, human.ShellWord(l.Name))
+			f.Warn("vault", fix, "%s has a server", l.Name)
 		}
 	}
-	if r.Listed || r.Server == "" {
-		return
+
+	switch {
+	case r.Candidacy != nil:
+		f.candidacy(r)
+	case r.NewKeyInvited:
+		f.OK(Joining, `your new key needs your server. Run "sudo coffer-vault up" there, `+
+			`and type its line into "coffer friends join"`)
+	case r.OldKey:
+		who := "most friends run"
+		if len(r.Friends) == 1 {
+			who = "run"
+		}
+		f.OK(Joining, `your old key still has your vote. To move it to the new key, %s "coffer friends invite %s". `+
+			`Type each line into "coffer friends join"`, who, human.ShellWord(r.Name))
 	}
+}
+
+// InviteAgain is the advice for a line that the wrong person has used. A removal ends this person's admission. But for
+// a name in the list, it would also be a vote against the true friend, which nobody can take back.
+func InviteAgain(r *client.Report, name string) string {
+	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
+		return fmt.Sprintf("Invite %s again: coffer friends invite %s", name, human.ShellWord(name))
+	}
+
+	const advice = "Remove %s, and invite %[1]s again:\ncoffer friends remove %[2]s\ncoffer friends invite %[2]s"
+	return fmt.Sprintf(advice, name, human.ShellWord(name))
+}
+
+// voted says why a person is no friend yet, although this friend has voted.
+func (f *findings) voted(r *client.Report, l client.Line) {
+	needed := len(r.Friends)/2 + 1
+	switch {
+	case len(r.Friends) == 1:
+		f.OK(Joining, "%s's server takes part when you have voted for a second friend. "+
+			`Invite one with "coffer friends invite NAME"`, l.Name)
+	case len(l.Backers) >= needed:
+		f.OK(Joining, "%s's server takes part when the laptops of %s are on", l.Name, human.And(l.Backers))
+	default:
+		f.OK(Joining, `%s needs %d votes, and has %d. Each friend sends one line with "coffer friends invite %s", `+
+			"and then confirms the code", l.Name, needed, len(l.Backers), human.ShellWord(l.Name))
+	}
+}
+
+// Joining is the check of the findings that tell a person how to become a friend. They are neither faults nor results.
+const Joining = "joining"
+
+// candidacy says what a person with a server must do to become a friend.
+func (f *findings) candidacy(r *client.Report) {
+	c := r.Candidacy
+	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
+	firstFriends := fmt.Sprintf("It takes part when %s has the codes of two friends", r.Friends[0].Name)
+
+	// After a new backup key, the old key can vote for the new one.
+	isSelf := func(name string) bool { return r.Listed && name == r.Name }
+	toCall := slices.DeleteFunc(slices.Clone(c.Inviters), isSelf)
+	readOut := fmt.Sprintf("Call %s, and read out this code: %s", human.And(toCall), c.Code)
+	if len(toCall) < len(c.Inviters) && votesLacking > 0 {
+		f.OK(Joining, `to vote for your new key, type this code into "coffer friends confirm %s": %s`,
+			human.ShellWord(r.Name), c.Code)
+	}
+
+	switch alone := len(r.Friends) == 1; {
+	case votesLacking <= 0 && alone:
+		f.OK(Joining, "your server is ready. %s", firstFriends)
+	case votesLacking <= 0:
+		f.OK(Joining, "your server is ready. It takes part when the laptops of %s are on", human.And(c.Backers))
+	case len(toCall) > 0 && alone:
+		f.OK(Joining, "your server is ready. %s. %s", readOut, firstFriends)
+	case len(toCall) > 0:
+		f.OK(Joining, "your server is ready. %s", readOut)
+	}
+
 	var others []string
 	for _, o := range r.Friends {
-		if !slices.Contains(r.Backers, o.Name) {
+		switch {
+		case slices.Contains(c.Backers, o.Name), slices.Contains(c.Inviters, o.Name):
+		case isSelf(o.Name):
+			others = append(others, "yourself")
+		default:
 			others = append(others, o.Name)
 		}
 	}
-	switch lacks := len(r.Friends)/2 + 1 - len(r.Backers); {
-	case lacks > 1:
-		f.OK("vault", "your server needs %d more lines, from %s. Type each one into \"coffer friends join\"", lacks, strings.Join(others, " or "))
-	case lacks == 1:
-		f.OK("vault", "your server needs a line from %s, too. Type it into \"coffer friends join\"", strings.Join(others, " or "))
-	case len(r.Friends) == 1:
-		f.OK("vault", "your server is ready. It takes part when a third friend has one, and the laptop of %s is on", r.Friends[0].Name)
-	default:
-		f.OK("vault", "your server is ready. It takes part when the laptops of %s are on", human.And(r.Backers))
+	from := strings.Join(others, " or ")
+	switch linesLacking := votesLacking - len(c.Inviters); {
+	case linesLacking > 1:
+		f.OK(Joining, `your server needs %d more lines, from %s. Type each one into "coffer friends join"`, linesLacking, from)
+	case linesLacking == 1:
+		f.OK(Joining, `your server needs a line from %s, too. Type it into "coffer friends join"`, from)
 	}
 }

@@ -14,6 +14,10 @@ import (
 	"unicode"
 )
 
+// Version is the number in the highest paths of a server. The messages of a path never change: a new message, item or
+// part gets a path with the next number.
+const Version = 1
+
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (
@@ -25,11 +29,15 @@ const (
 	PathPair  = "/v1/pair"  // Pair -> Paired
 )
 
+// KeyExchange is the only key exchange of a vault. It resists quantum computers, so recorded traffic stays private.
+const KeyExchange = tls.X25519MLKEM768
+
 // ServerTLS returns a client's TLS settings for the server with this key. They ignore names and certificate
 // authorities. A nil key accepts any server: the caller must verify everything that it answers.
 func ServerTLS(key *ServerID) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
+		CurvePreferences:   []tls.CurveID{KeyExchange},
 		InsecureSkipVerify: true, // VerifyConnection compares the key instead
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if key != nil && Shown(&s) != *key {

@@ -1,0 +1,98 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"coffer/internal/durable"
+)
+
+// tpmDropIn opens the sandbox of the service for one TPM.
+const tpmDropIn = "/etc/systemd/system/" + unit + ".d/tpm.conf"
+
+func systemctl(ctx context.Context, args ...string) error {
+	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
+// printedError matches what [explain] prints: an error, and perhaps its hint.
+var printedError = regexp.MustCompile(`(?m)^! (.+)(?:\n  (.+))?`)
+
+// explainStart returns the error with which the service has ended since began. If the journal has none, it returns
+// failure with a hint.
+func explainStart(ctx context.Context, failure error, began time.Time) error {
+	const seeJournal = "see: journalctl -u " + unit
+
+	// Without the journal, the user still gets the original error.
+	_ = exec.CommandContext(ctx, "journalctl", "--sync").Run()
+	since := fmt.Sprintf("--since=@%d", began.Unix())
+	journal, _ := exec.CommandContext(ctx, "journalctl", "--unit", unit, "--output=cat", since).Output()
+
+	printed := printedError.FindAllStringSubmatch(string(journal), -1)
+	if len(printed) == 0 {
+		return hinted(failure, seeJournal)
+	}
+	last := printed[len(printed)-1]
+	return hinted(errors.New(last[1]), cmp.Or(last[2], seeJournal))
+}
+
+// allowTPM lets the service use a TPM from its next start on. It does nothing if the device does not exist.
+func allowTPM(ctx context.Context, device string) error {
+	// The service can write its settings, so it must not be able to choose another device, or add lines to its unit.
+	if !managedTPM.MatchString(device) {
+		return fmt.Errorf("%s names %q, which is no TPM", settingsFile(defaultDir), device)
+	}
+
+	info, err := os.Stat(device)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	text := "# Written by \"coffer-vault up\", because the keys of this server are in a TPM.\n" +
+		"[Service]\n" +
+		"BindPaths=-" + device + "\n" +
+		"DeviceAllow=" + device + " rw\n"
+
+	// The group root would open more than the TPM.
+	gid := info.Sys().(*syscall.Stat_t).Gid
+	if group, err := user.LookupGroupId(fmt.Sprint(gid)); err == nil && gid != 0 {
+		text += "SupplementaryGroups=" + group.Name + "\n"
+	}
+
+	if err := durable.MkdirAll(filepath.Dir(tpmDropIn), 0o755); err != nil {
+		return err
+	}
+	if err := durable.WriteFile(tpmDropIn, []byte(text), 0o644); err != nil {
+		return err
+	}
+	return systemctl(ctx, "daemon-reload")
+}
+
+// forbidTPM undoes [allowTPM].
+func forbidTPM(ctx context.Context) error {
+	err := os.Remove(tpmDropIn)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return systemctl(ctx, "daemon-reload")
+}

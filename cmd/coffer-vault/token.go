@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"coffer/hsm"
+	"coffer/hsm/keystore"
+)
+
+const (
+	// defaultTPM is the kernel's resource manager for the first TPM.
+	defaultTPM = "/dev/tpmrm0"
+
+	// none is the value of a flag that switches its feature off.
+	none = "none"
+)
+
+var (
+	// managedTPM matches the TPMs behind the kernel's resource manager. The service can use no others.
+	managedTPM = regexp.MustCompile(`^/dev/tpmrm[0-9]+$`)
+
+	// directTPM matches the TPMs without it. They would keep the objects of each killed server, until they are full.
+	directTPM = regexp.MustCompile(`^/dev/tpm[0-9]+$`)
+)
+
+func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
+	flags.StringVar(&s.TPM, "tpm", "", "keep the keys in the TPM 2.0 at `DEVICE`, or in \"none\"; "+
+		"without --dir, the default is "+defaultTPM+" if it works")
+	flags.StringVar(&s.Module, "hsm", "", "keep the keys in the hardware security module with this PKCS#11 `LIBRARY`")
+	flags.StringVar(&s.Label, "hsm-token", "", "`LABEL` of the module's token; the default is "+keystore.DefaultLabel)
+	flags.StringVar(&s.PINFile, "hsm-pin", "", "`FILE` with the PIN of the module's token")
+	flags.BoolVar(&s.Wrap, "hsm-wrap", false, "let the module only wrap the keys, so that it needs no room for them")
+}
+
+// chooseToken returns the token that the flags name for a new server in dir. Its paths are absolute, because the
+// service has another working directory.
+func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings, err error) {
+	wantsTPM := flags.TPM != "" && flags.TPM != none
+	switch {
+	case flags.Module != "" && wantsTPM:
+		return chosen, errors.New("--hsm and --tpm exclude each other")
+	case flags.Module != "" && flags.PINFile == "":
+		return chosen, errors.New("--hsm needs --hsm-pin")
+	case flags.Module != "":
+		chosen = keystore.Settings{Module: flags.Module, Label: cmp.Or(flags.Label, keystore.DefaultLabel), Wrap: flags.Wrap}
+
+		// The system searches for a library whose name has no slash.
+		if strings.Contains(flags.Module, "/") {
+			if chosen.Module, err = filepath.Abs(flags.Module); err != nil {
+				return chosen, err
+			}
+		}
+		chosen.PINFile, err = filepath.Abs(flags.PINFile)
+		return chosen, err
+	case flags != keystore.Settings{TPM: flags.TPM}:
+		return chosen, errors.New("--hsm-pin, --hsm-token and --hsm-wrap need --hsm")
+	case directTPM.MatchString(flags.TPM), wantsTPM && dir == defaultDir && !managedTPM.MatchString(flags.TPM):
+		return chosen, fmt.Errorf("--tpm needs a device like %s, not %q", defaultTPM, flags.TPM)
+	case wantsTPM:
+		chosen.TPM, err = filepath.Abs(flags.TPM)
+		return chosen, err
+	case flags.TPM == "" && dir == defaultDir:
+		return keystore.Settings{TPM: defaultTPM, Optional: true}, nil
+	}
+	return chosen, nil
+}
+
+// nextToken returns the token that the flags name. It may differ from the old one only until the server has keys, so
+// that the user can correct the flags after a failed start.
+func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
+	token, err := chooseToken(flags, dir)
+	if err != nil {
+		return old, usageError(err)
+	}
+
+	if hasKeys(dir) {
+		token.Optional = old.Optional
+		if token != old {
+			return old, hinted(errors.New("this server has chosen its HSM or TPM already"), beginAgain)
+		}
+		return old, nil
+	}
+
+	needed := []string{token.PINFile}
+	if !token.Optional {
+		needed = append(needed, token.TPM)
+	}
+	if filepath.IsAbs(token.Module) {
+		needed = append(needed, token.Module)
+	}
+	for _, path := range needed {
+		if _, err := os.Stat(path); path != "" && errors.Is(err, os.ErrNotExist) {
+			return old, usageError(fmt.Errorf("%s does not exist", path))
+		}
+	}
+	return token, nil
+}
+
+// hasKeys reports whether a first start has made the keys of the server in dir. In doubt, it returns true.
+func hasKeys(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "ledger"))
+	return !errors.Is(err, os.ErrNotExist) || keystore.Created(dir)
+}
+
+// openKeys opens the token of the server. At the first start, it creates the keys.
+func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
+	store, err := keystore.Open(dir, s)
+	_, ledgerErr := os.Stat(filepath.Join(dir, "ledger"))
+	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(ledgerErr, os.ErrNotExist) {
+		store, err = keystore.Create(dir, s)
+	}
+
+	switch {
+	case errors.Is(err, keystore.ErrOtherToken):
+		return nil, hinted(err, "connect the right one. If it is lost, "+beginAgain)
+	case errors.Is(err, keystore.ErrNoIdentity):
+		return nil, hinted(err, beginAgain)
+	case errors.Is(err, keystore.ErrNoSoftHSM):
+		return nil, hinted(err, "install it: apt install softhsm2")
+	case errors.Is(err, keystore.ErrPINFile) && errors.Is(err, os.ErrNotExist) && s.Module != "":
+		return nil, hinted(err, "keep the file in /etc, because the service cannot see /root, /home and /tmp")
+	case errors.Is(err, keystore.ErrPINFile):
+		pin := s.PINPath(dir)
+		return nil, hinted(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
+	case errors.Is(err, hsm.ErrProbe) && s.Wrap:
+		return nil, hinted(err, "most modules work only without --hsm-wrap")
+	}
+	return store, err
+}
+
+// describeKeys returns a sentence that says where the keys of a server are.
+func describeKeys(at keystore.Location) string {
+	switch {
+	case at.TPM:
+		return "The keys are in this machine's TPM. If a firmware update clears it, replace the server."
+	case at.HSM != "":
+		return fmt.Sprintf("The keys are in the HSM %q.", at.HSM)
+	case at.NoTPM != "":
+		return "The keys are on this disk, because this machine has no usable TPM."
+	}
+	return "The keys are on this disk."
+}

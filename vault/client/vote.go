@@ -1,0 +1,178 @@
+package client
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"coffer/vault/protocol"
+)
+
+// ErrFriendCode means that the user of the line has another code, or that the line has two users.
+var ErrFriendCode = errors.New("this code does not fit. If you typed it correctly, somebody else has used your line")
+
+// OtherCode is an [ErrFriendCode] for a code that belongs to the user of another line of this friend.
+type OtherCode struct {
+	Name string // for whom this other line was made
+}
+
+func (e *OtherCode) Error() string {
+	return "this is the code of the person who has used your line for " + e.Name
+}
+
+func (e *OtherCode) Unwrap() error { return ErrFriendCode }
+
+// Code returns the code that this person reads out to the friends. It asks no server.
+func (c *Client) Code() (protocol.Code, error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return "", err
+	}
+
+	s := &session{Client: *c, saved: known}
+	return protocol.FriendCode(s.Vault.List().Vault, s.candidate()), nil
+}
+
+// candidate returns the newest key of this person that is in the list, or has used a line. After a new backup key, it
+// differs from [session.self] until the friends have voted for it.
+func (s *session) candidate() protocol.PublicKey {
+	owners := s.owners()
+	newest := slices.IndexFunc(owners, func(key ed25519.PrivateKey) bool {
+		return s.Vault.Name(protocol.Public(key)) != ""
+	})
+	return protocol.Public(owners[max(newest, 0)])
+}
+
+// Confirm votes to make a person a friend. code must be the [Client.Code] of the only user of this friend's newest line
+// for name. Otherwise, the error is [ErrFriendCode]. Confirm returns the name as the friends write it.
+func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (spelling string, err error) {
+	err = c.do(ctx, func(s *session) error {
+		if len(s.peers) == 0 {
+			return s.unreachable(nil, 1, "Nothing has changed.")
+		}
+
+		line, err := s.newestLine(name)
+		if err != nil {
+			return err
+		}
+		spelling = line.Name
+
+		vault := s.Vault.List().Vault
+		users, _ := s.Vault.Users(line.Line)
+		if len(users) == 0 {
+			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
+		}
+		if len(users) > 1 {
+			return ErrFriendCode
+		}
+		if protocol.FriendCode(vault, users[0]) != code {
+			return s.wrongCode(code)
+		}
+
+		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Line, users[0])})
+		return s.announce(ctx)
+	})
+	return spelling, err
+}
+
+// wrongCode returns the error for a code that does not belong to the user of a line.
+func (s *session) wrongCode(code protocol.Code) error {
+	vault := s.Vault.List().Vault
+	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
+	for _, line := range s.Vault.Words(protocol.Public(s.self())) {
+		if users, _ := s.Vault.Users(line.Line); slices.ContainsFunc(users, hasCode) {
+			return &OtherCode{Name: line.Name}
+		}
+	}
+	return ErrFriendCode
+}
+
+// Inviters returns the friends whose lines let a person use the servers. It asks no server.
+func (c *Client) Inviters(name string) (names []string, err error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return nil, err
+	}
+
+	admits := func(line protocol.Invitation) bool {
+		users, open := known.Vault.Users(line.Line)
+		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.End()))
+	}
+	for _, f := range known.Vault.List().Friends {
+		if slices.ContainsFunc(known.Vault.Words(f.Key), admits) {
+			names = append(names, f.Name)
+		}
+	}
+	return names, nil
+}
+
+// OldKeyVotes reports whether the list has an older key of this person, and not the newest one. It asks no server.
+func (c *Client) OldKeyVotes() (bool, error) {
+	known, err := load(c.Path)
+	if err != nil {
+		return false, err
+	}
+
+	s := &session{Client: *c, saved: known}
+	return s.oldKeyVotes(), nil
+}
+
+func (s *session) oldKeyVotes() bool {
+	list := s.Vault.List()
+	return list.Has(protocol.Public(s.self())) && !list.Has(protocol.Public(s.owner()))
+}
+
+// newestLine returns this friend's newest invitation for a name, unless he has removed the name since.
+func (s *session) newestLine(name string) (*protocol.Invitation, error) {
+	me := protocol.Public(s.self())
+	if !s.Vault.List().Has(me) {
+		return nil, ErrNoVote
+	}
+
+	for _, word := range s.Vault.Words(me) {
+		if strings.EqualFold(word.Name, name) && !word.Removes() {
+			return &word, nil
+		}
+	}
+	return nil, fmt.Errorf("you have not invited %q. Send a line first", name)
+}
+
+// hasOpenVote reports whether this friend has voted for a person of this name who is not in the list yet.
+func (s *session) hasOpenVote(name string) bool {
+	line, err := s.newestLine(name)
+	if err != nil {
+		return false
+	}
+	users, _ := s.Vault.Users(line.Line)
+	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.List().Has)
+}
+
+// Candidacy is the state of a person who has a server, but whose key is not in the list.
+type Candidacy struct {
+	Code     protocol.Code // to read out to the inviters
+	Backers  []string      // the friends who have voted for the key
+	Inviters []string      // the other friends whose lines the key has used
+}
+
+// candidacy returns nil unless this person waits for votes.
+func (s *session) candidacy() *Candidacy {
+	v := s.Vault
+	key := s.candidate()
+	if server, _ := v.Server(key); server == (protocol.ServerID{}) || v.List().Has(key) {
+		return nil
+	}
+
+	c := &Candidacy{Code: protocol.FriendCode(v.List().Vault, key)}
+	backers := v.Backers(key)
+	for _, f := range v.Inviters(key) {
+		if slices.Contains(backers, f) {
+			c.Backers = append(c.Backers, f.Name)
+		} else {
+			c.Inviters = append(c.Inviters, f.Name)
+		}
+	}
+	return c
+}
