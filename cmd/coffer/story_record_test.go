@@ -47,6 +47,8 @@ type happened struct {
 	comparedTimes   bool // the last restore has advised to take versions with later times
 	busyFileWaited  bool // a backup of the service has left out a change
 	lastBackupGone  bool // the only disk with the last backup was removed from the settings
+
+	logDeleted time.Time // when a program has last deleted its busy log
 }
 
 func newRecord() record {
@@ -360,7 +362,8 @@ func (w *world) sparedForNow(b *madeBackup) bool {
 func (w *world) justReplaced(b *madeBackup) bool {
 	for _, next := range w.backups[slices.Index(w.backups, b)+1:] {
 		if next.disk == b.disk && next.folder == b.folder {
-			return time.Since(next.at) <= time.Hour && !maps.Equal(next.moment.files, b.moment.files)
+			logChanged := !b.at.After(w.logDeleted) && isIn(busyLog, b.folder)
+			return time.Since(next.at) <= time.Hour && (logChanged || !maps.Equal(next.moment.files, b.moment.files))
 		}
 	}
 	return false

@@ -266,6 +266,7 @@ func (w *world) writeNextToLog(n int) {
 
 	// The program ends, and deletes its log.
 	w.write(busyLog, "")
+	w.logDeleted = time.Now()
 	w.sleep(3 * time.Minute)
 }
 
