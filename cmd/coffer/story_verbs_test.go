@@ -747,6 +747,7 @@ func (w *world) recover(flags ...string) (*pc, reply) {
 func (w *world) onNewPC(args ...string) (p *pc, r reply) {
 	for _, paper := range slices.Backward(w.papers) {
 		p = w.newPC()
+		p.oldPaper = paper != w.papers[len(w.papers)-1]
 		w.sitAt(p)
 		r = w.coffer(append(args, "--paper-key", paper)...)
 		if r.status != exitWrongKey && r.status != exitNoBackups {
@@ -782,6 +783,8 @@ func (w *world) takeOver(flags ...string) bool {
 		return false
 	}
 
+	// A machine that continues with the stolen key, and knows nothing of the theft, looks like one of the thief.
+	w.twin = w.twin || (w.theft && p.oldPaper)
 	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || slices.Contains(flags, "--no-files")
 	w.retired = w.pc

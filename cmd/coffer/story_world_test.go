@@ -67,6 +67,8 @@ type world struct {
 type pc struct {
 	home string
 	keep config.Keep // the strictest rules that it has had
+
+	oldPaper bool // the user has entered a paper key that was replaced
 }
 
 func (p *pc) settingsFile() string { return filepath.Join(p.home, ".config/coffer/coffer.toml") }
