@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"errors"
+	"io/fs"
 	"maps"
 	"math"
 	"os"
@@ -46,13 +48,15 @@ func describe(path string, op change) (string, change, int64) {
 			return database, written, info.Size()
 		}
 	}
-	if op == created || op == directory {
+	if op == created {
 		return path, op, 0
 	}
 
 	info, err := os.Lstat(path)
 	switch {
-	case err != nil:
+	case op == directory && errors.Is(err, fs.ErrNotExist):
+		return path, removed, 0
+	case op == directory, err != nil:
 		return path, op, 0
 	case op == removed: // an exchange of two names ends with such an event
 		return path, created, 0
@@ -69,6 +73,7 @@ type pace struct {
 	firstWait   time.Duration // follows from the size
 	doublings   int           // number of backups that the path has caused since it last rested
 	op          change        // of the oldest change
+	gone        bool          // the newest change has removed the path
 }
 
 // rested returns when the path stops being busy, unless it changes again.
@@ -126,6 +131,7 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 		}
 	}
 	p.last = now
+	p.gone = op == removed
 	reading := time.Duration(min(size/bytesPerSecond, math.MaxInt32)) * time.Second
 	p.firstWait = max(c.quiet, min(reading, c.scan))
 	c.waiting[path] = p
@@ -238,7 +244,7 @@ func (c *changes) needsScan() bool {
 // lastRemoval returns the time of the last removal that a backup saves if it begins now, or the zero time.
 func (c *changes) lastRemoval(now time.Time) (last time.Time) {
 	for path, p := range c.waiting {
-		if p.op == removed && p.last.After(last) && c.joins(path, now) {
+		if p.gone && p.last.After(last) && c.joins(path, now) {
 			last = p.last
 		}
 	}
@@ -261,7 +267,8 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 	removal := c.lastRemoval(now)
 	for path, p := range c.waiting {
 		// A file that was finished before a removal may be a copy of the removed file, or its encrypted form.
-		mayReplace := !p.busy() && p.last.Before(removal.Add(time.Second))
+		finished := !p.busy() && now.Sub(p.last) >= time.Second
+		mayReplace := finished && p.last.Before(removal.Add(time.Second))
 		joins := c.joins(path, now) || mayReplace
 		takes := full || (joins && path != everything)
 		if !takes {
@@ -288,6 +295,7 @@ func (c *changes) putBack(taken changes) {
 	for path, p := range taken.waiting {
 		if newer, waits := c.waiting[path]; waits {
 			p.last = newer.last
+			p.gone = newer.gone
 			p.firstWait = newer.firstWait
 		}
 		c.waiting[path] = p

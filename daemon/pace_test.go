@@ -343,6 +343,27 @@ func TestRemovalTakesItsCopy(t *testing.T) {
 	}
 }
 
+// A cache deletes files while a large copy is written. The original is wiped before it is deleted.
+func TestRemovalTakesSlowCopy(t *testing.T) {
+	c := newChanges(testFolder("docs").Folder)
+	now := time.Now()
+	for i := range 3 {
+		now = now.Add(5 * time.Second)
+		c.add(fmt.Sprint("/docs/cache/", i), removed, 0, now)
+		c.add("/docs/film.locked", written, 2<<30, now)
+		if taken, _ := c.take(now, false); len(taken.waiting) != 1 {
+			t.Fatalf("a backup takes %v", taken.waiting)
+		}
+	}
+
+	c.add("/docs/film", written, 2<<30, now)
+	c.add("/docs/film", removed, 0, now)
+	taken, _ := c.take(c.due(), false)
+	if len(taken.waiting) != 2 {
+		t.Errorf("the backup with the removal takes %v", taken.waiting)
+	}
+}
+
 // While unknown changes wait, no backup is partial.
 func TestUnknownChangesNeedScan(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
