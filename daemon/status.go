@@ -80,7 +80,7 @@ type TargetStatus struct {
 	Silent bool `json:"silent,omitempty"`
 
 	// SafeToRemove means that the disk can be unplugged: no part of coffer uses it, everything that coffer wrote is
-	// on the disk, and no backup or task is planned there within a minute.
+	// on the disk, and no backup or task is planned there within a minute. A task that waits for its turn does not count.
 	SafeToRemove bool  `json:"safe_to_remove"`
 	Free         int64 `json:"free,omitempty"` // bytes on the disk
 	Size         int64 `json:"size,omitempty"`

@@ -85,7 +85,11 @@ func (t *target) settle() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.settled = t.d.clock() + jitter(taskSettle, 2)
-	t.waited = 0
+
+	// The user may wait for a disk, so its task asks for the turn again.
+	if t.c.Disk != "" {
+		t.waited = 0
+	}
 }
 
 // runTasks runs the tasks that are due, one at a time, until ctx is done.
@@ -189,27 +193,28 @@ func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 	if task.TakeTurn == nil {
 		return func() {}, true
 	}
-	release, ok = task.TakeTurn()
-	if !ok {
-		release = func() {}
-	}
+	release, hasTurn := task.TakeTurn()
 
 	t.mu.Lock()
 	first := t.waited == 0
 	t.waited += lookEvery
-	ok = ok || t.waited > turnPatience
-	if ok {
+	mayRun := hasTurn || t.waited > turnPatience
+	if mayRun {
 		t.waited = 0
 	}
 	t.mu.Unlock()
 
-	if first && !ok {
-		t.d.log.Info("task waits for another prune or check", zap.String("task", task.Name), zap.String("target", t.c.Name))
+	if hasTurn {
+		return release, true
+	}
+	if first {
+		t.d.log.Info("task waits for its turn", zap.String("task", task.Name), zap.String("target", t.c.Name))
 
 		// The end of a use tells the user that she can unplug the disk.
-		t.use()()
+		done := t.use()
+		done()
 	}
-	return release, ok
+	return func() {}, mayRun
 }
 
 // waitsForTurn reports whether a task is due, but another prune or check runs.

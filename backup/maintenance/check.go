@@ -124,7 +124,8 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 
 		// Damage in the cache says nothing about the target. The next attempt gets a new table.
 		if c.table.Broken() {
-			rep, err = CheckReport{Bytes: rep.Bytes}, table.ErrDamaged
+			rep = CheckReport{Bytes: rep.Bytes}
+			err = errors.Join(table.ErrDamaged, err)
 			continue
 		}
 		if err == nil && len(rep.Problems) == 0 {

@@ -24,12 +24,13 @@ const (
 type blockFile struct {
 	file  *os.File
 	found map[pack.Name]int64 // offsets of the blocks that were in the file when it was opened
+	torn  error               // why a write has failed; the next process could not find blocks after it
 }
 
 // openBlockFile opens the file at path. If it is missing or damaged, openBlockFile begins a new one.
 func openBlockFile(path string) (*blockFile, error) {
 	f, err := scanBlockFile(path)
-	if !errors.Is(err, ErrDamaged) && !errors.Is(err, io.EOF) {
+	if !errors.Is(err, ErrDamaged) {
 		return f, err
 	}
 	if err := os.Remove(path); err != nil {
@@ -52,7 +53,7 @@ func scanBlockFile(path string) (*blockFile, error) {
 
 	f := &blockFile{file: file, found: make(map[pack.Name]int64)}
 	if err := f.scan(); err != nil {
-		return nil, errors.Join(err, file.Close())
+		return nil, errors.Join(ErrDamaged, err, file.Close())
 	}
 	return f, nil
 }
@@ -84,10 +85,14 @@ func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
 	if at, ok := f.found[name]; ok && f.has(at, block) {
 		return at, nil
 	}
+	if f.torn != nil {
+		return 0, f.torn
+	}
 
 	b := append(make([]byte, 0, headerSize+len(block)), name[:]...)
 	b = appendChecksum(appendNumbers(b, uint32(len(block))), headerSize, 0)
 	if _, err := f.file.Write(append(b, block...)); err != nil {
+		f.torn = err
 		return 0, err
 	}
 	end, err := f.file.Seek(0, io.SeekCurrent)

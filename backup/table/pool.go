@@ -46,9 +46,8 @@ type pool struct {
 	slots []uint32
 	tags  []byte
 
-	file   *blockFile // nil until the first block needs it; it never changes afterwards
-	failed bool       // the file could not be opened or written, so all later blocks stay in memory
-	bytes  int64      // that all blocks would take in the file
+	file  *blockFile // nil until the first block needs it; it never changes afterwards
+	bytes int64      // that all blocks would take in the file
 }
 
 // entry is a pack of a pool. It never changes.
@@ -123,8 +122,8 @@ func (p *pool) add(r *pack.Record) *entry {
 		block:    block,
 	}
 	p.bytes += int64(headerSize + len(block))
-	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" && !p.failed {
-		p.failed = p.spill(e) != nil
+	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" {
+		p.spill(e)
 	}
 
 	p.makeRoom(p.chunks + r.Len())
@@ -137,22 +136,21 @@ func (p *pool) add(r *pack.Record) *entry {
 }
 
 // spill moves the block of a new pack to the file. If that fails, for example on a full disk, it stays in memory.
-func (p *pool) spill(e *entry) error {
+func (p *pool) spill(e *entry) {
 	if p.file == nil {
 		file, err := openBlockFile(p.conf.File)
 		if err != nil {
-			return err
+			return
 		}
 		p.file = file
 	}
 
 	at, err := p.file.keep(e.name, e.block)
 	if err != nil {
-		return err
+		return
 	}
 	e.at = at
 	e.block = nil
-	return nil
 }
 
 // makeRoom enlarges the hash table if this many chunks would fill more than four fifths of it.
