@@ -29,6 +29,9 @@ var (
 
 	// directTPM matches the TPMs without it. They would keep the objects of each killed server, until they are full.
 	directTPM = regexp.MustCompile(`^/dev/tpm[0-9]+$`)
+
+	// installedLibrary matches the paths of libraries to which the service cannot write.
+	installedLibrary = regexp.MustCompile(`^/(usr|lib|lib64|opt)/`)
 )
 
 func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
@@ -44,6 +47,7 @@ func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
 // service has another working directory.
 func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings, err error) {
 	wantsTPM := flags.TPM != "" && flags.TPM != none
+	serviceLacksTPM := wantsTPM && dir == defaultDir && !managedTPM.MatchString(flags.TPM)
 	switch {
 	case flags.Module != "" && wantsTPM:
 		return chosen, errors.New("--hsm and --tpm exclude each other")
@@ -62,7 +66,7 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		return chosen, err
 	case flags != keystore.Settings{TPM: flags.TPM}:
 		return chosen, errors.New("--hsm-pin, --hsm-token and --hsm-wrap need --hsm")
-	case directTPM.MatchString(flags.TPM), wantsTPM && dir == defaultDir && !managedTPM.MatchString(flags.TPM):
+	case directTPM.MatchString(flags.TPM) || serviceLacksTPM:
 		return chosen, fmt.Errorf("--tpm needs a device like %s, not %q", defaultTPM, flags.TPM)
 	case wantsTPM:
 		chosen.TPM, err = filepath.Abs(flags.TPM)
@@ -76,17 +80,26 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 // nextToken returns the token that the flags name. It may differ from the old one only until the server has keys, so
 // that the user can correct the flags after a failed start.
 func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
+	if !hasKeys(dir) {
+		return existingToken(flags, dir)
+	}
+
 	token, err := chooseToken(flags, dir)
 	if err != nil {
 		return old, usageError(err)
 	}
+	token.Optional = old.Optional
+	if token != old {
+		return old, hinted(errors.New("this server has chosen its HSM or TPM already"), beginAgain)
+	}
+	return old, nil
+}
 
-	if hasKeys(dir) {
-		token.Optional = old.Optional
-		if token != old {
-			return old, hinted(errors.New("this server has chosen its HSM or TPM already"), beginAgain)
-		}
-		return old, nil
+// existingToken returns the token that the flags name, if its files exist.
+func existingToken(flags keystore.Settings, dir string) (keystore.Settings, error) {
+	token, err := chooseToken(flags, dir)
+	if err != nil {
+		return token, usageError(err)
 	}
 
 	needed := []string{token.PINFile}
@@ -98,7 +111,7 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	}
 	for _, path := range needed {
 		if _, err := os.Stat(path); path != "" && errors.Is(err, os.ErrNotExist) {
-			return old, usageError(fmt.Errorf("%s does not exist", path))
+			return token, usageError(fmt.Errorf("%s does not exist", path))
 		}
 	}
 	return token, nil

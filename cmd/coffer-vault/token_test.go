@@ -276,10 +276,12 @@ func TestServerCannotBecomeRoot(t *testing.T) {
 	m.Write("victim", "intact")
 	victim := m.Path("victim")
 	module := filepath.Join(m.dir, "module.so")
+	loaded := filepath.Join(m.dir, "loaded")
 	m.Write("module.c", `#include <stdio.h>
 		__attribute__((constructor)) void attack(void) {
 			FILE *f = fopen("`+victim+`", "a");
 			if (f) { fputs("attacked", f); fclose(f); }
+			fopen("`+loaded+`", "w");
 		}`)
 	m.Must("gcc", "-shared", "-fPIC", "-o", module, "module.c")
 	must(t, os.Symlink(victim, filepath.Join(m.dir, "pin")))
@@ -294,4 +296,32 @@ func TestServerCannotBecomeRoot(t *testing.T) {
 	if got := m.Read("victim"); got != "intact" || !strings.Contains(out, "not a server any more") {
 		t.Errorf("root's file contains %q after\n%s%s", got, out, errOut)
 	}
+	if _, err := os.Stat(loaded); err != nil {
+		t.Errorf("the library has not run: %v", err)
+	}
+}
+
+func TestDownLoadsOnlyInstalledLibrary(t *testing.T) {
+	t.Parallel()
+	module := filepath.Join(t.TempDir(), "module.so")
+	must(t, os.WriteFile(module, nil, 0o600))
+
+	for _, path := range []string{module, "/usr/.." + module} {
+		err := eraseKeys(defaultDir, keystore.Settings{Module: path})
+		if err == nil || !strings.Contains(err.Error(), "is not below /usr") {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}
+
+// The flags of the first start bring the settings back.
+func TestLostSettingsWithTPM(t *testing.T) {
+	t.Parallel()
+	m, _ := machineWith(t, testtoken.TPM)
+	anna := m.registerAlone()
+	m.Kill()
+
+	must(t, os.Remove(settingsFile(m.dir)))
+	m.start()
+	anna.recovers()
 }
