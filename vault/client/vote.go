@@ -102,7 +102,7 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.End()))
 	}
 	for _, f := range known.Vault.List().Friends {
-		if slices.ContainsFunc(known.Vault.Words(f.Key), admits) {
+		if slices.ContainsFunc(known.Vault.Lines(f.Key), admits) {
 			names = append(names, f.Name)
 		}
 	}
