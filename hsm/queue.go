@@ -60,8 +60,8 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 // Watch tests the device every few seconds, until ctx is done. The test is alive, or evaluate after a failed operation,
 // because a device may answer and still fail to use its keys.
 //
-// Watch returns an error if three tests in a row fail, and no other operation succeeds meanwhile. Then end the process
-// and start it again, because a call that never returns cannot be stopped in another way.
+// Watch returns an error if three tests in a row fail. Then end the process and start it again, because a call that
+// never returns cannot be stopped in another way.
 func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 	failures := 0
 	var worked int64
@@ -72,7 +72,9 @@ func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 		case <-time.After(watchEvery):
 		}
 
+		var hadTurn atomic.Bool
 		err := q.Do(ctx, func() error {
+			hadTurn.Store(true)
 			if q.failed.Swap(false) {
 				return evaluate()
 			}
@@ -81,9 +83,11 @@ func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 		failures++
 
 		// A busy device may have no time for the test.
-		if now := q.worked.Load(); now > worked {
+		now := q.worked.Load()
+		busy := !hadTurn.Load() && now > worked
+		worked = now
+		if err == nil || busy {
 			failures = 0
-			worked = now
 		}
 		if failures == 3 && ctx.Err() == nil {
 			return err

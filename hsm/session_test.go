@@ -194,6 +194,29 @@ func TestWatch(t *testing.T) {
 	}
 }
 
+// A token that still makes keys, but cannot evaluate, must stop the server, too.
+func TestWatchIgnoresOtherSuccesses(t *testing.T) {
+	defer func(every time.Duration) { watchEvery = every }(watchEvery)
+	watchEvery = time.Millisecond
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	q := NewQueue()
+	broken := errors.New("cannot evaluate")
+	tests := 0
+	evaluate := func() error {
+		q.worked.Add(1) // another caller has made a key
+		tests++
+		if tests > 3 {
+			cancel()
+		}
+		return broken
+	}
+	if err := q.Watch(ctx, evaluate, evaluate); !errors.Is(err, broken) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // busy counts an operation of another caller whenever a call begins to wait for the context.
 type busy struct {
 	context.Context
