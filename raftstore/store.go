@@ -163,6 +163,7 @@ func (s *store) LastIndex() (uint64, error) {
 	return uint64(len(s.entries)), nil
 }
 
+// GetLog reads an entry from the disk. If this fails for a committed entry, Raft panics. The server would stop anyway.
 func (s *store) GetLog(index uint64, e *raft.Log) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -247,7 +247,9 @@ func (f *findings) votes(r *client.Report) {
 // a name in the list, it would also be a vote against the true friend, which nobody can take back.
 func InviteAgain(r *client.Report, name string) string {
 	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
-		return fmt.Sprintf("Invite %s again: coffer friends invite %s", name, human.ShellWord(name))
+		const advice = "Invite %s again: coffer friends invite %s\n" +
+			"Whoever has used the old line can still use the servers."
+		return fmt.Sprintf(advice, name, human.ShellWord(name))
 	}
 
 	const advice = "Remove %s, and invite %[1]s again:\ncoffer friends remove %[2]s\ncoffer friends invite %[2]s"
