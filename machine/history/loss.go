@@ -96,7 +96,10 @@ func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
 		return ofLoss && b.Offline != "" && !l.hasTwin(b)
 	})
 	fewer := int64(len(found.Lost)) < l.Files && !now.Order().Before(l.To)
-	if found.Complete && (i < 0 || !fewer) {
+
+	// An earlier backup has as many files as the last good one, but perhaps in older versions.
+	lacksLastGood := i >= 0 && l.backups[i].Order().Equal(l.From)
+	if found.Complete && !lacksLastGood && (i < 0 || !fewer) {
 		return nil
 	}
 
