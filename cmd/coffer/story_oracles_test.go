@@ -231,8 +231,9 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 
 	w.comparedTimes = hasGap(gaps, "older", "newer")
 
-	// Only the user can choose between two machines. No advice can bring back what is damaged.
-	if hasGap(gaps, "other machine", "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
+	// Only the user can choose between two machines, or say which backups with an older key are hers. No advice can bring
+	// back what is damaged.
+	if hasGap(gaps, "other machine", "older key", "damage", "not written") || w.copiedDamage && hasGap(gaps, "never saved") {
 		return
 	}
 

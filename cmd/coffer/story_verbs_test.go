@@ -777,14 +777,14 @@ func (w *world) takeOver(flags ...string) bool {
 		w.judgeRestore(r, p.home, docs, pics)
 	}
 
+	// The documents forbid to continue with a stolen key, because that machine would look like one of the thief.
+	hasStolenKey := w.theft && p.oldPaper && !slices.Contains(flags, "--rewind")
 	_, err := os.Stat(p.settingsFile())
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || hasStolenKey {
 		w.sitAt(w.pc)
 		return false
 	}
 
-	// A machine that continues with the stolen key, and knows nothing of the theft, looks like one of the thief.
-	w.twin = w.twin || (w.theft && p.oldPaper)
 	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || slices.Contains(flags, "--no-files")
 	w.retired = w.pc
