@@ -73,7 +73,7 @@ type pace struct {
 	firstWait   time.Duration // follows from the size
 	doublings   int           // number of backups that the path has caused since it last rested
 	op          change        // of the oldest change
-	gone        bool          // the newest change has removed the path
+	wasRemoved  bool          // by one of the changes that are not saved
 }
 
 // rested returns when the path stops being busy, unless it changes again.
@@ -131,7 +131,7 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 		}
 	}
 	p.last = now
-	p.gone = op == removed
+	p.wasRemoved = op == removed || (waits && p.wasRemoved)
 	reading := time.Duration(min(size/bytesPerSecond, math.MaxInt32)) * time.Second
 	p.firstWait = max(c.quiet, min(reading, c.scan))
 	c.waiting[path] = p
@@ -244,7 +244,7 @@ func (c *changes) needsScan() bool {
 // lastRemoval returns the time of the last removal that a backup saves if it begins now, or the zero time.
 func (c *changes) lastRemoval(now time.Time) (last time.Time) {
 	for path, p := range c.waiting {
-		if p.gone && p.last.After(last) && c.joins(path, now) {
+		if p.wasRemoved && p.last.After(last) && c.joins(path, now) {
 			last = p.last
 		}
 	}
@@ -267,8 +267,9 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 	removal := c.lastRemoval(now)
 	for path, p := range c.waiting {
 		// A file that was finished before a removal may be a copy of the removed file, or its encrypted form.
-		finished := !p.busy() && now.Sub(p.last) >= time.Second
-		mayReplace := finished && p.last.Before(removal.Add(time.Second))
+		// A program may still set its attributes just afterwards.
+		finishedAfter := p.last.Before(removal.Add(time.Second)) && now.Sub(p.last) >= time.Second
+		mayReplace := !p.busy() && (!p.last.After(removal) || finishedAfter)
 		joins := c.joins(path, now) || mayReplace
 		takes := full || (joins && path != everything)
 		if !takes {
@@ -295,7 +296,7 @@ func (c *changes) putBack(taken changes) {
 	for path, p := range taken.waiting {
 		if newer, waits := c.waiting[path]; waits {
 			p.last = newer.last
-			p.gone = newer.gone
+			p.wasRemoved = p.wasRemoved || newer.wasRemoved
 			p.firstWait = newer.firstWait
 		}
 		c.waiting[path] = p

@@ -349,7 +349,7 @@ func TestRemovalTakesSlowCopy(t *testing.T) {
 	now := time.Now()
 	for i := range 3 {
 		now = now.Add(5 * time.Second)
-		c.add(fmt.Sprint("/docs/cache/", i), removed, 0, now)
+		c.add(fmt.Sprint("/docs/cache/", i), removed, 0, now.Add(-time.Millisecond))
 		c.add("/docs/film.locked", written, 2<<30, now)
 		if taken, _ := c.take(now, false); len(taken.waiting) != 1 {
 			t.Fatalf("a backup takes %v", taken.waiting)
@@ -358,7 +358,9 @@ func TestRemovalTakesSlowCopy(t *testing.T) {
 
 	c.add("/docs/film", written, 2<<30, now)
 	c.add("/docs/film", removed, 0, now)
-	taken, _ := c.take(c.due(), false)
+
+	// A backup for another file begins at once.
+	taken, _ := c.take(now.Add(time.Second/2), false)
 	if len(taken.waiting) != 2 {
 		t.Errorf("the backup with the removal takes %v", taken.waiting)
 	}
