@@ -29,6 +29,10 @@ func TestBlockedLogCollectsNoProposals(t *testing.T) {
 	}
 	server := v.Servers[0]
 	server.OrderTime = time.Millisecond
+
+	// A new day has a new log, so the test must not cross midnight.
+	const day = 24 * time.Hour
+	v.Wait(time.Until(time.Now().Truncate(day).Add(day + time.Hour)))
 	server.Start()
 
 	peer := &friends.Peer{Address: server.Address()}
