@@ -4,6 +4,7 @@
 package main
 
 import (
+	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -72,16 +73,31 @@ func newTools(t *testing.T, server *testminio.Server, source string) []tool {
 	restic.Must(testuser.Program(t, "restic"), "init")
 	return []tool{
 		{coffer, "coffer", filepath.Join("out", filepath.Base(source)), map[string]string{
-			"backup": "backup", "restore": "restore " + source + " --to out", "forget": "forget", "prune": "forget --now",
+			"backup": "backup", "restore": "restore " + source + " --to out", "prune": "forget --now",
+			"accept": "backup --accept",
 		}},
 		{restic, "restic", filepath.Join("out", source), map[string]string{
 			"backup": "backup -q " + source, "restore": "restore -q latest --target out", "forget": "forget -q --keep-last 1", "prune": "prune -q",
+			"accept": "backup -q " + source,
 		}},
 	}
 }
 
 func (o tool) run(command string) bench.Cost {
 	return bench.Run(o.Machine, testuser.Program(o.T, o.name), strings.Fields(o.commands[command])...)
+}
+
+// forgetFirst deletes the first of two backups.
+func (o tool) forgetFirst() {
+	if o.name == "restic" {
+		o.run("forget")
+		return
+	}
+
+	// After a large deletion, [keep] spares the backup before it.
+	var backups []struct{ ID string }
+	must(o.T, json.Unmarshal([]byte(o.Must("coffer", "history", "--json")), &backups))
+	o.Must("coffer", "forget", backups[len(backups)-1].ID)
 }
 
 // verify compares the restored files with the source, and deletes them.
@@ -122,8 +138,8 @@ func repetition(t *testing.T, workload string, rep int) {
 	step("restore", "restore")
 	source.Sh("find -type f | sort | sed -n '2~2p' | xargs -d '\\n' rm")
 	for _, o := range tools {
-		o.run("backup")
-		o.run("forget")
+		o.run("accept")
+		o.forgetFirst()
 	}
 	step("prune", "prune")
 }
