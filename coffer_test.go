@@ -48,7 +48,7 @@ var mayImport = map[string][]string{
 	"internal/testfiles":  {"backup/osfs", "backup/tree"},
 	"internal/testvault":  {"ppss", "vault/client", "vault/node", "vault/protocol"},
 	"keyring":             {"seal", "upstream", "vault/client"},
-	"backup":              {"backup/browse", "backup/ignore", "backup/loss", "backup/maintenance", "backup/osfs", "backup/report", "backup/reread", "backup/restore", "backup/scan", "backup/snapshot", "backup/store", "backup/tree", "seal", "upstream", "upstream/retry"},
+	"backup":              {"backup/browse", "backup/chunk", "backup/ignore", "backup/loss", "backup/maintenance", "backup/osfs", "backup/report", "backup/reread", "backup/restore", "backup/scan", "backup/snapshot", "backup/store", "backup/tree", "seal", "upstream", "upstream/retry"},
 	"backup/browse":       {"backup/chunk", "backup/snapshot", "backup/store", "backup/tree"},
 	"backup/loss":         {"backup/chunk", "backup/osfs", "backup/report", "backup/snapshot", "backup/store", "backup/tree"},
 	"backup/maintenance":  {"backup/chunk", "backup/pack", "backup/report", "backup/scan", "backup/snapshot", "backup/store", "backup/table", "backup/tree", "seal", "upstream", "upstream/retry"},
