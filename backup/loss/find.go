@@ -220,9 +220,9 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
 
 	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old. And
-	// any machine may have restored them from a disk that lacks the last good backup.
+	// any machine may have restored lost files from a disk that lacks the last good backup.
 	isLastGood := b.Order().Equal(f.Loss.From)
-	c.mayBeStale = f.Loss.Garbled && (b.History != f.Now.History || isLastGood)
+	c.mayBeStale = isLastGood || (f.Loss.Garbled && b.History != f.Now.History)
 
 	// Only the backup that opened the loss could ask the disk.
 	if f.Loss.Absent {

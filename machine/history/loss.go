@@ -98,7 +98,8 @@ func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
 	fewer := int64(len(found.Lost)) < l.Files && !now.Order().Before(l.To)
 
 	// An earlier backup has as many files as the last good one, but perhaps in older versions.
-	lacksLastGood := i >= 0 && l.backups[i].Order().Equal(l.From)
+	afterLoss := now.Time.IsZero() || now.Order().After(l.From)
+	lacksLastGood := afterLoss && i >= 0 && l.backups[i].Order().Equal(l.From)
 	if found.Complete && !lacksLastGood && (i < 0 || !fewer) {
 		return nil
 	}
