@@ -90,7 +90,8 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	}
 	token.Optional = old.Optional
 	if token != old {
-		return old, hinted(errors.New("this server has chosen its HSM or TPM already"), beginAgain)
+		hint := fmt.Sprintf("if %s was lost and then got wrong flags, delete it. Otherwise %s", settingsFile(dir), beginAgain)
+		return old, hinted(errors.New("this server has chosen its HSM or TPM already"), hint)
 	}
 	return old, nil
 }

@@ -108,7 +108,7 @@ func TestOtherToken(t *testing.T) {
 			t.Parallel()
 			m, token := machineWith(t, kind)
 			m.Stop()
-			m.prints(1, "! this server has chosen its HSM or TPM already\nbegin again…", "up", "--foreground", "--tpm", "none")
+			m.prints(1, "! this server has chosen its HSM or TPM already\n…begin again…", "up", "--foreground", "--tpm", "none")
 
 			token.Clear(kind)
 			const want = "! this is not the HSM or TPM that has the keys of this server, or it was cleared\n…begin again…"
