@@ -46,7 +46,10 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		f := newFixture(t)
 		bucket := &distantBucket{Memory: testbucket.New()}
 		f.conf.Bucket = bucket
-		f.conf.format = store.Format{}
+
+		// With the usual sizes, the test would spend its time on clearing buffers.
+		f.conf.format.Segment = 32 << 10
+		f.conf.format.InMemory = store.DefaultFormat.InMemory
 		f.reopen()
 
 		for i := range backups {
