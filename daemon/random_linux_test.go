@@ -127,6 +127,10 @@ func newShaker(t *testing.T, seed int) *shaker {
 		f.Options.AllowUnmounted = seed%2 == 0
 		f.Options.Losses.Off = true
 	})
+
+	// The watcher runs already, and takes this lock at each event.
+	s.job.mu.Lock()
+	defer s.job.mu.Unlock()
 	s.job.t = newTarget(s.d, s.job.t.c, s.repo)
 	return s
 }
