@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -38,6 +39,27 @@ func (f *Folder) find(id chunk.ID) []byte {
 		}
 	}
 	return nil
+}
+
+// Lacking returns the ids that no cache lists, in their order. It reads no node, so a damaged one counts as present.
+func (f *Folder) Lacking(ids []chunk.ID) []chunk.ID {
+	ids = slices.DeleteFunc(slices.Clone(ids), f.lists)
+	if len(ids) == 0 || f.Dir == "" {
+		return ids
+	}
+	f.reload()
+	return slices.DeleteFunc(ids, f.lists)
+}
+
+func (f *Folder) lists(id chunk.ID) bool {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for _, t := range f.open {
+		if _, ok := t.at[id]; ok {
+			return true
+		}
+	}
+	return false
 }
 
 // reload opens the files that are new or were replaced, and reads what was appended to the others.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"coffer/backup/chunk"
@@ -153,4 +154,24 @@ func FuzzTrees(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestLackingReadsNoNode(t *testing.T) {
+	hashed := 0
+	f := &Folder{Dir: t.TempDir(), Sum: func(node []byte) chunk.ID {
+		hashed++
+		return sum(node)
+	}}
+	nodes := [][]byte{[]byte("one"), []byte("two"), []byte("three")}
+	ids := []chunk.ID{sum(nodes[0]), sum(nodes[1]), sum(nodes[2])}
+
+	for i, node := range nodes {
+		Keep(f.Dir, sum(node), node)
+		if got, want := f.Lacking(ids), ids[i+1:]; !slices.Equal(got, want) {
+			t.Errorf("with %d nodes kept, Lacking = %v, want %v", i+1, got, want)
+		}
+	}
+	if hashed != 0 {
+		t.Errorf("Lacking hashed %d nodes, want 0", hashed)
+	}
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,7 +18,7 @@ func (s *Store) Prefetch(ctx context.Context, nodes []chunk.ID) {
 	if len(nodes) < 2 {
 		return
 	}
-	s.PrefetchStored(ctx, slices.DeleteFunc(slices.Clone(nodes), func(id chunk.ID) bool { return s.CachedNode(id) != nil }))
+	s.PrefetchStored(ctx, s.nodes.Lacking(nodes))
 }
 
 // PrefetchStored fetches nodes of directories into memory, with many requests at once. Each small backup leaves its

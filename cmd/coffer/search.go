@@ -473,8 +473,8 @@ func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last,
 		s.doubts = append(s.doubts, backup.Gap{
 			Kind: "older key",
 			Text: fmt.Sprintf("A backup of %s from %s has an older key, and is not used.", later.Source, shownTime(later.Time)),
-			Hint: fmt.Sprintf("If it is yours: coffer restore %s --at %.8s\nOther folders may have such backups. coffer history lists them.",
-				human.ShellWord(later.Source), later.ID),
+			Hint: fmt.Sprintf("If it is yours: coffer restore %s --at %.8s\n", human.ShellWord(later.Source), later.ID) +
+				"Other folders may have such backups. coffer history lists them.",
 		})
 		return false, nil
 	}
