@@ -90,10 +90,15 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	}
 	token.Optional = old.Optional
 	if token != old {
-		hint := fmt.Sprintf("if %s was lost and then got wrong flags, delete it. Otherwise %s", settingsFile(dir), beginAgain)
+		hint := undoWrongFlags(dir) + ". Otherwise " + beginAgain
 		return old, hinted(errors.New("this server has chosen its HSM or TPM already"), hint)
 	}
 	return old, nil
+}
+
+// undoWrongFlags returns the hint for settings that were made anew, and name another token than the one with the keys.
+func undoWrongFlags(dir string) string {
+	return "if " + settingsFile(dir) + " was lost and then got wrong flags, delete it"
 }
 
 // existingToken returns the token that the flags name, if its files exist.
@@ -134,7 +139,7 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 
 	switch {
 	case errors.Is(err, keystore.ErrOtherToken):
-		return nil, hinted(err, "connect the right one. If it is lost, "+beginAgain)
+		return nil, hinted(err, "connect the right one, or "+undoWrongFlags(dir)+". If the keys are lost, "+beginAgain)
 	case errors.Is(err, keystore.ErrNoIdentity):
 		return nil, hinted(err, beginAgain)
 	case errors.Is(err, keystore.ErrNoSoftHSM):

@@ -325,3 +325,21 @@ func TestLostSettingsWithTPM(t *testing.T) {
 	m.start()
 	anna.recovers()
 }
+
+// The hint must offer more than new keys, because the old ones are still there.
+func TestLostSettingsAndWrongFlags(t *testing.T) {
+	t.Parallel()
+	m, _ := machineWith(t, testtoken.TPM)
+	anna := m.registerAlone()
+	m.Kill()
+	must(t, os.Remove(settingsFile(m.dir)))
+
+	const want = "! …\n…server.json was lost and then got wrong flags, delete it…"
+	up := append([]string{"up", "--foreground"}, m.flags...)
+	m.prints(1, want, append(up, testtoken.New(t, testtoken.TPM).Flags()...)...)
+	m.prints(1, want, up...)
+
+	must(t, os.Remove(settingsFile(m.dir)))
+	m.start()
+	anna.recovers()
+}
