@@ -47,17 +47,36 @@ func isLocal(peer *net.TCPAddr) bool {
 	if from.Equal(peer.IP) { // rootless containers connect from an address of the machine
 		return true
 	}
-	all, _ := net.Interfaces() // after an error, no bridge is known
-	for _, i := range all {
-		if !containerBridge.MatchString(i.Name) {
+	return onlyBridgesHave(from, peer)
+}
+
+// onlyBridgesHave reports whether the address from leads to peer through a bridge of containers. Several interfaces may
+// have the same address. The zone of a link-local peer names its interface. Without a zone, all must be bridges.
+func onlyBridgesHave(from net.IP, peer *net.TCPAddr) bool {
+	interfaces, err := net.Interfaces()
+	if err != nil {
+		return false
+	}
+
+	found := false
+	for _, device := range interfaces {
+		if peer.Zone != "" && peer.Zone != device.Name {
 			continue
 		}
-		addresses, _ := i.Addrs()
-		for _, a := range addresses {
-			if n, ok := a.(*net.IPNet); ok && n.IP.Equal(from) && n.Contains(peer.IP) {
-				return true
+		addresses, err := device.Addrs()
+		if err != nil {
+			return false
+		}
+		for _, address := range addresses {
+			network, ok := address.(*net.IPNet)
+			if !ok || !network.IP.Equal(from) {
+				continue
 			}
+			if !containerBridge.MatchString(device.Name) {
+				return false
+			}
+			found = found || network.Contains(peer.IP)
 		}
 	}
-	return false
+	return found
 }
