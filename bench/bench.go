@@ -43,6 +43,9 @@ func Want(what string, value float64, sign string, limit float64) {
 	}
 }
 
+// Note prints a result that has no limit.
+func Note(what string, value float64) { fmt.Printf("ratio %s %.3f\n", what, value) }
+
 // Samples contains repeated measurements, by name.
 type Samples map[string][]float64
 

@@ -72,7 +72,7 @@ func BenchmarkMillionKeys(b *testing.B) {
 	})
 	b.Run("all", func(b *testing.B) {
 		start := time.Now()
-		defer func() { ratio(b, "list-1M/all-pages-s", time.Since(start).Seconds()/float64(b.N), 1e9) }()
+		defer func() { fmt.Printf("ratio list-1M/all-pages-s %.3f\n", time.Since(start).Seconds()/float64(b.N)) }()
 		for range b.N {
 			count, after, last := 0, "", ""
 			for {

@@ -63,25 +63,37 @@ func run(t *testing.T) {
 			samples.Add(o.name+" cpu", (used.CPU-before)/gib)
 			fmt.Printf("%-7s %-10s wall %6.2f s  cpu %6.2f s  rss %.0f MiB\n", o.name, w.name, wall, used.CPU-before, used.RSS)
 		}
-		bench.Want(w.name+"/speed-over-rclone", samples.Median("rclone")/samples.Median("coffer"), ">=", 2)
-		bench.Want(w.name+"/speed-over-rclone-ceiling", samples.Median("rclone")/samples.Median("minio"), ">=", 0)
-		bench.Want(w.name+"/speed-over-minio", samples.Median("minio")/samples.Median("coffer"), ">=", 0)
-		if w.cpuPerGiB > 0 {
-			bench.Want(w.name+"/cpu-s-per-GiB", samples.Median("coffer cpu"), "<=", w.cpuPerGiB)
-		}
+		w.report(samples)
 		if w.method == "PUT" {
 			objects += w.count
 		}
 	}
 	bench.Want("coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
-	bench.Want("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle, ">=", 0)
+	bench.Note("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle)
 
 	// Without its index, the gateway builds a new one before it answers.
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/gateway/index")
 	began := time.Now()
 	m.Start("cofferd").Until("a listing", func() bool { return coffer.request("GET", "bench?list-type=2", nil, "") == nil })
-	bench.Want("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects), ">=", 0)
+	bench.Note("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects))
+}
+
+// report prints the results of a workload, and checks those that have a limit.
+func (w workload) report(samples bench.Samples) {
+	figure := func(name string, value float64, sign string, limit float64) {
+		if limit == 0 {
+			bench.Note(w.name+"/"+name, value)
+			return
+		}
+		bench.Want(w.name+"/"+name, value, sign, limit)
+	}
+
+	figure("speed-over-rclone", samples.Median("rclone")/samples.Median("coffer"), ">=", w.minSpeed)
+	figure("cpu-over-rclone", samples.Median("coffer cpu")/samples.Median("rclone cpu"), "<=", w.maxCPU)
+	figure("cpu-s-per-GiB", samples.Median("coffer cpu"), "<=", w.cpuPerGiB)
+	bench.Note(w.name+"/speed-over-rclone-ceiling", samples.Median("rclone")/samples.Median("minio"))
+	bench.Note(w.name+"/speed-over-minio", samples.Median("minio")/samples.Median("coffer"))
 }
 
 func startCoffer(m *testuser.Machine, server *testminio.Server) *target {

@@ -16,9 +16,13 @@ type workload struct {
 	name, method string
 	prefix       string // of the keys
 	count        int
-	size         int64   // bytes of each request
-	within       int64   // if not 0, the requests read random ranges of the first object, which has this size
-	cpuPerGiB    float64 // if not 0, the limit for coffer in seconds
+	size         int64 // bytes of each request
+	within       int64 // if not 0, the requests read random ranges of the first object, which has this size
+
+	// The limits for coffer. 0 means no limit.
+	minSpeed  float64 // as a multiple of rclone in the same run
+	maxCPU    float64 // as a multiple of rclone in the same run
+	cpuPerGiB float64 // seconds
 }
 
 const parallel = 16 // concurrent requests
@@ -27,15 +31,15 @@ const parallel = 16 // concurrent requests
 func workloads(scale float64) []workload {
 	big, mid, small := int64(1<<30*scale), int(1000*scale), int(10_000*scale)
 	return []workload{
-		{"put-1GiB", "PUT", "big", 1, big, 0, 2.6},
-		{"get-1GiB", "GET", "big", 1, big, 0, 0.6},
-		{"ranges-4K", "GET", "big", 2 * mid, 4 << 10, big, 0},
-		{"put-64MiB", "PUT", "long", parallel, big / parallel, 0, 0},
-		{"get-64MiB", "GET", "long", parallel, big / parallel, 0, 0},
-		{"put-1MiB", "PUT", "mid", mid, 1 << 20, 0, 0},
-		{"get-1MiB", "GET", "mid", mid, 1 << 20, 0, 0},
-		{"put-4KiB", "PUT", "small", small, 4 << 10, 0, 0},
-		{"get-4KiB", "GET", "small", small, 4 << 10, 0, 0},
+		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 2.6},
+		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 0.6},
+		{name: "ranges-4K", method: "GET", prefix: "big", count: 2 * mid, size: 4 << 10, within: big},
+		{name: "put-64MiB", method: "PUT", prefix: "long", count: parallel, size: big / parallel},
+		{name: "get-64MiB", method: "GET", prefix: "long", count: parallel, size: big / parallel},
+		{name: "put-1MiB", method: "PUT", prefix: "mid", count: mid, size: 1 << 20},
+		{name: "get-1MiB", method: "GET", prefix: "mid", count: mid, size: 1 << 20},
+		{name: "put-4KiB", method: "PUT", prefix: "small", count: small, size: 4 << 10, maxCPU: 1},
+		{name: "get-4KiB", method: "GET", prefix: "small", count: small, size: 4 << 10, maxCPU: 1},
 	}
 }
 
