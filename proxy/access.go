@@ -40,14 +40,22 @@ func (k *AccessKey) mayUse(bucket string) bool {
 // owner returns the owner for S3 responses. For each client, this is the access key that it uses.
 func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: k.ID} }
 
-// authenticate verifies the signature of a request, and the rights of its access key. It does not read the body.
+// authenticate verifies the signature of a request, and the rights of its access key. It does not read the body, except
+// for the fields of an upload form.
 func (p *Proxy) authenticate(rq *request) error {
 	access := *p.access.Load()
-	verifier := sign.Verifier{Region: p.config.Region, Key: func(id string) *sign.Key { return access[id].Key }}
-	signed, err := verifier.Verify(rq.Request)
+	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
+	var signed sign.Signed
+	var err error
+	if rq.op.name == "PostObject" {
+		signed, err = p.verifyForm(rq, verifier)
+	} else {
+		signed, err = verifier.Verify(rq.Request)
+	}
 	if err != nil {
 		return err
 	}
+
 	who := access[signed.Key.ID]
 	rq.who, rq.payload = &who, signed.Payload
 	if rq.bucket != "" && !who.mayUse(rq.bucket) || rq.op.write && who.Rights == "read" {

@@ -588,7 +588,7 @@ func TestNotImplemented(t *testing.T) {
 		}
 	}
 	for level, path := range map[string]string{onBucket: "/bucket", onObject: "/bucket/key"} {
-		for _, q := range subresource[level] {
+		for _, q := range subresources {
 			for _, method := range []string{"GET", "PUT", "DELETE"} {
 				if routes[method+" "+level+"?"+q] == nil {
 					check(w.do(call{method: method, path: path, query: q + "="}), method+" "+level+"?"+q)
@@ -598,14 +598,12 @@ func TestNotImplemented(t *testing.T) {
 	}
 	for name, value := range map[string]string{
 		"X-Amz-Server-Side-Encryption": "aws:kms", "X-Amz-Server-Side-Encryption-Customer-Algorithm": "AES256",
-		"X-Amz-Acl": "public-read", "X-Amz-Grant-Read": "id=a", "X-Amz-Tagging": "a=b",
+		"X-Amz-Acl": "public-read", "X-Amz-Grant-Read": "id=a",
 		"X-Amz-Object-Lock-Mode": "COMPLIANCE", "X-Amz-Object-Lock-Legal-Hold": "ON", "X-Amz-Bucket-Object-Lock-Enabled": "true",
 		"X-Amz-Write-Offset-Bytes": "5", "X-Amz-Expected-Bucket-Owner": "1234", "X-Amz-Source-Expected-Bucket-Owner": "1234",
 	} {
 		check(w.do(call{method: "PUT", path: "/bucket/key", header: header(name, value)}), name)
 	}
-	check(w.unsigned("POST", "/bucket", "a form"), "POST /bucket")
-	check(w.unsigned("OPTIONS", "/bucket/key", ""), "OPTIONS")
 	check(w.unsigned("GET", "/bucket/key?AWSAccessKeyId=a&Signature=b", ""), "version 2")
 	check(w.unsigned("GET", "/bucket/key", "", "Authorization", "AWS a:b"), "version 2")
 	w.must(call{method: "GET", path: "/bucket/key"}, 404)

@@ -243,17 +243,51 @@ func copyHashing(w io.Writer, src io.Reader, hashes io.Writer) error {
 	return err
 }
 
-// readXML reads and verifies a whole body of at most maxXML bytes, and decodes it.
-func readXML(rq *request, v any) error {
+// readDocument reads and verifies a whole body of at most maxXML bytes.
+func readDocument(rq *request) ([]byte, error) {
 	b, err := openBody(rq, false)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var data bytes.Buffer
 	if err := b.CopyTo(&data); err != nil {
+		return nil, err
+	}
+	return data.Bytes(), nil
+}
+
+// readXML reads a document, and decodes it.
+func readXML(rq *request, v any) error {
+	data, err := readDocument(rq)
+	if err != nil {
 		return err
 	}
-	return s3.ParseXML(data.Bytes(), v)
+	return s3.ParseXML(data, v)
+}
+
+// readOptionalXML is like readXML, but leaves v unchanged if the body is empty.
+func readOptionalXML(rq *request, v any) error {
+	data, err := readDocument(rq)
+	if err != nil || len(data) == 0 {
+		return err
+	}
+	return s3.ParseXML(data, v)
+}
+
+// refuseBody returns an error unless the body of the request is empty.
+func refuseBody(rq *request) error {
+	if rq.ContentLength == 0 {
+		return nil
+	}
+
+	// A body in chunks may be empty, although it has bytes on the wire.
+	if rq.ContentLength < 0 || rq.payload.Chunked() {
+		data, err := readDocument(rq)
+		if err != nil || len(data) == 0 {
+			return err
+		}
+	}
+	return s3.ErrUnexpectedContent.WithMessage("The operation %s does not take a body.", rq.op.name)
 }
 
 // maxXML is the size of the largest document: CompleteMultipartUpload with 10,000 parts.

@@ -15,6 +15,12 @@ const defaultRegion = "us-east-1"
 
 // listBuckets returns all buckets in one page.
 func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
+	if listsObjects(rq.query) {
+		if err := p.checkHost(rq); err != nil {
+			return err
+		}
+	}
+
 	out := s3.BucketList{Owner: rq.who.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
 		if rq.who.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
@@ -29,12 +35,28 @@ func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-// createBucket ignores the body, which names a region, because the gateway has only one.
+// createBucket accepts any region in the body, because the gateway answers for all regions.
 func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
+	if err := p.checkHost(rq); err != nil {
+		return err
+	}
+	var in s3.CreateBucket
+	err := readOptionalXML(rq, &in)
+	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {
+		return s3.ErrMalformedXML.WithMessage("The request creates a bucket, but its body is no "+
+			"CreateBucketConfiguration. %s", hostHint)
+	}
+	if err != nil {
+		return err
+	}
 	if err := s3.CheckBucketName(rq.bucket); err != nil {
 		return err
 	}
-	err := rq.store.CreateBucket(rq.Context(), rq.bucket)
+	if len(in.Tags) > 0 {
+		return s3.ErrNotImplemented.WithMessage("Tags of buckets are not implemented.")
+	}
+
+	err = rq.store.CreateBucket(rq.Context(), rq.bucket)
 	if errors.Is(err, objects.ErrBucketExists) && p.config.Region == defaultRegion {
 		err = nil // in this region, S3 lets the owner create a bucket again; nothing changes
 	}

@@ -125,6 +125,16 @@ func copyAttributes(wr, asked *objects.Write, rq *request, src *objects.Version,
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown metadata directive.")
 	}
+
+	switch rq.Header.Get("X-Amz-Tagging-Directive") {
+	case "", "COPY":
+		wr.Headers = s3.SetTags(wr.Headers, now.Headers[s3.TagsAttribute])
+	case "REPLACE":
+		wr.Headers = s3.SetTags(wr.Headers, asked.Headers[s3.TagsAttribute])
+	default:
+		return s3.ErrInvalidArgument.WithMessage("Unknown tagging directive.")
+	}
+
 	bucket, key := src.Key()
 	self := bucket == wr.Bucket && key == wr.Key && !strings.Contains(rq.Header.Get("X-Amz-Copy-Source"), "versionId=")
 	if self && !replaces && rq.Header.Get("X-Amz-Checksum-Algorithm") == "" {

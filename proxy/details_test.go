@@ -58,12 +58,10 @@ func TestDetails(t *testing.T) {
 	}
 }
 
-// TestRegion: a client that signs for another region learns the right one, and repeats its request.
+// TestRegion: a client may sign for any region, or ask for the region of the gateway.
 func TestRegion(t *testing.T) {
 	w := newWire(t, startGateway(t, func(c *Config) { c.Region = "eu-central-1" }))
-	if a := w.do(call{method: "GET", path: "/"}); a.code() != "AuthorizationHeaderMalformed" || !bytes.Contains(a.body, []byte("<Region>eu-central-1</Region>")) {
-		t.Errorf("%d %s", a.status, a.body)
-	}
+	w.must(call{method: "GET", path: "/"}, 200)
 	c, err := minio.New(w.g.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, "")})
 	if err != nil {
 		t.Fatal(err)
@@ -89,6 +87,13 @@ func TestFraming(t *testing.T) {
 		"a\r\n0123456789\r\n0\r\n:poTHxg==\r\n\r\n":                     "MalformedTrailerError",
 		"a\r\n0123456789\r\n0\r\nx-other:poTHxg==\r\n\r\n":              "MalformedTrailerError",
 		"a\r\n0123456789\r\n0\r\nx-amz-checksum-crc32:AAAAAA==\r\n\r\n": "BadDigest",
+
+		// minio-go ends a trailer like this.
+		"a\r\n0123456789\r\n0\r\nx-amz-checksum-crc32:poTHxg==\n\r\n\r\n": "",
+
+		"a\r\n0123456789\r\n0\r\nx-amz-checksum-crc32:poTHxg==\r\n\r\nmore": "IncompleteBody",
+
+		"a\r\n0123456789\r\n0\r\nx-amz-checksum-crc32:poTHxg==\r\n\r\n1\r\nx\r\n0\r\n\r\n": "MalformedTrailerError",
 	} {
 		r := w.request(call{method: "PUT", path: "/bucket/key", body: []byte(body), payload: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
 			header: header("X-Amz-Decoded-Content-Length", "10", "X-Amz-Trailer", "x-amz-checksum-crc32")})

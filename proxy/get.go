@@ -152,6 +152,10 @@ var overrides = map[string]string{
 func describeObject(h http.Header, rq *request, v *objects.Version) {
 	o := v.Object
 	for name, value := range o.Headers {
+		if name == s3.TagsAttribute {
+			h.Set("X-Amz-Tagging-Count", strconv.Itoa(strings.Count(value, "&")+1))
+			continue
+		}
 		h.Set(name, value)
 	}
 	if o.Headers["content-type"] == "" {
@@ -253,12 +257,4 @@ func wantedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error)
 		h.Set("X-Amz-Checksum-Type", o.Checksum.Type)
 	}
 	return span, nil
-}
-
-// getTagging answers that an object has no tags. The AWS command line asks before it copies a large object.
-func (p *Proxy) getTagging(w http.ResponseWriter, rq *request) error {
-	if _, err := find(w.Header(), rq); err != nil {
-		return err
-	}
-	return writeXML(w, http.StatusOK, s3.Tagging{})
 }

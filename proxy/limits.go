@@ -70,14 +70,19 @@ func (a *admission) leave(client string) {
 
 // clientBody is the body of a request. It blames the client for errors, so that they do not count as errors of the
 // storage.
-type clientBody struct{ io.ReadCloser }
+type clientBody struct {
+	io.ReadCloser
+	ended bool // all bytes are read
+}
 
-func (c clientBody) Read(b []byte) (int, error) {
+func (c *clientBody) Read(b []byte) (int, error) {
 	n, err := c.ReadCloser.Read(b)
 	switch {
+	case err == io.EOF:
+		c.ended = true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = s3.ErrRequestTimeout.WithCause(err)
-	case err != nil && err != io.EOF: // the connection broke, or the framing is wrong
+	case err != nil: // the connection broke, or the framing is wrong
 		err = s3.ErrIncompleteBody.WithCause(err)
 	}
 	return n, err

@@ -55,8 +55,8 @@ func (l *listing) result(page index.Page) s3.Listing {
 	return out
 }
 
-// readCount reads a number from a query. It returns missing if there is none.
-func readCount(from url.Values, name string, missing int) (int, error) {
+// readCount reads a number from a query or from headers. It returns missing if there is none.
+func readCount(from interface{ Get(string) string }, name string, missing int) (int, error) {
 	s := from.Get(name)
 	if s == "" {
 		return missing, nil
@@ -149,6 +149,9 @@ func newObjectList(rq *request, l listing, page index.Page, withOwner bool) s3.O
 		}
 		if withOwner {
 			entry.Owner = rq.who.owner()
+		}
+		if rq.query.Get("metadata") == "true" {
+			entry.UserTags = o.Headers[s3.TagsAttribute]
 		}
 		result.Contents = append(result.Contents, entry)
 	}

@@ -16,9 +16,6 @@ import (
 )
 
 func (p *Proxy) uploadPart(w http.ResponseWriter, rq *request) error {
-	if rq.Header.Values("X-Amz-Copy-Source") != nil {
-		return p.uploadPartCopy(w, rq)
-	}
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err
@@ -95,7 +92,7 @@ func (p *Proxy) completeUpload(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 	return writeXML(w, http.StatusOK, s3.CompleteResult{
-		Location: "http://" + rq.Host + rq.URL.EscapedPath(), Bucket: rq.bucket, Key: rq.key, ETag: s3.Quote(o.ETag),
+		Location: p.location(rq), Bucket: rq.bucket, Key: rq.key, ETag: s3.Quote(o.ETag),
 		Checksum: s3.ChecksumXML(o.Checksum.Algo, o.Checksum.Value, o.Checksum.Type),
 	})
 }

@@ -5,13 +5,15 @@
 // stores the objects, index finds them, sign verifies requests, and s3 defines the protocol. FORMAT.md describes what
 // the gateway stores.
 //
-// An operation that is not supported returns 501. Clients never receive data that could not be verified. After an error
-// in the middle of a response, the gateway closes the connection.
+// An operation that is not supported returns 501. No request succeeds while bytes of its body are unread. Clients never
+// receive data that could not be verified. After an error in the middle of a response, the gateway closes the
+// connection.
 package proxy
 
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,7 +42,8 @@ type Config struct {
 	StateDir string               // required: folder for the index and the spool
 	Access   []AccessKey          // keys of programs; see SetAccess
 
-	Region string // region for which clients sign requests; "" means us-east-1
+	Region string // region that the gateway reports; "" means us-east-1. Clients may sign for any region
+	Domain string // host name of the gateway; if it is set, the host name BUCKET.DOMAIN selects a bucket
 
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil registers nothing
@@ -53,6 +56,9 @@ type Proxy struct {
 	log     *zap.Logger
 	metrics *metrics
 	admit   *admission
+
+	// unverifiedForms counts the upload forms whose fields are being read.
+	unverifiedForms atomic.Int64
 
 	lateAfter time.Duration // see keepAlive; shorter in tests
 
@@ -76,6 +82,7 @@ func New(c Config) (*Proxy, error) {
 	if c.Region == "" {
 		c.Region = defaultRegion
 	}
+	c.Domain = strings.ToLower(c.Domain)
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}

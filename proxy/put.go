@@ -9,29 +9,32 @@ import (
 	"coffer/proxy/s3"
 )
 
-// putObject stores the body of a PUT. The store reads it while it arrives, and the body verifies itself at its end.
 func (p *Proxy) putObject(w http.ResponseWriter, rq *request) error {
-	if rq.Header.Values("X-Amz-Copy-Source") != nil {
-		return p.copyObject(w, rq)
-	}
+	_, err := storeBody(w.Header(), rq)
+	return err
+}
+
+// storeBody stores the body of a request as an object, and describes the object in h. The store reads the body while it
+// arrives, and the body verifies itself at its end.
+func storeBody(h http.Header, rq *request) (*index.Object, error) {
 	wr, err := newWrite(rq)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	b, err := openBody(rq, true)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	o, err := rq.store.Put(rq.Context(), wr, b)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	h := w.Header()
+
 	describeWrite(h, wr.Version())
 	h.Set("Etag", s3.Quote(o.ETag))
 	h.Set("X-Amz-Object-Size", strconv.FormatInt(o.Size, 10))
 	describeChecksum(h, o)
-	return nil
+	return o, nil
 }
 
 // newWrite prepares the write that a request asks for, with its attributes and conditions.

@@ -31,6 +31,7 @@ type request struct {
 	query   url.Values
 	who     *AccessKey
 	payload sign.Payload
+	form    *form // nil unless the request is an upload form
 	store   *objects.Store
 	found   *index.Bucket // the bucket, except for CreateBucket
 	answer  *answer
@@ -39,12 +40,24 @@ type request struct {
 // answer records the status and size of a response. They are for the log, and show whether an error can still be sent.
 type answer struct {
 	http.ResponseWriter
+	body   *clientBody // of the request
 	status int
 	sent   int64
 	late   atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
 }
 
+// demandWholeBody precedes each response that reports success. It panics if bytes of the request's body are unread. The
+// panic closes the connection, so no mistake in a handler can confirm data that was dropped.
+func (a *answer) demandWholeBody() {
+	if !a.body.ended {
+		panic("gateway: internal error: success although the body of the request is unread")
+	}
+}
+
 func (a *answer) WriteHeader(status int) {
+	if status < http.StatusBadRequest {
+		a.demandWholeBody()
+	}
 	if a.status == 0 {
 		a.status = status
 	}
@@ -53,7 +66,7 @@ func (a *answer) WriteHeader(status int) {
 
 func (a *answer) Write(b []byte) (int, error) {
 	if a.status == 0 {
-		a.status = http.StatusOK
+		a.WriteHeader(http.StatusOK)
 	}
 	n, err := a.ResponseWriter.Write(b)
 	a.sent += int64(n)
@@ -65,14 +78,16 @@ func (a *answer) Write(b []byte) (int, error) {
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
 	continueEmpty(w, r)
-	a := &answer{ResponseWriter: w}
+	received := &clientBody{ReadCloser: r.Body, ended: r.ContentLength == 0}
+	a := &answer{ResponseWriter: w, body: received}
 	r = r.WithContext(r.Context()) // net/http must see its own body
-	r.Body = clientBody{r.Body}
+	r.Body = received
 	rq := &request{Request: r, id: newRequestID(), op: &operation{name: "Unknown"}, answer: a}
 	h := w.Header()
 	h.Set("X-Amz-Request-Id", rq.id)
 	h.Set("X-Amz-Id-2", rq.id)
 	h.Set("Server", "coffer")
+	allowAnyOrigin(h)
 	p.metrics.running.Inc()
 	defer p.metrics.running.Dec()
 	var err error = errReopening
@@ -110,11 +125,19 @@ func newRequestID() string {
 
 // serve takes a request through the steps that all operations share, and then calls its handler.
 func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
-	if err := rq.route(); err != nil {
+	if rq.Method == http.MethodOptions {
+		return preflight(w, rq)
+	}
+	if err := rq.route(p.config.Domain); err != nil {
 		return err
 	}
 	if err := p.authenticate(rq); err != nil {
 		return err
+	}
+
+	// A presigned URL has this header in its query, so it is known only now.
+	if op := copies[rq.op.name]; op != nil && rq.Header.Values("X-Amz-Copy-Source") != nil {
+		rq.op = op
 	}
 	if err := s3.CheckFeatures(rq.Header); err != nil {
 		return err
@@ -125,6 +148,11 @@ func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
 	}
 	defer leave()
 	serve.Trust(rq.Request) // only now, or waiting requests with one presigned link could use all connections
+	if !rq.op.body {
+		if err := refuseBody(rq); err != nil {
+			return err
+		}
+	}
 	if rq.store, err = p.store(rq.Context()); err != nil {
 		return err
 	}

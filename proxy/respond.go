@@ -46,6 +46,8 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 // white space, like S3. The status is then 200, so a later error is sent as an Error element. The caller has set the
 // headers of the result, which work must not change.
 func (p *Proxy) keepAlive(rq *request, work func() error) error {
+	rq.answer.demandWholeBody()
+
 	stop := make(chan struct{})
 	var waiting sync.WaitGroup
 	waiting.Go(func() { rq.answer.waitFor(stop, p.lateAfter) })
@@ -108,7 +110,7 @@ func (p *Proxy) sendError(a *answer, rq *request, err error) *s3.Error {
 		h.Set("Retry-After", "1")
 	}
 	_ = writeXML(a, e.Status, s3.ErrorResponse{ // fails only if the client is gone; the log has e
-		Code: e.Code, Message: e.Message, Key: rq.key, BucketName: rq.bucket, Region: e.Region, Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
+		Code: e.Code, Message: e.Message, Key: rq.key, BucketName: rq.bucket, Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
 	})
 	return e
 }

@@ -3,7 +3,7 @@ package proxy
 import (
 	"net/http"
 	"net/url"
-	"path/filepath"
+	"path"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,7 +17,26 @@ const maxKey = 1024 // bytes in the key of an object
 type operation struct {
 	name   string
 	write  bool // needs the right to write
-	handle func(*Proxy, http.ResponseWriter, *request) error
+	body   bool // the handler reads the body; without this, a request with a body is refused
+	handle handler
+}
+
+// handler answers a request that is verified and authorized.
+type handler func(*Proxy, http.ResponseWriter, *request) error
+
+// reads returns an operation that changes nothing.
+func reads(name string, handle handler) *operation {
+	return &operation{name: name, handle: handle}
+}
+
+// writes returns an operation that changes something, and has no body.
+func writes(name string, handle handler) *operation {
+	return &operation{name: name, write: true, handle: handle}
+}
+
+// receives returns an operation that changes something. Its handler must read the body to the end.
+func receives(name string, handle handler) *operation {
+	return &operation{name: name, write: true, body: true, handle: handle}
 }
 
 // The levels of a path.
@@ -29,62 +48,75 @@ const (
 
 // routes are the operations by method, level and the query parameter that selects them.
 var routes = map[string]*operation{
-	"GET " + onService: {"ListBuckets", false, (*Proxy).listBuckets},
+	"GET " + onService: reads("ListBuckets", (*Proxy).listBuckets),
 
-	"PUT " + onBucket:                 {"CreateBucket", true, (*Proxy).createBucket},
-	"HEAD " + onBucket:                {"HeadBucket", false, (*Proxy).headBucket},
-	"DELETE " + onBucket:              {"DeleteBucket", true, (*Proxy).deleteBucket},
-	"GET " + onBucket:                 {"ListObjects", false, (*Proxy).listObjects},
-	"GET " + onBucket + "?list-type":  {"ListObjectsV2", false, (*Proxy).listObjectsV2},
-	"GET " + onBucket + "?versions":   {"ListObjectVersions", false, (*Proxy).listVersions},
-	"GET " + onBucket + "?uploads":    {"ListMultipartUploads", false, (*Proxy).listUploads},
-	"POST " + onBucket + "?delete":    {"DeleteObjects", true, (*Proxy).deleteObjects},
-	"GET " + onBucket + "?location":   {"GetBucketLocation", false, (*Proxy).getBucketLocation},
-	"GET " + onBucket + "?versioning": {"GetBucketVersioning", false, (*Proxy).getBucketVersioning},
-	"PUT " + onBucket + "?versioning": {"PutBucketVersioning", true, (*Proxy).putBucketVersioning},
+	"PUT " + onBucket:                 receives("CreateBucket", (*Proxy).createBucket),
+	"HEAD " + onBucket:                reads("HeadBucket", (*Proxy).headBucket),
+	"DELETE " + onBucket:              writes("DeleteBucket", (*Proxy).deleteBucket),
+	"POST " + onBucket:                receives("PostObject", (*Proxy).postObject),
+	"GET " + onBucket:                 reads("ListObjects", (*Proxy).listObjects),
+	"GET " + onBucket + "?list-type":  reads("ListObjectsV2", (*Proxy).listObjectsV2),
+	"GET " + onBucket + "?versions":   reads("ListObjectVersions", (*Proxy).listVersions),
+	"GET " + onBucket + "?uploads":    reads("ListMultipartUploads", (*Proxy).listUploads),
+	"POST " + onBucket + "?delete":    receives("DeleteObjects", (*Proxy).deleteObjects),
+	"GET " + onBucket + "?location":   reads("GetBucketLocation", (*Proxy).getBucketLocation),
+	"GET " + onBucket + "?versioning": reads("GetBucketVersioning", (*Proxy).getBucketVersioning),
+	"PUT " + onBucket + "?versioning": receives("PutBucketVersioning", (*Proxy).putBucketVersioning),
+	"GET " + onBucket + "?acl":        reads("GetBucketAcl", (*Proxy).getACL),
+	"PUT " + onBucket + "?acl":        receives("PutBucketAcl", (*Proxy).putACL),
+	"GET " + onBucket + "?cors":       reads("GetBucketCors", (*Proxy).getCORS),
 
-	"GET " + onObject:                  {"GetObject", false, (*Proxy).getObject},
-	"GET " + onObject + "?partNumber":  {"GetObject", false, (*Proxy).getObject},
-	"HEAD " + onObject:                 {"HeadObject", false, (*Proxy).getObject},
-	"HEAD " + onObject + "?partNumber": {"HeadObject", false, (*Proxy).getObject},
-	"PUT " + onObject:                  {"PutObject", true, (*Proxy).putObject},
-	"DELETE " + onObject:               {"DeleteObject", true, (*Proxy).deleteObject},
-	"GET " + onObject + "?tagging":     {"GetObjectTagging", false, (*Proxy).getTagging},
-	"POST " + onObject + "?uploads":    {"CreateMultipartUpload", true, (*Proxy).createUpload},
-	"PUT " + onObject + "?uploadId":    {"UploadPart", true, (*Proxy).uploadPart},
-	"POST " + onObject + "?uploadId":   {"CompleteMultipartUpload", true, (*Proxy).completeUpload},
-	"DELETE " + onObject + "?uploadId": {"AbortMultipartUpload", true, (*Proxy).abortUpload},
-	"GET " + onObject + "?uploadId":    {"ListParts", false, (*Proxy).listParts},
+	"GET " + onObject:                  reads("GetObject", (*Proxy).getObject),
+	"GET " + onObject + "?partNumber":  reads("GetObject", (*Proxy).getObject),
+	"HEAD " + onObject:                 reads("HeadObject", (*Proxy).getObject),
+	"HEAD " + onObject + "?partNumber": reads("HeadObject", (*Proxy).getObject),
+	"PUT " + onObject:                  receives("PutObject", (*Proxy).putObject),
+	"DELETE " + onObject:               writes("DeleteObject", (*Proxy).deleteObject),
+	"GET " + onObject + "?attributes":  reads("GetObjectAttributes", (*Proxy).getAttributes),
+	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Proxy).getACL),
+	"PUT " + onObject + "?acl":         receives("PutObjectAcl", (*Proxy).putACL),
+	"GET " + onObject + "?tagging":     reads("GetObjectTagging", (*Proxy).getTagging),
+	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Proxy).createUpload),
+	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Proxy).uploadPart),
+	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Proxy).completeUpload),
+	"DELETE " + onObject + "?uploadId": writes("AbortMultipartUpload", (*Proxy).abortUpload),
+	"GET " + onObject + "?uploadId":    reads("ListParts", (*Proxy).listParts),
 }
 
-// subresource are the query parameters that select an operation, in the order in which they are checked. If routes has
-// no entry for the method and the parameter, the gateway answers that the operation is not implemented.
-var subresource = map[string][]string{
-	onService: nil,
-	onBucket: {
-		"abac", "accelerate", "acl", "analytics", "cors", "delete", "encryption", "intelligent-tiering", "inventory",
-		"lifecycle", "location", "logging", "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable",
-		"metadataTable", "metrics", "notification", "object-lock",
-		"ownershipControls", "policy", "policyStatus", "publicAccessBlock", "replication", "requestPayment", "session",
-		"tagging", "uploads", "versioning", "versions", "website", "list-type",
-	},
-	onObject: {
-		"acl", "annotation", "append", "attributes", "encryption", "legal-hold", "renameObject", "restore", "retention", "select", "tagging", "torrent",
-		"uploads", "uploadId", "partNumber",
-	},
+// copies are the operations that the header X-Amz-Copy-Source selects, by the operation without this header.
+var copies = map[string]*operation{
+	"PutObject":  writes("CopyObject", (*Proxy).copyObject),
+	"UploadPart": writes("UploadPartCopy", (*Proxy).uploadPartCopy),
+}
+
+// subresources are the query parameters that select an operation, in the order in which they are checked. If routes has
+// no entry for the method, the level and the parameter, the gateway answers that the operation is not implemented.
+//
+// All levels share the list. Otherwise, a request for an object that arrives at the level of a bucket could delete this
+// bucket.
+var subresources = []string{
+	"abac", "accelerate", "acl", "analytics", "annotation", "append", "attributes", "cors", "delete", "encryption",
+	"intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location", "logging", "metadataConfiguration",
+	"metadataInventoryTable", "metadataJournalTable", "metadataTable", "metrics", "notification", "object-lock",
+	"ownershipControls", "policy", "policyStatus", "publicAccessBlock", "renameObject", "replication", "requestPayment",
+	"restore", "retention", "select", "session", "tagging", "torrent", "uploads", "versioning", "versions", "website",
+	"uploadId", "partNumber", "list-type",
 }
 
 // route finds the bucket, the key and the operation of a request. The bucket is in the path, or the host name is
-// BUCKET.localhost.
-func (rq *request) route() (err error) {
-	if rq.query, err = url.ParseQuery(rq.URL.RawQuery); err != nil { // otherwise, malformed parameters would be ignored
+// BUCKET.DOMAIN or BUCKET.localhost.
+func (rq *request) route(domain string) (err error) {
+	// URL.Query would ignore malformed parameters.
+	rq.query, err = url.ParseQuery(rq.URL.RawQuery)
+	if err != nil {
 		return s3.ErrInvalidURI.WithCause(err)
 	}
-	path := strings.TrimPrefix(rq.URL.Path, "/")
-	if bucket, ok := strings.CutSuffix(strings.ToLower((&url.URL{Host: rq.Host}).Hostname()), ".localhost"); ok {
-		path = bucket + "/" + path
+
+	resource := strings.TrimPrefix(rq.URL.Path, "/")
+	if bucket := bucketInHost(rq.hostname(), domain); bucket != "" {
+		resource = bucket + "/" + resource
 	}
-	rq.bucket, rq.key, _ = strings.Cut(path, "/")
+	rq.bucket, rq.key, _ = strings.Cut(resource, "/")
 	level := onObject
 	switch {
 	case rq.bucket == "" && rq.key == "":
@@ -94,24 +126,30 @@ func (rq *request) route() (err error) {
 	case rq.key == "":
 		level = onBucket
 	}
+
 	wanted := rq.Method + " " + level
-	if i := slices.IndexFunc(subresource[level], rq.query.Has); i >= 0 {
-		wanted += "?" + subresource[level][i]
+	if i := slices.IndexFunc(subresources, rq.query.Has); i >= 0 {
+		wanted += "?" + subresources[i]
 	}
-	if routes[wanted] == nil {
-		return s3.ErrNotImplemented.WithMessage("The operation %q is not implemented.", wanted)
+	switch {
+	case routes[wanted] != nil:
+		rq.op = routes[wanted]
+		return checkKey(rq.key)
+	case level == onService:
+		return s3.ErrNotImplemented.WithMessage("The operation %q is not implemented. %s", wanted, hostHint)
 	}
-	rq.op = routes[wanted]
-	return checkKey(rq.key)
+	return s3.ErrNotImplemented.WithMessage("The operation %q is not implemented.", wanted)
 }
 
-// checkKey refuses the keys that S3 refuses: those that are too long, not UTF-8, or leave the bucket by "..".
+// checkKey refuses the keys that S3 refuses: those that are too long, not UTF-8, or leave the bucket by "..". A key is
+// no file name, so the rules are the same on all operating systems.
 func checkKey(key string) error {
 	if len(key) > maxKey {
 		return s3.ErrKeyTooLong
 	}
-	relative := strings.TrimLeft(key, "/")
-	if !utf8.ValidString(key) || relative != "" && !filepath.IsLocal(relative) {
+
+	first, _, _ := strings.Cut(path.Clean(strings.TrimLeft(key, "/")), "/")
+	if !utf8.ValidString(key) || first == ".." {
 		return s3.ErrInvalidURI
 	}
 	return nil

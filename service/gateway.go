@@ -170,7 +170,7 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
 		Bucket: bucket, Keys: e, Term: g.term(e.claim), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
-		Region: e.settings.Region, Log: g.log, Metrics: &g.metrics,
+		Region: e.settings.Region, Domain: e.settings.Domain, Log: g.log, Metrics: &g.metrics,
 	})
 	return err
 }

@@ -24,6 +24,9 @@ var (
 // bucketPattern matches the name of an S3 bucket, or its beginning and "*".
 var bucketPattern = regexp.MustCompile(`^(\*|[a-z0-9][a-z0-9.-]*[a-z0-9*])$`)
 
+// domainPattern matches a host name. Its last label begins with a letter, so it is no IP address.
+var domainPattern = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*$`)
+
 func (d *document) required(field, v string) {
 	if v == "" {
 		d.fail(field, "missing")

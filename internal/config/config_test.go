@@ -136,6 +136,7 @@ func TestFaults(t *testing.T) {
 		{"port", minimal + "[gateway]\nlisten = 'localhost:http'\n", "the port must be a number"},
 		{"plain", minimal + "[gateway]\nlisten = '192.168.1.2:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: gateway.listen: \"192.168.1.2:9000\" can be reached"},
 		{"plain name", minimal + "[gateway]\nlisten = 'laptop.example:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", "allow_plain"},
+		{"domain", minimal + "[gateway]\ndomain = 's3.home:9421'\n", ":6:1: gateway.domain: "},
 		{"half a certificate", minimal + "[gateway]\ntls_cert = '/c'\n", ":6:1: gateway.tls_cert: tls_cert and tls_key belong together"},
 		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: gateway.key[0].rights: "},
 		{"page for all", minimal + "[web]\nlisten = '0.0.0.0:9921'\n", ":6:1: web.listen: \"0.0.0.0:9921\" is not a loopback address"},

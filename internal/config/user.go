@@ -48,7 +48,8 @@ type Gateway struct {
 	TLSCert    string       `toml:"tls_cert,omitempty"`    // PEM file with the certificate and its intermediates; read again when it changes; "": no TLS
 	TLSKey     string       `toml:"tls_key,omitempty"`     // PEM file (0600) with its private key
 	AllowPlain bool         `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
-	Region     string       `toml:"region,omitempty"`      // region that clients must use; default "us-east-1"
+	Region     string       `toml:"region,omitempty"`      // region that the endpoint reports; default "us-east-1"
+	Domain     string       `toml:"domain,omitempty"`      // host name of the endpoint; allows BUCKET.DOMAIN
 	Keys       []GatewayKey `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
 
 	fault error // see Check
@@ -195,6 +196,9 @@ func (u *User) completeGateway(d document) {
 		d.fail("gateway.target", "there is no target %q", g.Target)
 	}
 	g.Region = cmp.Or(g.Region, "us-east-1")
+	if g.Domain != "" && !domainPattern.MatchString(g.Domain) {
+		d.fail("gateway.domain", `%q: want a host name without a port, such as "s3.example.org"`, g.Domain)
+	}
 	if len(g.Keys) > 0 {
 		g.Listen = cmp.Or(g.Listen, DefaultGateway)
 	}

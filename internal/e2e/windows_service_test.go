@@ -78,6 +78,12 @@ func TestWindowsService(t *testing.T) {
 	if got, err := getObject(t, s3, "notes", "a/b"); got != "milk" {
 		t.Errorf("the S3 endpoint returns %q, %v", got, err)
 	}
+	for _, noFileName := range []string{"2025-01-02T03:04:05Z.log", "c:/sha256:00", "logs/nul", `..\a`} {
+		must(t, putObject(t, s3, "notes", noFileName, "eggs"))
+		if got, err := getObject(t, s3, "notes", noFileName); got != "eggs" {
+			t.Errorf("for the key %s, the S3 endpoint returns %q, %v", noFileName, got, err)
+		}
+	}
 
 	// After a power cut, another program has the port of the service.
 	w.powerOff()

@@ -57,7 +57,16 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 	if size > maxUserMeta {
 		return a, ErrMetadataTooLarge
 	}
-	return a, nil
+
+	tagging, err := ParseTags(h.Get("X-Amz-Tagging"))
+	if err != nil {
+		return a, err
+	}
+	tags, err := tagging.Encode()
+	if tags != "" {
+		a.Headers[TagsAttribute] = tags
+	}
+	return a, err
 }
 
 // features lists the headers that ask for a feature which the gateway does not have. A header with one of the harmless
@@ -72,7 +81,6 @@ var features = []struct {
 	{"X-Amz-Copy-Source-Server-Side-Encryption", nil, "Encryption with other keys than your backup key"},
 	{"X-Amz-Acl", []string{"private", "bucket-owner-read", "bucket-owner-full-control"}, "Access without an access key"},
 	{"X-Amz-Grant-", nil, "Access without an access key"},
-	{"X-Amz-Tagging", []string{"COPY", "REPLACE"}, "Tagging"}, // the values of X-Amz-Tagging-Directive
 	{"X-Amz-Object-Lock-", nil, "Object lock"},
 	{"X-Amz-Bucket-Object-Lock-Enabled", []string{"false", "False"}, "Object lock"},
 	{"X-Amz-Write-Offset-Bytes", nil, "Appending"},

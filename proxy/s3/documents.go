@@ -16,7 +16,6 @@ type ErrorResponse struct {
 	Message    string
 	Key        string `xml:",omitempty"`
 	BucketName string `xml:",omitempty"`
-	Region     string `xml:",omitempty"`
 	Resource   string
 	RequestID  string `xml:"RequestId"`
 	HostID     string `xml:"HostId"`
@@ -72,6 +71,7 @@ type ObjectEntry struct {
 	Size              int64
 	Owner             *Owner `xml:",omitempty"`
 	StorageClass      string
+	UserTags          string `xml:",omitempty"` // an extension of MinIO, for the parameter metadata=true
 }
 
 type CommonPrefix struct{ Prefix string }
@@ -225,8 +225,62 @@ type UploadEntry struct {
 	ChecksumType      string `xml:",omitempty"`
 }
 
-// Tagging is an empty set of tags.
-type Tagging struct {
-	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ Tagging"`
-	TagSet  struct{}
+// CreateBucket is the optional body of a request that creates a bucket.
+type CreateBucket struct {
+	XMLName xml.Name `xml:"CreateBucketConfiguration"`
+	Tags    []Tag    `xml:"Tags>Tag"`
+}
+
+// PostResponse is the response to an upload form that asks for the status 201.
+type PostResponse struct {
+	XMLName  xml.Name `xml:"PostResponse"`
+	Location string
+	Bucket   string
+	Key      string
+	ETag     string
+}
+
+// ObjectAttributes is the response to GetObjectAttributes. It has only the elements that the client asks for.
+type ObjectAttributes struct {
+	XMLName      xml.Name     `xml:"http://s3.amazonaws.com/doc/2006-03-01/ GetObjectAttributesResponse"`
+	ETag         string       `xml:",omitempty"`
+	Checksum     string       `xml:",innerxml"` // an element Checksum around ChecksumXML
+	ObjectParts  *ObjectParts `xml:",omitempty"`
+	StorageClass string       `xml:",omitempty"`
+	ObjectSize   *int64       `xml:",omitempty"`
+}
+
+// ObjectParts is a page of the parts of a finished object.
+type ObjectParts struct {
+	IsTruncated bool
+	MaxParts    int
+	NextMarker  int          `xml:"NextPartNumberMarker"`
+	Marker      int          `xml:"PartNumberMarker"`
+	Parts       []ObjectPart `xml:"Part"`
+	Count       int          `xml:"PartsCount"`
+}
+
+// ObjectPart is a part of a finished object.
+type ObjectPart struct {
+	Checksum   string `xml:",innerxml"` // from ChecksumXML
+	PartNumber int
+	Size       int64
+}
+
+// AccessControlPolicy is an ACL that a client sends.
+type AccessControlPolicy struct {
+	XMLName xml.Name `xml:"AccessControlPolicy"`
+	Grants  []struct {
+		ID string `xml:"Grantee>ID"` // "" for a group
+	} `xml:"AccessControlList>Grant"`
+}
+
+// CORS is the CORS configuration of a bucket, with one rule.
+type CORS struct {
+	XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CORSConfiguration"`
+	Headers string   `xml:"CORSRule>AllowedHeader"`
+	Methods []string `xml:"CORSRule>AllowedMethod"`
+	Origin  string   `xml:"CORSRule>AllowedOrigin"`
+	Expose  string   `xml:"CORSRule>ExposeHeader"`
+	MaxAge  int      `xml:"CORSRule>MaxAgeSeconds"`
 }

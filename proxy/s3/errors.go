@@ -12,7 +12,6 @@ type Error struct {
 	Code    string
 	Status  int
 	Message string
-	Region  string // for which the client must sign, if it signed for another one
 	Cause   error
 }
 
@@ -84,7 +83,20 @@ var (
 	ErrRequestTimeout        = &Error{Code: "RequestTimeout", Status: 400, Message: "Your socket connection to the server was not read from or written to within the timeout period."}
 	ErrServiceUnavailable    = &Error{Code: "ServiceUnavailable", Status: 503, Message: "Please try again later."}
 	ErrSignatureMismatch     = &Error{Code: "SignatureDoesNotMatch", Status: 403, Message: "The request signature we calculated does not match the signature you provided. Check your key and signing method."}
+	ErrUnexpectedContent     = &Error{Code: "UnexpectedContent", Status: 400}
 	ErrVersioningBegan       = &Error{Code: "OperationAborted", Status: 409, Message: "Versioning was enabled for the bucket during this write. Please repeat the request."}
 	ErrFull                  = &Error{Code: "InsufficientStorage", Status: 507, Message: "The target is full. Free some space there and try again. Nothing was written."}
 	ErrSlowDown              = &Error{Code: "SlowDown", Status: 503, Message: "The target cannot be reached. Please try again later."}
+)
+
+// The errors of upload forms.
+var (
+	ErrFormTooLarge = &Error{
+		Code: "MaxPostPreDataLengthExceeded", Status: 400,
+		Message: "Your POST request fields preceding the upload file were too large.",
+	}
+	ErrMalformedPOST = &Error{
+		Code: "MalformedPOSTRequest", Status: 400,
+		Message: "The body of your POST request is not well-formed multipart/form-data.",
+	}
 )

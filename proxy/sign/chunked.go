@@ -16,8 +16,8 @@ import (
 
 // Bounds of the aws-chunked framing.
 const (
-	maxChunkLine = 4 << 10 // a chunk header, or a line of the trailer
-	maxTrailers  = 16
+	maxChunkLine = 4 << 10 // bytes in the header of a chunk
+	maxTrailer   = 4 << 10 // bytes after the last chunk
 )
 
 // chunkSigner verifies the chunks of one body. Each signature covers the previous one, so no chunk can
@@ -139,29 +139,34 @@ func (c *ChunkReader) endChunk() error {
 	return c.verify()
 }
 
-// end reads the trailer, its signature and the empty line after the last chunk. Some clients omit the empty line if
-// there is no trailer.
+// end reads the rest of the body: the trailer, its signature and an empty line. It refuses other data.
+//
+// Some clients omit the empty line if there is no trailer. minio-go ends the lines of its trailer with LF alone, and
+// adds empty lines.
 func (c *ChunkReader) end() error {
-	if _, err := c.r.Peek(1); err == io.EOF && !c.trailing {
-		return nil
+	rest, err := io.ReadAll(io.LimitReader(c.r, maxTrailer+1))
+	if err != nil {
+		return cut(err)
 	}
-	signed, signature := "", ""
-	for range maxTrailers {
-		line, err := c.line()
-		if err != nil {
-			return err
-		}
-		if line == "" {
-			if c.signer == nil || signed == "" {
-				return nil
-			}
-			return c.signer.verify("TRAILER", sha256Hex(signed), signature)
+	if len(rest) > maxTrailer {
+		return s3.ErrMalformedTrailer
+	}
+	endsWithEmptyLine := strings.HasSuffix("\n"+string(rest), "\n\r\n")
+	if !endsWithEmptyLine && (c.trailing || len(rest) > 0) {
+		return errIncompleteBody
+	}
+
+	var signed, signature string
+	for line := range strings.Lines(string(rest)) {
+		if strings.TrimSpace(line) == "" {
+			continue
 		}
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || !c.trailing {
 			return s3.ErrMalformedTrailer
 		}
-		name, value = strings.ToLower(strings.TrimSpace(name)), strings.TrimSpace(value)
+		name = strings.ToLower(strings.TrimSpace(name))
+		value = strings.TrimSpace(value)
 		if name == "x-amz-trailer-signature" {
 			signature = value
 			continue
@@ -169,7 +174,11 @@ func (c *ChunkReader) end() error {
 		c.trailer[name] = value
 		signed += name + ":" + value + "\n"
 	}
-	return s3.ErrMalformedTrailer
+
+	if c.signer == nil || signed == "" {
+		return nil
+	}
+	return c.signer.verify("TRAILER", sha256Hex(signed), signature)
 }
 
 // line reads a line without its CRLF.

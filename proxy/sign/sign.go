@@ -1,4 +1,4 @@
-// Package sign verifies the signatures of S3 requests: version 4, in headers and in presigned URLs.
+// Package sign verifies the signatures of S3 requests: version 4, in headers, presigned URLs and upload forms.
 //
 // [Verifier.Verify] does not read the body. [ChunkReader] decodes a body in chunks, and verifies the signature of each
 // chunk.
@@ -74,10 +74,9 @@ func parsePayload(value string) (Payload, error) {
 	return Payload{Kind: Hashed, SHA256: sum}, nil
 }
 
-// Verifier verifies requests.
+// Verifier verifies requests. It accepts a signature for any region.
 type Verifier struct {
-	Region string
-	Key    func(id string) *Key // nil if there is no such key
+	Key func(id string) *Key // nil if there is no such key
 }
 
 // Signed describes a verified request.
@@ -93,13 +92,13 @@ func (v *Verifier) Verify(r *http.Request) (Signed, error) {
 	payload := r.Header.Get("X-Amz-Content-Sha256")
 	switch {
 	case r.Header.Get("Authorization") != "":
-		s, err := v.parseAuthorization(r.Header)
+		s, err := parseAuthorization(r.Header)
 		if err != nil {
 			return Signed{}, err
 		}
 		return v.verifyV4(r, s, payload)
 	case q.Has("X-Amz-Algorithm") || q.Has("X-Amz-Signature") || q.Has("X-Amz-Credential"):
-		s, err := v.parsePresigned(q)
+		s, err := parsePresigned(q)
 		if err != nil {
 			return Signed{}, err
 		}
@@ -111,6 +110,9 @@ func (v *Verifier) Verify(r *http.Request) (Signed, error) {
 	}
 	return Signed{}, s3.ErrAccessDenied
 }
+
+// emptyCRC32 is the CRC32 of no bytes, in base64.
+const emptyCRC32 = "AAAAAA=="
 
 // queryHeaders returns the headers in the query of a presigned URL. It ignores headers with several values.
 func queryHeaders(q url.Values) http.Header {
@@ -124,6 +126,12 @@ func queryHeaders(q url.Values) http.Header {
 		if strings.HasPrefix(lower, "x-amz-") && len(values) == 1 {
 			h.Set(name, values[0])
 		}
+	}
+
+	// By default, the AWS SDK for JavaScript computes a CRC32 when it signs a URL, although it has no body yet.
+	if h.Get("X-Amz-Checksum-Crc32") == emptyCRC32 {
+		h.Del("X-Amz-Checksum-Crc32")
+		h.Del("X-Amz-Sdk-Checksum-Algorithm")
 	}
 	return h
 }

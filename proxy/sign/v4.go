@@ -54,7 +54,7 @@ func sha256Hex(s string) string {
 
 // parseAuthorization reads "AWS4-HMAC-SHA256 Credential=..., SignedHeaders=..., Signature=..." and the time from
 // X-Amz-Date or Date.
-func (v *Verifier) parseAuthorization(h http.Header) (*signature, error) {
+func parseAuthorization(h http.Header) (*signature, error) {
 	algorithm, rest, _ := strings.Cut(h.Get("Authorization"), " ")
 	if algorithm == "AWS" {
 		return nil, errVersion2
@@ -70,7 +70,7 @@ func (v *Verifier) parseAuthorization(h http.Header) (*signature, error) {
 	if err != nil {
 		return nil, s3.ErrAccessDenied.WithMessage("AWS authentication requires a valid Date or x-amz-date header.")
 	}
-	s, err := v.parseSignature(fields["Credential"], fields["Signature"], signed, errHeaderMalformed)
+	s, err := parseSignature(fields["Credential"], fields["Signature"], signed, errHeaderMalformed)
 	if err != nil {
 		return nil, err
 	}
@@ -98,14 +98,14 @@ func parseDate(s string) (time.Time, error) {
 }
 
 // parsePresigned reads the X-Amz-* parameters of a presigned URL.
-func (v *Verifier) parsePresigned(q url.Values) (*signature, error) {
+func parsePresigned(q url.Values) (*signature, error) {
 	signed, err := time.Parse(amzDateLayout, q.Get("X-Amz-Date"))
 	seconds, serr := strconv.ParseUint(q.Get("X-Amz-Expires"), 10, 32)
 	expires := time.Duration(seconds) * time.Second
 	if q.Get("X-Amz-Algorithm") != sigV4Algorithm || err != nil || serr != nil || expires > maxExpires {
 		return nil, errQueryMalformed.WithMessage("X-Amz-Algorithm must be AWS4-HMAC-SHA256, X-Amz-Date a time such as 20060102T150405Z, and X-Amz-Expires a number of seconds up to a week.")
 	}
-	s, err := v.parseSignature(q.Get("X-Amz-Credential"), q.Get("X-Amz-Signature"), signed, errQueryMalformed)
+	s, err := parseSignature(q.Get("X-Amz-Credential"), q.Get("X-Amz-Signature"), signed, errQueryMalformed)
 	if err != nil {
 		return nil, err
 	}
@@ -113,16 +113,17 @@ func (v *Verifier) parsePresigned(q url.Values) (*signature, error) {
 	return s, nil
 }
 
-// parseSignature reads what headers and presigned URLs have in common. malformed is the error for a credential
-// of another day, region or service.
-func (v *Verifier) parseSignature(credential, value string, signed time.Time, malformed *s3.Error) (*signature, error) {
-	scope := signed.UTC().Format("20060102") + "/" + v.Region + "/s3/aws4_request"
-	accessKey, ok := strings.CutSuffix(credential, "/"+scope)
-	if !ok {
-		err := malformed.WithMessage("The credential is malformed; expecting \"<YOUR-AKID>/%s\".", scope)
-		err.Region = v.Region // clients sign again for this region
-		return nil, err
+// parseSignature reads what all kinds of signatures have in common. malformed is the error for a credential of another
+// day or service.
+func parseSignature(credential, value string, signed time.Time, malformed *s3.Error) (*signature, error) {
+	day := signed.UTC().Format("20060102")
+	accessKey, scope, _ := strings.Cut(credential, "/")
+	parts := strings.Split(scope, "/")
+	if len(parts) != 4 || parts[0] != day || parts[2] != "s3" || parts[3] != "aws4_request" {
+		return nil, malformed.WithMessage("The credential is malformed; expecting "+
+			"\"<YOUR-AKID>/%s/REGION/s3/aws4_request\".", day)
 	}
+
 	raw, _ := hex.DecodeString(value) // a malformed signature matches nothing
 	return &signature{accessKey: accessKey, scope: scope, value: raw, time: signed}, nil
 }

@@ -1,0 +1,88 @@
+package proxy
+
+import (
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"strings"
+
+	"coffer/proxy/objects"
+	"coffer/proxy/s3"
+)
+
+// getAttributes returns the attributes that the header x-amz-object-attributes names.
+func (p *Proxy) getAttributes(w http.ResponseWriter, rq *request) error {
+	asked := s3.SplitList(rq.Header.Get("X-Amz-Object-Attributes"))
+	if len(asked) == 0 {
+		return s3.ErrInvalidRequest.WithMessage("The x-amz-object-attributes header specifying the attributes to be " +
+			"retrieved is either missing or empty")
+	}
+
+	v, err := find(w.Header(), rq)
+	if errors.Is(err, s3.ErrMethodNotAllowed) {
+		// The version is a delete marker.
+		return s3.ErrNoSuchKey
+	}
+	if err != nil {
+		return err
+	}
+
+	var out s3.ObjectAttributes
+	o := v.Object
+	for _, name := range asked {
+		switch name {
+		case "ETag":
+			out.ETag = o.ETag
+		case "Checksum":
+			// S3 omits the number of parts only in this response.
+			value, _, _ := strings.Cut(o.Checksum.Value, "-")
+			out.Checksum = "<Checksum>" + s3.ChecksumXML(o.Checksum.Algo, value, o.Checksum.Type) + "</Checksum>"
+		case "ObjectParts":
+			out.ObjectParts, err = objectParts(rq, v)
+			if err != nil {
+				return err
+			}
+		case "StorageClass":
+			out.StorageClass = storageClass(o.Headers)
+		case "ObjectSize":
+			out.ObjectSize = &o.Size
+		default:
+			return s3.ErrInvalidArgument.WithMessage("Invalid attribute name specified.")
+		}
+	}
+
+	w.Header().Set("Last-Modified", s3.HTTPTime(o.ModTime()))
+	describeVersion(w.Header(), v)
+	return writeXML(w, http.StatusOK, out)
+}
+
+// objectParts returns a page of the parts of a multipart object. For other objects, it returns nil. The parts are
+// numbered from 1, as for a GET with partNumber.
+func objectParts(rq *request, v *objects.Version) (*s3.ObjectParts, error) {
+	parts, err := rq.store.Parts(v)
+	if err != nil || parts == nil {
+		return nil, err
+	}
+	limit, err := readCount(rq.Header, "X-Amz-Max-Parts", maxListed)
+	if err != nil {
+		return nil, err
+	}
+	marker, err := readCount(rq.Header, "X-Amz-Part-Number-Marker", 0)
+	if err != nil {
+		return nil, err
+	}
+
+	out := &s3.ObjectParts{MaxParts: min(limit, maxListed), Count: len(parts), Marker: marker}
+	rest := parts[min(marker, len(parts)):]
+	out.IsTruncated = len(rest) > out.MaxParts
+	checksum := v.Object.Checksum
+	for i, part := range rest[:min(len(rest), out.MaxParts)] {
+		entry := s3.ObjectPart{PartNumber: marker + i + 1, Size: part.Size}
+		if checksum.Type == s3.Composite {
+			entry.Checksum = s3.ChecksumXML(checksum.Algo, base64.StdEncoding.EncodeToString(part.Checksum), "")
+		}
+		out.Parts = append(out.Parts, entry)
+		out.NextMarker = entry.PartNumber
+	}
+	return out, nil
+}

@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"errors"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"coffer/proxy/index"
+	"coffer/proxy/s3"
+)
+
+// hostHint is the remedy for a program that puts the bucket into a host name that the gateway does not know.
+const hostHint = "If the program puts the bucket into the host name, set 'domain' below [gateway] in the settings of " +
+	"coffer, or switch the program to path-style addresses."
+
+// hostname returns the host name of the request, in lower case and without a port or a final dot.
+func (rq *request) hostname() string {
+	address := url.URL{Host: rq.Host}
+	return strings.TrimSuffix(strings.ToLower(address.Hostname()), ".")
+}
+
+// bucketInHost returns the bucket in the host name BUCKET.DOMAIN or BUCKET.localhost. Otherwise, it returns "".
+func bucketInHost(host, domain string) string {
+	if host == domain {
+		return ""
+	}
+	if bucket, ok := strings.CutSuffix(host, "."+domain); ok && domain != "" {
+		return bucket
+	}
+	if bucket, ok := strings.CutSuffix(host, ".localhost"); ok {
+		return bucket
+	}
+	return ""
+}
+
+// checkHost refuses a request whose host name is unknown, and begins with the name of another existing bucket. The
+// client probably means that bucket.
+//
+// Only operations that need no existing bucket call it. Without the check, the upload of an empty object would create a
+// bucket, and a listing of objects would seem to be empty.
+func (p *Proxy) checkHost(rq *request) error {
+	host := rq.hostname()
+	if host == p.config.Domain || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
+		return nil
+	}
+
+	// The name of a bucket may contain dots.
+	for end, c := range host {
+		bucket := host[:end]
+		if c != '.' || bucket == rq.bucket || !rq.who.mayUse(bucket) {
+			continue
+		}
+		_, err := rq.store.Bucket(bucket)
+		if err == nil {
+			return s3.ErrInvalidRequest.WithMessage("The host name begins with the bucket '%s'. Set 'domain' below "+
+				"[gateway] in the settings of coffer to the host name of the endpoint itself.", bucket)
+		}
+		if !errors.Is(err, index.ErrNoBucket) {
+			return err
+		}
+	}
+	return nil
+}
+
+// listsObjects reports whether a query has parameters of ListObjects.
+func listsObjects(query url.Values) bool {
+	return slices.ContainsFunc([]string{"delimiter", "encoding-type", "marker", "max-keys", "prefix"}, query.Has)
+}
+
+// location returns the URL of the object that a POST has created.
+func (p *Proxy) location(rq *request) string {
+	scheme := "http://"
+	if rq.TLS != nil || rq.Header.Get("X-Forwarded-Proto") == "https" {
+		scheme = "https://"
+	}
+
+	resource := rq.key
+	if bucketInHost(rq.hostname(), p.config.Domain) == "" {
+		resource = rq.bucket + "/" + rq.key
+	}
+	return scheme + rq.Host + "/" + s3.EscapePath(resource)
+}

@@ -1,0 +1,130 @@
+package proxy
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// at sends a request with another host name.
+func (w *wire) at(host string, c call) answered {
+	w.t.Helper()
+	r := w.request(c)
+	address := r.URL.Host
+	r.Host = host
+	r.URL.Host = host
+	w.sign(r)
+	r.URL.Host = address
+	return w.send(r)
+}
+
+// With a domain, the host name selects the bucket.
+func TestDomain(t *testing.T) {
+	w := newBucket(t, func(c *Config) { c.Domain = "S3.home" })
+	w.must(call{method: "PUT", path: "/with.dots"}, 200)
+	for _, tt := range []struct{ host, path, stored string }{
+		{"bucket.s3.home:9421", "/dump.sql.gz", "/bucket/dump.sql.gz"},
+		{"Bucket.S3.home.", "/a/b", "/bucket/a/b"},
+		{"with.dots.s3.home", "/key", "/with.dots/key"},
+		{"bucket.localhost", "/local", "/bucket/local"},
+		{"s3.home", "/bucket/path", "/bucket/path"},
+		{"bucket.nos3.home", "/with.dots/other", "/with.dots/other"},
+	} {
+		if a := w.at(tt.host, call{method: "PUT", path: tt.path, body: []byte(tt.host)}); a.status != 200 {
+			t.Fatalf("%s: %d %s", tt.host, a.status, a.body)
+		}
+		if got := w.get(tt.stored).body; string(got) != tt.host {
+			t.Errorf("%s contains %q", tt.stored, got)
+		}
+	}
+}
+
+// Without a domain, a request with the bucket in its host name is not taken for another operation.
+func TestUnknownHost(t *testing.T) {
+	w := newBucket(t)
+	for name, tt := range map[string]struct {
+		host string
+		call call
+	}{
+		"upload":            {"bucket.s3.home", call{method: "PUT", path: "/dump.sql.gz", body: randomBytes(1, 50_000)}},
+		"upload of nothing": {"bucket.s3.home", call{method: "PUT", path: "/empty.txt"}},
+		"missing bucket":    {"none.s3.home", call{method: "PUT", path: "/page.xml", body: []byte("<html></html>")}},
+		"listing":           {"bucket.s3.home", call{method: "GET", path: "/", query: "prefix=a"}},
+		"listing 2":         {"none.s3.home", call{method: "GET", path: "/", query: "list-type=2"}},
+	} {
+		a := w.at(tt.host, tt.call)
+		if a.status < 400 || !strings.Contains(string(a.body), "domain") {
+			t.Errorf("%s: %d %s, want an error that names the setting", name, a.status, a.body)
+		}
+	}
+	if a := w.at("none.s3.home", call{method: "DELETE", path: "/bucket", query: "uploadId=1"}); a.status != 501 {
+		t.Errorf("aborting an upload of the key bucket: %d %s", a.status, a.body)
+	}
+	if list := w.get("/").body; strings.Count(string(list), "<Name>") != 1 {
+		t.Errorf("want one bucket: %s", list)
+	}
+
+	// The host name of the endpoint itself may begin with the name of a bucket.
+	for _, c := range []call{{method: "GET", path: "/"}, {method: "PUT", path: "/bucket"}} {
+		if a := w.at("bucket.home", c); a.status != 200 {
+			t.Errorf("%s %s: %d %s", c.method, c.path, a.status, a.body)
+		}
+	}
+}
+
+// Each operation refuses a body that it does not understand, and changes nothing.
+func TestUnexpectedBody(t *testing.T) {
+	w := newBucket(t)
+	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
+	upload := w.startUpload("/bucket/key")
+
+	for route, op := range routes {
+		method, target, _ := strings.Cut(route, " ")
+		c := call{method: method, body: []byte("new"), payload: "UNSIGNED-PAYLOAD"}
+		c.path, c.query, _ = strings.Cut(target, "?")
+		if c.query == "uploadId" {
+			c.query = "partNumber=1&uploadId=" + upload
+		}
+		if copies[op.name] != nil {
+			c.header = header("X-Amz-Copy-Source", "/bucket/key", "X-Amz-Metadata-Directive", "REPLACE")
+		}
+
+		for _, length := range []int64{3, -1} {
+			r := w.request(c)
+			w.sign(r)
+			r.Body = io.NopCloser(r.Body)
+			r.ContentLength = length
+			if a := w.send(r); a.status != 400 {
+				t.Errorf("%s with length %d: %d %s", route, length, a.status, a.body)
+			}
+		}
+	}
+	if a := w.unsigned("OPTIONS", "/bucket/key", "new"); a.status != 400 {
+		t.Errorf("OPTIONS: %d %s", a.status, a.body)
+	}
+
+	if got := w.get("/bucket/key").body; string(got) != "old" {
+		t.Errorf("the object contains %q", got)
+	}
+	w.must(call{method: "DELETE", path: "/bucket/key", query: "uploadId=" + upload}, 204)
+}
+
+// A handler that forgets the body cannot report success.
+func TestForgottenBody(t *testing.T) {
+	for name, succeed := range map[string]func(*answer){
+		"status":     func(a *answer) { a.WriteHeader(http.StatusNoContent) },
+		"content":    func(a *answer) { io.WriteString(a, "done") },
+		"keep-alive": func(a *answer) { new(Proxy).keepAlive(&request{answer: a}, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if cause, _ := recover().(string); !strings.Contains(cause, "unread") {
+					t.Error("the response was sent")
+				}
+			}()
+			succeed(&answer{ResponseWriter: httptest.NewRecorder(), body: new(clientBody)})
+		})
+	}
+}

@@ -1,0 +1,89 @@
+package s3
+
+import (
+	"encoding/xml"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"unicode/utf8"
+)
+
+// TagsAttribute is the name under which [Attributes.Headers] contains the tags of an object, as [Tagging.Encode] returns
+// them. A GET does not return this header.
+const TagsAttribute = "x-amz-tagging"
+
+// The limits of S3. The lengths count characters.
+const (
+	maxTags     = 10
+	maxTagKey   = 128
+	maxTagValue = 256
+)
+
+// tagText matches the text that S3 allows in tags.
+var tagText = regexp.MustCompile(`^[\p{L}\p{Z}\p{N}_.:/=+\-@]*$`)
+
+var errInvalidTag = &Error{Code: "InvalidTag", Status: 400}
+
+// Tagging is a set of tags.
+type Tagging struct {
+	XMLName xml.Name `xml:"Tagging"`
+	Set     struct {
+		Tags []Tag `xml:"Tag"`
+	} `xml:"TagSet"`
+}
+
+// Tag is a label of an object.
+type Tag struct {
+	Key   string
+	Value string
+}
+
+// ParseTags reads tags in the form of a URL query, as the header x-amz-tagging has them. It sorts them by key.
+func ParseTags(encoded string) (Tagging, error) {
+	var tagging Tagging
+	query, err := url.ParseQuery(encoded)
+	if err != nil {
+		return tagging, ErrInvalidArgument.WithMessage("The header 'x-amz-tagging' shall be encoded as UTF-8 then " +
+			"URLEncoded URL query parameters without tag name duplicates.")
+	}
+
+	for _, key := range slices.Sorted(maps.Keys(query)) {
+		for _, value := range query[key] {
+			tagging.Set.Tags = append(tagging.Set.Tags, Tag{Key: key, Value: value})
+		}
+	}
+	return tagging, nil
+}
+
+// Encode returns the tags in the form of a URL query, or "" if there are none. It refuses tags that S3 does not allow.
+func (t Tagging) Encode() (string, error) {
+	if len(t.Set.Tags) > maxTags {
+		return "", &Error{Code: "BadRequest", Status: 400, Message: "Object tags cannot be greater than 10"}
+	}
+
+	query := make(url.Values)
+	for _, tag := range t.Set.Tags {
+		switch {
+		case query.Has(tag.Key):
+			return "", errInvalidTag.WithMessage("Cannot provide multiple Tags with the same key")
+		case tag.Key == "" || utf8.RuneCountInString(tag.Key) > maxTagKey || !tagText.MatchString(tag.Key):
+			return "", errInvalidTag.WithMessage("The TagKey you have provided is invalid")
+		case utf8.RuneCountInString(tag.Value) > maxTagValue || !tagText.MatchString(tag.Value):
+			return "", errInvalidTag.WithMessage("The TagValue you have provided is invalid")
+		}
+		query.Set(tag.Key, tag.Value)
+	}
+	return query.Encode(), nil
+}
+
+// SetTags returns a copy of the headers of an object with other tags. encoded comes from [Tagging.Encode].
+func SetTags(headers map[string]string, encoded string) map[string]string {
+	changed := make(map[string]string, len(headers)+1)
+	maps.Copy(changed, headers)
+	delete(changed, TagsAttribute)
+	if encoded != "" {
+		changed[TagsAttribute] = encoded
+	}
+	return changed
+}

@@ -1,0 +1,39 @@
+package sign
+
+import (
+	"crypto/hmac"
+	"time"
+
+	"coffer/proxy/s3"
+)
+
+// VerifyForm returns the key that signed the policy of an upload form. The names of the fields must be in lower case.
+// The caller must check the policy, which also says how long it is valid. The error is an *[s3.Error].
+func (v *Verifier) VerifyForm(fields map[string]string) (*Key, error) {
+	if fields["awsaccesskeyid"] != "" {
+		return nil, errVersion2
+	}
+	if fields["policy"] == "" {
+		return nil, s3.ErrAccessDenied
+	}
+
+	signed, err := time.Parse(amzDateLayout, fields["x-amz-date"])
+	if err != nil || fields["x-amz-algorithm"] != sigV4Algorithm {
+		return nil, s3.ErrInvalidArgument.WithMessage("x-amz-algorithm must be AWS4-HMAC-SHA256, " +
+			"and x-amz-date a time such as 20060102T150405Z.")
+	}
+	s, err := parseSignature(fields["x-amz-credential"], fields["x-amz-signature"], signed, s3.ErrInvalidArgument)
+	if err != nil {
+		return nil, err
+	}
+
+	key := v.Key(s.accessKey)
+	matches := hmac.Equal(hmacSHA256(signingKey(key.reveal(), s.scope), fields["policy"]), s.value)
+	switch {
+	case key == nil:
+		return nil, s3.ErrInvalidAccessKey
+	case !matches:
+		return nil, s3.ErrSignatureMismatch
+	}
+	return key, nil
+}
