@@ -30,6 +30,7 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/share"
+	"coffer/upstream/staging"
 )
 
 // Target is a disk, folder, bucket or server with backups. Its backups do not depend on other targets. It is safe for
@@ -65,6 +66,15 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 // Bucket returns the storage of the target. While the disk of the target is not mounted, each call
 // fails with [upstream.ErrUnavailable].
 func (t *Target) Bucket() upstream.Bucket { return t.bucket }
+
+// ObjectStore returns the storage of the target for the S3 endpoint. For an SSH server or a cloud drive, it collects
+// uploads in the state folder.
+func (t *Target) ObjectStore() upstream.ObjectStore {
+	if store, ok := t.Bucket().(upstream.ObjectStore); ok {
+		return store
+	}
+	return staging.New(t.bucket, filepath.Join(t.StateDir(), "staging"))
+}
 
 // targetsFolder is in the state folder. It contains a folder for each target.
 const targetsFolder = "targets"

@@ -30,7 +30,6 @@ import (
 	"coffer/proxy/objects"
 	"coffer/proxy/sign"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 // gatewayDrain is the time for running requests when the service stops.
@@ -163,14 +162,11 @@ func (g *gateway) use(m *machine.Machine) error {
 }
 
 func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
-	bucket, ok := target.Bucket().(upstream.ObjectStore)
-	if !ok {
-		return errors.New("the S3 gateway needs a folder or an S3 bucket as its target")
-	}
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: bucket, Keys: e, Term: g.term(e.claim), Access: keys, StateDir: filepath.Join(c.StateDir, "gateway"),
-		Region: e.settings.Region, Domain: e.settings.Domain, Log: g.log, Metrics: &g.metrics,
+		Bucket: target.ObjectStore(), Keys: e, Term: g.term(e.claim), Access: keys,
+		StateDir: filepath.Join(c.StateDir, "gateway"), Region: e.settings.Region, Domain: e.settings.Domain,
+		Log: g.log, Metrics: &g.metrics,
 	})
 	return err
 }

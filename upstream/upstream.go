@@ -1,7 +1,8 @@
 // Package upstream defines the interface of storage that is not trusted.
 //
 // [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every store can hold them. The S3 gateway needs an [ObjectStore], which only some stores are.
+// need nothing else, so every store can hold them. The S3 gateway needs an [ObjectStore]. Package staging makes one of
+// the stores that are none.
 // Methods that protect data belong to Bucket, so every store and every wrapper has them.
 //
 // Package buckettest tests this contract. Every store passes it.
@@ -67,8 +68,8 @@ type Bucket interface {
 	Close() error
 }
 
-// ObjectStore is a Bucket that can hold the data of the S3 gateway. It stores metadata, copies objects without
-// downloading them, and accepts an object in parts.
+// ObjectStore is a Bucket that can hold the data of the S3 gateway. It stores metadata, copies objects, and accepts an
+// object in parts.
 type ObjectStore interface {
 	Bucket
 

@@ -165,6 +165,13 @@ func (l *Later) CompleteMultipart(ctx context.Context, name, id string, parts []
 	return with(l, func(b *Bucket) (upstream.Info, error) { return b.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
+// ReadParts is [Bucket.ReadParts].
+func (l *Later) ReadParts(
+	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
+) error {
+	return l.do(func(b *Bucket) error { return b.ReadParts(name, id, parts, use) })
+}
+
 func (l *Later) AbortMultipart(ctx context.Context, name, id string) error {
 	return l.do(func(b *Bucket) error { return b.AbortMultipart(ctx, name, id) })
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 
@@ -131,18 +132,29 @@ func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts [
 
 // copyPart writes a part to w, if it has the ETag of p.
 func (f *Bucket) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
-	file, info, err := f.openPath(partsDir(id) + "/" + partFile(p.Number))
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("part %d was not uploaded", p.Number)
-	}
+	file, info, err := f.openPart(id, p)
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
-	if info.ETag != p.ETag {
-		return 0, fmt.Errorf("part %d has another ETag", p.Number)
-	}
 	return info.Size, copyRange(ctx, w, file, info.Size)
+}
+
+// openPart opens the file of a part, if it has the ETag of p. The caller closes it.
+func (f *Bucket) openPart(id string, p upstream.Part) (*os.File, upstream.Info, error) {
+	file, info, err := f.openPath(partsDir(id) + "/" + partFile(p.Number))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, info, fmt.Errorf("part %d was not uploaded", p.Number)
+	}
+	if err != nil {
+		return nil, info, err
+	}
+
+	if info.ETag != p.ETag {
+		_ = file.Close() // only read
+		return nil, info, fmt.Errorf("part %d has another ETag", p.Number)
+	}
+	return file, info, nil
 }
 
 func (f *Bucket) AbortMultipart(ctx context.Context, name, id string) error {

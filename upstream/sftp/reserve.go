@@ -20,6 +20,34 @@ const (
 // tidy creates the reserve file if it does not exist, and removes abandoned files. The reserve contains random bytes,
 // because a file system may compress zeros.
 func (b *Bucket) tidy(ctx context.Context, s *session) error {
+	if err := b.sweep(ctx, s); err != nil {
+		return err
+	}
+	if err := s.stat(ctx, b.path(layout.Reserve)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+
+	fill := func(f *file) error {
+		_, err := io.CopyN(f, rand.NewChaCha8([32]byte{}), reserveSize)
+		return err
+	}
+	return b.write(ctx, s, layout.Reserve, fill, func(temp string) error {
+		return b.moveIn(ctx, s, temp, layout.Reserve, true)
+	})
+}
+
+// sweepDaily calls sweep, unless it has done so in the last day. The S3 endpoint needs this, because a kill can leave
+// a file of any size behind, and because its writes never call tidy.
+func (b *Bucket) sweepDaily(ctx context.Context, s *session) {
+	now := time.Now()
+	last := b.swept.Load()
+	if now.Sub(time.Unix(last, 0)).Abs() >= 24*time.Hour && b.swept.CompareAndSwap(last, now.Unix()) {
+		_ = b.sweep(ctx, s) // a write must not fail for this, and the next day tries again
+	}
+}
+
+// sweep removes abandoned temporary files.
+func (b *Bucket) sweep(ctx context.Context, s *session) error {
 	parts, err := s.readDir(ctx, b.path(layout.Tmp))
 	if err != nil {
 		return err
@@ -31,11 +59,5 @@ func (b *Bucket) tidy(ctx context.Context, s *session) error {
 			}
 		}
 	}
-	if err := s.stat(ctx, b.path(layout.Reserve)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return b.write(ctx, s, layout.Reserve, func(f *file) error {
-		_, err := io.CopyN(f, rand.NewChaCha8([32]byte{}), reserveSize)
-		return err
-	}, true)
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"math"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pkg/sftp"
@@ -44,24 +45,32 @@ type Config struct {
 
 	// Folders are created once, by Create. If two machines created the same folder at the same time, a cloud drive
 	// would have two folders of this name, and show the files of only one. If Folders is empty, Put creates the folders
-	// that it needs.
+	// that it needs. It always does so outside of the repositories.
 	Folders []string
 
 	ReadOnly bool // the caller only reads, so a copy without hidden files does not get them
 }
 
-// Bucket is an [upstream.Bucket] in a folder of an SFTP server. It stores no metadata. SFTP has no conditional
-// replacement, so Put checks IfMatch before it writes, which is not atomic.
+// Bucket is an [upstream.Bucket] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
+// the conditions before it renames. This is atomic only among the conditional writes of one Bucket.
 type Bucket struct {
 	c Config
 
 	connecting chan struct{} // the lock of session: full while it is locked
 	session    *session      // nil before the first connection
+
+	names   [nameLocks]lock // held from the check of a condition to the rename
+	folders lock            // held while folders outside of the repositories are created or removed
+	swept   atomic.Int64    // when abandoned files were last removed, in Unix seconds
 }
 
 // New returns the bucket of c. It makes no request.
 func New(c Config) *Bucket {
-	return &Bucket{c: c, connecting: make(chan struct{}, 1)}
+	b := &Bucket{c: c, connecting: make(chan struct{}, 1), folders: make(lock, 1)}
+	for i := range b.names {
+		b.names[i] = make(lock, 1)
+	}
+	return b
 }
 
 // Open checks that the folder exists and contains a bucket.
@@ -84,10 +93,13 @@ func (b *Bucket) mark(ctx context.Context, s *session) error {
 	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.c.Folders...)); err != nil {
 		return err
 	}
-	return b.write(ctx, s, layout.Marker, func(f *file) error {
+	fill := func(f *file) error {
 		_, err := f.Write([]byte(layout.Version))
 		return err
-	}, true)
+	}
+	return b.write(ctx, s, layout.Marker, fill, func(temp string) error {
+		return b.moveIn(ctx, s, temp, layout.Marker, true)
+	})
 }
 
 // CreateFolders creates more folders, if [Config].Folders is used. Otherwise it does nothing, because Put creates
@@ -174,8 +186,8 @@ func (b *Bucket) describeError(verb, name string, err error) error {
 }
 
 func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if len(o.Meta) > 0 {
-		return upstream.Info{}, b.describeError("storing", name, fmt.Errorf("metadata: %w", errors.ErrUnsupported))
+	if err := upstream.CheckMeta(o.Meta); err != nil {
+		return upstream.Info{}, b.describeError("storing", name, err)
 	}
 	rewind := upstream.Rewinder(body)
 	info, err := b.c.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
@@ -187,10 +199,14 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 		if err != nil {
 			return info, err
 		}
-		info, err = b.put(ctx, s, name, body, size, !o.IfAbsent)
+		if !strings.HasPrefix(name, repositories) {
+			b.sweepDaily(ctx, s)
+		}
+
+		info, err = b.put(ctx, s, name, body, size, o)
 		if o.Reserve && rewind != nil && errors.Is(err, upstream.ErrFull) &&
 			s.remove(ctx, b.path(layout.Reserve)) == nil && rewind() == nil {
-			info, err = b.put(ctx, s, name, body, size, !o.IfAbsent)
+			info, err = b.put(ctx, s, name, body, size, o)
 		}
 		if o.Reserve && err == nil {
 			_ = b.tidy(ctx, s) // if the disk is full, a later call creates the reserve
@@ -200,17 +216,21 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 	return info, b.describeError("storing", name, err)
 }
 
-func (b *Bucket) put(ctx context.Context, s *session, name string, body io.Reader, size int64, replace bool) (upstream.Info, error) {
-	info := upstream.Info{Name: name}
-	err := b.write(ctx, s, layout.Path(name), func(f *file) (err error) {
+func (b *Bucket) put(
+	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	info := upstream.Info{Name: name, Meta: o.Meta}
+	fill := func(f *file) (err error) {
 		if info.Size, err = upstream.CopyBody(ctx, f, body, size); err != nil {
 			return err
 		}
 		var tail []byte
-		tail, info.ETag = layout.NewTail(info.Size, nil)
+		tail, info.ETag = layout.NewTail(info.Size, o.Meta)
 		_, err = f.Write(tail)
 		return err
-	}, replace)
+	}
+
+	err := b.write(ctx, s, layout.Path(name), fill, func(temp string) error { return b.commit(ctx, s, temp, name, o) })
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -218,9 +238,10 @@ func (b *Bucket) put(ctx context.Context, s *session, name string, body io.Reade
 	return info, nil
 }
 
-// write creates the file at dst with the content that fill writes. If a file exists
-// there, write replaces it or returns ErrExists.
-func (b *Bucket) write(ctx context.Context, s *session, dst string, fill func(*file) error, replace bool) error {
+// write creates the file at dst. fill writes the content to a temporary file, and commit renames this file.
+func (b *Bucket) write(
+	ctx context.Context, s *session, dst string, fill func(*file) error, commit func(temp string) error,
+) error {
 	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
 	f, err := s.create(ctx, temp)
 	if errors.Is(err, fs.ErrNotExist) && dst != layout.Marker { // the disk or the empty folder is gone
@@ -235,13 +256,7 @@ func (b *Bucket) write(ctx context.Context, s *session, dst string, fill func(*f
 		err = f.finish()
 	}
 	if err == nil {
-		err = b.rename(ctx, s, temp, b.path(dst), replace)
-		// The folder may be missing. Servers do not agree on the error for this.
-		if isAnswer(err) && len(b.c.Folders) == 0 && dst != layout.Marker {
-			if err = b.makeDir(ctx, s, path.Dir(dst)); err == nil {
-				err = b.rename(ctx, s, temp, b.path(dst), replace)
-			}
-		}
+		err = commit(temp)
 	}
 	if err != nil {
 		err = b.explain(ctx, s, err) // explain measures the free space, and abandon frees some
@@ -409,6 +424,7 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 		for range maxCopies {
 			err := b.confirmFailure(ctx, func() error { return s.remove(ctx, b.path(layout.Path(name))) })
 			if errors.Is(err, fs.ErrNotExist) {
+				b.removeEmptyFolders(ctx, s, name)
 				return b.mounted(ctx, s)
 			}
 			if err != nil {

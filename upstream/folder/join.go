@@ -1,0 +1,71 @@
+package folder
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"coffer/upstream"
+)
+
+// ReadParts calls use with the content and the metadata that [Bucket.CompleteMultipart] would give the object. The
+// upload stays. body is valid until use returns, and an error of use is returned unchanged.
+func (f *Bucket) ReadParts(
+	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
+) error {
+	meta, err := f.uploadOf(name, id)
+	if err == nil {
+		err = upstream.CheckParts(parts)
+	}
+	if err != nil {
+		return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
+	}
+
+	joined := &joinedParts{bucket: f, id: id, parts: parts}
+	var size int64
+	for _, part := range parts {
+		file, info, err := f.openPart(id, part)
+		if err != nil {
+			return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
+		}
+		_ = file.Close() // only read
+
+		size += info.Size
+		joined.ends = append(joined.ends, size)
+	}
+	return use(io.NewSectionReader(joined, 0, size), meta)
+}
+
+// joinedParts reads the parts of an upload as one file. It keeps no file open, because there may be 10,000 parts.
+type joinedParts struct {
+	bucket *Bucket
+	id     string
+	parts  []upstream.Part
+	ends   []int64 // for each part, the offset after its last byte
+}
+
+func (j *joinedParts) ReadAt(p []byte, off int64) (total int, err error) {
+	for total < len(p) && err == nil {
+		var n int
+		n, err = j.readPart(p[total:], off+int64(total))
+		total += n
+	}
+	return total, err
+}
+
+// readPart reads from the part that contains the offset off, at most up to the end of this part.
+func (j *joinedParts) readPart(p []byte, off int64) (int, error) {
+	i, _ := slices.BinarySearch(j.ends, off+1)
+	if i == len(j.parts) {
+		return 0, io.EOF
+	}
+
+	file, info, err := j.bucket.openPart(j.id, j.parts[i])
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+
+	left := j.ends[i] - off
+	return file.ReadAt(p[:min(int64(len(p)), left)], info.Size-left)
+}

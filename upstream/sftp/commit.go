@@ -1,0 +1,92 @@
+package sftp
+
+import (
+	"context"
+	"hash/crc32"
+	"path"
+	"strings"
+
+	"coffer/upstream"
+	"coffer/upstream/layout"
+)
+
+// repositories is the prefix of the names that several machines write at the same time. The other folders belong to the
+// S3 endpoint, which has only one writer.
+const repositories = "repo/"
+
+// nameLocks is the number of locks that the names of objects share.
+const nameLocks = 64
+
+// lock is a mutex whose callers can give up. It is full while it is locked.
+type lock chan struct{}
+
+// hold calls fn while it holds the lock.
+func (l lock) hold(ctx context.Context, fn func() error) error {
+	select {
+	case l <- struct{}{}:
+		defer func() { <-l }()
+		return fn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// commit makes the complete file temp the object name, if the conditions of o hold.
+func (b *Bucket) commit(ctx context.Context, s *session, temp, name string, o upstream.PutOptions) error {
+	if !o.IfAbsent && o.IfMatch == "" {
+		return b.moveIn(ctx, s, temp, layout.Path(name), true)
+	}
+
+	// Another write may have ended while this one was sending its body.
+	return b.names[crc32.ChecksumIEEE([]byte(name))%nameLocks].hold(ctx, func() error {
+		if err := o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) }); err != nil {
+			return err
+		}
+		return b.moveIn(ctx, s, temp, layout.Path(name), !o.IfAbsent)
+	})
+}
+
+// moveIn renames temp to dst, a path of the layout, and creates the folder of dst if necessary. If a file exists at
+// dst, moveIn replaces it or returns ErrExists.
+func (b *Bucket) moveIn(ctx context.Context, s *session, temp, dst string, replace bool) error {
+	// The folder may be missing. Servers do not agree on the error for this.
+	err := b.rename(ctx, s, temp, b.path(dst), replace)
+	if !isAnswer(err) || dst == layout.Marker {
+		return err
+	}
+
+	again := func() error {
+		if err := b.makeDir(ctx, s, path.Dir(dst)); err != nil {
+			return err
+		}
+		return b.rename(ctx, s, temp, b.path(dst), replace)
+	}
+	switch {
+	case !strings.HasPrefix(dst, repositories):
+		return b.folders.hold(ctx, again)
+	case len(b.c.Folders) == 0:
+		return again()
+	}
+	return err
+}
+
+// removeEmptyFolders removes the folders of a deleted object of the S3 endpoint, as far as they are empty. Programs use
+// a new folder for each upload or each day, and each folder costs a request in a listing.
+//
+// A cloud drive keeps its folders. It deletes a folder with all content, and its listing may lack new files.
+func (b *Bucket) removeEmptyFolders(ctx context.Context, s *session, name string) {
+	if b.c.Drive || strings.HasPrefix(name, repositories) {
+		return
+	}
+
+	// The first folder that is not empty ends the loop. A folder that stays after another error does no harm. Folders at
+	// the top stay, because other machines may be about to use them.
+	_ = b.folders.hold(ctx, func() error {
+		for dir := path.Dir(layout.Path(name)); strings.Contains(dir, "/"); dir = path.Dir(dir) {
+			if err := call(ctx, s, func() error { return s.RemoveDirectory(b.path(dir)) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

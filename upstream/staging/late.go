@@ -1,0 +1,127 @@
+package staging
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"coffer/upstream"
+)
+
+// lateness is how long a bucket that lists late may hide a new object. See [upstream.Bucket].
+const lateness = time.Hour
+
+// lateBucket wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
+// also deny that a new object exists. A caller would then take the object for lost, or for deleted.
+//
+// lateBucket remembers its recent writes, and returns [upstream.ErrUnavailable] for those that the bucket hides.
+type lateBucket struct {
+	upstream.Bucket
+
+	dir   string       // has an empty file for each recent write, so that the next process knows it, too
+	swept atomic.Int64 // when old files were last removed, in Unix seconds
+}
+
+func (b *lateBucket) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	info, err := b.Bucket.Put(ctx, name, body, size, o)
+	if err != nil {
+		return info, err
+	}
+
+	if err := b.remember(name); err != nil {
+		return upstream.Info{}, fmt.Errorf("recording the write of %q: %w", name, err)
+	}
+	return info, nil
+}
+
+func (b *lateBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	body, info, err := b.Bucket.Get(ctx, name, off, n)
+	return body, info, b.doubtAbsence(name, err)
+}
+
+func (b *lateBucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+	info, err := b.Bucket.Head(ctx, name)
+	return info, b.doubtAbsence(name, err)
+}
+
+// Delete fails while the bucket hides the object. Otherwise, the deletion would succeed, and the object would appear
+// later.
+func (b *lateBucket) Delete(ctx context.Context, name string) error {
+	if !b.isRecent(name) {
+		return b.Bucket.Delete(ctx, name)
+	}
+
+	if _, err := b.Head(ctx, name); err != nil && !errors.Is(err, upstream.ErrDamaged) {
+		return err
+	}
+
+	// The record goes first. Otherwise, a kill could make the deleted object look hidden.
+	if err := os.Remove(b.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("recording the deletion of %q: %w", name, err)
+	}
+	return b.Bucket.Delete(ctx, name)
+}
+
+// doubtAbsence returns err, unless it claims that a recently written object does not exist.
+func (b *lateBucket) doubtAbsence(name string, err error) error {
+	if errors.Is(err, upstream.ErrNotExist) && b.isRecent(name) {
+		return fmt.Errorf("the cloud drive has accepted %q, but does not show it yet: %w", name, upstream.ErrUnavailable)
+	}
+	return err
+}
+
+func (b *lateBucket) file(name string) string {
+	return filepath.Join(b.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
+}
+
+func (b *lateBucket) isRecent(name string) bool {
+	info, err := os.Stat(b.file(name))
+	return err == nil && time.Since(info.ModTime()).Abs() < lateness
+}
+
+// remember records that name was written now. Once an hour, it also removes old records.
+func (b *lateBucket) remember(name string) error {
+	if err := os.MkdirAll(b.dir, 0o700); err != nil {
+		return err
+	}
+
+	now := time.Now()
+	if last := b.swept.Load(); now.Sub(time.Unix(last, 0)).Abs() >= lateness && b.swept.CompareAndSwap(last, now.Unix()) {
+		if err := b.sweep(); err != nil {
+			return err
+		}
+	}
+
+	if err := os.WriteFile(b.file(name), nil, 0o600); err != nil {
+		return err
+	}
+	return os.Chtimes(b.file(name), now, now)
+}
+
+// sweep removes the records of writes that the bucket must show by now.
+func (b *lateBucket) sweep() error {
+	files, err := os.ReadDir(b.dir)
+	if err != nil {
+		return err
+	}
+
+	for _, file := range files {
+		info, err := file.Info()
+		if err == nil && time.Since(info.ModTime()).Abs() >= lateness {
+			err = os.Remove(filepath.Join(b.dir, file.Name()))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+// Package staging makes an [upstream.ObjectStore] of a bucket that cannot join parts or copy objects, such as an SSH
+// server or a cloud drive.
+//
+// A [Store] collects the parts of an upload in a local folder, and sends them as one object when the upload is
+// completed. It copies an object by reading and writing it. No write succeeds before the bucket has the whole object,
+// so the loss of the local folder costs only unfinished uploads.
+//
+// The bucket must store metadata, and check the conditions of a write. All methods are safe for concurrent use.
+package staging
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+
+	"coffer/upstream"
+	"coffer/upstream/folder"
+)
+
+// spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
+const spareRoom = 256 << 20
+
+// Store is an [upstream.ObjectStore] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
+type Store struct {
+	upstream.Bucket
+
+	uploads  *folder.Later // contains no objects; removes what a killed process has left behind
+	arriving atomic.Int64  // the size of all parts that are being written
+}
+
+// New returns a store for b. It creates the local folder dir when it needs it. Each bucket needs a folder of its own.
+func New(b upstream.Bucket, dir string) *Store {
+	if b.ListsLate() {
+		b = &lateBucket{Bucket: b, dir: filepath.Join(dir, "recent")}
+	}
+
+	find := func() (string, error) { return filepath.Join(dir, "uploads"), nil }
+	return &Store{Bucket: b, uploads: folder.NewLater(find)}
+}
+
+// Close closes the local folder and the bucket.
+func (s *Store) Close() error { return errors.Join(s.uploads.Close(), s.Bucket.Close()) }
+
+// Copy implements [upstream.ObjectStore]. The content passes through this machine, but is not stored here.
+func (s *Store) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+	defer upstream.Describe(&err, "copying %q to %q", src, dst)
+
+	body, info, err := s.Get(ctx, src, 0, -1)
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	defer body.Close()
+
+	if err := o.CheckSource(info); err != nil {
+		return upstream.Info{}, err
+	}
+	return s.Put(ctx, dst, body, info.Size, o)
+}
+
+// StartMultipart implements [upstream.ObjectStore]. It sends no request.
+func (s *Store) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	if err := s.prepare(ctx); err != nil {
+		return "", err
+	}
+
+	id, err := s.uploads.StartMultipart(ctx, name, o)
+	return id, localError(err)
+}
+
+// PutPart implements [upstream.ObjectStore]. If the local disk has no room, the error is [syscall.ENOSPC].
+func (s *Store) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+	if err := s.prepare(ctx); err != nil {
+		return "", err
+	}
+
+	arriving := s.arriving.Add(size)
+	defer s.arriving.Add(-size)
+	free, err := s.uploads.Free(ctx)
+	if err != nil {
+		return "", err
+	}
+	if free-arriving < spareRoom {
+		return "", fmt.Errorf("collecting part %d of %q on the local disk: %w", number, name, syscall.ENOSPC)
+	}
+
+	etag, err := s.uploads.PutPart(ctx, name, id, number, body, size)
+	return etag, localError(err)
+}
+
+// CompleteMultipart implements [upstream.ObjectStore]. It takes as long as the upload of the whole object. After an
+// error, the parts stay, so the caller can try again.
+func (s *Store) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (info upstream.Info, err error) {
+	if err := s.prepare(ctx); err != nil {
+		return upstream.Info{}, err
+	}
+
+	err = s.uploads.ReadParts(name, id, parts, func(body *io.SectionReader, meta map[string]string) error {
+		o.Meta = meta
+		info, err = s.Put(ctx, name, body, body.Size(), o)
+		return err
+	})
+	if err != nil {
+		return upstream.Info{}, err
+	}
+
+	// The object is stored. If the parts cannot be removed now, the folder removes them after a week.
+	_ = s.uploads.AbortMultipart(context.WithoutCancel(ctx), name, id)
+	return info, nil
+}
+
+// AbortMultipart implements [upstream.ObjectStore]. It sends no request.
+func (s *Store) AbortMultipart(ctx context.Context, name, id string) error {
+	if err := s.prepare(ctx); err != nil {
+		return err
+	}
+	return localError(s.uploads.AbortMultipart(ctx, name, id))
+}
+
+// ListMultipart implements [upstream.ObjectStore]. It lists only the uploads of this machine.
+func (s *Store) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	if err := s.prepare(ctx); err != nil {
+		return err
+	}
+	return s.uploads.ListMultipart(ctx, prefix, fn)
+}
+
+// prepare creates the folder of the uploads, unless it exists.
+func (s *Store) prepare(ctx context.Context) error {
+	if s.uploads.Open(ctx) == nil {
+		return nil
+	}
+	return localError(s.uploads.Create(ctx))
+}
+
+// localError converts an error of the local folder, so that a full local disk does not look like a full target.
+func localError(err error) error {
+	if errors.Is(err, upstream.ErrFull) {
+		return upstream.Reword(syscall.ENOSPC, "collecting an upload on the local disk: "+err.Error())
+	}
+	return err
+}
