@@ -33,6 +33,9 @@ type Status struct {
 	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint; package service sets it
 	Notified []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 
+	// EndpointHealth is absent if the S3 endpoint is off. Package service sets it.
+	EndpointHealth *EndpointHealth `json:"endpoint_health,omitempty"`
+
 	now time.Time // the moment that the status describes
 }
 

@@ -72,11 +72,14 @@ func OpenStorage(ctx context.Context, t config.Target) (open.Storage, error) {
 	return open.Bucket(ctx, c)
 }
 
+// probeFolder contains the objects that test a storage.
+const probeFolder = "coffer-test/"
+
 // Probe writes a small object, reads it back and deletes it. skew is how far the clock of the storage is ahead.
 // S3 returns whole seconds, so a skew of a second means nothing.
 func Probe(ctx context.Context, b upstream.Bucket) (skew time.Duration, err error) {
 	began := time.Now()
-	name, body := "coffer-test/"+rand.Text(), []byte(rand.Text())
+	name, body := probeFolder+rand.Text(), []byte(rand.Text())
 	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
 	}

@@ -44,8 +44,9 @@ type Target struct {
 	guard   *share.Guard // for each access to the folder that does not use bucket
 	metrics telemetry.Lease
 
-	mu           sync.Mutex // never held during a request; protects repos
+	mu           sync.Mutex // never held during a request; protects repos and staging
 	repos        map[seal.StoreID]*backup.Repo
+	staging      *staging.Store            // nil until ObjectStore needs it
 	endpointKeys atomic.Pointer[seal.Keys] // cached by EndpointKeys
 }
 
@@ -73,7 +74,14 @@ func (t *Target) ObjectStore() upstream.ObjectStore {
 	if store, ok := t.Bucket().(upstream.ObjectStore); ok {
 		return store
 	}
-	return staging.New(t.bucket, filepath.Join(t.StateDir(), "staging"))
+
+	// All callers share one store, because it counts the parts that are arriving.
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.staging == nil {
+		t.staging = staging.New(t.bucket, filepath.Join(t.StateDir(), "staging"))
+	}
+	return t.staging
 }
 
 // targetsFolder is in the state folder. It contains a folder for each target.

@@ -103,6 +103,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.WriteHeader(http.StatusOK)
 	}
 	p.account(a, rq, time.Since(start), err)
+	p.report(rq, err)
 	if err != nil && a.status == statusHungUp {
 		panic(http.ErrAbortHandler)
 	}

@@ -24,6 +24,7 @@ var ErrNotRunning = errors.New("the service is not running")
 const (
 	answerTimeout = 30 * time.Second // for requests that the service answers at once
 	stopTimeout   = 90 * time.Second // running backups write a checkpoint first
+	testTimeout   = 5 * time.Minute  // the endpoint with the earlier settings finishes its requests first
 )
 
 // Client talks to a service over its control socket.
@@ -67,6 +68,13 @@ func (c *Client) TestNotify(ctx context.Context) ([]notify.Delivery, error) {
 // CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
 func (c *Client) CheckObjects(ctx context.Context, q ObjectCheck) (lost []string, err error) {
 	return ask[[]string](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
+}
+
+// TestEndpoint waits until the S3 endpoint listens, and lets the service store and read a test object at its target.
+// The service may lack what a terminal has, such as an SSH agent.
+func (c *Client) TestEndpoint(ctx context.Context) error {
+	_, err := ask[struct{}](ctx, c, testTimeout, "/endpoint", request{})
+	return err
 }
 
 // LoginURL returns a link to the page. It works once, for a few minutes.

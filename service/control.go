@@ -79,6 +79,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		answer, err = s.login(ctx)
 	case "/objects":
 		answer, err = s.gateway.checkObjects(retry.Long(ctx), q.Objects)
+	case "/endpoint":
+		answer, err = struct{}{}, s.gateway.testEndpoint(ctx)
 	case "/stop":
 		err = s.stopAndHold(w)
 	default:

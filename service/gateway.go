@@ -55,6 +55,7 @@ type endpoint struct {
 	target   *machine.Target
 	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
+	health   health
 }
 
 // problems returns what the user should know.
@@ -68,6 +69,8 @@ func (g *gateway) problems() (all []daemon.Problem) {
 		add("gateway", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
 	} else if g.now != nil && g.other != nil {
 		add("gateway", "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
+	} else if g.now != nil {
+		all = g.now.health.problems(g.now.target)
 	}
 	if g.now == nil {
 		return all
@@ -83,14 +86,15 @@ func (g *gateway) problems() (all []daemon.Problem) {
 }
 
 // term implements [objects.Term] for a target.
-func (g *gateway) term(e *machine.Endpoint) objects.Term {
+func (g *gateway) term(e *endpoint) objects.Term {
 	return func(ctx context.Context) (first, number uint64, err error) {
-		first, number, err = e.Term(ctx)
+		first, number, err = e.claim.Term(ctx)
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.other = nil; errors.Is(err, machine.ErrOtherEndpoint) {
 			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrTerm, err)
 		}
+		e.health.noteOwn(proxy.Result{Err: err})
 		return first, number, err
 	}
 }
@@ -164,7 +168,7 @@ func (g *gateway) use(m *machine.Machine) error {
 func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: target.ObjectStore(), Keys: e, Term: g.term(e.claim), Access: keys,
+		Bucket: target.ObjectStore(), Keys: e, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
 		StateDir: filepath.Join(c.StateDir, "gateway"), Region: e.settings.Region, Domain: e.settings.Domain,
 		Log: g.log, Metrics: &g.metrics,
 	})
@@ -232,8 +236,8 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 	var parts errgroup.Group
 	parts.Go(func() error {
 		defer end()
-		meet(ctx, e.target)
-		all := g.ports.open(ctx, "S3 gateway", on(e.settings.Listen))
+		e.meet(ctx)
+		all := g.ports.open(ctx, "S3 gateway", e.listen)
 		if all == nil {
 			return nil
 		}
@@ -295,14 +299,29 @@ func (g *gateway) url() string {
 // Keys returns the keys of the objects.
 func (e *endpoint) Keys() (*seal.Keys, error) { return e.target.EndpointKeys() }
 
+// listen tries to open the port of the endpoint.
+func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {
+	all, err := on(e.settings.Listen)(ctx)
+	e.health.notePort(err)
+	return all, err
+}
+
 // meet asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
-func meet(ctx context.Context, t *machine.Target) {
+func (e *endpoint) meet(ctx context.Context) {
+	ask := func(ctx context.Context) error {
+		_, err := e.target.MeetEndpoint(ctx)
+		if err != nil {
+			e.health.noteOwn(proxy.Result{Err: err})
+		}
+		return err
+	}
+
 	first, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	_, err := t.MeetEndpoint(first)
+	err := ask(first)
 	go func() {
 		for err != nil && sleep(ctx, time.Minute) {
-			_, err = t.MeetEndpoint(ctx)
+			err = ask(ctx)
 		}
 	}()
 }

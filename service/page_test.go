@@ -72,6 +72,8 @@ func TestPage(t *testing.T) {
 	p.saved(time.Time{})
 	v := p.visit("Everything is backed up")
 	v.get("/", "Home/docs")
+	p.until("the endpoint", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
+	v.get("/", "<small>works</small>")
 	v.get("/restore", "Home/docs")
 	v.get("/restore?path=~/docs/Recipes", "cake.md")
 	v.get("/restore?find=CAKE", "Home/docs/Recipes/cake.md")

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"coffer/daemon"
@@ -37,6 +38,7 @@ func (p *ports) open(ctx context.Context, what string, listen func(context.Conte
 		}
 		select {
 		case <-ctx.Done():
+			p.note(what, nil) // the server no longer needs a port
 			return nil
 		case <-time.After(portRetry):
 		}
@@ -76,6 +78,15 @@ func (p *ports) problems() []daemon.Problem {
 	}
 	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS], "sudo lsof -iTCP -sTCP:LISTEN")
 	return []daemon.Problem{{Kind: "listen", Minor: true, Text: strings.Join(all, "; "), General: "another program uses a port of the service", Hint: "To see which program uses it: " + list}}
+}
+
+// PortIsTaken reports whether a program listens at address, so that the service could not.
+func PortIsTaken(ctx context.Context, address string) bool {
+	all, err := on(address)(ctx)
+	if err == nil {
+		all[0].Close()
+	}
+	return errors.Is(err, syscall.EADDRINUSE)
 }
 
 func on(address string) func(context.Context) ([]net.Listener, error) {

@@ -141,6 +141,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 func (s *service) Status() daemon.Status {
 	st := s.Daemon.Status()
 	st.Endpoint = s.gateway.url()
+	st.EndpointHealth = s.gateway.health()
 	return st
 }
 

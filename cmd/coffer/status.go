@@ -13,6 +13,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/daemon/upkeep"
+	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -141,8 +142,24 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 			fmt.Fprintf(t, "  %s\t%s\n", human.Line(x.Name), x.Kind())
 		}
 	}
+	if line := s.endpointLine(&m.Settings.Gateway); line != "" {
+		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
+	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
 	return t.Flush()
+}
+
+// endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
+func (s *status) endpointLine(g *config.Gateway) string {
+	switch {
+	case s.Service == nil && g.Listen != "":
+		return "The S3 endpoint does not run."
+	case s.Service == nil || s.Service.EndpointHealth == nil:
+		return ""
+	case s.Service.Endpoint == "":
+		return fmt.Sprintf("The S3 endpoint %v.", s.Service.EndpointHealth)
+	}
+	return fmt.Sprintf("The S3 endpoint at %s %v.", s.Service.Endpoint, s.Service.EndpointHealth)
 }
 
 // problems returns the service's problems that neither the headline nor the findings mention.

@@ -30,10 +30,8 @@ func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Re
 	if err != nil {
 		return 0, nil, err
 	}
-	if !c.exists {
-		if err := c.MakeBucket(ctx, name, minio.MakeBucketOptions{}); err != nil {
-			return 0, nil, fmt.Errorf("creating bucket %q: %w", name, err)
-		}
+	if err := c.create(ctx); err != nil {
+		return 0, nil, err
 	}
 	err = repo.Walk(ctx, s, "", func(file string, e backup.Entry) error {
 		if e.Dir() && !e.Missing {

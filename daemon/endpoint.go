@@ -1,0 +1,34 @@
+package daemon
+
+import (
+	"time"
+
+	"coffer/internal/human"
+)
+
+// The states of an [EndpointHealth].
+const (
+	EndpointStarting = "starting"
+	EndpointWorking  = "working"
+	EndpointFailing  = "failing"
+)
+
+// EndpointHealth is the state of the S3 endpoint, from the results of its last requests.
+type EndpointHealth struct {
+	State     string    `json:"state"`               // "starting", "working" or "failing"
+	Error     string    `json:"error,omitempty"`     // why it fails
+	LastWrite time.Time `json:"last_write,omitzero"` // when a program last stored something; absent after a restart
+}
+
+// String returns the state for people, such as "works, last write 2 minutes ago".
+func (h EndpointHealth) String() string {
+	switch {
+	case h.State == EndpointFailing:
+		return "does not work: " + h.Error
+	case h.State == EndpointStarting:
+		return "is starting"
+	case h.LastWrite.IsZero():
+		return "works"
+	}
+	return "works, last write " + human.Ago(h.LastWrite, time.Now())
+}

@@ -1,0 +1,36 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+
+	"coffer/proxy/s3"
+)
+
+// Result says whether the gateway and its storage have worked for a request.
+type Result struct {
+	Write bool  // the request stores data
+	Err   error // nil: the storage has done its part
+}
+
+// report passes the result of a request to [Config].Report. Mistakes of clients say nothing about the storage, and
+// neither do answers from the index.
+func (p *Proxy) report(rq *request, err error) {
+	if p.config.Report == nil {
+		return
+	}
+
+	var stores bool
+	switch rq.op.name {
+	case "PutObject", "PostObject", "CopyObject", "CompleteMultipartUpload", "CreateBucket":
+		stores = true
+	}
+
+	failure, failed := errors.AsType[*s3.Error](err)
+	switch {
+	case failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil:
+		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
+	case err == nil && (stores || rq.op.name == "GetObject"):
+		p.config.Report(Result{Write: stores})
+	}
+}

@@ -1,0 +1,211 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"syscall"
+	"time"
+
+	"coffer/daemon"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/proxy"
+	"coffer/proxy/objects"
+	"coffer/upstream"
+)
+
+// unusedTold is how long the endpoint may be without its target before this is a problem, if no request fails
+// meanwhile. A laptop is often offline.
+const unusedTold = time.Hour
+
+// health sums up the results of an endpoint's last requests. The endpoint reads its claim at the target each minute, so
+// there are results even if no program uses it.
+type health struct {
+	mu sync.Mutex
+
+	tried     bool  // the endpoint has tried to open its port
+	portError error // the result of the last try
+
+	answered  bool      // the target has answered at least once
+	lastWrite time.Time // of a program, and successful
+	failure   error     // nil: the endpoint works
+	refused   bool      // a program has got the failure
+	lasting   bool      // only a write can show that the failure is over, for example on a full disk
+}
+
+// notePort records an attempt to open the port.
+func (h *health) notePort(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.tried = true
+	h.portError = err
+}
+
+// port returns the result of the last attempt to open the port.
+func (h *health) port() (tried bool, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.tried, h.portError
+}
+
+// noteRequest records the result of a program's request.
+func (h *health) noteRequest(r proxy.Result) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if r.Err != nil {
+		h.failure = r.Err
+		h.refused = true
+		h.lasting = r.Write && !isOutage(r.Err)
+		return
+	}
+	if r.Write {
+		h.lastWrite = time.Now()
+	}
+	h.succeed(r.Write)
+}
+
+// noteOwn records the result of a request that the endpoint has sent by itself.
+func (h *health) noteOwn(r proxy.Result) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	switch {
+	case r.Err == nil:
+		h.succeed(r.Write)
+	case !h.refused && !errors.Is(r.Err, context.Canceled):
+		h.failure = r.Err
+	}
+}
+
+// succeed records a success at the target. The caller holds the lock.
+func (h *health) succeed(write bool) {
+	h.answered = true
+	if write || !h.lasting {
+		h.failure = nil
+		h.refused = false
+		h.lasting = false
+	}
+}
+
+// isOutage reports whether err means that the endpoint can neither read nor write now.
+func isOutage(err error) bool { return isSilence(err) || errors.Is(err, objects.ErrTerm) }
+
+// isSilence reports whether err means that the target is offline or unplugged.
+func isSilence(err error) bool {
+	return errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// status describes the endpoint at the target t.
+func (h *health) status(t *machine.Target) daemon.EndpointHealth {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	s := daemon.EndpointHealth{State: daemon.EndpointWorking, LastWrite: h.lastWrite}
+	switch {
+	case h.portError != nil:
+		s.State = daemon.EndpointFailing
+		s.Error = "it cannot open its port"
+	case h.failure != nil:
+		s.State = daemon.EndpointFailing
+		s.Error, _ = explainFailure(t, h.failure)
+	case !h.tried || !h.answered:
+		s.State = daemon.EndpointStarting
+	}
+	return s
+}
+
+// problems returns the failure of the endpoint at the target t, if there is one.
+func (h *health) problems(t *machine.Target) []daemon.Problem {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.failure == nil {
+		return nil
+	}
+
+	const general = "the S3 endpoint does not work"
+	reason, remedy := explainFailure(t, h.failure)
+	p := daemon.Problem{Kind: "gateway", General: general, Text: human.Sentence(general + ": " + reason)}
+	p.Hint = "Test it: coffer s3 on"
+	if remedy != "" {
+		p.Hint = remedy + " · " + p.Hint
+	}
+	if !h.refused {
+		p.After = unusedTold
+	}
+	return []daemon.Problem{p}
+}
+
+// explainFailure returns the reason of a failure at the target t, and the remedy if one is known. The text of err is
+// only the last resort, because it names an encrypted object.
+func explainFailure(t *machine.Target, err error) (reason, remedy string) {
+	err = t.Explain(err)
+	remedy = upstream.Hint(err)
+	switch {
+	case errors.Is(err, objects.ErrTerm):
+		return "another machine's endpoint uses its target", ""
+	case errors.Is(err, disk.ErrAway):
+		return fmt.Sprintf("the disk or folder of %q is not there", t.Name), cmp.Or(remedy, "Connect it.")
+	case isSilence(err):
+		return fmt.Sprintf("%q does not answer", t.Name), remedy
+	case errors.Is(err, upstream.ErrFull):
+		return fmt.Sprintf("%q is full", t.Name), "Free some space there."
+	case errors.Is(err, objects.ErrStateFull), errors.Is(err, syscall.ENOSPC):
+		return "the disk of this machine is full", "Make room on the disk of " + t.Machine.Settings.StateDir
+	}
+	return err.Error(), remedy
+}
+
+// health describes the endpoint. It returns nil if the endpoint is off.
+func (g *gateway) health() *daemon.EndpointHealth {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	switch {
+	case g.now == nil && g.fault == nil:
+		return nil
+	case g.now == nil:
+		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings have a fault"}
+	}
+	s := g.now.health.status(g.now.target)
+	return &s
+}
+
+// testEndpoint serves [Client.TestEndpoint].
+func (g *gateway) testEndpoint(ctx context.Context) error {
+	e, err := g.listening(ctx)
+	if err != nil {
+		return err
+	}
+
+	err = e.target.ProbeObjects(ctx)
+	e.health.noteOwn(proxy.Result{Write: true, Err: err})
+	return err
+}
+
+// listening waits until the endpoint with the newest settings has opened its port.
+func (g *gateway) listening(ctx context.Context) (*endpoint, error) {
+	for {
+		g.mu.Lock()
+		fault := g.fault
+		g.mu.Unlock()
+		if fault != nil {
+			return nil, fault
+		}
+
+		e, err := g.current()
+		if err != nil {
+			return nil, err
+		}
+		if tried, err := e.health.port(); tried {
+			return e, err
+		}
+		if !sleep(ctx, 50*time.Millisecond) {
+			return nil, ctx.Err()
+		}
+	}
+}
