@@ -11,12 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/service"
 	"coffer/upstream"
@@ -28,8 +29,9 @@ func (a *app) s3Command() *cobra.Command {
 	var readOnly, containers, yes bool
 	on := &cobra.Command{
 		Use: "on", Short: "Turn the S3 endpoint on",
-		Long: `On lets S3 programs store encrypted objects at a target. Only one machine's endpoint can use a
-target. If another machine uses it, "on" asks whether to take over its objects.
+		Long: `On lets S3 programs store encrypted objects at a target. It first stores and reads a test object
+there, so you can also use it to test the endpoint. Only one machine's endpoint can use a target.
+If another machine uses it, "on" asks whether to take over its objects.
 
 With --containers, programs in Docker or Podman on this machine can use the endpoint, too. Other
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
@@ -45,8 +47,11 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 	off := &cobra.Command{
 		Use: "off", Short: "Turn the S3 endpoint off, and remove its access keys",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Off(ctx, m) }),
+		Long: `Off asks before it deletes the access keys of your programs. The objects stay at their target.
+Buckets get no new backups, but their earlier backups stay.`,
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Off(ctx, m, yes) }),
 	}
+	off.Flags().BoolVar(&yes, "yes", false, "ask nothing")
 	env := &cobra.Command{
 		Use:   "env",
 		Short: "Print what an S3 program needs: endpoint, region and access key",
@@ -68,7 +73,7 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 	}
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil, "the key opens this `BUCKET`; * at the end matches anything; repeat for several (default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "the key can only read")
-	return group("s3", "Use the S3 endpoint", on, off, env, group("key", "Manage the access keys of S3 programs", add,
+	return group("s3", "Use the S3 endpoint", a.s3AddCommand(), on, off, env, group("key", "Manage the access keys of S3 programs", add,
 		&cobra.Command{
 			Use: "list", Short: "List the keys, without their secrets",
 			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
@@ -81,49 +86,90 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 		}))
 }
 
-// s3On sets the address, and creates an access key if there is none.
+// s3On turns the endpoint on, and creates an access key if there is none.
 func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
-	next := *m.Settings
-	next.Gateway.Listen = cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)
-	if listen != "" {
-		if err := checkGateway(&next); err != nil {
-			return err
-		}
-	}
-	if portOf(next.Gateway.Listen) != portOf(m.Settings.Gateway.Listen) { // otherwise, the service may use the port already
-		l, err := net.Listen("tcp", next.Gateway.Listen)
-		if errors.Is(err, syscall.EADDRINUSE) {
-			return hint(usagef("another program uses %s", next.Gateway.Listen), "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
-		}
-		if err == nil {
-			l.Close()
-		}
-	}
-	if err := a.useEndpoint(ctx, m, yes); err != nil {
-		return err
-	}
-	if err := config.SetGateway(a.configFile, next.Gateway.Listen); err != nil {
+	if err := a.prepareEndpoint(ctx, m, listen, yes); err != nil {
 		return err
 	}
 	g := &m.Settings.Gateway
-	g.Listen = next.Gateway.Listen
-	a.note("%s The S3 endpoint is on, at %s.", tick, g.URL())
-	if t, err := m.Gateway(); err == nil {
-		a.note("  It stores objects only at %q, and needs this target all the time.", t.Name)
+	var first config.GatewayKey
+	if len(g.Keys) == 0 {
+		var err error
+		if first, err = a.saveAccessKey(m, first, newSecret()); err != nil {
+			return err
+		}
 	}
+	err := a.testEndpoint(ctx, m)
+	stopped := errors.Is(err, service.ErrNotRunning)
+	if err != nil && !stopped {
+		return err
+	}
+
+	a.note("%s The S3 endpoint is on, at %s.", tick, g.URL())
+	a.note("  It stores objects only at %q, and needs this target all the time. A test object has arrived there.", g.Target)
 	if g.Everywhere() {
-		a.note("  In containers, it is %s. Docker needs: --add-host host.docker.internal:host-gateway",
-			strings.Replace(g.URL(), "127.0.0.1", "host.docker.internal", 1))
+		a.note("  In containers, it is %s. Docker needs: --add-host host.docker.internal:host-gateway", urlInContainers(g))
 	} else {
 		a.note("  For programs in containers: coffer s3 on --containers")
 	}
 	if g.Everywhere() && g.TLSCert == "" && !g.AllowPlain {
 		a.note("  It refuses other machines, because it has no certificate.")
 	}
-	if len(g.Keys) == 0 {
-		return a.s3KeyAdd(ctx, m, config.GatewayKey{})
+	if stopped {
+		a.note("! It answers only while the service runs. %s", startService())
 	}
-	return a.applied(ctx, m.Settings)
+	if first.AccessKey == "" {
+		return nil
+	}
+	return a.printAccessKey(first)
+}
+
+// prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. It changes nothing
+// unless the port is free, and the target has stored and returned a test object.
+func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
+	g := &m.Settings.Gateway
+	if err := g.Check(); err != nil && listen == "" {
+		return hint(err, "Correct it: coffer config edit")
+	}
+	next := *m.Settings
+	next.Gateway.Listen = cmp.Or(listen, g.Listen, config.DefaultGateway)
+	if err := checkGateway(&next); err != nil {
+		return err
+	}
+
+	// The service itself may use the old port.
+	if portOf(next.Gateway.Listen) != portOf(g.Listen) && service.PortIsTaken(ctx, next.Gateway.Listen) {
+		err := usagef("another program uses %s", next.Gateway.Listen)
+		return hint(err, "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
+	}
+
+	t, err := m.Gateway()
+	if err != nil {
+		return err
+	}
+	if err := t.ProbeObjects(ctx); err != nil {
+		return err
+	}
+	if err := a.useEndpoint(ctx, m, yes); err != nil {
+		return err
+	}
+
+	g.Listen = next.Gateway.Listen
+	return config.SetGateway(a.configFile, g.Listen)
+}
+
+// testEndpoint gives the service the new settings, and lets it test its endpoint.
+func (a *app) testEndpoint(ctx context.Context, m *machine.Machine) error {
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	err := service.NewClient(m.Settings.Control).TestEndpoint(ctx)
+	if err == nil || errors.Is(err, service.ErrNotRunning) {
+		return err
+	}
+	err = fmt.Errorf("the settings are saved, but the S3 endpoint does not work in the service: %w", err)
+	return hint(err, "Remove the cause, and type the command again.")
 }
 
 // portOf returns the port of HOST:PORT, or "".
@@ -187,11 +233,18 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 // errObjectsLost has the exit status of errDamaged.
 var errObjectsLost = upstream.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
-func (a *app) s3Off(ctx context.Context, m *machine.Machine) error {
+func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
+	g := &m.Settings.Gateway
+	if !yes && len(g.Keys) > 0 {
+		if err := a.confirmS3Off(ctx, g); err != nil {
+			return err
+		}
+	}
+
 	if err := config.SetGateway(a.configFile, ""); err != nil {
 		return err
 	}
-	for _, k := range m.Settings.Gateway.Keys {
+	for _, k := range g.Keys {
 		if err := a.removeSecret(k); err != nil {
 			return err
 		}
@@ -199,8 +252,36 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine) error {
 	if err := a.applied(ctx, m.Settings); err != nil {
 		return err
 	}
-	a.done("The S3 endpoint is off. Its objects stay.")
+
+	a.done("The S3 endpoint is off. Its objects stay at %q.", g.Target)
+	for _, f := range m.Settings.Folders {
+		if f.Bucket != "" {
+			a.printText("  The backups of the bucket %q stay, too. To use it again: coffer s3 add %[1]s", f.Bucket)
+		}
+	}
 	return nil
+}
+
+// confirmS3Off returns nil if the user wants to delete all access keys.
+func (a *app) confirmS3Off(ctx context.Context, g *config.Gateway) error {
+	var names []string
+	for _, k := range g.Keys {
+		names = append(names, strconv.Quote(k.AccessKey))
+	}
+	keys := "the access key " + human.And(names)
+	if len(names) > 1 {
+		keys = "the access keys " + human.And(names)
+	}
+	if !a.interactive() {
+		return hint(usagef("this would delete %s", keys), "If you want this: coffer s3 off --yes")
+	}
+
+	a.note("This deletes %s. To use the endpoint again, your programs will need new secrets.", keys)
+	sure, err := a.sure(ctx, "Turn the S3 endpoint off?")
+	if err == nil && !sure {
+		return errors.New("nothing was changed")
+	}
+	return err
 }
 
 // s3Access is the output of "s3 env" with --json.
@@ -230,22 +311,32 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	if id == "" {
 		id = g.Keys[0].AccessKey
 	}
-	k, err := findKey(g, id)
+	e, err := a.accessOf(ctx, m, id)
 	if err != nil {
 		return err
 	}
+	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
+		e.Endpoint, e.Region, e.AccessKey, e.SecretKey)
+	return a.answer(e)
+}
+
+// accessOf returns what a program needs to use the access key id. It warns if the service does not run.
+func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Access, error) {
+	g := &m.Settings.Gateway
+	k, err := findKey(g, id)
+	if err != nil {
+		return s3Access{}, err
+	}
 	secret, err := a.readSecret(k.SecretFile)
 	if err != nil {
-		return fmt.Errorf("reading the secret key of the S3 endpoint: %w", err)
+		return s3Access{}, fmt.Errorf("reading the secret key of the S3 endpoint: %w", err)
 	}
+
 	url, serving := endpoint(ctx, m.Settings)
 	if !serving {
 		a.note("! Nothing answers at %s yet. %s", url, startService())
 	}
-	e := s3Access{url, g.Region, k.AccessKey, secret}
-	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
-		e.Endpoint, e.Region, e.AccessKey, e.SecretKey)
-	return a.answer(e)
+	return s3Access{Endpoint: url, Region: g.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
 }
 
 func findKey(g *config.Gateway, id string) (config.GatewayKey, error) {
@@ -263,42 +354,73 @@ type s3KeyAdded struct {
 }
 
 func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.GatewayKey) error {
-	if k.AccessKey == "" {
-		k.AccessKey = "COFFER" + rand.Text()[:14]
-	}
-	k.SecretFile = filepath.Join("secrets", "gateway-"+k.AccessKey)
 	if err := m.Settings.Gateway.Check(); err != nil {
 		return hint(err, "Correct it: coffer config edit")
 	}
-	if _, err := findKey(&m.Settings.Gateway, k.AccessKey); err == nil {
-		return hint(usagef("there is an access key %q already", k.AccessKey), "coffer s3 key list")
-	}
-	next := *m.Settings
-	next.Gateway.Keys = append(slices.Clone(next.Gateway.Keys), k)
-	if err := checkGateway(&next); err != nil { // check the name before it becomes part of a file name
+	k, err := a.saveAccessKey(m, k, newSecret())
+	if err != nil {
 		return err
-	}
-	if err := machine.SaveSecret(a.configFile, k.SecretFile, rand.Text()+rand.Text()); err != nil {
-		return err
-	}
-	if err := config.Add(a.configFile, &config.User{Gateway: config.Gateway{Keys: []config.GatewayKey{k}}}); err != nil {
-		return errors.Join(err, os.Remove(filepath.Join(filepath.Dir(a.configFile), k.SecretFile)))
 	}
 	if m.Settings.Gateway.Listen == "" { // the first key turns the endpoint on
 		if err := config.SetGateway(a.configFile, config.DefaultGateway); err != nil {
 			return err
 		}
 	}
-	label, sudo := "", ""
+	return errors.Join(a.printAccessKey(k), a.applied(ctx, m.Settings))
+}
+
+// newSecret returns a secret for an access key.
+func newSecret() string { return rand.Text() + rand.Text() }
+
+// secretFileOf returns the file for the secret of an access key, relative to the folder of the settings.
+func secretFileOf(accessKey string) string {
+	return filepath.Join(machine.SecretsFolder, "gateway-"+accessKey)
+}
+
+// saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
+func (a *app) saveAccessKey(m *machine.Machine, k config.GatewayKey, secret string) (config.GatewayKey, error) {
+	if k.AccessKey == "" {
+		k.AccessKey = "COFFER" + rand.Text()[:14]
+	}
+	k.SecretFile = secretFileOf(k.AccessKey)
+	if _, err := findKey(&m.Settings.Gateway, k.AccessKey); err == nil {
+		return k, hint(usagef("there is an access key %q already", k.AccessKey), "coffer s3 key list")
+	}
+
+	// Check the name before it becomes part of a file name.
+	next := *m.Settings
+	next.Gateway.Keys = append(slices.Clone(next.Gateway.Keys), k)
+	if err := checkGateway(&next); err != nil {
+		return k, err
+	}
+
+	if err := machine.SaveSecret(a.configFile, k.SecretFile, secret); err != nil {
+		return k, err
+	}
+	if err := config.Add(a.configFile, &config.User{Gateway: config.Gateway{Keys: []config.GatewayKey{k}}}); err != nil {
+		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(a.configFile), k.SecretFile)))
+	}
+	return k, nil
+}
+
+// printAccessKey prints the name of a new access key, and how to use it.
+func (a *app) printAccessKey(k config.GatewayKey) error {
+	label := ""
 	if isTerminal(a.out) { // a script reads only the key
 		label = tick + " New access key: "
 	}
+	a.printText("%s%s", label, k.AccessKey)
+	a.note("  Give it to S3 programs: %s", a.evalLine(k.AccessKey))
+	return a.answer(s3KeyAdded{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
+}
+
+// evalLine returns the command that gives a shell an access key.
+func (a *app) evalLine(accessKey string) string {
+	sudo := ""
 	if os.Getenv("SUDO_USER") != "" && a.configFile == config.SystemFile {
 		sudo = "sudo "
 	}
-	a.printText("%s%s", label, k.AccessKey)
-	a.note(`  Give it to S3 programs: eval "$(%scoffer s3 env --key %s)"`, sudo, k.AccessKey)
-	return errors.Join(a.answer(s3KeyAdded{k.AccessKey, k.SecretFile}), a.applied(ctx, m.Settings))
+	return fmt.Sprintf(`eval "$(%scoffer s3 env --key %s)"`, sudo, accessKey)
 }
 
 func (a *app) s3KeyList(m *machine.Machine) error {

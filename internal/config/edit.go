@@ -48,8 +48,11 @@ func Edit(file string, change func(*User)) error {
 		u.Folders[i].Name = f.Name
 	}
 	change(u)
-	if g := before.Gateway; g.Listen != "" && before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
-		return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", g.Target)
+	if g := before.Gateway; before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
+		if g.Listen != "" {
+			return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", g.Target)
+		}
+		u.Gateway.Target = ""
 	}
 	if _, err := u.Completed(d.dir); err != nil {
 		return err
@@ -155,11 +158,13 @@ func SetAccessKey(file string, t Target) error {
 }
 
 // SetGateway sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
-// longer matters. If listen is "", it removes all settings of the gateway, also the access keys.
+// longer matters. If listen is "", it removes the access keys, the backups of buckets, and all other settings of the
+// gateway. Only the target stays, so that the gateway finds its objects when it is turned on again.
 func SetGateway(file, listen string) error {
 	return Edit(file, func(u *User) {
 		if u.Gateway.Listen = listen; listen == "" {
-			u.Gateway = Gateway{}
+			u.Gateway = Gateway{Target: u.Gateway.Target}
+			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Bucket != "" })
 		} else if u.Gateway.Target == "" {
 			u.Gateway.Target = u.Targets[0].Name
 		}

@@ -107,8 +107,15 @@ func TestSetGateway(t *testing.T) {
 	if err := SetGateway(file, DefaultGateway); err != nil || !strings.Contains(content(file), "target = 'disk'") {
 		t.Errorf("%v\n%s", err, content(file))
 	}
-	if err := SetGateway(file, ""); err != nil || strings.Contains(content(file), "gateway") {
-		t.Errorf("%v\n%s", err, content(file))
+
+	more := &User{Targets: []Target{{Name: "b", Path: "/b"}}, Folders: []Folder{{Bucket: "photos"}}}
+	err := errors.Join(Add(file, more), SetGateway(file, ""))
+	got := content(file)
+	if err != nil || !strings.HasSuffix(got, "[gateway]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
+		t.Errorf("after the gateway was turned off: %v\n%s", err, got)
+	}
+	if err := Remove(file, "target", "disk"); err != nil || strings.Contains(content(file), "gateway") {
+		t.Errorf("after its target was removed: %v\n%s", err, content(file))
 	}
 }
 

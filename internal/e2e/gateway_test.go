@@ -111,7 +111,7 @@ func TestLostObject(t *testing.T) {
 	if !strings.Contains(env, "AWS_DEFAULT_REGION=us-east-1\n") {
 		t.Errorf("boto3 gets no region: %s", env)
 	}
-	m.Must("coffer", "s3", "off")
+	m.Must("coffer", "s3", "off", "--yes")
 	notUpstream(t, m.Home, strings.TrimSpace(secret))
 }
 

@@ -145,7 +145,7 @@ func TestDiskInUse(t *testing.T) {
 	m.Shows(0, "safe to remove", "coffer", "status")
 	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	m.Shows(0, "keep it plugged in", "coffer", "status")
-	m.Must("coffer", "s3", "off")
+	m.Must("coffer", "s3", "off", "--yes")
 	m.Shows(0, "safe to remove", "coffer", "status")
 }
 
