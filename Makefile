@@ -44,7 +44,7 @@ test: need-test tools check-fast ## all tests, with short searches
 	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
 
 # the tests in internal/e2e that the tag exhaustive adds or extends
-SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestDatabaseServers/MariaDB
+SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: test-race test-programs test-kernel test-searches ## test-race, test-programs, test-kernel and test-searches
@@ -55,6 +55,7 @@ test-race: need-test tools ## the tests of the packages with the race detector
 
 .PHONY: test-programs
 test-programs: need-test tools .cache/debian.tar ## all client programs of the gateway, the packages, and other slow tests of whole programs
+	@.ci/need docker-compose
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e

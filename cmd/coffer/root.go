@@ -71,7 +71,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Where", a.targetCommand())
 	add("Way in", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
 	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(), a.s3Command(), a.configCommand(), a.serviceCommand(), a.offCommand())
-	root.AddCommand(a.manCommand())
+	root.AddCommand(a.manCommand(), a.containerCommand())
 }
 
 // takeNothing makes commands without Args reject all arguments.

@@ -127,7 +127,7 @@ func build(programs string, created time.Time) (v1.Image, error) {
 	config := &v1.ConfigFile{
 		OS: "linux", Architecture: os.Getenv("GOARCH"), Created: v1.Time{Time: created}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
-			Cmd:     []string{"cofferd"},
+			Cmd:     []string{"coffer", "container"},
 			Env:     []string{"PATH=/usr/bin", "HOME=/coffer", "COFFER_CONFIG=/coffer/coffer.toml"},
 			Volumes: map[string]struct{}{"/coffer": {}},
 			Labels:  map[string]string{"org.opencontainers.image.url": os.Getenv("ADDRESS"), "org.opencontainers.image.version": os.Getenv("VERSION")},

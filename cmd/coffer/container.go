@@ -1,0 +1,384 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/backup"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/setup"
+	"coffer/seal"
+	"coffer/service"
+)
+
+// The variables that describe a container. Each secret may be in a file instead: see [app.secretVariable].
+const (
+	targetsVariable  = "COFFER_TARGETS"
+	bucketVariable   = "COFFER_BUCKET"
+	secretVariable   = "COFFER_SECRET_KEY"
+	paperKeyVariable = "COFFER_PAPER_KEY"
+)
+
+// containerHost is the name of a container in its backups. Its real host name changes each time it is created.
+const containerHost = "container"
+
+// minSecret is the length of the shortest secret key that the service accepts.
+const minSecret = 8
+
+const newKeyHint = "Create one: docker run --rm --log-driver none coffer coffer container key > paper.key\n" +
+	"Give it to the container in " + paperKeyVariable + "_FILE or " + paperKeyVariable + ", and keep a copy elsewhere."
+
+func (a *app) containerCommand() *cobra.Command {
+	cmd := group("container", "Run the service with settings from the environment", &cobra.Command{
+		Use:   "key",
+		Short: "Print a new paper key for a container",
+		Args:  arguments(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			_, err := fmt.Fprint(a.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
+			return err
+		},
+	})
+	cmd.Hidden = true // the image runs it
+	cmd.Long = `Container runs the service with an S3 endpoint and a bucket that backs itself up.
+
+  COFFER_TARGETS      folders and buckets, separated by spaces; the first one stores the objects
+  COFFER_BUCKET       the name of the bucket, and of its access key
+  COFFER_SECRET_KEY   the secret of this access key
+  COFFER_PAPER_KEY    the output of "coffer container key"
+
+COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE name files that contain these secrets.
+If the volume is empty and the targets have backups, the container continues with them.
+Without COFFER_TARGETS, it runs the service with the settings in the volume.`
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return a.container(cmd.Context()) }
+	return cmd
+}
+
+// containerSettings are the values of the variables.
+type containerSettings struct {
+	places []string
+	bucket string
+	secret string
+	key    seal.Key
+}
+
+// container applies the variables, and runs the service. It returns only after an error.
+func (a *app) container(ctx context.Context) error {
+	serve := func() { os.Exit(service.Main([]string{"--config", a.configFile})) }
+	if os.Getenv(targetsVariable) == "" && disk.Exists(a.configFile) {
+		serve()
+	}
+
+	c, err := a.readContainerSettings()
+	if err != nil {
+		return err
+	}
+	m, err := a.applyContainerSettings(ctx, c)
+	if err != nil {
+		return err
+	}
+	if backsUpBucket(m.Settings, c.bucket) {
+		serve()
+	}
+
+	// Only the service can create a bucket. After a signal, it ends the process.
+	go serve()
+	err = awaitService(ctx, m)
+	if err == nil {
+		_, err = a.addBucket(ctx, m, c.bucket)
+	}
+	if err != nil && ctx.Err() == nil {
+		return err
+	}
+	if err == nil {
+		a.done("The bucket %q is ready.", c.bucket)
+	}
+	select {}
+}
+
+// awaitService waits until the service answers.
+func awaitService(ctx context.Context, m *machine.Machine) error {
+	for {
+		if _, err := service.NewClient(m.Settings.Control).Status(ctx); !errors.Is(err, service.ErrNotRunning) {
+			return err
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// readContainerSettings reads and checks the variables. The container never creates a key, because that key would be
+// lost together with the volume.
+func (a *app) readContainerSettings() (c containerSettings, err error) {
+	c.places = strings.Fields(os.Getenv(targetsVariable))
+	c.bucket = os.Getenv(bucketVariable)
+	if len(c.places) == 0 || c.bucket == "" {
+		err := usagef("the container needs %s and %s", targetsVariable, bucketVariable)
+		return c, hint(err, "All variables: docker run --rm coffer coffer container --help")
+	}
+	if _, err := hasBucketKey(new(config.Gateway), c.bucket); err != nil {
+		return c, fmt.Errorf("%s: %w", bucketVariable, err)
+	}
+
+	if c.secret, err = a.secretVariable(secretVariable); err != nil {
+		return c, err
+	}
+	if len(c.secret) < minSecret {
+		err := usagef("%s needs at least %d characters", secretVariable, minSecret)
+		return c, hint(err, "Use a random one, such as the output of: openssl rand -hex 20")
+	}
+
+	paper, err := a.secretVariable(paperKeyVariable)
+	if err != nil {
+		return c, hint(err, newKeyHint)
+	}
+	if paper == "" || a.inVolume(os.Getenv(paperKeyVariable+"_FILE")) {
+		return c, hint(usagef("the key would exist only inside this container, and be lost with it"), newKeyHint)
+	}
+	if c.key, err = keyring.ParsePaper(paper); err != nil {
+		return c, fmt.Errorf("%s: %w", paperKeyVariable, err)
+	}
+	return c, nil
+}
+
+// secretVariable returns the value of a variable, or the content of the file that NAME_FILE names. It removes the
+// variable, so that the commands that the service runs do not get it.
+func (a *app) secretVariable(name string) (string, error) {
+	value, file := os.Getenv(name), os.Getenv(name+"_FILE")
+	if file == "" {
+		return value, os.Unsetenv(name)
+	}
+	if value != "" {
+		return "", usagef("both %s and %[1]s_FILE are set", name)
+	}
+
+	value, err := a.readSecret(file)
+	if err != nil {
+		return "", fmt.Errorf("%s_FILE: %w", name, err)
+	}
+	return value, nil
+}
+
+// inVolume reports whether path is in the folder of the settings, which is the volume of the container.
+func (a *app) inVolume(path string) bool {
+	_, inside := config.Within(filepath.Dir(absolute(a.configFile)), absolute(path))
+	return path != "" && inside
+}
+
+// applyContainerSettings sets the machine up if necessary, and adds what its settings lack. It removes nothing. If the
+// variables have not changed, it sends no request, so the container also starts while a target is offline.
+func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (*machine.Machine, error) {
+	isNew := !disk.Exists(a.configFile)
+	if isNew {
+		if err := a.setUpContainer(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	m, err := a.openToWrite()
+	if err != nil {
+		return nil, err
+	}
+
+	switch slices.IndexFunc(m.Ring.State().Own, c.key.Equal) {
+	case -1:
+		err := fmt.Errorf("%s does not belong to the volume of this container: %w", paperKeyVariable, seal.ErrKey)
+		return nil, hint(err, "Use the paper key with which the container was first started.")
+	case 0:
+	default:
+		a.note("! The key was replaced. Put the new paper key into %s.", paperKeyVariable)
+	}
+
+	for _, place := range c.places {
+		if m, err = a.addContainerTarget(ctx, m, place); err != nil {
+			return nil, err
+		}
+	}
+	if m, err = a.openEndpointToContainers(m, c); err != nil {
+		return nil, err
+	}
+	if isNew {
+		// The lost container still has its claim at the target.
+		err = a.useEndpoint(ctx, m, true)
+	}
+	return m, err
+}
+
+// containerTarget makes the settings of a target, and saves the access key of a bucket.
+func (a *app) containerTarget(ctx context.Context, place string) (config.Target, error) {
+	t, err := a.newTarget(ctx, place)
+	switch {
+	case errors.Is(err, setup.ErrMissing):
+		return t, hint(err, "Mount a folder of the host there, for example with: docker run -v /mnt/disk:"+place)
+	case err == nil && t.URL == "" && a.inVolume(place):
+		err := usagef("the target %s is in the volume of this container, and would be lost with it", place)
+		return t, hint(err, "Use a folder of the host, or a bucket.")
+	}
+	return t, err
+}
+
+// targetIn returns the target of m that is at place, or in a folder there. It returns nil if there is none.
+func targetIn(m *machine.Machine, place string) *machine.Target {
+	for _, t := range m.Targets() {
+		_, inside := config.Within(place, t.Dir())
+		if t.URL == place || (t.URL == "" && inside) {
+			return t
+		}
+	}
+	return nil
+}
+
+// addContainerTarget adds the target at place, unless m has it. It returns the machine with the new settings.
+func (a *app) addContainerTarget(ctx context.Context, m *machine.Machine, place string) (*machine.Machine, error) {
+	if targetIn(m, place) != nil {
+		return m, nil
+	}
+
+	t, err := a.containerTarget(ctx, place)
+	if err != nil {
+		return nil, err
+	}
+	m.UniqueName(&t)
+	if err := m.AddTarget(ctx, t); err != nil {
+		return nil, err
+	}
+	return a.openToWrite()
+}
+
+// openEndpointToContainers turns the endpoint on, and gives the bucket's access key its secret. It returns the machine
+// with the new settings.
+func (a *app) openEndpointToContainers(m *machine.Machine, c containerSettings) (*machine.Machine, error) {
+	hasKey, err := hasBucketKey(&m.Settings.Gateway, c.bucket)
+	if err != nil {
+		return nil, err
+	}
+
+	// Other containers arrive through the network interface of this one, so they look like other machines. The
+	// container's network and its published ports decide who can connect.
+	if m.Settings.Gateway.Listen == "" {
+		err := config.Edit(a.configFile, func(u *config.User) {
+			u.Gateway.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultGateway))
+			u.Gateway.Target = m.Settings.Gateway.Target
+			u.Gateway.AllowPlain = true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if hasKey {
+		err = machine.SaveSecret(a.configFile, secretFileOf(c.bucket), c.secret)
+	} else {
+		_, err = a.saveAccessKey(m, bucketKey(c.bucket), c.secret)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.openToWrite()
+}
+
+// setUpContainer fills an empty volume. If the targets have backups, it continues with them.
+func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
+	var all, used []config.Target
+	var empty []string
+	for _, place := range c.places {
+		t, err := a.containerTarget(ctx, place)
+		if err != nil {
+			return err
+		}
+		all = append(all, t)
+
+		// A target that does not answer is an error. Otherwise, the container might begin again, and show an empty bucket.
+		_, err = a.lookAt(ctx, &config.User{Targets: []config.Target{t}}, []seal.Key{c.key})
+		switch {
+		case err == nil:
+			used = append(used, t)
+		case errors.Is(err, keyring.ErrNoStore), errors.Is(err, fs.ErrNotExist):
+			empty = append(empty, place)
+		default:
+			return fmt.Errorf("%s: %w", place, err)
+		}
+	}
+
+	if len(used) > 0 {
+		if err := a.recoverContainer(ctx, used, empty, c.key); !errors.Is(err, history.ErrNoBackups) {
+			return err
+		}
+	}
+
+	settings := &config.User{Host: containerHost, Targets: all[:1]}
+	paper := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
+	_, err := setup.Create(ctx, a.configFile, settings, c.key, paper)
+	return err
+}
+
+// recoverContainer gets the settings of a lost container back, with all its buckets and access keys. It sets up the
+// empty places again that were its targets.
+func (a *app) recoverContainer(ctx context.Context, targets []config.Target, empty []string, key seal.Key) error {
+	// Backups name targets, so the names of the places need only differ.
+	for i := range targets {
+		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
+	}
+
+	s := new(search)
+	if err := a.openRecovery(ctx, new(recoverFlags), s, &config.User{Targets: targets}, []seal.Key{key}); err != nil {
+		return err
+	}
+	refuse := errors.New("the last backup has a key that was replaced")
+	s.ChooseLater = func(_, _ *backup.Snapshot) (bool, error) { return false, nil }
+	s.TrustOld = func(*backup.Snapshot) error {
+		return hint(refuse, "If it is yours: docker compose run --rm coffer coffer recover")
+	}
+
+	chosen, err := a.chooseMachine(ctx, s, &recoverFlags{from: containerHost})
+	if err != nil {
+		return hint(err, "These backups belong to another machine. Give the container its own targets.")
+	}
+	m, err := s.Replace(ctx, chosen)
+	if err != nil {
+		return err
+	}
+
+	for _, gap := range s.gaps() {
+		if gap.Kind == "replaced key" {
+			return hint(errors.New(gap.Text), "Put the new paper key into "+paperKeyVariable+".")
+		}
+		a.note("! %s", gap.Text)
+	}
+	a.note("The volume was empty, so the settings come from the last backup.")
+
+	for _, place := range empty {
+		if err := a.recreateTarget(ctx, targetIn(m, place)); err != nil {
+			return fmt.Errorf("%s: %w", place, err)
+		}
+	}
+	return s.Finish()
+}
+
+// recreateTarget sets up a target whose disk or bucket is empty now. t may be nil. The endpoint's buckets stay missing
+// until the user restores them, so no program mistakes them for empty.
+func (a *app) recreateTarget(ctx context.Context, t *machine.Target) error {
+	if t == nil {
+		return nil
+	}
+
+	if _, err := t.Create(ctx, t.Machine.Ring.State().All()...); err != nil {
+		return err
+	}
+	a.note("! %q was empty, and is set up again.", t.Name)
+	if t.Name == t.Machine.Settings.Gateway.Target {
+		a.note("  It had the objects. Get them back from the last backup: coffer restore /s3/BUCKET")
+	}
+	return t.SyncKey(ctx)
+}

@@ -1,0 +1,111 @@
+//go:build exhaustive
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// composeFile matches the example in docs/S3.md.
+var composeFile = regexp.MustCompile("(?s)```yaml\n(# compose.yaml\n.*?)```")
+
+// startDocker starts Docker in namespaces that end with the test, and lets all commands of m run there.
+func (m *machine) startDocker() {
+	m.T.Helper()
+	docker := m.Start("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", `
+ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker; mount -t tmpfs etc /etc/docker
+dockerd --data-root $HOME/docker --storage-driver vfs --iptables=false --default-ulimit nofile=1024 & wait`)
+	m.T.Cleanup(docker.Kill)
+	docker.Until("Docker", func() bool { return strings.Contains(docker.Log(), "API listen on") })
+
+	first := strings.TrimSpace(m.Must("pgrep", "--parent", strconv.Itoa(docker.Cmd.Process.Pid)))
+	m.Enter = []string{"nsenter", "--target", first, "--net", "--mount", "--pid", "--wdns=" + m.Home}
+}
+
+// TestComposeLosesContainer runs the image with the compose.yaml of docs/S3.md. It loses the container with its volume,
+// and later also the disk of the objects. Each time, the paper key brings the objects back.
+func TestComposeLosesContainer(t *testing.T) {
+	t.Parallel()
+	image := filepath.Join(packages(t), "coffer_image_"+runtime.GOARCH+".tar")
+	guide, err := os.ReadFile("../../docs/S3.md")
+	must(t, err)
+
+	m := newMachine(t, "COMPOSE_PROJECT_NAME=shop")
+	m.Write("compose.yaml", strings.ReplaceAll(composeFile.FindStringSubmatch(string(guide))[1], "/mnt/", m.Home+"/"))
+	m.startDocker()
+	m.Sh("docker load <" + image)
+	m.Shows(2, "only inside this container", "docker", "run", "--rm",
+		"-e", "COFFER_TARGETS=/tmp", "-e", "COFFER_BUCKET=photos", "-e", "COFFER_SECRET_KEY=0123456789", "coffer")
+
+	const secret = "canary-secret-of-the-program"
+	m.Write(".env", "S3_SECRET="+secret+"\n")
+	m.Sh("docker run --rm --log-driver none coffer coffer container key >paper.key")
+
+	// The requests come through the published port, so the endpoint sees another machine.
+	const url = "http://127.0.0.1:9421/photos/"
+	s3 := func(args ...string) []string {
+		return append([]string{"-fsS", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "photos:" + secret,
+			"-H", "x-amz-content-sha256:UNSIGNED-PAYLOAD"}, args...)
+	}
+	const coffer = "docker-compose exec -T coffer coffer "
+	start := func() {
+		t.Helper()
+		m.Sh("docker-compose up -d")
+		m.Shows(0, "works", "sh", "-c", coffer+"status | grep S3")
+		m.Shows(0, "<ListBucketResult", "curl", s3(url)...)
+	}
+	lose := func() {
+		t.Helper()
+		log := m.Sh("docker-compose logs; docker-compose kill; docker-compose down --volumes")
+		paper := strings.Split(m.Read("paper.key"), "\n")[1]
+		if strings.Contains(log, secret) || strings.Contains(log, paper) {
+			t.Error("the log of the container shows a secret")
+		}
+		if left := m.Sh("docker ps -aq; docker volume ls -q"); left != "" {
+			t.Fatalf("containers or volumes are left: %s", left)
+		}
+	}
+	film := random(3 << 20)
+	wantObjects := func(want map[string]string) {
+		t.Helper()
+		for key, content := range want {
+			if got := m.Must("curl", s3(url+key)...); got != content {
+				t.Errorf("%s has %d bytes (%.20q), want %d", key, len(got), got, len(content))
+			}
+		}
+		if listing := m.Must("curl", s3(url)...); strings.Count(listing, "<Key>") != len(want) {
+			t.Errorf("the bucket contains other objects: %s", listing)
+		}
+	}
+
+	start()
+	m.Write("film", film)
+	m.Must("curl", s3("-T", "film", url+"film")...)
+	m.Must("curl", s3("-X", "PUT", "-d", "deleted", url+"dog")...)
+	m.Shows(0, "✓", "sh", "-c", coffer+"backup")
+
+	// No backup has these changes.
+	m.Must("curl", s3("-X", "PUT", "-d", "a cat", url+"cat")...)
+	m.Must("curl", s3("-X", "DELETE", url+"dog")...)
+	lose()
+	start()
+	objects := map[string]string{"film": film, "cat": "a cat"}
+	wantObjects(objects)
+
+	m.Sh(coffer + "backup; docker-compose restart")
+	start()
+	wantObjects(objects)
+
+	lose()
+	m.Sh("rm -r disk1")
+	m.Sh("docker-compose up -d")
+	m.Shows(0, "works", "sh", "-c", coffer+"status | grep S3")
+	m.Sh(coffer + "restore /s3/photos")
+	wantObjects(objects)
+}
