@@ -199,7 +199,7 @@ func (d decoder) sum(kind byte, bucket, parent, s string) []byte {
 
 // name opens a sealed key, section 3.
 func (d decoder) name(bucket, sealed string) (string, error) {
-	if len(sealed) > 800 || strings.ContainsAny(sealed, "\r\n") {
+	if len(sealed) > 750 || strings.ContainsAny(sealed, "\r\n") {
 		return "", errors.New("sealed name")
 	}
 	key := ""

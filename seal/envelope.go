@@ -153,14 +153,15 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 	return decodeEnvelope(plain)
 }
 
-// decodeEnvelope accepts only the encoding that SealEnvelope makes.
+// decodeEnvelope accepts only the encoding that SealEnvelope makes, apart from unknown keys.
 func decodeEnvelope(plain []byte) (wireEnvelope, error) {
 	var w wireEnvelope
-	if err := decMode.Unmarshal(plain, &w); err != nil {
+	known, rest, err := decodeKnown(plain, &w, 1, 2, 3, 4, 5, 6, 8)
+	if err != nil {
 		return w, fmt.Errorf("decoding envelope (%v): %w", err, ErrCorrupt)
 	}
 	again, err := encMode.Marshal(w)
-	if err != nil || !bytes.Equal(again, plain) {
+	if err != nil || !bytes.Equal(again, known) || len(rest) > 0 {
 		return w, fmt.Errorf("envelope is not canonical: %w", ErrCorrupt)
 	}
 	return w, nil

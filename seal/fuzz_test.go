@@ -7,6 +7,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/fxamacker/cbor/v2"
 )
 
 // If a parser accepts an input, the result must encode to the same bytes. If it refuses an input, the error must be one
@@ -79,10 +81,25 @@ func FuzzRecord(f *testing.F) {
 			return
 		}
 		again, err := r.encode()
-		if err != nil || !bytes.Equal(append(again, make([]byte, len(b)-n)...), b) {
+		if err != nil || !hasUnknownKey(b, new(wireRecord)) && !bytes.Equal(append(again, make([]byte, len(b)-n)...), b) {
 			t.Errorf("a parsed record encodes to other bytes: %v", err)
 		}
 	})
+}
+
+// hasUnknownKey reports whether the map at the beginning of b has a key that wire lacks.
+func hasUnknownKey(b []byte, wire any) bool {
+	_, err := decMode.UnmarshalFirst(b, wire)
+	return errors.As(err, new(*cbor.UnknownFieldError))
+}
+
+// An envelope of a later version may have more keys.
+func TestEnvelopeSkipsUnknownKeys(t *testing.T) {
+	fields := map[int]any{1: [16]byte{1}, 2: 7, 5: map[string]string{"a": "b"}, 7: "later", 99: []int{1}}
+	w, err := decodeEnvelope(must(encMode.Marshal(fields)))
+	if err != nil || w.Generation != 7 || w.Headers["a"] != "b" {
+		t.Errorf("got %+v, %v", w, err)
+	}
 }
 
 func FuzzTail(f *testing.F) {
@@ -128,7 +145,7 @@ func FuzzEnvelope(f *testing.F) {
 			}
 			return
 		}
-		if again, err := encMode.Marshal(w); err != nil || !bytes.Equal(again, b) {
+		if again, err := encMode.Marshal(w); err != nil || !hasUnknownKey(b, &w) && !bytes.Equal(again, b) {
 			t.Errorf("a parsed envelope encodes to other bytes: %v", err)
 		}
 	})

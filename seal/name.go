@@ -16,7 +16,7 @@ import (
 // Limits of names, in bytes.
 const (
 	MaxName       = 1024 // of a key, as in S3
-	MaxSealedName = 800  // of a sealed key; with a prefix and the bucket, it must fit into 1024
+	MaxSealedName = 750  // of a sealed key; with a prefix, the bucket and the endings, it must fit into 1024
 	maxSegment    = 127  // of a segment; it has 231 characters after sealing, and file systems accept 255
 )
 

@@ -2,7 +2,9 @@ package seal
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -97,11 +99,36 @@ func (r Record) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeRecord reads a record that is followed by zeros, and returns its size without them. It accepts
-// only the encoding that encode makes.
+// decodeKnown decodes the map at the beginning of data into wire, and skips the keys that wire lacks, because a later
+// version may add some. It returns the encoding of the map without these keys, and the bytes after the map.
+func decodeKnown(data []byte, wire any, keys ...uint64) (known, rest []byte, err error) {
+	rest, err = decMode.UnmarshalFirst(data, wire)
+	if !errors.As(err, new(*cbor.UnknownFieldError)) {
+		return data[:len(data)-len(rest)], rest, err
+	}
+
+	var fields map[uint64]cbor.RawMessage
+	rest, err = decMode.UnmarshalFirst(data, &fields)
+	if err != nil {
+		return nil, nil, err
+	}
+	if again, err := encMode.Marshal(fields); err != nil || !bytes.Equal(again, data[:len(data)-len(rest)]) {
+		return nil, nil, errors.New("the map is not canonical")
+	}
+
+	maps.DeleteFunc(fields, func(key uint64, _ cbor.RawMessage) bool { return !slices.Contains(keys, key) })
+	known, err = encMode.Marshal(fields)
+	if err != nil {
+		return nil, nil, err
+	}
+	return known, rest, decMode.Unmarshal(known, wire)
+}
+
+// decodeRecord reads a record that is followed by zeros, and returns its size without them. Apart from unknown keys, it
+// accepts only the encoding that encode makes.
 func decodeRecord(padded []byte) (Record, int, error) {
 	var w wireRecord
-	rest, err := decMode.UnmarshalFirst(padded, &w)
+	known, rest, err := decodeKnown(padded, &w, 1, 2, 3, 4, 5, 6, 8, 9, 10, 11)
 	if err != nil {
 		return Record{}, 0, fmt.Errorf("decoding record (%v): %w", err, ErrCorrupt)
 	}
@@ -117,7 +144,7 @@ func decodeRecord(padded []byte) (Record, int, error) {
 		return Record{}, 0, fmt.Errorf("record (%v): %w", err, ErrCorrupt)
 	}
 	n := len(padded) - len(rest)
-	if !bytes.Equal(again, padded[:n]) || len(bytes.TrimLeft(rest, "\x00")) != 0 {
+	if !bytes.Equal(again, known) || len(bytes.TrimLeft(rest, "\x00")) != 0 {
 		return Record{}, 0, fmt.Errorf("record is not canonical: %w", ErrCorrupt)
 	}
 	return r, n, nil

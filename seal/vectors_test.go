@@ -349,7 +349,7 @@ func (m *maker) emptyLast() []byte {
 	return append(b, c.seal(nil, nil, true)...)
 }
 
-// forgedFooters makes invalid footers with the right key.
+// forgedFooters makes footers with the right key that no writer makes. All but one are invalid.
 func (m *maker) forgedFooters() {
 	forge := func(file, comment string, record []byte) {
 		key, err := newObjectKey(m.k, Options{Suite: SuiteAES, Footer: true}, random(file))
@@ -364,14 +364,19 @@ func (m *maker) forgedFooters() {
 		tail := makeTail(footerUnit+tailSize, 0)
 		b = append(b, salt[:]...)
 		b = sealOnce(key.footerCipher(salt), b, padded, append(h.partSalt[:], tail...))
-		m.add(file, "corrupt", "object", "", "", comment, append(b, tail...))
+		expect := "corrupt"
+		if file == "record-unknown" {
+			expect = "success"
+		}
+		m.add(file, expect, "object", "", "", comment, append(b, tail...))
 	}
+	forge("record-unknown", "an unknown key of the map is skipped", []byte{0xa2, 1, 0, 0x18, 99, 0})
 	forge("record-size", "the record tells another size", []byte{0xa1, 1, 1})
 	forge("record-no-map", "the record is no map", []byte{0x80})
 	forge("record-long-int", "an integer in a longer form", []byte{0xa1, 1, 0x18, 0})
 	forge("record-order", "keys of the map out of order", []byte{0xa2, 3, 0x41, 'e', 1, 0})
 	forge("record-twice", "a key of the map twice", []byte{0xa2, 1, 0, 1, 0})
-	forge("record-unknown", "an unknown key of the map", []byte{0xa2, 1, 0, 0x18, 99, 0})
+	forge("record-unknown-order", "an unknown key out of order", []byte{0xa2, 0x18, 99, 0, 1, 0})
 	forge("record-text", "a text string", []byte{0xa2, 1, 0, 3, 0x61, 'e'})
 	forge("record-indefinite", "an indefinite length", []byte{0xbf, 1, 0, 0xff})
 	forge("record-tagged", "a tagged value", []byte{0xa1, 1, 0xc1, 0})
