@@ -187,6 +187,9 @@ var (
 	// ErrDenied means that the storage does not accept the access key at all.
 	ErrDenied = errors.New("the access key is refused")
 
+	// ErrOtherTarget means that another target is now at the address of the storage.
+	ErrOtherTarget = errors.New("this folder or bucket contains another target")
+
 	// ErrFull means that the storage has no space left. Nothing was written.
 	ErrFull = errors.New("storage is full")
 

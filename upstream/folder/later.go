@@ -18,6 +18,10 @@ const idleAfter = time.Second
 // the folder when it is needed and closes it soon after. While the disk is not
 // mounted, every call returns [upstream.ErrUnavailable] and creates nothing.
 type Later struct {
+	// Verify may refuse the folder each time it is opened. An open folder stays the same, even if another disk is
+	// mounted at its path. Set Verify before the first call.
+	Verify func(context.Context, upstream.Bucket) error
+
 	find func() (string, error) // where the folder is now
 	mode mode
 
@@ -57,16 +61,35 @@ func (l *Later) acquire() (*Bucket, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.b == nil {
-		dir, err := l.find()
-		if err == nil {
-			l.b, err = open(dir, l.mode)
-		}
+		b, err := l.open()
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+			return nil, err
 		}
+		l.b = b
 	}
 	l.users++
 	return l.b, nil
+}
+
+// open finds, opens and verifies the folder.
+func (l *Later) open() (*Bucket, error) {
+	dir, err := l.find()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+	}
+	b, err := open(dir, l.mode)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+	}
+	if l.Verify == nil {
+		return b, nil
+	}
+
+	if err := l.Verify(context.Background(), b); err != nil {
+		_ = b.Close() // nothing was written through it
+		return nil, err
+	}
+	return b, nil
 }
 
 func (l *Later) release() {

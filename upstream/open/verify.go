@@ -1,0 +1,137 @@
+package open
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"coffer/upstream"
+)
+
+// verifiedFor is how long a server counts as verified. It takes longer to exchange its disk.
+const verifiedFor = 5 * time.Second
+
+// verify returns b with the check of [Config].Verify. The result is an [upstream.ObjectStore] if b is one.
+func verify(b Storage, check func(context.Context, upstream.Bucket) error) Storage {
+	v := &verified{Storage: b, check: check}
+	if store, ok := b.(upstream.ObjectStore); ok {
+		return &verifiedStore{verified: v, store: store}
+	}
+	return v
+}
+
+// verified is a storage at a server. It verifies the storage before each change, and before it reports that an object
+// is missing. Other reads need no check, because another target cannot have the same objects.
+type verified struct {
+	Storage
+	check func(context.Context, upstream.Bucket) error
+	last  atomic.Int64 // of the last success, in Unix nanoseconds: the monotonic clock stops during sleep
+}
+
+// ensure verifies the storage, unless it has just done so.
+func (v *verified) ensure(ctx context.Context) error {
+	now := time.Now().UnixNano()
+	if age := time.Duration(now - v.last.Load()); age >= 0 && age < verifiedFor {
+		return nil
+	}
+	if err := v.check(ctx, v.Storage); err != nil {
+		return err
+	}
+	v.last.Store(now)
+	return nil
+}
+
+// confirmAbsence returns err, unless it says that another target lacks an object.
+func (v *verified) confirmAbsence(ctx context.Context, err error) error {
+	if !errors.Is(err, upstream.ErrNotExist) {
+		return err
+	}
+	if refused := v.ensure(ctx); refused != nil {
+		return refused
+	}
+	return err
+}
+
+// change calls write if the storage is the right one. It checks again afterwards, because a write may take long.
+func (v *verified) change(ctx context.Context, write func() (upstream.Info, error)) (upstream.Info, error) {
+	if err := v.ensure(ctx); err != nil {
+		return upstream.Info{}, err
+	}
+	info, err := write()
+	if err != nil {
+		return info, err
+	}
+	return info, v.ensure(ctx)
+}
+
+func (v *verified) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	return v.change(ctx, func() (upstream.Info, error) { return v.Storage.Put(ctx, name, body, size, o) })
+}
+
+func (v *verified) Delete(ctx context.Context, name string) error {
+	_, err := v.change(ctx, func() (upstream.Info, error) { return upstream.Info{}, v.Storage.Delete(ctx, name) })
+	return err
+}
+
+func (v *verified) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	body, info, err := v.Storage.Get(ctx, name, off, n)
+	return body, info, v.confirmAbsence(ctx, err)
+}
+
+func (v *verified) Head(ctx context.Context, name string) (upstream.Info, error) {
+	info, err := v.Storage.Head(ctx, name)
+	return info, v.confirmAbsence(ctx, err)
+}
+
+func (v *verified) CreateFolders(ctx context.Context, names []string) error {
+	creator, ok := v.Storage.(folderCreator)
+	if !ok {
+		return nil
+	}
+	if err := v.ensure(ctx); err != nil {
+		return err
+	}
+	return creator.CreateFolders(ctx, names)
+}
+
+// verifiedStore is like verified, for an [upstream.ObjectStore]. The parts of an upload need no check, because only the
+// storage that has started it accepts them.
+type verifiedStore struct {
+	*verified
+	store upstream.ObjectStore
+}
+
+func (v *verifiedStore) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return v.change(ctx, func() (upstream.Info, error) { return v.store.Copy(ctx, dst, src, o) })
+}
+
+func (v *verifiedStore) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	if err := v.ensure(ctx); err != nil {
+		return "", err
+	}
+	return v.store.StartMultipart(ctx, name, o)
+}
+
+func (v *verifiedStore) PutPart(
+	ctx context.Context, name, id string, number int, body io.Reader, size int64,
+) (string, error) {
+	return v.store.PutPart(ctx, name, id, number, body, size)
+}
+
+func (v *verifiedStore) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
+	return v.change(ctx, func() (upstream.Info, error) { return v.store.CompleteMultipart(ctx, name, id, parts, o) })
+}
+
+func (v *verifiedStore) AbortMultipart(ctx context.Context, name, id string) error {
+	return v.store.AbortMultipart(ctx, name, id)
+}
+
+func (v *verifiedStore) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	return v.store.ListMultipart(ctx, prefix, fn)
+}
