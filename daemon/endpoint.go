@@ -18,6 +18,7 @@ type EndpointHealth struct {
 	State     string    `json:"state"`               // "starting", "working" or "failing"
 	Error     string    `json:"error,omitempty"`     // why it fails
 	LastWrite time.Time `json:"last_write,omitzero"` // when a program last stored something; absent after a restart
+	Bytes     int64     `json:"bytes,omitempty"`     // of its objects at the target, at the last daily comparison
 }
 
 // String returns the state for people, such as "works, last write 2 minutes ago".

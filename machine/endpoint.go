@@ -12,9 +12,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coffer/internal/durable"
+	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -29,12 +31,19 @@ const endpointPause = 20 * time.Second
 // endpoints is the folder of the claims at a target. A claim is named after the repository whose key seals it.
 const endpoints = "endpoint/"
 
+// claimFormat is the version of proxy/FORMAT.md.
+const claimFormat = 1
+
 // claim names the only process whose S3 endpoint may write to a target. See proxy/FORMAT.md.
 type claim struct {
+	Format  int    `json:"format"`
 	Number  uint64 `json:"number"` // of the term; it grows with each claim
 	ID      string `json:"id"`     // random
 	Machine string `json:"machine"`
 	Host    string `json:"host"`
+
+	From  seal.StoreID `json:"from,omitzero"`  // the objects are an unfinished copy of those of this repository
+	Moved ObjectPlace  `json:"moved,omitzero"` // the objects are there now
 }
 
 // knownClaim is the newest claim that this machine has seen or made. It is in the state folder.
@@ -50,6 +59,8 @@ type knownClaim struct {
 type Endpoint struct {
 	t         *Target
 	id, place string
+	from      seal.StoreID              // see [claim]
+	keys      atomic.Pointer[seal.Keys] // nil until they are known; then they never change
 
 	mu   sync.Mutex
 	file string // of the known claim; "" until this process has made a claim
@@ -61,20 +72,50 @@ func (t *Target) Endpoint(place string) *Endpoint {
 	return &Endpoint{t: t, id: rand.Text(), place: cmp.Or(place, rand.Text())}
 }
 
+// Keys returns the keys of the objects, like [Target.EndpointKeys]. They stay the same after a move.
+func (e *Endpoint) Keys() (*seal.Keys, error) {
+	if keys := e.keys.Load(); keys != nil {
+		return keys, nil
+	}
+	keys, err := e.t.EndpointKeys()
+	if err != nil {
+		return nil, err
+	}
+	e.keys.CompareAndSwap(nil, keys)
+	return e.keys.Load(), nil
+}
+
+// readClaims reads the claims to the objects of this endpoint.
+func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
+	if e.keys.Load() == nil {
+		if _, err := e.t.MeetEndpoint(ctx); err != nil {
+			return nil, err
+		}
+	}
+	keys, err := e.Keys()
+	if err != nil {
+		return nil, err
+	}
+	return e.t.readClaimsOf(ctx, keys)
+}
+
 // Term returns the number of the term in which only this process writes S3 objects. Since the term first, nobody else
 // has written any.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
-// error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since.
+// error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
+// [ErrMoved] if the objects are at another place.
 func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for range 10 {
-		c, err := e.t.readClaims(ctx)
+		c, err := e.readClaims(ctx)
 		if err != nil {
 			return 0, 0, err
 		}
 		switch k := &c.known; {
+		case k.moved() && (k.foreign() || c.stored == k.claim):
+			return 0, 0, fmt.Errorf("%s: %w", e.t.Name, ErrMoved)
 		case k.foreign() && (e.file != "" || k.Machine != k.Self):
 			return 0, 0, c.other()
 		case c.stored != k.claim && k.Number > 0:
@@ -83,7 +124,8 @@ func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 			if k.Number == 0 || k.Ended {
 				k.Place = e.place
 			}
-			e.file, err = c.file, c.take(ctx, e.id)
+			e.file = c.file
+			err = c.take(ctx, claim{ID: e.id, From: e.from})
 		case k.Place != e.place:
 			select {
 			case <-time.After(endpointPause):
@@ -115,19 +157,26 @@ func (e *Endpoint) End() error {
 }
 
 // UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
-// move, it stops that endpoint instead, and the endpoint of this machine continues with its objects.
+// move, it stops that endpoint instead, and the endpoint of this machine continues with its objects. The error is
+// [ErrMoved] if the objects are at another place.
 func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 	c, err := t.readClaims(ctx)
 	switch {
-	case err != nil || !c.known.foreign():
+	case err != nil:
 		return err
+	case c.known.moved():
+		return fmt.Errorf("%s: %w", t.Name, ErrMoved)
+	case !c.known.foreign():
+		return nil
 	case move:
-		return c.take(ctx, rand.Text())
+		return c.take(ctx, claim{ID: rand.Text()})
 	}
 	return c.other()
 }
 
 func (k *knownClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
+
+func (c claim) moved() bool { return c.Moved != ObjectPlace{} }
 
 // claims are the claim at a target and the claim that this machine knows.
 type claims struct {
@@ -139,14 +188,25 @@ type claims struct {
 	known      knownClaim
 }
 
-// readClaims reads both claims. It adopts the stored claim unless this machine knows a later one.
+// readClaims reads the claims to the objects that the endpoint uses at the target.
 func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 	keys, err := t.MeetEndpoint(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return t.readClaimsOf(ctx, keys)
+}
+
+// claimsOf returns the claims to the objects with these keys, without reading them.
+func (t *Target) claimsOf(keys *seal.Keys) *claims {
 	id := keys.Store().String()
-	c := &claims{t: t, keys: keys, name: endpoints + id, file: filepath.Join(t.Machine.Settings.StateDir, "endpoint-"+id)}
+	file := filepath.Join(t.Machine.Settings.StateDir, "endpoint-"+id)
+	return &claims{t: t, keys: keys, name: endpoints + id, file: file}
+}
+
+// readClaimsOf reads both claims. It adopts the stored claim unless this machine knows a later one.
+func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, error) {
+	c := t.claimsOf(keys)
 	if err := c.get(ctx); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
@@ -175,16 +235,28 @@ func (c *claims) get(ctx context.Context) error {
 	defer body.Close()
 	c.unchanged.IfMatch = info.ETag
 	sealed, err := io.ReadAll(body)
-	if plain, forged := c.keys.Open(c.name, sealed); forged == nil {
-		return json.Unmarshal(plain, &c.stored)
+	plain, forged := c.keys.Open(c.name, sealed)
+	if forged != nil {
+		return err
+	}
+
+	// The other fields of a newer claim may have other types, so its format counts before the error.
+	err = json.Unmarshal(plain, &c.stored)
+	if c.stored.Format > claimFormat {
+		return upstream.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
 	}
 	return err
 }
 
-// take makes the next claim. It saves it here first, so that this machine knows its own claim after a crash.
-func (c *claims) take(ctx context.Context, id string) error {
+// take makes next the newest claim. Its number is at least that of next. take saves it here first, so that this machine
+// knows its own claim after a crash.
+func (c *claims) take(ctx context.Context, next claim) error {
 	k := &c.known
-	k.claim = claim{Number: k.Number + 1, ID: id, Machine: k.Self, Host: c.t.Machine.Settings.Host}
+	next.Format = claimFormat
+	next.Number = max(next.Number, k.Number+1)
+	next.Machine = k.Self
+	next.Host = c.t.Machine.Settings.Host
+	k.claim = next
 	k.First, k.Ended = cmp.Or(k.First, k.Number), false
 	if err := c.keep(); err != nil {
 		return err

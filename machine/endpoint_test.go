@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/testfiles"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -99,4 +101,26 @@ func testEndpointTerm(t *testing.T) {
 	must(b.End())
 	expect("reboot", ben.Endpoint("still later"), "5 8 0s")
 	expect("second power cut", ben.Endpoint("last"), "5 9 20s")
+}
+
+// A program leaves the objects of a newer format alone.
+func TestNewerClaim(t *testing.T) {
+	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
+	testfiles.Must(t, errors.Join(err, bucket.Create(t.Context())))
+	key, id, dir := seal.NewKey(), seal.NewStoreID(), t.TempDir()
+	testfiles.Must(t, keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
+	ring, err := keyring.Load(dir)
+	m := &Machine{Settings: &config.User{StateDir: dir}, Ring: ring}
+	target := &Target{Target: config.Target{Name: "target"}, Machine: m, bucket: bucket}
+	testfiles.Must(t, errors.Join(err, target.Remember(id)))
+
+	c := target.claimsOf(key.Repository(id))
+	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "format": 2}`))
+	_, err = bucket.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
+	testfiles.Must(t, err)
+
+	_, _, err = target.Endpoint("here").Term(t.Context())
+	if !errors.Is(err, keyring.ErrVersion) || !errors.Is(target.UseEndpoint(t.Context(), true), keyring.ErrVersion) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,8 +155,8 @@ func (t *Target) NeedsNewBackups() bool {
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
 }
 
-// MeetEndpoint returns the keys of the S3 endpoint. It keeps the key with which it began, because its objects cannot
-// move to a new one. Only the first call asks the target.
+// MeetEndpoint returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are moved.
+// Only the first call asks the target.
 func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 	id, err := t.id(ctx)
 	if err != nil {
@@ -164,17 +165,20 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 	if t.State().Endpoint != none {
 		return t.EndpointKeys()
 	}
+
+	// The newest key with a claim has the objects, unless they were only being copied there.
 	used := t.newest()
 	for _, key := range t.Machine.Ring.State().Own {
-		repo := key.Repository(id).Store()
-		if _, err := t.bucket.Head(ctx, endpoints+repo.String()); err == nil || errors.Is(err, upstream.ErrDamaged) {
-			used = repo
-			break
-		} else if !errors.Is(err, upstream.ErrNotExist) {
+		c := t.claimsOf(key.Repository(id))
+		if err := c.get(ctx); err != nil {
 			return nil, err
 		}
+		if !c.unchanged.IfAbsent && c.stored.From == none {
+			used = c.keys.Store()
+			break
+		}
 	}
-	if err := t.Update(func(s *State) { s.Endpoint = used }); err != nil {
+	if err := t.Update(func(s *State) { s.Endpoint = cmp.Or(s.Endpoint, used) }); err != nil {
 		return nil, err
 	}
 	return t.EndpointKeys()
@@ -183,17 +187,25 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 // EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [upstream.ErrUnavailable] if a request
 // is necessary.
 func (t *Target) EndpointKeys() (*seal.Keys, error) {
-	if keys := t.endpointKeys.Load(); keys != nil {
+	if keys := t.keysOf(t.State().Endpoint); keys != nil {
 		return keys, nil
 	}
-	s, own := t.State(), t.Machine.Ring.State().Own
-	for _, key := range own {
-		if keys := key.Repository(s.ID); keys.Store() == s.Endpoint || s.ID != none && s.Endpoint == none && len(own) == 1 {
-			t.endpointKeys.Store(keys)
-			return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
-		}
+	if s, own := t.State(), t.Machine.Ring.State().Own; s.ID != none && s.Endpoint == none && len(own) == 1 {
+		keys := own[0].Repository(s.ID)
+		return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
 	}
 	return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
+}
+
+// keysOf returns the keys of a repository at the target, or nil if this machine may not write to it.
+func (t *Target) keysOf(repository seal.StoreID) *seal.Keys {
+	id := t.State().ID
+	for _, key := range t.Machine.Ring.State().Own {
+		if keys := key.Repository(id); keys.Store() == repository {
+			return keys
+		}
+	}
+	return nil
 }
 
 // EndpointHasOldKey reports whether the S3 endpoint is known to use another key than the newest.

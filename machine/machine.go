@@ -47,7 +47,8 @@ type Machine struct {
 	Settings *config.User
 	Ring     *keyring.Ring // one key opens all targets
 	Log      *zap.Logger
-	Visit    *Visit // nil, unless this computer is not set up, and only reads the backups of another one
+	Visit    *Visit  // nil, unless this computer is not set up, and only reads the backups of another one
+	Objects  Objects // nil, unless this process is the service
 
 	targets []*Target
 	limits  *limit.Limits

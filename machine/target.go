@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -44,10 +43,9 @@ type Target struct {
 	guard   *share.Guard // for each access to the folder that does not use bucket
 	metrics telemetry.Lease
 
-	mu           sync.Mutex // never held during a request; protects repos and staging
-	repos        map[seal.StoreID]*backup.Repo
-	staging      *staging.Store            // nil until ObjectStore needs it
-	endpointKeys atomic.Pointer[seal.Keys] // cached by EndpointKeys
+	mu      sync.Mutex // never held during a request; protects repos and staging
+	repos   map[seal.StoreID]*backup.Repo
+	staging *staging.Store // nil until ObjectStore needs it
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
@@ -59,6 +57,7 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 		return nil, err
 	}
 	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Prefix(labels, "store")
+	u.Verify = t.verify
 	t.guard = u.Guard
 	t.bucket, err = open.Later(u)
 	return t, err
@@ -100,6 +99,9 @@ type State struct {
 	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
 	Full     string       `json:"full,omitzero"`     // a folder whose last backup has found no room
 	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
+
+	MoveTo   ObjectPlace  `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
+	Leftover seal.StoreID `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
 
 	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
 	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
@@ -195,7 +197,33 @@ func (t *Target) config(keys *seal.Keys) backup.Config {
 }
 
 // ErrOtherTarget means that a different target is now at the address of a target.
-var ErrOtherTarget = errors.New("this folder or bucket contains another target")
+var ErrOtherTarget = upstream.ErrOtherTarget
+
+// verify returns [ErrOtherTarget] if b is not this target. The storage calls it by itself, so no caller can write to
+// the wrong disk.
+func (t *Target) verify(ctx context.Context, b upstream.Bucket) error {
+	id := t.State().ID
+	if id == none {
+		return nil
+	}
+	there, err := keyring.LoadTarget(ctx, b)
+	switch {
+	case err == nil && there == id:
+		return nil
+	case errors.Is(err, upstream.ErrUnavailable), ctx.Err() != nil:
+		return err
+	}
+
+	// The backups prove more than this public file. If neither names another target, backups must go on.
+	found, _, failed := keyring.Open(ctx, b, t.Machine.Ring.State().Own...)
+	switch {
+	case errors.Is(failed, upstream.ErrUnavailable):
+		return failed
+	case found == id, found == none && err != nil:
+		return nil
+	}
+	return ErrOtherTarget
+}
 
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.
@@ -208,12 +236,16 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 	if err == nil && there == id {
 		return id, nil
 	}
-	if err = t.explainMissing(ctx, err); err == nil { // the backups prove more than this public file
-		if found, _, _ := keyring.Open(ctx, t.bucket, t.Machine.Ring.State().Own...); found != id {
-			err = ErrOtherTarget
-		}
-	} else if !errors.Is(err, upstream.ErrUnavailable) && (!repair || errors.Is(err, keyring.ErrNoStore)) {
-		err = nil // a damaged file must not stop backups
+
+	err = t.explainMissing(ctx, err)
+	switch {
+	case errors.Is(err, ErrOtherTarget):
+		err = ErrOtherTarget
+	case err == nil, errors.Is(err, keyring.ErrNoStore):
+		err = t.verify(ctx, t.bucket)
+	case !repair && !errors.Is(err, upstream.ErrUnavailable):
+		// A damaged file must not stop backups.
+		err = nil
 	}
 	if err == nil && repair {
 		err = keyring.SaveTarget(ctx, t.bucket, id, upstream.PutOptions{Reserve: true})

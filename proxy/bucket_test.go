@@ -126,7 +126,7 @@ func TestForeignObject(t *testing.T) {
 		w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
 	}
 	object := func(l *liar) string {
-		return l.names()[slices.IndexFunc(l.names(), func(name string) bool { return strings.HasSuffix(name, ".o") })]
+		return l.names()[slices.IndexFunc(l.names(), func(name string) bool { return strings.Contains(name, ".o") })]
 	}
 	w := newWire(t, g)
 	l.fail = func(string, string) error { return upstream.ErrUnavailable }

@@ -35,6 +35,7 @@ var responses = []struct {
 	{objects.ErrStateFull, errStateFull},
 	{objects.ErrTerm, s3.ErrServiceUnavailable.WithMessage("Another machine's S3 endpoint uses this target. \"coffer status\" says more.")},
 
+	{upstream.ErrOtherTarget, s3.ErrServiceUnavailable.WithMessage("Another disk is in the place of the target.")},
 	{upstream.ErrUnavailable, s3.ErrSlowDown},
 	{seal.ErrCorrupt, s3.ErrCorrupt}, // not 5xx: clients would try again, with the same result
 	{seal.ErrKey, s3.ErrCorrupt},

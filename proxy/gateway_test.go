@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/minio/minio-go/v7"
@@ -14,6 +16,7 @@ import (
 
 	"coffer/proxy/sign"
 	"coffer/seal"
+	"coffer/upstream"
 	"coffer/upstream/folder"
 )
 
@@ -132,8 +135,25 @@ func (g *gateway) storedName(bucket, key, version string) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	if version == "" {
-		return "s3/" + folder + "/" + name + ".o"
+	prefix := "s3/" + keys.Store().String() + "/" + folder + "/" + name + ".o"
+	if version != "" {
+		prefix = strings.TrimSuffix(prefix, "o") + "v" + version + "."
 	}
-	return "s3/" + folder + "/" + name + ".v" + version
+	return g.fileWith(prefix)
+}
+
+// fileWith returns the name in the storage that begins with prefix, or "" if there is none.
+func (g *gateway) fileWith(prefix string) (name string) {
+	g.t.Helper()
+	err := g.config.Bucket.List(g.t.Context(), prefix, "", func(info upstream.Info) error {
+		if name != "" || len(info.Name) != len(prefix)+16 {
+			return fmt.Errorf("unexpected file %q", info.Name)
+		}
+		name = info.Name
+		return nil
+	})
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return name
 }

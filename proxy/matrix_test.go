@@ -208,37 +208,35 @@ func TestDamageOfEveryKind(t *testing.T) {
 	}
 }
 
-// TestDamagedBucketRow: the settings of a bucket are bound to its name and key. A rebuild leaves out
-// settings that do not open.
+// TestDamagedBucketRow: the settings of a bucket are bound to its name and key. If they do not open, a
+// rebuild still finds the objects of the bucket.
 func TestDamagedBucketRow(t *testing.T) {
 	g, l := startLying(t)
 	all := specimens(t, g, l)
-	row := func(bucket string) string {
-		return path.Dir(g.storedName(bucket, "x", "")) + "/bucket"
+	row := func(bucket, key, version string) string {
+		return g.fileWith(path.Dir(g.storedName(bucket, key, version)) + "/bucket.")
 	}
-	name, other := row("plain"), row("versions")
-	whole := l.objects[name]
-	for what, damaged := range map[string]stored{
-		"flip":     {flipped(whole.data, len(whole.data)/2), whole.meta, whole.etag},
-		"truncate": {whole.data[:len(whole.data)-1], whole.meta, whole.etag},
-		"extend":   {slices.Concat(whole.data, []byte{0}), whole.meta, whole.etag},
-		"swap":     l.objects[other],
-		"nothing":  {nil, whole.meta, whole.etag},
-		"whole":    whole,
+	other := row("versions", "version", all[len(all)-1].version)
+	for what, damage := range map[string]func(data []byte) []byte{
+		"flip":     func(data []byte) []byte { return flipped(data, len(data)/2) },
+		"truncate": func(data []byte) []byte { return data[:len(data)-1] },
+		"extend":   func(data []byte) []byte { return slices.Concat(data, []byte{0}) },
+		"swap":     func([]byte) []byte { return l.objects[other].data },
+		"nothing":  func([]byte) []byte { return nil },
 	} {
-		l.objects[name] = damaged
+		name := row("plain", "small", "")
+		l.objects[name] = stored{data: damage(l.objects[name].data)}
 		g.stop()
 		if err := os.RemoveAll(filepath.Join(g.config.StateDir, "index")); err != nil {
 			t.Fatal(err)
 		}
 		g.start()
-		got, err := all[0].get(t, g)
-		if what == "whole" {
-			if err != nil || !bytes.Equal(got, all[0].want) {
-				t.Errorf("%s: %d bytes, %v", what, len(got), err)
-			}
-		} else if err == nil {
-			t.Errorf("%s: a GET from the bucket gives %d bytes", what, len(got))
+
+		if got, err := all[0].get(t, g); err != nil || !bytes.Equal(got, all[0].want) {
+			t.Errorf("%s: %d bytes, %v", what, len(got), err)
+		}
+		if v, err := g.client().GetBucketVersioning(t.Context(), "plain"); err != nil || v.Enabled() {
+			t.Errorf("%s: the bucket has the settings of another one: %+v, %v", what, v, err)
 		}
 	}
 }

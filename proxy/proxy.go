@@ -22,7 +22,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
 
-	"coffer/proxy/index"
 	"coffer/proxy/objects"
 	"coffer/proxy/s3"
 	"coffer/seal"
@@ -70,6 +69,9 @@ type Proxy struct {
 	// Each request holds a read lock. To close the store, the gateway takes the write lock. Meanwhile, it refuses
 	// requests, because running uploads may take hours.
 	life sync.RWMutex
+
+	frozen  atomic.Bool  // see Freeze
+	writing atomic.Int64 // requests that may change something
 
 	// ending is the context of work that outlives its request. It is done when the gateway closes.
 	ending context.Context
@@ -178,31 +180,4 @@ func (p *Proxy) close() error {
 	defer p.life.Unlock()
 	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil }) // waits until nobody opens the store
 	return p.closeStore()
-}
-
-// Check compares the index with the target, and returns the first objects that are lost. With read, it also verifies
-// the content of all objects. With giveUp, it deletes the lost objects.
-func (p *Proxy) Check(ctx context.Context, read, giveUp bool) ([]index.Name, error) {
-	p.life.RLock()
-	defer p.life.RUnlock()
-	s, err := p.store(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err = s.Compare(ctx, read); err == nil && giveUp {
-		err = s.GiveUp(ctx)
-	}
-	lost, failed := s.Lost()
-	return lost, errors.Join(err, failed)
-}
-
-// Lost returns the result of [objects.Store.Lost] without waiting. It returns nil while the store is not open.
-func (p *Proxy) Lost() (lost []index.Name) {
-	if p.life.TryRLock() {
-		defer p.life.RUnlock()
-		if s := p.open.Load(); s != nil {
-			lost, _ = s.Lost() // follow replaces a damaged index
-		}
-	}
-	return lost
 }

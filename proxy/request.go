@@ -158,6 +158,11 @@ func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
 		return err
 	}
 	if rq.op.write {
+		p.writing.Add(1)
+		defer p.writing.Add(-1)
+		if p.frozen.Load() {
+			return errFrozen
+		}
 		if err := rq.store.CheckRoom(rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ func (w *wire) loseIndex() {
 	w.g.start()
 }
 
-// TestIndexWithoutCutObject: a truncated object does not prevent a rebuild of the index.
+// TestIndexWithoutCutObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.
 func TestIndexWithoutCutObject(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/cut", body: make([]byte, 100_000)}, 200)
@@ -36,7 +36,7 @@ func TestIndexWithoutCutObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.loseIndex()
-	w.must(call{method: "GET", path: "/bucket/cut"}, 404)
+	w.must(call{method: "GET", path: "/bucket/cut"}, 422)
 	if a := w.get("/bucket/whole"); string(a.body) != "whole" {
 		t.Errorf("got %s", a.body)
 	}

@@ -380,6 +380,7 @@ func TestRollback(t *testing.T) {
 		name := g.storedName("bucket", "key", "")
 		before := l.objects[name]
 		put(t, c, "key", young)
+		name = g.storedName("bucket", "key", "")
 		after := l.objects[name]
 		l.objects[name] = before
 		refuses(t, c, "key", young, "rolled back")

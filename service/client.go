@@ -65,9 +65,15 @@ func (c *Client) TestNotify(ctx context.Context) ([]notify.Delivery, error) {
 	return ask[[]notify.Delivery](ctx, c, 2*answerTimeout, "/notify", request{})
 }
 
-// CheckObjects checks the objects of the S3 endpoint. It returns the names of the first ones that are lost.
-func (c *Client) CheckObjects(ctx context.Context, q ObjectCheck) (lost []string, err error) {
-	return ask[[]string](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
+// CheckObjects checks the objects of the S3 endpoint.
+func (c *Client) CheckObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
+	return ask[ObjectDamage](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
+}
+
+// MoveObjects begins, continues or cancels a move of the S3 endpoint's objects, and does not wait for its end. If q is
+// nil, it changes nothing.
+func (c *Client) MoveObjects(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
+	return ask[MoveStatus](ctx, c, math.MaxInt64, "/move", request{Move: q})
 }
 
 // TestEndpoint waits until the S3 endpoint listens, and lets the service store and read a test object at its target.

@@ -81,6 +81,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		answer, err = s.gateway.checkObjects(retry.Long(ctx), q.Objects)
 	case "/endpoint":
 		answer, err = struct{}{}, s.gateway.testEndpoint(ctx)
+	case "/move":
+		answer, err = s.gateway.move(ctx, q.Move)
 	case "/stop":
 		err = s.stopAndHold(w)
 	default:
@@ -98,12 +100,13 @@ type request struct {
 	Backup  daemon.BackupRequest `json:",omitzero"`
 	Pause   time.Duration        `json:",omitzero"`
 	Objects ObjectCheck          `json:",omitzero"`
+	Move    *MoveRequest         `json:",omitzero"`
 }
 
 // ObjectCheck asks for a check of the objects of the S3 endpoint.
 type ObjectCheck struct {
 	Read   bool `json:"read"`    // verify their content, too
-	GiveUp bool `json:"give_up"` // delete the objects that are lost
+	GiveUp bool `json:"give_up"` // delete the objects that are lost, and foreign files
 }
 
 // stopAndHold ends the service. Only the end of the process closes the connection, so the client knows when all files

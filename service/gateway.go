@@ -29,7 +29,6 @@ import (
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/proxy/sign"
-	"coffer/seal"
 )
 
 // gatewayDrain is the time for running requests when the service stops.
@@ -40,6 +39,7 @@ type gateway struct {
 	ports   *ports
 	metrics telemetry.Lease // of the running endpoint
 	log     *zap.Logger
+	mover   *mover
 
 	mu    sync.Mutex
 	now   *endpoint // the endpoint that should run; nil: none
@@ -56,6 +56,7 @@ type endpoint struct {
 	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
 	health   health
+	moved    atomic.Bool // its objects may be at another place now
 }
 
 // problems returns what the user should know.
@@ -75,14 +76,18 @@ func (g *gateway) problems() (all []daemon.Problem) {
 	if g.now == nil {
 		return all
 	}
-	if lost := g.now.Lost(); len(lost) > 0 {
+	damage := g.now.Damage()
+	if lost := damage.Lost; len(lost) > 0 {
 		first := fmt.Sprintf("%q", lost[0])
 		if len(lost) > 1 {
 			first += " and others"
 		}
 		add("objects", "objects of the S3 endpoint are lost or damaged", first, "To list them: coffer check --quick")
+	} else if len(damage.Foreign) > 0 {
+		add("objects", "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", g.now.target.Name),
+			"To list them: coffer check --quick")
 	}
-	return all
+	return append(all, g.mover.problems(g.now)...)
 }
 
 // term implements [objects.Term] for a target.
@@ -93,6 +98,12 @@ func (g *gateway) term(e *endpoint) objects.Term {
 		defer g.mu.Unlock()
 		if g.other = nil; errors.Is(err, machine.ErrOtherEndpoint) {
 			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrTerm, err)
+		}
+		if errors.Is(err, machine.ErrMoved) {
+			if !e.moved.Swap(true) {
+				g.mover.wake()
+			}
+			return 0, 0, fmt.Errorf("%w: %w", objects.ErrTerm, err)
 		}
 		e.health.noteOwn(proxy.Result{Err: err})
 		return first, number, err
@@ -110,8 +121,8 @@ func place(stateDir string) string {
 	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Device, folder.Inode)
 }
 
-func newGateway(m *machine.Machine, p *ports, reg prometheus.Registerer) *gateway {
-	g := &gateway{ports: p, log: m.Log.Named("gateway"), end: func() {}}
+func newGateway(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *gateway {
+	g := &gateway{ports: p, log: m.Log.Named("gateway"), end: func() {}, mover: mover}
 	g.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	g.reload(m)
 	return g
@@ -152,7 +163,9 @@ func (g *gateway) use(m *machine.Machine) error {
 	next := &endpoint{settings: c.Gateway, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
-	if e := g.now; e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target {
+	e := g.now
+	unchanged := e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target
+	if unchanged && !e.claim.KeyChanged() {
 		e.cert.Store(cert)
 		e.SetAccess(keys)
 		return nil
@@ -168,12 +181,15 @@ func (g *gateway) use(m *machine.Machine) error {
 func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
-		Bucket: target.ObjectStore(), Keys: e, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
-		StateDir: filepath.Join(c.StateDir, "gateway"), Region: e.settings.Region, Domain: e.settings.Domain,
+		Bucket: target.ObjectStore(), Keys: e.claim, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
+		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: e.settings.Domain,
 		Log: g.log, Metrics: &g.metrics,
 	})
 	return err
 }
+
+// gatewayDir returns the state folder of the endpoint.
+func gatewayDir(c *config.User) string { return filepath.Join(c.StateDir, "gateway") }
 
 // certificate reads the TLS certificate of the endpoint. It returns nil if the settings contain none.
 func certificate(c config.Gateway) (*tls.Certificate, error) {
@@ -237,6 +253,17 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 	parts.Go(func() error {
 		defer end()
 		e.meet(ctx)
+		if switched := g.mover.rekeyEmpty(ctx, e); switched {
+			return nil
+		}
+
+		// The mover must end before the store is closed.
+		moving, stop := context.WithCancel(ctx)
+		var mover sync.WaitGroup
+		defer mover.Wait()
+		defer stop()
+		mover.Go(func() { g.mover.run(moving, e) })
+
 		all := g.ports.open(ctx, "S3 gateway", e.listen)
 		if all == nil {
 			return nil
@@ -274,19 +301,6 @@ func (g *gateway) current() (*endpoint, error) {
 	return g.now, nil
 }
 
-// checkObjects serves [Client.CheckObjects].
-func (g *gateway) checkObjects(ctx context.Context, q ObjectCheck) (names []string, err error) {
-	e, err := g.current()
-	if err != nil {
-		return nil, err
-	}
-	lost, err := e.Check(ctx, q.Read, q.GiveUp)
-	for _, n := range lost {
-		names = append(names, n.String())
-	}
-	return names, err
-}
-
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
 func (g *gateway) url() string {
 	e, err := g.current()
@@ -295,9 +309,6 @@ func (g *gateway) url() string {
 	}
 	return e.settings.URL()
 }
-
-// Keys returns the keys of the objects.
-func (e *endpoint) Keys() (*seal.Keys, error) { return e.target.EndpointKeys() }
 
 // listen tries to open the port of the endpoint.
 func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {

@@ -148,6 +148,8 @@ func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 	switch {
 	case errors.Is(err, objects.ErrTerm):
 		return "another machine's endpoint uses its target", ""
+	case errors.Is(err, machine.ErrOtherTarget):
+		return fmt.Sprintf("another target is at the address of %q", t.Name), ""
 	case errors.Is(err, disk.ErrAway):
 		return fmt.Sprintf("the disk or folder of %q is not there", t.Name), cmp.Or(remedy, "Connect it.")
 	case isSilence(err):
@@ -172,6 +174,7 @@ func (g *gateway) health() *daemon.EndpointHealth {
 		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings have a fault"}
 	}
 	s := g.now.health.status(g.now.target)
+	s.Bytes = g.now.LastSize()
 	return &s
 }
 

@@ -548,7 +548,7 @@ func TestExit(t *testing.T) {
 }
 
 // The service notices a new key by itself. It backs up with both keys, and then only with the new one. Its S3 endpoint
-// keeps the old key.
+// keeps the old key, and the status says so.
 func TestNewKey(t *testing.T) {
 	c := newMachine(t)
 	c.Write("docs/letter", "dear")
@@ -563,7 +563,8 @@ func TestNewKey(t *testing.T) {
 	p.until("the new key", func(st daemonStatus) bool { return m.Targets()[0].HasNewestKey() && st.Targets[0].NewKey == "" })
 	since := time.Now()
 	c.Write("docs/letter", "only for the new key")
-	if st := p.saved(since); len(st.Targets) != 1 || len(st.Problems) > 0 {
+	st := p.saved(since)
+	if len(st.Targets) != 1 || len(st.Problems) != 1 || !strings.Contains(st.Problems[0].Hint, "s3 move") {
 		t.Errorf("%+v", st)
 	}
 	repo, err := backup.Open(c.repoConfig(keyring.Profile{Store: endpoint.Store()}))

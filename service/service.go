@@ -117,7 +117,8 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	ctx, s.stop = context.WithCancel(ctx)
 	defer s.stop()
 	g, ctx := errgroup.WithContext(ctx)
-	s.gateway = newGateway(m, &s.ports, s.metrics)
+	s.gateway = newGateway(m, &s.ports, s.metrics, newMover(s))
+	m.Objects = s.gateway
 	s.Daemon = daemon.Start(ctx, daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
 	m.Log.Info("control socket", zap.String("path", c.Control))
 	s.systemd.Ready()

@@ -53,9 +53,10 @@ func (p Part) Covers(other Part) bool {
 	return other.Width != 0 && uint64(other.From-p.From)+uint64(other.Width) <= uint64(p.Width)
 }
 
-func (p Part) selects(n pack.Name) bool {
-	return p.Covers(Part{From: binary.BigEndian.Uint32(n[len(n)-4:]), Width: 1})
-}
+// Selects reports whether the part contains a value.
+func (p Part) Selects(value uint32) bool { return p.Covers(Part{From: value, Width: 1}) }
+
+func (p Part) selects(n pack.Name) bool { return p.Selects(binary.BigEndian.Uint32(n[len(n)-4:])) }
 
 // CheckReport is the result of a check.
 type CheckReport struct {

@@ -45,7 +45,8 @@ that a part was not checked, for example an unplugged disk.`,
 	fl.StringVar(&f.target, "target", "", "check only this `TARGET`")
 	fl.BoolVar(&f.quick, "quick", false, "check that everything is there, but do not read the files' content")
 	fl.BoolVar(&f.repair, "repair", false, "repair what is damaged, with the help of your other targets")
-	fl.BoolVar(&f.giveUp, "give-up", false, "with --repair: give up the files, backups and S3 objects that no target has")
+	fl.BoolVar(&f.giveUp, "give-up", false,
+		"with --repair: give up the files, backups and S3 objects that no target has, and foreign S3 files")
 	fl.BoolVar(&f.accept, "accept", false, "accept that backups are gone, for example after a disk was replaced or another machine deleted them")
 	return cmd
 }
@@ -63,6 +64,9 @@ type checked struct {
 	Repaired    *maintenance.RepairReport `json:"repaired,omitempty"`     // with --repair
 	LostObjects []string                  `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
 	Error       string                    `json:"error,omitempty"`
+
+	// Files among the objects of the S3 endpoint that are damaged beyond recognition, or not from coffer; at most 100.
+	ForeignFiles []string `json:"foreign_files,omitempty"`
 }
 
 func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) error {
@@ -90,8 +94,9 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 		for _, repo := range repos {
 			c, err := a.checkRepository(ctx, m, t, repo, f)
 			if g := m.Settings.Gateway; g.Listen != "" && g.Target == t.Name && repo.InUse {
-				var lost error
-				c.LostObjects, lost = a.checkObjects(ctx, m, f)
+				damage, lost := a.checkObjects(ctx, m, f)
+				c.LostObjects = damage.Lost
+				c.ForeignFiles = damage.Foreign
 				err = errors.Join(err, lost)
 			}
 			if err != nil {

@@ -38,7 +38,8 @@ func (a *app) keyReplaceCommand() *cobra.Command {
 until the new ones are complete. Then they stay, and both keys open them. To delete them, use
 "coffer forget --old-key".
 
-A disk without room for a second backup keeps the old key. So does the S3 endpoint.`,
+A disk without room for a second backup keeps the old key. So does the S3 endpoint, until
+"coffer s3 move" has encrypted its objects again. Replace offers this.`,
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
@@ -90,6 +91,9 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	}
 
 	err = errors.Join(err, a.applied(ctx, m.Settings))
+	if asks {
+		err = errors.Join(err, a.offerMove(ctx, m))
+	}
 	answer := keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}
 	if f.password.set != nil {
 		answer.Card = f.password.set.Card.String()
@@ -121,7 +125,7 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 		}
 	}
 	if m.Settings.Gateway.Listen != "" {
-		a.printText("! The S3 endpoint keeps the old key, also for new objects.")
+		a.printText("  The S3 endpoint keeps the old key, also for new objects, until its objects are encrypted again.")
 	}
 }
 

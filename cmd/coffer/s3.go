@@ -73,7 +73,8 @@ Buckets get no new backups, but their earlier backups stay.`,
 	}
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil, "the key opens this `BUCKET`; * at the end matches anything; repeat for several (default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "the key can only read")
-	return group("s3", "Use the S3 endpoint", a.s3AddCommand(), on, off, env, group("key", "Manage the access keys of S3 programs", add,
+	return group("s3", "Use the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), group(
+		"key", "Manage the access keys of S3 programs", add,
 		&cobra.Command{
 			Use: "list", Short: "List the keys, without their secrets",
 			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
@@ -143,6 +144,9 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 		return hint(err, "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
 	}
 
+	if err := a.followMoves(ctx, m); err != nil {
+		return err
+	}
 	t, err := m.Gateway()
 	if err != nil {
 		return err
@@ -198,6 +202,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 	err = t.UseEndpoint(soon, false)
 	if t.EndpointHasOldKey() { // anyone who can write to the target can cause this
 		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
+		a.note("  If it has no bucket, it gets the new key by itself. Otherwise: coffer s3 move")
 	}
 	if !errors.Is(err, machine.ErrOtherEndpoint) {
 		return nil // after another error, the service tries again
@@ -215,19 +220,24 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 }
 
 // checkObjects lets the service check the objects of the S3 endpoint, because only the service can open their index.
-func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlags) (lost []string, err error) {
-	lost, err = service.NewClient(m.Settings.Control).CheckObjects(ctx, service.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp})
+func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlags) (service.ObjectDamage, error) {
+	q := service.ObjectCheck{Read: !f.quick, GiveUp: f.giveUp}
+	damage, err := service.NewClient(m.Settings.Control).CheckObjects(ctx, q)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):
-		return nil, hint(errors.New("the objects of the S3 endpoint were not checked, because the service is not running"), startService())
+		err = errors.New("the objects of the S3 endpoint were not checked, because the service is not running")
+		return damage, hint(err, startService())
 	case err != nil:
-		return nil, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
-	case len(lost) == 0:
+		return damage, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
+	case len(damage.Lost)+len(damage.Foreign) == 0:
 		a.done("The objects of the S3 endpoint are sound.")
-		return nil, nil
+		return damage, nil
 	}
-	list(a, lost, func(name string) { a.note("! %q is lost or damaged", name) })
-	return lost, hint(errObjectsLost, "Store them again, or get them from a backup of their bucket: coffer restore /s3/BUCKET\nTo delete them: coffer check --repair --give-up")
+
+	list(a, damage.Lost, func(name string) { a.note("! %q is lost or damaged", name) })
+	list(a, damage.Foreign, func(name string) { a.note("! The file %q is damaged, or not from coffer", name) })
+	return damage, hint(errObjectsLost, "Store them again, or get them from a backup of their bucket: "+
+		"coffer restore /s3/BUCKET\nTo delete them: coffer check --repair --give-up")
 }
 
 // errObjectsLost has the exit status of errDamaged.

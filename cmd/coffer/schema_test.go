@@ -41,7 +41,7 @@ var like = map[string]string{
 }
 
 // silent matches the commands that print no JSON. Most of them only change something, so their exit status is enough.
-var silent = regexp.MustCompile(`^(add|import|man|mount|off|pause|remove|(config|container|heirs|target) \w+|s3 off|s3 key remove|service start)$`)
+var silent = regexp.MustCompile(`^(add|import|man|mount|off|pause|remove|(config|container|heirs|target) \w+|s3 (off|move)|s3 key remove|service start)$`)
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {

@@ -186,7 +186,12 @@ func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
 		if err != nil || state.Used == 0 || failing {
 			continue
 		}
-		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, state.Used)
+
+		stored := state.Used
+		if endpoint := s.Service.EndpointHealth; endpoint != nil && m.Settings.Gateway.Target == t.Name {
+			stored += endpoint.Bytes
+		}
+		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, stored)
 		all.OK("check", "the checks of %q are planned to read all its data in %s", t.Name, length)
 	}
 	return all

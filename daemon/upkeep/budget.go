@@ -26,7 +26,7 @@ const (
 	year = 365 * 24 * time.Hour
 )
 
-// checkPart checks all repositories of a target, and reads the same part of each.
+// checkPart checks all repositories of a target and its S3 objects, and reads the same part of each.
 func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error) {
 	var stored int64
 	unmeasured := make(map[*backup.Repo]error)
@@ -35,6 +35,13 @@ func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machi
 			unmeasured[r.Repo] = err
 		}
 		stored += r.Store.Used()
+	}
+
+	var objectsSize int64
+	var objectsErr error
+	if k.objects != nil {
+		objectsSize, objectsErr = k.objects.Size(ctx, t.Name)
+		stored += objectsSize
 	}
 
 	// A part with damage is repeated later, so it must also be narrow enough for a repository of unknown size.
@@ -57,12 +64,33 @@ func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machi
 	}
 	text, err := visit(ctx, repos, check, check)
 
+	if objectsSize > 0 {
+		var objects machine.ObjectsRead
+		objects, objectsErr = k.objects.Read(ctx, t.Name, part.Selects)
+		read += objects.Bytes
+		text += "; " + describeObjects(objects)
+	}
+
+	// Damage of the backups is more urgent.
+	if objectsErr != nil && err == nil {
+		err = fmt.Errorf("checking the objects of the S3 endpoint: %w", objectsErr)
+	}
+
 	result := Result{Text: text, Part: part}
 	if hasBudget(t.Target) {
 		weeks := float64(read) / float64(k.Maintenance.Download)
 		result.Rest = time.Duration(min(weeks*float64(week), float64(k.Maintenance.Check)))
 	}
 	return result, err
+}
+
+// describeObjects returns the result of a check of S3 objects. The endpoint itself reports lost objects as a problem.
+func describeObjects(r machine.ObjectsRead) string {
+	text := fmt.Sprintf("%s of the S3 endpoint read back, %s", human.Count(r.Versions, "object"), human.Size(r.Bytes))
+	if !r.Sound {
+		text += "; some objects are lost or damaged"
+	}
+	return text
 }
 
 // hasBudget reports whether downloads from a target may cost money.

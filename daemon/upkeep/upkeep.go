@@ -59,6 +59,8 @@ type keeper struct {
 	*config.User
 	log  *zap.Logger
 	pins func(context.Context) []snapshot.Pin
+
+	objects machine.Objects // may be nil
 }
 
 // step is the work of a task in one repository.
@@ -87,7 +89,7 @@ func Tasks(m *machine.Machine) (all []Task) {
 		}
 	}
 
-	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins}
+	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins, m.Objects}
 	add(Task{Name: "clean", TakeTurn: m.TakeTurn}, k.Maintenance.Prune, whole(k.clean, k.clean))
 	add(Task{Name: "check", TakeTurn: m.TakeTurn}, k.Maintenance.Check, k.checkPart)
 	add(Task{Name: "rehearse"}, k.Maintenance.Rehearse, whole(k.rehearse, nil))

@@ -55,7 +55,11 @@ func newHome(t *testing.T) *home {
 	if h.other, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
-	h.c = keeper{&config.User{Host: "laptop", CacheDir: dir, Folders: []config.Folder{{Name: "docs"}}}, zap.NewNop(), func(context.Context) []snapshot.Pin { return nil }}
+	h.c = keeper{
+		User: &config.User{Host: "laptop", CacheDir: dir, Folders: []config.Folder{{Name: "docs"}}},
+		log:  zap.NewNop(),
+		pins: func(context.Context) []snapshot.Pin { return nil },
+	}
 	return h
 }
 

@@ -25,6 +25,7 @@ import (
 	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/proxy"
+	"coffer/proxy/objects"
 	"coffer/proxy/sign"
 	"coffer/seal"
 	"coffer/upstream"
@@ -118,9 +119,9 @@ func TestRoundTrip(t *testing.T) {
 	}
 
 	must(0, target.List(ctx, "s3/", "", func(i upstream.Info) error { return target.Delete(ctx, i.Name) }))
-	must(p.Check(ctx, false, false))
+	must(p.Check(ctx, nil, false))
 	restore("photos", second, len(want))
-	if lost := must(p.Check(ctx, true, false)); len(lost) != len(want) || lost[0].Bucket != "restored" {
+	if lost := must(p.Check(ctx, objects.All, false)).Lost; len(lost) != len(want) || lost[0].Bucket != "restored" {
 		t.Errorf("still lost: %v", lost)
 	}
 }

@@ -187,6 +187,10 @@ func Keys(m *machine.Machine) []machine.Finding {
 			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
+	if t, err := m.Gateway(); err == nil && m.Settings.Gateway.Listen != "" && t.EndpointHasOldKey() {
+		f.Warn("endpoint key", "Encrypt its objects with the new key: coffer s3 move",
+			"the S3 endpoint still has the old key, which also opens its new objects")
+	}
 	return append(f.Findings, heirs.Reminders(m, time.Now())...)
 }
 

@@ -37,7 +37,7 @@ func TestDamaged(t *testing.T) {
 					}
 				}
 			})
-			files, err := filepath.Glob(filepath.Join(dir, "index", name))
+			files, err := filepath.Glob(filepath.Join(dir, "index", "*", name))
 			if err != nil || len(files) == 0 {
 				t.Fatalf("%s: no files, %v", name, err)
 			}

@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	format          = 1
+	format          = 2
 	generationBlock = 1000
 )
 
@@ -96,10 +96,13 @@ var (
 	}()
 )
 
+// Path returns the folder of the index of a store, in the state folder dir.
+func Path(dir string, id seal.StoreID) string { return filepath.Join(dir, "index", id.String()) }
+
 // Open opens the index in the folder dir, or creates it. If the index is new or from another term, complete is false.
 // Then the caller must compare it with the storage, and call [Index.Complete].
 func Open(dir string, keys *seal.Keys, term uint64) (ix *Index, complete bool, err error) {
-	ix = &Index{path: filepath.Join(dir, "index"), intents: make(map[string]Intent)}
+	ix = &Index{path: Path(dir, keys.Store()), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
 		return nil, false, fmt.Errorf("opening the gateway's index: %w", err)
 	}

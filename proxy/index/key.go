@@ -7,7 +7,7 @@ import (
 
 // The kinds of rows, by the first byte of their keys. FORMAT.md describes them.
 const (
-	rowMeta     = 'm' // the head, and the last generation
+	rowMeta     = 'm' // the head, the last generation, and the last takeover
 	rowBucket   = 'b' // a bucket
 	rowObject   = 'o' // a version of an object
 	rowParts    = 'd' // the table of parts of a version
@@ -21,6 +21,7 @@ const (
 var (
 	headKey       = []byte{rowMeta, 'h'}
 	generationKey = []byte{rowMeta, 'g'}
+	takeoverKey   = []byte{rowMeta, 't'}
 )
 
 func bucketKey(bucket string) []byte { return append([]byte{rowBucket}, bucket...) }

@@ -2,6 +2,7 @@ package index
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"coffer/seal"
@@ -24,13 +25,19 @@ type Object struct {
 	Header     []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
 	Salt       [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
 	PartCount  int               `cbor:"11,keyasint,omitempty"` // of a multipart object
-	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope
+	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope, and in the name of the file
 	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
 	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
 	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
 	Lost       bool              `cbor:"16,keyasint,omitempty"` // the storage does not return this version
 	Stamp      string            `cbor:"17,keyasint,omitempty"` // how a listing of the storage showed it when it was last verified
+
+	// Deleting means that a deletion has failed. The storage may still execute it, and then the version is not lost.
+	Deleting bool `cbor:"18,keyasint,omitempty"`
 }
+
+// Described reports whether the row describes the content. Otherwise, only the name of a damaged file is known.
+func (o *Object) Described() bool { return len(o.Header) > 0 }
 
 // Name names a version or a bucket.
 type Name struct {
@@ -88,7 +95,7 @@ func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b
 // the storage before it uses the name again.
 type Intent struct {
 	Name
-	Delete bool `cbor:"4,keyasint,omitempty"`
+	File uint64 `cbor:"4,keyasint,omitempty"` // generation in the name of the new file; 0 for a deletion
 }
 
 // Upload is an unfinished multipart upload.
@@ -134,6 +141,11 @@ func (ix *Index) Find(bucket, key string, match func(*Object) bool) (found *Obje
 	return found, err
 }
 
+// Object returns the version of a key with a generation, or nil.
+func (ix *Index) Object(bucket, key string, generation uint64) (*Object, error) {
+	return get[Object](ix, versionKey(rowObject, bucket, key, generation))
+}
+
 // Newest returns the newest version of a key, which may be a delete marker, or nil.
 func (ix *Index) Newest(bucket, key string) (*Object, error) {
 	return ix.Find(bucket, key, func(*Object) bool { return true })
@@ -151,6 +163,35 @@ func (ix *Index) Deletion(n Name) (uint64, error) {
 		return 0, err
 	}
 	return *generation, err
+}
+
+// EachDeletion calls fn for each name that [Change.PutDeletion] has recorded, until fn returns an error.
+func (ix *Index) EachDeletion(fn func(Name) error) error {
+	return scan(ix, []byte{rowDeletion}, nil, func(row []byte, _ *uint64) (bool, error) {
+		bucket, _, _ := strings.Cut(string(row[1:]), "\x00")
+		key, err := parseNameKey(row, bucket)
+		if err != nil {
+			return false, err
+		}
+		version := row[len(nameKey(rowDeletion, bucket, key)):]
+		return true, fn(Name{Bucket: bucket, Key: key, Version: string(version)})
+	})
+}
+
+// SetTakeover records when the index had to learn what others have written.
+func (ix *Index) SetTakeover(when time.Time) error {
+	c := ix.Change()
+	c.set(takeoverKey, when.Unix())
+	return c.Commit()
+}
+
+// Takeover returns the time that [Index.SetTakeover] has recorded, or the zero time.
+func (ix *Index) Takeover() (time.Time, error) {
+	seconds, err := get[int64](ix, takeoverKey)
+	if seconds == nil {
+		return time.Time{}, err
+	}
+	return time.Unix(*seconds, 0), err
 }
 
 // Lost returns the first versions that are lost, at most limit.

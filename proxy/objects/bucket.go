@@ -24,6 +24,12 @@ func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.ix.Bucket(
 // Buckets calls fn for each bucket, by name, until fn returns false.
 func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { return s.ix.Buckets(fn) }
 
+// HasBuckets reports whether there is any bucket.
+func (s *Store) HasBuckets() (bool, error) {
+	all, err := s.allBuckets()
+	return len(all) > 0, err
+}
+
 // CreateBucket creates a bucket, or returns ErrBucketExists.
 func (s *Store) CreateBucket(ctx context.Context, name string) error {
 	return s.withBucket(ctx, name, func(at location, old *index.Bucket) error {
@@ -60,8 +66,9 @@ func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
 	})
 }
 
-// putBucket stores the settings of a bucket. The caller holds its lock.
+// putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
+	previous := b.Generation
 	if b.Generation, err = s.ix.Next(); err != nil {
 		return err
 	}
@@ -69,11 +76,20 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 	if err != nil {
 		return fmt.Errorf("encoding a bucket: %w", err)
 	}
-	sealed := s.keys.Seal(at.name, plain)
-	return s.write(ctx, at, false, func(ctx context.Context) error {
-		_, err := s.storage.Put(ctx, at.name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
+
+	name := at.file(b.Generation)
+	sealed := s.keys.Seal(name, plain)
+	err = s.write(ctx, at, b.Generation, func(ctx context.Context) error {
+		_, err := s.storage.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}, func(c *index.Change) { c.PutBucket(at.bucket, b) })
+	if err != nil || previous == 0 {
+		return err
+	}
+
+	// The write has succeeded. If the deletion fails, Tidy repeats it.
+	_ = s.sweep(ctx, at, []uint64{previous})
+	return nil
 }
 
 // readBucket reads the settings of a bucket from the storage.
@@ -135,8 +151,12 @@ func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) 
 	if err := s.checkEmpty(at.bucket); err != nil {
 		return err
 	}
-	return s.write(ctx, at, true, func(ctx context.Context) error {
-		return s.storage.Delete(ctx, at.name)
+	files, err := s.allFiles(ctx, at, b.Generation, false)
+	if err != nil {
+		return err
+	}
+	return s.write(ctx, at, 0, func(ctx context.Context) error {
+		return s.sweep(ctx, at, files)
 	}, func(c *index.Change) {
 		c.DropBucket(at.bucket)
 		s.bury(c, at, b.Generation, true)

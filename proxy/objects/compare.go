@@ -2,10 +2,15 @@ package objects
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"maps"
 	"math"
+	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,82 +20,208 @@ import (
 	"coffer/upstream"
 )
 
-// Compare compares the whole index with the storage, as [Store.learn] describes. With read, it also verifies the
-// content of all objects. It writes the settings of a bucket again if the storage has lost them.
-func (s *Store) Compare(ctx context.Context, read bool) error {
+// maxReported limits the lists of lost and foreign names.
+const maxReported = 100
+
+// Selection selects versions by a number that is evenly distributed, and constant for each file. Nil selects none.
+type Selection func(number uint32) bool
+
+// All is the Selection of all versions.
+func All(uint32) bool { return true }
+
+// has reports whether the file with a name is selected.
+func (s Selection) has(name string) bool {
+	if s == nil {
+		return false
+	}
+	sum := sha256.Sum256([]byte(name))
+	return s(binary.BigEndian.Uint32(sum[:]))
+}
+
+// Compare compares the whole index with the storage, as [Store.learn] describes, and verifies the content of the
+// versions that read selects. Afterwards, each file is sound, belongs to a version in [Store.Lost], or is in
+// [Store.Foreign]. If the settings of a bucket are lost, Compare writes them again.
+func (s *Store) Compare(ctx context.Context, read Selection) error {
 	return s.compare(ctx, look{read: read})
+}
+
+// comparison is one comparison of the index with the storage.
+type comparison struct {
+	*Store
+	how  look
+	seed maphash.Seed
+
+	// unlisted has the hashes of the versions that the listing has not shown yet; true if they need no request.
+	unlisted map[uint64]bool
+	buckets  map[string]*listedBucket
+	bytes    int64 // of the files of all versions
+}
+
+// listedBucket is what a comparison has seen of a bucket.
+type listedBucket struct {
+	settings    []file
+	hasVersions bool // other than null versions
 }
 
 // compare lists the storage. It sends a request only for objects that look different than in the last listing.
 func (s *Store) compare(ctx context.Context, how look) error {
-	start, seed := time.Now(), maphash.MakeSeed()
-	hash := func(name, stamp string) uint64 { return maphash.Comparable(seed, [2]string{name, stamp}) }
-	sound := make(map[uint64]bool) // versions that the listing has not shown yet; true if they need no request
-	versions := func(fn func(location, *index.Object, uint64) error) error {
-		return s.ix.EachObject(func(bucket, key string, o *index.Object) error {
-			at, err := s.locate(bucket, key, o.Version)
-			if err != nil {
-				return err
-			}
-			return fn(at, o, hash(at.name, o.Stamp))
-		})
+	start := time.Now().Round(0)
+	var mu sync.Mutex
+	var foreign []string
+	how.foreign = func(name string) {
+		mu.Lock()
+		defer mu.Unlock()
+		foreign = append(foreign, name)
 	}
-	err := versions(func(_ location, o *index.Object, h uint64) error {
-		s.ix.Seen(max(o.Generation, o.Envelope))
-		sound[h] = !o.Lost && !how.read
-		return ctx.Err()
-	})
-	how.rebuild = how.takeover && len(sound) == 0
-	err = s.parallel(ctx, err, func(learn func(location, look) error) error {
-		return s.storage.List(ctx, storagePrefix, "", func(info upstream.Info) error {
-			listed := how
-			listed.size, listed.stamp = info.Size, fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())
-			h := hash(info.Name, listed.stamp)
-			if sound[h] {
-				delete(sound, h)
-				return nil
-			}
-			at, err := s.parseName(ctx, info.Name)
-			if s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist) {
-				return nil // a damaged version with a long name is found below
-			} else if err != nil {
-				return err
-			}
-			delete(sound, h)
-			return learn(at, listed)
-		})
-	})
-	how.rebuild = false
-	err = s.parallel(ctx, err, func(learn func(location, look) error) error {
-		return versions(func(at location, _ *index.Object, h uint64) error {
-			if _, unlisted := sound[h]; unlisted {
-				return learn(at, how)
-			}
-			return nil
-		})
-	})
-	if err == nil {
-		err = s.mendBuckets(ctx, how)
+
+	c := &comparison{
+		Store: s, how: how, seed: maphash.MakeSeed(),
+		unlisted: make(map[uint64]bool), buckets: make(map[string]*listedBucket),
 	}
-	if err == nil {
-		err = s.ix.Complete()
-	}
-	if err != nil {
+	if err := c.run(ctx); err != nil {
 		return fmt.Errorf("comparing the gateway's index with the storage: %w", err)
+	}
+
+	slices.Sort(foreign)
+	s.foreign.Store(&foreign)
+	s.lastSize.Store(c.bytes)
+	if !s.storage.ListsLate() || start.Sub(s.opened) >= LateAfter {
+		s.compared.Store(true)
 	}
 	s.log.Info("index compared with the storage", zap.Duration("took", time.Since(start)))
 	return nil
 }
 
-// parallel calls each unless failed is an error, and waits for its calls of learn, which run in the background.
-func (s *Store) parallel(ctx context.Context, failed error, each func(learn func(location, look) error) error) error {
-	if failed != nil {
-		return failed
+func (c *comparison) run(ctx context.Context) error {
+	err := c.eachVersion(func(at location, o *index.Object) error {
+		name := at.file(o.Envelope)
+		c.ix.Seen(max(o.Generation, o.Envelope))
+		c.unlisted[c.hash(name, o.Stamp)] = !o.Lost && !c.how.read.has(name)
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
 	}
+
+	if err := c.learnListing(ctx); err != nil {
+		return err
+	}
+	if err := c.learnUnlisted(ctx); err != nil {
+		return err
+	}
+	if err := c.mendBuckets(ctx); err != nil {
+		return err
+	}
+	return c.ix.Complete()
+}
+
+func (c *comparison) hash(name, stamp string) uint64 {
+	return maphash.Comparable(c.seed, [2]string{name, stamp})
+}
+
+func (c *comparison) bucket(name string) *listedBucket {
+	if c.buckets[name] == nil {
+		c.buckets[name] = new(listedBucket)
+	}
+	return c.buckets[name]
+}
+
+// eachVersion calls fn for all versions in the index, until fn returns an error.
+func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
+	return s.ix.EachObject(func(bucket, key string, o *index.Object) error {
+		at, err := s.locate(bucket, key, o.Version)
+		if err != nil {
+			return err
+		}
+		return fn(at, o)
+	})
+}
+
+// learnListing learns the files that the storage lists. Those of one location are neighbours in the listing.
+func (c *comparison) learnListing(ctx context.Context) error {
+	how := c.how
+	how.rebuild = how.takeover && len(c.unlisted) == 0
+
+	return c.parallel(ctx, how, func(learn func(location, []file) error) error {
+		var current location
+		var files []file
+		flush := func() error {
+			collected := files
+			files = nil
+			if len(collected) == 0 {
+				return nil
+			}
+			return learn(current, collected)
+		}
+
+		err := c.storage.List(ctx, c.prefix(), "", func(info upstream.Info) error {
+			at, f, wanted, err := c.classify(ctx, info)
+			if err != nil || !wanted {
+				return err
+			}
+			if at != current {
+				err = flush()
+			}
+			current = at
+			files = append(files, f)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return flush()
+	})
+}
+
+// classify examines a name in the listing. wanted means that it is a file of a version, which needs a request.
+func (c *comparison) classify(ctx context.Context, info upstream.Info) (at location, f file, wanted bool, err error) {
+	f = file{size: info.Size, stamp: fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())}
+	h := c.hash(info.Name, f.stamp)
+	if c.unlisted[h] {
+		delete(c.unlisted, h)
+		return at, f, false, nil
+	}
+
+	at, f.generation, err = c.parseName(ctx, info.Name)
+	switch {
+	case errors.Is(err, upstream.ErrNotExist):
+		return at, f, false, nil
+	case c.damaged(ctx, err):
+		// If this is a damaged version with a long name, learnUnlisted also marks it as lost.
+		c.leaveForeign(info.Name, c.how)
+		return at, f, false, nil
+	case err != nil:
+		return at, f, false, err
+	case at.key == "":
+		b := c.bucket(at.bucket)
+		b.settings = append(b.settings, f)
+		return at, f, false, nil
+	}
+	delete(c.unlisted, h)
+	return at, f, true, nil
+}
+
+// learnUnlisted asks for each version that the listing lacks, because a storage may list late.
+func (c *comparison) learnUnlisted(ctx context.Context) error {
+	return c.parallel(ctx, c.how, func(learn func(location, []file) error) error {
+		return c.eachVersion(func(at location, o *index.Object) error {
+			c.bytes += o.Sealed
+			b := c.bucket(at.bucket)
+			b.hasVersions = b.hasVersions || at.version != ""
+			if _, unlisted := c.unlisted[c.hash(at.file(o.Envelope), o.Stamp)]; unlisted {
+				return learn(at, nil)
+			}
+			return nil
+		})
+	})
+}
+
+// parallel calls each, and waits for its calls of learn, which run in the background.
+func (s *Store) parallel(ctx context.Context, how look, each func(learn func(location, []file) error) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
-	err := each(func(at location, how look) error {
-		g.Go(func() error { return s.locked(ctx, at, func() error { return s.learn(ctx, at, how) }) })
+	err := each(func(at location, files []file) error {
+		g.Go(func() error { return s.locked(ctx, at, func() error { return s.learn(ctx, at, files, how) }) })
 		return context.Cause(ctx)
 	})
 	if failed := g.Wait(); failed != nil {
@@ -99,33 +230,92 @@ func (s *Store) parallel(ctx context.Context, failed error, each func(learn func
 	return err
 }
 
-// mendBuckets writes the settings of each bucket again if the storage has lost them. Without them, a new machine would
-// not show the objects of the bucket.
-func (s *Store) mendBuckets(ctx context.Context, how look) error {
-	var names []string
-	err := s.ix.Buckets(func(name string, _ *index.Bucket) bool { names = append(names, name); return true })
-	for _, name := range names {
-		err = errors.Join(err, s.withBucket(ctx, name, func(at location, _ *index.Bucket) error {
-			empty, err := s.ix.Empty(name)
-			if err != nil {
-				return err
-			}
-			lost, err := s.learnBucket(ctx, at, look{takeover: how.takeover && empty})
-			if lost != nil {
-				err = s.putBucket(ctx, at, lost)
-			}
-			return err
-		}))
+// mendBuckets learns the settings of all buckets, and writes those again that the storage has lost.
+func (c *comparison) mendBuckets(ctx context.Context) error {
+	err := c.ix.Buckets(func(name string, _ *index.Bucket) bool {
+		c.bucket(name)
+		return true
+	})
+	for _, name := range slices.Sorted(maps.Keys(c.buckets)) {
+		mend := func(at location, _ *index.Bucket) error { return c.mendBucket(ctx, at, c.buckets[name]) }
+		err = errors.Join(err, c.withBucket(ctx, name, mend))
 	}
 	return err
 }
 
-// Lost returns the first 100 versions that the storage has lost, damaged or replaced by older ones.
-func (s *Store) Lost() ([]index.Name, error) { return s.ix.Lost(100) }
+// mendBucket makes sure that a bucket with objects has settings. The caller holds its lock.
+func (c *comparison) mendBucket(ctx context.Context, at location, listed *listedBucket) error {
+	empty, err := c.ix.Empty(at.bucket)
+	if err != nil {
+		return err
+	}
+	how := c.how
+	how.takeover = how.takeover && empty
+	found, err := c.learnBucket(ctx, at, listed.settings, how)
+	if err != nil {
+		return err
+	}
 
-// GiveUp deletes all lost versions. It writes a lost delete marker again, or the deleted object would come back.
+	createdByOther := how.takeover && len(found.damaged) > 0
+	if found.known == nil && (!empty || createdByOther) {
+		c.log.Warn("the settings of a bucket are lost, and are derived from its objects", zap.String("bucket", at.bucket))
+		found.known = &index.Bucket{Created: time.Now().UnixNano()}
+		found.lost = true
+		if listed.hasVersions {
+			found.known.Versioning = "Enabled"
+		}
+	}
+	if found.lost {
+		if err := c.putBucket(ctx, at, found.known); err != nil {
+			return err
+		}
+	}
+
+	// The new file may have the name of a damaged one, because nothing proves the generation of that file.
+	replaced := slices.DeleteFunc(found.damaged, func(generation uint64) bool {
+		return found.known != nil && found.known.Generation == generation
+	})
+	return c.sweepOutdated(ctx, at, replaced, how)
+}
+
+// Lost returns the first 100 versions that the storage has lost, damaged or replaced by older ones.
+func (s *Store) Lost() ([]index.Name, error) { return s.ix.Lost(maxReported) }
+
+// Foreign returns the first 100 names in the storage that the last comparison could not assign to a version.
+func (s *Store) Foreign() []string {
+	foreign := s.allForeign()
+	return foreign[:min(len(foreign), maxReported)]
+}
+
+func (s *Store) allForeign() []string {
+	if foreign := s.foreign.Load(); foreign != nil {
+		return *foreign
+	}
+	return nil
+}
+
+// Size returns the number of versions that read selects, and the bytes of their files.
+func (s *Store) Size(read Selection) (versions, bytes int64, err error) {
+	err = s.eachVersion(func(at location, o *index.Object) error {
+		if read.has(at.file(o.Envelope)) {
+			versions++
+			bytes += o.Sealed
+		}
+		return nil
+	})
+	return versions, bytes, err
+}
+
+// LastSize returns the bytes of the files of all versions, as the last comparison has found them.
+func (s *Store) LastSize() int64 { return s.lastSize.Load() }
+
+// GiveUp deletes all lost versions, and the foreign files of the last comparison. It writes a lost delete marker again,
+// or the deleted object would come back.
 func (s *Store) GiveUp(ctx context.Context) error {
 	lost, err := s.ix.Lost(math.MaxInt)
+	if err != nil {
+		return err
+	}
 	for _, n := range lost {
 		at, err := s.locate(n.Bucket, n.Key, n.Version)
 		if err == nil {
@@ -135,7 +325,36 @@ func (s *Store) GiveUp(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", n, err)
 		}
 	}
-	return err
+
+	for _, name := range s.allForeign() {
+		if err := s.deleteForeign(ctx, name); err != nil {
+			return fmt.Errorf("deleting a foreign file: %w", err)
+		}
+	}
+	s.foreign.Store(nil)
+	return nil
+}
+
+// deleteForeign deletes a foreign file, unless a write has used its name since the comparison.
+func (s *Store) deleteForeign(ctx context.Context, name string) error {
+	if err := s.CheckTerm(ctx); err != nil {
+		return err
+	}
+	at, generation, err := s.parseName(ctx, name)
+	if s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist) {
+		return s.storage.Delete(ctx, name)
+	}
+	if err != nil {
+		return err
+	}
+
+	return s.locked(ctx, at, func() error {
+		o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+		if err != nil || (o != nil && o.Envelope == generation) {
+			return err
+		}
+		return s.storage.Delete(ctx, name)
+	})
 }
 
 func (s *Store) giveUp(ctx context.Context, at location) error {
@@ -147,8 +366,11 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 		_, err := s.deleteVersion(ctx, at)
 		return err
 	}
+
 	o := *old
 	o.Lost = false
-	return s.write(ctx, at, false, func(ctx context.Context) error { return s.sendMarker(ctx, at, &o) },
-		func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, &o, nil) })
+	if o.Envelope, err = s.ix.Next(); err != nil {
+		return err
+	}
+	return s.writeVersion(ctx, at, old, &o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, &o) })
 }

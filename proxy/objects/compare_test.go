@@ -29,23 +29,34 @@ func (s *testStore) remove(key string) {
 	s.must(err)
 }
 
+// fileOf returns the name of the only file of a version, or of the bucket if key is "".
+func (s *testStore) fileOf(key, version string) string {
+	s.t.Helper()
+	at, err := s.locate("bucket", key, version)
+	s.must(err)
+	files, err := s.listFiles(s.t.Context(), at)
+	if err != nil || len(files) != 1 {
+		s.t.Fatalf("%q has the files %v, %v", key, files, err)
+	}
+	return at.file(files[0].generation)
+}
+
 // stored returns the name of a key in the storage, and a function that brings back the object that is there now, with
 // some bytes flipped.
 func (s *testStore) stored(key string) (name string, bringBack func(flip ...int)) {
 	s.t.Helper()
-	at, err := s.locate("bucket", key, "")
-	s.must(err)
-	body, info, err := s.storage.Get(s.t.Context(), at.name, 0, -1)
+	name = s.fileOf(key, "")
+	body, info, err := s.storage.Get(s.t.Context(), name, 0, -1)
 	s.must(err)
 	defer body.Close()
 	data, err := io.ReadAll(body)
 	s.must(err)
-	return at.name, func(flip ...int) {
+	return name, func(flip ...int) {
 		data := bytes.Clone(data)
 		for _, i := range flip {
 			data[i] ^= 1
 		}
-		_, err := s.storage.Put(s.t.Context(), at.name, bytes.NewReader(data), info.Size, upstream.PutOptions{Meta: info.Meta})
+		_, err := s.storage.Put(s.t.Context(), name, bytes.NewReader(data), info.Size, upstream.PutOptions{Meta: info.Meta})
 		s.must(err)
 	}
 }
@@ -89,6 +100,8 @@ func TestLost(t *testing.T) {
 	_, rotten := s.stored("rotten")
 	settings, _ := s.stored("")
 	s.must(s.put("older", nil))
+	newer, _ := s.stored("older")
+	s.must(s.storage.Delete(ctx, newer))
 	rollBack()
 	read(500)
 	rotten(500)
@@ -104,14 +117,14 @@ func TestLost(t *testing.T) {
 	s.reopen(false)
 	s.Tidy(ctx)
 	s.expect("after a read and a restart", all+" missing older read")
-	s.must(s.Compare(ctx, true))
+	s.must(s.Compare(ctx, All))
 	s.expect("full check", all+" missing older read rotten")
 	found()
-	s.must(errors.Join(s.put("older", nil), s.Compare(ctx, false)))
+	s.must(errors.Join(s.put("older", nil), s.Compare(ctx, nil)))
 	s.expect("found and replaced", all+" read rotten")
-	s.must(errors.Join(s.GiveUp(ctx), s.Compare(ctx, false)))
+	s.must(errors.Join(s.GiveUp(ctx), s.Compare(ctx, nil)))
 	s.faults.Reset()
-	if s.must(s.Compare(ctx, false)); s.faults.Calls(faulty.Head) > 0 {
+	if s.must(s.Compare(ctx, nil)); s.faults.Calls(faulty.Head) > 0 {
 		t.Error("a comparison asks for objects that have not changed")
 	}
 	s.reopen(true)
@@ -197,8 +210,8 @@ func TestLostMarker(t *testing.T) {
 	s.must(s.put("key", nil))
 	marker, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
 	s.must(err)
-	at, err := s.locate("bucket", "key", marker.Version)
-	s.must(errors.Join(err, s.storage.Delete(ctx, at.name), s.Compare(ctx, false), s.GiveUp(ctx), s.Compare(ctx, true)))
+	s.must(s.storage.Delete(ctx, s.fileOf("key", marker.Version)))
+	s.must(errors.Join(s.Compare(ctx, nil), s.GiveUp(ctx), s.Compare(ctx, All)))
 	s.expect("given up", ", lost:")
 	s.reopen(true)
 	s.expect("new index", ", lost:")
@@ -217,7 +230,7 @@ func TestUnlisted(t *testing.T) {
 	_, rotten := s.stored("rotten")
 	rotten(500)
 	s.storage = unlisted{s.storage}
-	s.must(s.Compare(t.Context(), true))
+	s.must(s.Compare(t.Context(), All))
 	s.expect("full check", "rotten sound, lost: rotten")
 }
 
@@ -256,16 +269,16 @@ func TestBadSector(t *testing.T) {
 	disk := &badSectors{s.faults, ""}
 	s.config.Storage = disk
 	s.reopen(false)
-	if err := s.Compare(ctx, true); !errors.Is(err, upstream.ErrUnavailable) {
+	if err := s.Compare(ctx, All); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("without the disk: %v", err)
 	}
 	s.expect("without the disk", "bad missing sound, lost:")
 	disk.bad = bad
-	s.must(errors.Join(s.storage.Delete(ctx, missing), s.Compare(ctx, false)))
+	s.must(errors.Join(s.storage.Delete(ctx, missing), s.Compare(ctx, nil)))
 	s.expect("with a bad sector", "bad missing sound, lost: bad missing")
 	s.reopen(true)
-	s.expect("a new index", "sound, lost:")
+	s.expect("a new index", "bad sound, lost: bad")
 	disk.bad = "nothing"
-	s.must(s.Compare(ctx, false))
+	s.must(s.Compare(ctx, nil))
 	s.expect("readable again", "bad sound, lost:")
 }

@@ -48,20 +48,19 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 		return nil, err
 	}
 	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
-		o.Envelope = o.Generation
-		info, err := s.storage.Head(ctx, src.at.name)
+		info, err := s.storage.Head(ctx, src.at.file(source.Envelope))
 		if err == nil { // otherwise, the envelope of the copy might authenticate another object
 			err = s.checkStored(src.at, source, info)
 		}
 		if err != nil {
 			return err
 		}
-		options, err := s.options(w, at, o, true)
+		options, err := s.options(at, o, true)
 		if err != nil {
 			return err
 		}
 		options.Source = info.Meta
-		_, err = s.storage.Copy(ctx, at.name, src.at.name, options)
+		_, err = s.storage.Copy(ctx, at.file(o.Envelope), src.at.file(source.Envelope), options)
 		return err
 	})
 }

@@ -81,25 +81,31 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 		return nil, err
 	}
 	o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	if err == nil && o == nil {
-		if err = s.learn(ctx, at, look{}); err == nil {
-			o, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-		}
-	}
 	if err != nil {
 		return nil, err
 	}
-	if o == nil {
-		c := s.ix.Change()
+
+	var known uint64
+	if o != nil {
+		known = o.Envelope
+	}
+	files, err := s.allFiles(ctx, at, known, o != nil && o.Lost)
+	if err != nil {
+		return nil, err
+	}
+
+	keep := func(c *index.Change) {
+		if o != nil {
+			c.DropObject(at.bucket, at.key, o)
+		}
 		s.bury(c, at, 0, true)
+	}
+	if len(files) == 0 {
+		c := s.ix.Change()
+		keep(c)
 		return nil, c.Commit()
 	}
-	return o, s.write(ctx, at, true, func(ctx context.Context) error {
-		return s.storage.Delete(ctx, at.name)
-	}, func(c *index.Change) {
-		c.DropObject(at.bucket, at.key, o)
-		s.bury(c, at, o.Generation, true)
-	})
+	return o, s.write(ctx, at, 0, func(ctx context.Context) error { return s.sweep(ctx, at, files) }, keep)
 }
 
 // putMarker makes a delete marker the newest version. It also stores an empty object for the marker, so that a rebuild
@@ -124,5 +130,5 @@ func (s *Store) sendMarker(ctx context.Context, at location, o *index.Object) er
 	if err != nil {
 		return err
 	}
-	return s.putSealed(ctx, new(Write), at, o, sw, &sealed)
+	return s.putSealed(ctx, at, o, sw, &sealed)
 }

@@ -79,7 +79,7 @@ func record(at location, o *index.Object) seal.Record {
 // source returns a Source that reads the stored object of o. It compares the metadata in each response with o.
 func (s *Store) source(at location, o *index.Object) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.storage.Get(ctx, at.name, off, n)
+		body, info, err := s.storage.Get(ctx, at.file(o.Envelope), off, n)
 		if err != nil {
 			return nil, err
 		}

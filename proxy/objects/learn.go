@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -16,73 +18,223 @@ import (
 // smallSealed is the largest encrypted object that is fetched as a whole when only its description is needed.
 const smallSealed = 128 << 10
 
-// look says why and how [Store.learn] looks at a stored object.
+// look says why and how [Store.learn] looks at the files of a location.
 type look struct {
 	deleted  bool // this gateway has tried to delete the object
-	takeover bool // another gateway may have deleted it
+	takeover bool // another gateway may have written or deleted it
 	rebuild  bool // the index does not have it
-	read     bool // verify the content, too
 
-	size  int64  // in a listing; 0 if unknown
-	stamp string // see [index.Object.Stamp]
+	read    Selection         // the versions whose content is verified, too
+	foreign func(name string) // gets the files that belong to no version; may be nil
 }
 
-// learn compares one stored object with the index. It is the only way by which the index learns from the storage:
+// survey is what [Store.adopt] has found out about the files of a location.
+type survey struct {
+	known      *index.Object // the version in the index; nil if there is none
+	inspected  bool          // the description of known was just read from its file
+	deleted    uint64        // see [index.Index.Deletion]
+	outdated   []uint64      // files that were replaced or deleted
+	unreadable []file        // files that do not open, except that of known
+}
+
+// learn compares one version in the index with its file, and with the given files of its location. It is the only way
+// by which the index learns from the storage:
 //
-//   - It adopts an object that opens with the key and is newer than what the index knows, also than a deletion.
-//   - It drops a missing object only if a gateway may have deleted it.
-//   - Any other object that is missing, damaged or older stays in the index, and is marked as lost.
+//   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
+//   - It drops a version without a file only if a gateway may have deleted it.
+//   - Any other version whose file is missing or damaged stays in the index, and is marked as lost.
+//   - It deletes older files, unless the version is lost.
 //
 // The caller holds the lock of the key, or of the bucket.
-func (s *Store) learn(ctx context.Context, at location, how look) (err error) {
+func (s *Store) learn(ctx context.Context, at location, files []file, how look) error {
 	if at.key == "" {
-		_, err := s.learnBucket(ctx, at, look{deleted: how.deleted})
+		_, err := s.learnBucket(ctx, at, files, how)
 		return err
 	}
-	var known *index.Object
-	if !how.rebuild { // the search takes long for a key with many versions
-		if known, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version)); err != nil {
+
+	found, err := s.adopt(ctx, at, files, how)
+	if err != nil {
+		return err
+	}
+	for _, f := range found.unreadable {
+		if err := s.learnUnreadable(at, &found, f, how); err != nil {
 			return err
 		}
 	}
-	stored, parts, err := s.inspect(ctx, at, known, how.size)
-	if err == nil && (known == nil || stored.Newer(known)) {
-		if deleted, err := s.ix.Deletion(at.Name()); err != nil || stored.Generation <= deleted {
+	if found.known != nil {
+		if err := s.learnKnown(ctx, at, &found, files, how); err != nil {
 			return err
 		}
-		s.ix.Seen(max(stored.Generation, stored.Envelope))
+	}
+
+	// An older file may be all that is left of a lost object.
+	if found.known != nil && found.known.Lost {
+		return nil
+	}
+	return s.sweepOutdated(ctx, at, found.outdated, how)
+}
+
+// learnListed is like learn, for all files that the storage lists for a location.
+func (s *Store) learnListed(ctx context.Context, at location) error {
+	files, err := s.listFiles(ctx, at)
+	if err != nil {
+		return err
+	}
+	return s.learn(ctx, at, files, look{})
+}
+
+// adopt opens the files that the index does not know, and adds the newest one to the index.
+func (s *Store) adopt(ctx context.Context, at location, files []file, how look) (found survey, err error) {
+	// The search takes long for a key with many versions.
+	if !how.rebuild {
+		found.known, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+		if err != nil {
+			return found, err
+		}
+	}
+	found.deleted, err = s.ix.Deletion(at.Name())
+	if err != nil {
+		return found, err
+	}
+
+	for _, f := range files {
+		old := found.known
+		isKnown := old != nil && old.Envelope == f.generation
+		if isKnown && old.Described() {
+			continue
+		}
+
+		stored, parts, err := s.inspect(ctx, at, f)
+		switch {
+		case errors.Is(err, upstream.ErrNotExist):
+			continue
+		case s.damaged(ctx, err):
+			if !isKnown {
+				found.unreadable = append(found.unreadable, f)
+			}
+			continue
+		case err != nil:
+			return found, err
+		}
+
+		written := max(stored.Generation, stored.Envelope)
+		isNewest := isKnown || old == nil || stored.Newer(old)
+		if written <= found.deleted || !isNewest {
+			found.outdated = append(found.outdated, f.generation)
+			continue
+		}
+
+		s.ix.Seen(written)
 		c := s.ix.Change()
-		c.ReplaceObject(at.bucket, at.key, known, stored, parts)
+		c.ReplaceObject(at.bucket, at.key, old, stored, parts)
 		if err := c.CommitLater(); err != nil {
-			return err
+			return found, err
 		}
-		known = stored
-	}
-	if err == nil && !stored.Same(known) {
-		err = ErrOther
-	}
-	if err == nil && (how.read || known.Lost) {
-		if how.stamp == "" && !how.read {
-			return nil // only a comparison has the time to read it
+		if old != nil && !isKnown {
+			found.outdated = append(found.outdated, old.Envelope)
 		}
-		err = s.verify(ctx, at, known)
+		found.known = stored
+		found.inspected = true
+	}
+	return found, nil
+}
+
+// learnUnreadable decides about a file that does not open. If it may be the newest write of another gateway, it becomes
+// a lost version. Otherwise, it is foreign.
+func (s *Store) learnUnreadable(at location, found *survey, f file, how look) error {
+	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current term.
+	rival, err := s.ix.Object(at.bucket, at.key, f.generation)
+	if err != nil {
+		return err
+	}
+	plausible := rival == nil && f.generation>>termBits <= s.term.number
+	isNewest := f.generation > found.deleted && (found.known == nil || f.generation > found.known.Generation)
+	if !how.takeover || !plausible || !isNewest {
+		s.leaveForeign(at.file(f.generation), how)
+		return nil
+	}
+
+	// The size is only an estimate. It is not 0, because clients do not download empty objects.
+	o := &index.Object{
+		Generation: f.generation, Envelope: f.generation, Version: at.version,
+		Size: max(f.size, 1), Modified: time.Now().UnixNano(), Lost: true,
+	}
+	s.ix.Seen(f.generation)
+	c := s.ix.Change()
+	c.ReplaceObject(at.bucket, at.key, found.known, o, nil)
+	found.known = o
+	return c.CommitLater()
+}
+
+func (s *Store) leaveForeign(name string, how look) {
+	s.log.Warn("a file in the storage belongs to no object", zap.String("name", name))
+	if how.foreign != nil {
+		how.foreign(name)
+	}
+}
+
+// learnKnown checks the file of the version in the index. It marks the version as sound or lost, or drops it.
+func (s *Store) learnKnown(ctx context.Context, at location, found *survey, files []file, how look) error {
+	o := found.known
+	var stamp string
+	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.Envelope }); i >= 0 {
+		stamp = files[i].stamp
+	}
+
+	var err error
+	switch {
+	case !o.Described():
+		err = errUnreadable
+	case !found.inspected:
+		err = s.checkFile(ctx, at, o)
+	}
+
+	// Only a comparison has the time to read a lost object again.
+	read := how.read.has(at.file(o.Envelope)) || (o.Lost && stamp != "")
+	if err == nil && read {
+		err = s.verify(ctx, at, o)
 	}
 	gone := errors.Is(err, upstream.ErrNotExist)
-	switch {
-	case err != nil && !gone && !s.damaged(ctx, err):
+	if err != nil && !gone && !s.damaged(ctx, err) {
 		return err
-	case known == nil && !gone:
-		s.log.Warn("an object in the storage does not open and is left out of the index", zap.String("name", at.name), zap.Error(err))
-		return nil
-	case known == nil:
-		return nil
-	case gone && (how.deleted || how.takeover && !known.Lost):
+	}
+
+	// A gateway deletes older files first. If one is left, the storage has been rolled back.
+	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
+	o.Deleting = o.Deleting || how.deleted
+	if gone && (o.Deleting || deletedByOther) {
 		c := s.ix.Change()
-		c.DropObject(at.bucket, at.key, known)
-		s.bury(c, at, known.Generation, how.deleted)
+		c.DropObject(at.bucket, at.key, o)
+		s.bury(c, at, o.Generation, o.Deleting)
+		found.known = nil
 		return c.Commit()
 	}
-	return s.mark(ctx, at, known, err != nil, how.stamp)
+	return s.mark(ctx, at, o, err != nil || (o.Lost && !read), stamp)
+}
+
+// checkFile compares the envelope and the size of the file of o with o.
+func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) error {
+	info, err := s.storage.Head(ctx, at.file(o.Envelope))
+	if err != nil {
+		return err
+	}
+	return s.checkStored(at, o, info)
+}
+
+// sweepOutdated deletes files that were replaced or deleted. If the storage refuses this, they are foreign, so that the
+// objects can still be used.
+func (s *Store) sweepOutdated(ctx context.Context, at location, generations []uint64, how look) error {
+	for _, generation := range generations {
+		err := s.sweep(ctx, at, []uint64{generation})
+		if err == nil {
+			continue
+		}
+		if errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrTerm) || ctx.Err() != nil {
+			return err
+		}
+		s.leaveForeign(at.file(generation), how)
+	}
+	return nil
 }
 
 // mark records whether a version is lost.
@@ -107,59 +259,114 @@ func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool)
 	c.PutDeletion(at.Name(), upTo)
 }
 
-// learnBucket is like learn, for the settings of a bucket. It returns the settings in the index if they are lost.
-func (s *Store) learnBucket(ctx context.Context, at location, how look) (lost *index.Bucket, err error) {
-	known, err := s.ix.Bucket(at.bucket)
-	if err != nil && !errors.Is(err, index.ErrNoBucket) {
-		return nil, err
-	}
-	stored, err := s.readBucket(ctx, at.name)
-	gone := errors.Is(err, upstream.ErrNotExist)
-	switch {
-	case err != nil && !gone && !s.damaged(ctx, err):
-		return nil, err
-	case gone && (how.deleted || how.takeover) && known != nil:
-		c := s.ix.Change()
-		c.DropBucket(at.bucket)
-		s.bury(c, at, known.Generation, how.deleted)
-		return nil, c.Commit()
-	case err != nil || known != nil && stored.Generation < known.Generation:
-		return known, nil
-	}
-	if deleted, err := s.ix.Deletion(at.Name()); err != nil || stored.Generation <= deleted {
-		return nil, err
-	}
-	s.ix.Seen(stored.Generation)
-	c := s.ix.Change()
-	c.PutBucket(at.bucket, stored)
-	return nil, c.CommitLater()
+// bucketSurvey is what [Store.learnBucket] has found out.
+type bucketSurvey struct {
+	known   *index.Bucket // the settings in the index; nil if there are none
+	lost    bool          // their file is missing or damaged
+	damaged []uint64      // other files, which do not open
 }
 
-// inspect reads the description of a stored object. It returns known if the envelope belongs to it. The error is
-// upstream.ErrNotExist if there is no object. If listed is the size of a small, unknown object, one request is enough.
-func (s *Store) inspect(ctx context.Context, at location, known *index.Object, listed int64) (*index.Object, []seal.Part, error) {
-	if known != nil || listed == 0 || listed > smallSealed {
-		info, err := s.storage.Head(ctx, at.name)
-		if err != nil || known != nil && s.checkStored(at, known, info) == nil {
-			return known, nil, err
-		}
-		return s.inspectWith(ctx, at, info, s.unchanged(at.name, info))
+// learnBucket is like learn, for the settings of a bucket. It leaves the repair to its caller.
+func (s *Store) learnBucket(ctx context.Context, at location, files []file, how look) (found bucketSurvey, err error) {
+	found.known, err = s.ix.Bucket(at.bucket)
+	if err != nil && !errors.Is(err, index.ErrNoBucket) {
+		return found, err
 	}
-	body, info, err := s.storage.Get(ctx, at.name, 0, smallSealed)
+	deleted, err := s.ix.Deletion(at.Name())
+	if err != nil {
+		return found, err
+	}
+
+	var outdated []uint64
+	for _, f := range files {
+		old := found.known
+		if old != nil && old.Generation == f.generation {
+			continue
+		}
+
+		stored, err := s.readBucket(ctx, at.file(f.generation))
+		switch {
+		case errors.Is(err, upstream.ErrNotExist):
+			continue
+		case s.damaged(ctx, err):
+			found.damaged = append(found.damaged, f.generation)
+			continue
+		case err != nil:
+			return found, err
+		case stored.Generation <= deleted, old != nil && stored.Generation < old.Generation:
+			outdated = append(outdated, f.generation)
+			continue
+		}
+
+		s.ix.Seen(stored.Generation)
+		c := s.ix.Change()
+		c.PutBucket(at.bucket, stored)
+		if err := c.CommitLater(); err != nil {
+			return found, err
+		}
+		if old != nil {
+			outdated = append(outdated, old.Generation)
+		}
+		found.known = stored
+	}
+	if found.known == nil {
+		return found, s.sweepOutdated(ctx, at, outdated, how)
+	}
+
+	_, err = s.readBucket(ctx, at.file(found.known.Generation))
+	gone := errors.Is(err, upstream.ErrNotExist)
+	if err != nil && !gone && !s.damaged(ctx, err) {
+		return found, err
+	}
+	deletedByOther := how.takeover && len(outdated) == 0
+	if gone && (how.deleted || deletedByOther) {
+		c := s.ix.Change()
+		c.DropBucket(at.bucket)
+		s.bury(c, at, found.known.Generation, how.deleted)
+		found.known = nil
+		return found, c.Commit()
+	}
+
+	found.lost = err != nil
+	return found, s.sweepOutdated(ctx, at, outdated, how)
+}
+
+// inspect reads the description of a stored object. The error is upstream.ErrNotExist if there is no such file.
+func (s *Store) inspect(ctx context.Context, at location, f file) (*index.Object, []seal.Part, error) {
+	info, src, err := s.fetch(ctx, at.file(f.generation), f.size)
 	if err != nil {
 		return nil, nil, err
+	}
+	o, parts, err := s.inspectWith(ctx, at, info, src)
+	if err == nil && o.Envelope != f.generation {
+		return nil, nil, ErrOther
+	}
+	return o, parts, err
+}
+
+// fetch describes a stored object, and returns a source of its bytes. If listed is the size of a small object, one
+// request is enough.
+func (s *Store) fetch(ctx context.Context, name string, listed int64) (upstream.Info, seal.Source, error) {
+	if listed == 0 || listed > smallSealed {
+		info, err := s.storage.Head(ctx, name)
+		return info, s.unchanged(name, info), err
+	}
+
+	body, info, err := s.storage.Get(ctx, name, 0, smallSealed)
+	if err != nil {
+		return info, nil, err
 	}
 	defer body.Close()
 	data, err := io.ReadAll(body)
 	if err != nil {
-		return nil, nil, err
+		return info, nil, err
 	}
 	if info.Size != int64(len(data)) { // it has grown since the listing
-		return s.inspect(ctx, at, nil, 0)
+		return s.fetch(ctx, name, 0)
 	}
-	return s.inspectWith(ctx, at, info, func(_ context.Context, off, n int64) (io.ReadCloser, error) {
+	return info, func(_ context.Context, off, n int64) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(data[off : off+n])), nil
-	})
+	}, nil
 }
 
 // verify reads the whole object.

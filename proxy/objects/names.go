@@ -6,33 +6,44 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"coffer/proxy/index"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
-// Names in the storage: "s3/BUCKET/bucket" describes a bucket, "s3/BUCKET/KEY.o" is the null version of an
-// object, and "s3/BUCKET/KEY.vID" is another version. The endings separate the object "a" from the folder of
-// "a/b", because some stores cannot hold both under one name.
+// The names in the storage begin with "s3/ID/BUCKET/", and end with a generation. Between them is "bucket." for the
+// settings of a bucket, "KEY.o" for the null version of an object, or "KEY.vID." for another version.
+//
+// No name is used twice. So a request that the storage executes late cannot destroy a newer write.
 const (
-	storagePrefix = "s3/"
-	bucketObject  = "bucket"
-	nullEnding    = ".o"
-	versionEnding = ".v"
-	envelopeKey   = "coffer" // in the metadata of the stored object
+	bucketObject     = "bucket."
+	nullEnding       = ".o"
+	versionEnding    = ".v"
+	generationDigits = 16
+	envelopeKey      = "coffer" // in the metadata of the stored object
 )
 
-// location is one version of one object, and its name in the storage.
+// prefixOf returns the beginning of all names of a store.
+func prefixOf(id seal.StoreID) string { return "s3/" + id.String() + "/" }
+
+func (s *Store) prefix() string { return prefixOf(s.keys.Store()) }
+
+// location is one version of one object.
 type location struct {
 	bucket, key, version string // version "" is the null version, key "" the bucket itself
-	name                 string
+	name                 string // of its files in the storage, without the generation
 }
 
 // Name returns the name of the version in the index.
 func (at location) Name() index.Name {
 	return index.Name{Bucket: at.bucket, Key: at.key, Version: at.version}
+}
+
+// file returns the name of one stored object. For a version, generation is [index.Object.Envelope].
+func (at location) file(generation uint64) string {
+	return fmt.Sprintf("%s%0*x", at.name, generationDigits, generation)
 }
 
 func (s *Store) locate(bucket, key, version string) (location, error) {
@@ -41,7 +52,7 @@ func (s *Store) locate(bucket, key, version string) (location, error) {
 	if err != nil {
 		return at, err
 	}
-	at.name = storagePrefix + folder + "/"
+	at.name = s.prefix() + folder + "/"
 	if key == "" {
 		at.name += bucketObject
 		return at, nil
@@ -53,36 +64,53 @@ func (s *Store) locate(bucket, key, version string) (location, error) {
 	if version == "" {
 		at.name += sealed + nullEnding
 	} else {
-		at.name += sealed + versionEnding + version
+		at.name += sealed + versionEnding + version + "."
 	}
 	return at, nil
 }
 
-// parseName is the inverse of locate. For a long key, it reads the envelope.
-func (s *Store) parseName(ctx context.Context, name string) (at location, err error) {
-	at.name = name
-	rest, ok := strings.CutPrefix(name, storagePrefix)
-	folder, rest, cut := strings.Cut(rest, "/")
-	if !ok || !cut {
-		return at, fmt.Errorf("not a name of the gateway: %w", seal.ErrCorrupt)
+// cutGeneration splits the name of a file into the name of its location and its generation.
+func cutGeneration(name string) (rest string, generation uint64, ok bool) {
+	cut := max(len(name)-generationDigits, 0)
+	generation, err := strconv.ParseUint(name[cut:], 16, 64)
+	ok = err == nil && generation > 0 && location{name: name[:cut]}.file(generation) == name
+	return name[:cut], generation, ok
+}
+
+// parseName is the inverse of locate and [location.file]. For a long key, it reads the envelope.
+func (s *Store) parseName(ctx context.Context, name string) (at location, generation uint64, err error) {
+	var hasGeneration bool
+	at.name, generation, hasGeneration = cutGeneration(name)
+	rest, hasPrefix := strings.CutPrefix(at.name, s.prefix())
+	folder, rest, hasBucket := strings.Cut(rest, "/")
+	if !hasGeneration || !hasPrefix || !hasBucket {
+		return at, 0, fmt.Errorf("not a name of the gateway: %w", seal.ErrCorrupt)
 	}
-	if at.bucket, err = s.keys.OpenBucket(folder); err != nil || rest == bucketObject {
-		return at, err
+
+	at.bucket, err = s.keys.OpenBucket(folder)
+	if err != nil || rest == bucketObject {
+		return at, generation, err
 	}
-	sealed, ending, _ := strings.Cut(rest, ".") // sealed names contain none
-	if ending = "." + ending; ending != nullEnding {
-		at.version, ok = strings.CutPrefix(ending, versionEnding)
-		if !ok || !IsVersionID(at.version) {
-			return at, fmt.Errorf("name without an ending: %w", seal.ErrCorrupt)
+
+	// Sealed names contain no dot.
+	sealed, _, _ := strings.Cut(rest, ".")
+	if ending := rest[len(sealed):]; ending != nullEnding {
+		at.version = strings.TrimSuffix(strings.TrimPrefix(ending, versionEnding), ".")
+		if !IsVersionID(at.version) || ending != versionEnding+at.version+"." {
+			return at, 0, fmt.Errorf("name without an ending: %w", seal.ErrCorrupt)
 		}
 	}
-	if at.key, err = s.keys.OpenName(at.bucket, sealed); errors.Is(err, seal.ErrLongName) {
-		var info upstream.Info
-		if info, err = s.storage.Head(ctx, name); err == nil {
-			at.key, _, err = s.keys.OpenLongName(at.bucket, sealed, info.Meta[envelopeKey])
-		}
+
+	at.key, err = s.keys.OpenName(at.bucket, sealed)
+	if !errors.Is(err, seal.ErrLongName) {
+		return at, generation, err
 	}
-	return at, err
+	info, err := s.storage.Head(ctx, name)
+	if err != nil {
+		return at, 0, err
+	}
+	at.key, _, err = s.keys.OpenLongName(at.bucket, sealed, info.Meta[envelopeKey])
+	return at, generation, err
 }
 
 // IsVersionID reports whether s has the form of the ids of versions and uploads.

@@ -20,14 +20,14 @@ func FuzzStoredName(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		f.Add(at.name)
+		f.Add(at.file(1 << termBits))
 	}
 	f.Fuzz(func(t *testing.T, name string) {
-		at, err := s.parseName(t.Context(), name)
+		at, generation, err := s.parseName(t.Context(), name)
 		if err != nil {
 			return
 		}
-		if again, err := s.locate(at.bucket, at.key, at.version); err != nil || again != at {
+		if again, err := s.locate(at.bucket, at.key, at.version); err != nil || again.file(generation) != name {
 			t.Errorf("%q is %+v, which has the name %q (%v)", name, at, again.name, err)
 		}
 	})

@@ -50,9 +50,10 @@ func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upl
 	if err != nil {
 		return err
 	}
+	name := at.file(u.Object.Envelope)
 	up := startTransfer(func(body io.Reader) error {
 		var err error
-		part.Upstream, err = s.storage.PutPart(ctx, at.name, u.Upstream, part.Number, body, seal.SealedSize(b.Size()))
+		part.Upstream, err = s.storage.PutPart(ctx, name, u.Upstream, part.Number, body, seal.SealedSize(b.Size()))
 		return uploadEnded(err)
 	})
 	pw, err := object.NewPartWriter(up, part.Number)
@@ -277,11 +278,12 @@ func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index
 		number, size = last.Number, size+table[len(table)-1].Sealed()
 		body = io.MultiReader(f, body)
 	}
-	etag, err := s.storage.PutPart(ctx, at.name, u.Upstream, number, body, size)
+	name := at.file(o.Envelope)
+	etag, err := s.storage.PutPart(ctx, name, u.Upstream, number, body, size)
 	if err != nil {
 		return err
 	}
 	pieces = append(pieces, upstream.Part{Number: number, ETag: etag})
-	_, err = s.storage.CompleteMultipart(ctx, at.name, u.Upstream, pieces, upstream.PutOptions{})
+	_, err = s.storage.CompleteMultipart(ctx, name, u.Upstream, pieces, upstream.PutOptions{})
 	return err
 }

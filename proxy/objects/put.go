@@ -53,8 +53,8 @@ type Write struct {
 	// called while nobody else writes this key. Nil allows every write.
 	Check func(newest *index.Object) error
 
-	// Set Absent if Check refuses every existing object. Then the storage also checks that there is none, because it
-	// may have an object that the index does not know.
+	// Set Absent if Check refuses every existing object. Then the write also asks the storage, as long as it may have
+	// an object that the index does not know.
 	Absent bool
 
 	version string
@@ -117,22 +117,23 @@ func (s *Store) putSmall(ctx context.Context, w *Write, at location, b Body, o *
 		return err
 	}
 	finish(o, b.Digests())
-	return s.replace(ctx, w, at, o, nil, func(ctx context.Context) error { return s.putSealed(ctx, w, at, o, sw, sealed) })
+	return s.replace(ctx, w, at, o, nil, func(ctx context.Context) error { return s.putSealed(ctx, at, o, sw, sealed) })
 }
 
 // putSealed adds the footer to an object in memory and sends it.
-func (s *Store) putSealed(ctx context.Context, w *Write, at location, o *index.Object, sw *seal.Writer, sealed *bytes.Buffer) error {
-	o.Envelope = o.Generation
+func (s *Store) putSealed(
+	ctx context.Context, at location, o *index.Object, sw *seal.Writer, sealed *bytes.Buffer,
+) error {
 	sw.SetRecord(record(at, o))
 	if err := sw.Close(); err != nil {
 		return err
 	}
 	sealedBy(o, sw, int64(sealed.Len()))
-	options, err := s.options(w, at, o, false)
+	options, err := s.options(at, o, false)
 	if err != nil {
 		return err
 	}
-	_, err = s.storage.Put(ctx, at.name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+	_, err = s.storage.Put(ctx, at.file(o.Envelope), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
 	return err
 }
 
@@ -149,7 +150,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 		return err
 	}
 	o.ID = key.ID()
-	options, err := s.options(w, at, o, false)
+	options, err := s.options(at, o, false)
 	if err != nil {
 		return err
 	}
@@ -157,10 +158,11 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 	if err != nil {
 		return err
 	}
+	name := at.file(o.Envelope)
 	sending, stop := context.WithCancel(ctx)
 	defer stop()
 	up := startTransfer(func(body io.Reader) error {
-		_, err := s.storage.Put(sending, at.name, body, size, options)
+		_, err := s.storage.Put(sending, name, body, size, options)
 		return err
 	})
 	sw, err := key.NewWriter(up)
@@ -210,15 +212,7 @@ func sealedBy(o *index.Object, w *seal.Writer, size int64) {
 }
 
 // options returns the options of the request that stores o. Set replaced if the footer contains outdated attributes.
-func (s *Store) options(w *Write, at location, o *index.Object, replaced bool) (upstream.PutOptions, error) {
+func (s *Store) options(at location, o *index.Object, replaced bool) (upstream.PutOptions, error) {
 	meta, err := s.envelope(at, o, replaced)
-	return upstream.PutOptions{Meta: meta, IfAbsent: w.Absent && s.free(at)}, err
-}
-
-// free reports whether the storage should have no object at a location. It has one for a delete marker, and it may
-// have brought back a deleted one.
-func (s *Store) free(at location) bool {
-	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	deleted, _ := s.ix.Deletion(at.Name())
-	return err == nil && old == nil && deleted == 0
+	return upstream.PutOptions{Meta: meta}, err
 }

@@ -66,13 +66,16 @@ func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bo
 		return false, failed
 	}
 	err = s.locked(ctx, v.at, func() error {
-		if errors.Is(failed, ErrOther) {
-			if err := s.learn(ctx, v.at, look{}); err != nil {
+		known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+		if err == nil && known != nil && known.Same(v.Object) && errors.Is(failed, upstream.ErrNotExist) {
+			if err := s.learnListed(ctx, v.at); err != nil {
 				return err
 			}
+			known, err = s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
 		}
-		known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
-		if again = err == nil && (known == nil || !known.Same(v.Object)); err != nil || again {
+
+		again = err == nil && (known == nil || !known.Same(v.Object))
+		if err != nil || again {
 			return err
 		}
 		return errors.Join(failed, s.mark(ctx, v.at, known, true, ""))
@@ -83,6 +86,9 @@ func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bo
 // Open reads n bytes of an object from offset off. It verifies every byte before it returns it. For a range, it fetches
 // only the chunks that contain the range. For a whole object, it also verifies the footer.
 func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadCloser, error) {
+	if !v.Object.Described() {
+		return nil, errUnreadable
+	}
 	key, err := seal.OpenObjectKey(s.keys, v.Object.Header, "")
 	if err != nil {
 		return nil, err

@@ -13,8 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -51,6 +51,8 @@ var (
 
 	// ErrOther means that the storage has another object than the one that was written last.
 	ErrOther = fmt.Errorf("the storage has another object than was last written: %w", seal.ErrCorrupt)
+
+	errUnreadable = fmt.Errorf("the stored object does not open: %w", seal.ErrCorrupt)
 )
 
 // Config describes a store.
@@ -81,13 +83,19 @@ type Store struct {
 	// of the bucket for writing.
 	buckets sync.Map
 
+	opened   time.Time
+	compared atomic.Bool // the index knows all files, except for strays
+	strays   strays
+	foreign  atomic.Pointer[[]string] // found by the last comparison
+	lastSize atomic.Int64             // see LastSize
+
 	tidied time.Time // the daily tasks run a day after this time; for Tidy only
 }
 
 // Open opens the store. If the index is missing, or another gateway has written to the storage, it first compares the
 // index with the storage, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
 func Open(ctx context.Context, c Config) (*Store, error) {
-	if err := os.MkdirAll(filepath.Join(c.Dir, "spool"), 0o700); err != nil {
+	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.Store()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
 	}
 	var first, number uint64
@@ -101,10 +109,14 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log}
+	s := &Store{storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log, opened: time.Now().Round(0)}
 	s.term.ask, s.term.first, s.term.fresh = c.Term, first, termTime
+	s.term.number = number
 	ix.Seen(number << termBits)
-	if !complete {
+	if !complete && number > 1 {
+		err = ix.SetTakeover(s.opened)
+	}
+	if !complete && err == nil {
 		err = s.compare(ctx, look{takeover: true})
 	}
 	if err == nil {
@@ -126,10 +138,15 @@ func (s *Store) Close() error { return s.ix.Close() }
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
 	err := errors.Join(s.settleSome(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
+	err = errors.Join(err, s.learnStrays(ctx, time.Now().Add(-LateAfter)))
 	if now := time.Now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
-		daily := errors.Join(s.Compare(ctx, false), s.sweepUploads(ctx))
-		if err, s.tidied = errors.Join(err, daily), now; daily != nil {
-			s.tidied = now.Add(-23 * time.Hour) // a listing is too expensive to repeat every minute
+		daily := errors.Join(s.Compare(ctx, nil), s.sweepUploads(ctx))
+		err = errors.Join(err, daily)
+		s.tidied = now
+
+		// Try again in an hour, because a listing is too expensive to repeat every minute.
+		if daily != nil || !s.compared.Load() {
+			s.tidied = now.Add(LateAfter - 24*time.Hour)
 		}
 	}
 	if err != nil && ctx.Err() == nil {
@@ -164,7 +181,7 @@ func (s *Store) CheckRoom(removal bool) error {
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
 	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone
-		_, err := s.storage.Head(ctx, storagePrefix+"none")
+		_, err := s.storage.Head(ctx, s.prefix()+"none")
 		return errors.Is(err, upstream.ErrNotExist)
 	}
 	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion) || errors.Is(err, upstream.ErrDamaged)

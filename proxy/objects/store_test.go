@@ -288,8 +288,8 @@ func TestDeleteBucketWhileCompleting(t *testing.T) {
 	}
 }
 
-// TestLateWrite: a write fails, and takes effect in the storage later. A client that writes only if there is no object
-// must see what prevents this, such as its own lock file.
+// TestLateWrite: a write fails, and takes effect in the storage later. After a restart, a client that writes only if
+// there is no object must see what prevents this, such as its own lock file.
 func TestLateWrite(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
@@ -300,7 +300,13 @@ func TestLateWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.faults.Reset()
-	w := &Write{Bucket: "bucket", Key: "key", Absent: true}
+	s.reopen(false)
+	w := &Write{Bucket: "bucket", Key: "key", Absent: true, Check: func(newest *index.Object) error {
+		if newest != nil {
+			return upstream.ErrExists
+		}
+		return nil
+	}}
 	if err := s.Begin(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}

@@ -23,6 +23,7 @@ type term struct {
 	ask    Term
 	fresh  time.Duration // termTime; shorter in tests
 	first  uint64        // see [Term]
+	number uint64        // of the term in which the store was opened
 	asked  atomic.Int64  // Unix nanoseconds: the monotonic clock stops while the machine sleeps
 	asking singleflight.Group
 }

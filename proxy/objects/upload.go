@@ -54,7 +54,8 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 	u := &index.Upload{ID: newUploadID(time.Now(), o.ID), Started: time.Now().UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
-	if u.Upstream, err = s.storage.StartMultipart(ctx, at.name, upstream.PutOptions{Meta: meta}); err != nil {
+	u.Upstream, err = s.storage.StartMultipart(ctx, at.file(o.Envelope), upstream.PutOptions{Meta: meta})
+	if err != nil {
 		return nil, err
 	}
 	c := s.ix.Change()
@@ -105,7 +106,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err != nil {
 		return err
 	}
-	if err := s.storage.AbortMultipart(ctx, at.name, u.Upstream); err != nil {
+	if err := s.storage.AbortMultipart(ctx, at.file(u.Object.Envelope), u.Upstream); err != nil {
 		return err
 	}
 	parts, err := s.ix.UploadedParts(u.ID)
@@ -143,7 +144,7 @@ func (s *Store) expireUploads(ctx context.Context) error {
 // sweepUploads removes uploads from the storage that the index no longer knows, because of a crash.
 // MinIO does not list them, but removes them itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
-	return s.storage.ListMultipart(ctx, storagePrefix, func(u upstream.Upload) error {
+	return s.storage.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {
 		if time.Since(u.Started) < sweepAge {
 			return nil
 		}
@@ -151,7 +152,10 @@ func (s *Store) sweepUploads(ctx context.Context) error {
 	})
 }
 
-func (s *Store) spoolDir() string { return filepath.Join(s.dir, "spool") }
+func (s *Store) spoolDir() string { return spoolOf(s.dir, s.keys.Store()) }
+
+// spoolOf returns the spool of a store in the state folder dir.
+func spoolOf(dir string, id seal.StoreID) string { return filepath.Join(dir, "spool", id.String()) }
 
 // cleanSpool removes files that belong to no part. A crash or a failed removal leaves such files. It runs before the
 // first upload.

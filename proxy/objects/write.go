@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,11 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 	if err := s.settle(ctx, at); err != nil {
 		return err
 	}
+	if w.Absent && !s.compared.Load() {
+		if err := s.learnListed(ctx, at); err != nil {
+			return err
+		}
+	}
 	newest, err := s.ix.Newest(w.Bucket, w.Key)
 	if err == nil && w.Check != nil {
 		err = w.Check(newest)
@@ -57,17 +63,47 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 	if o.Generation, err = s.ix.Next(); err != nil {
 		return err
 	}
-	return s.write(ctx, at, false, do, func(c *index.Change) { c.ReplaceObject(w.Bucket, w.Key, old, o, parts) })
+	o.Envelope = cmp.Or(o.Envelope, o.Generation)
+	return s.writeVersion(ctx, at, old, o, parts, do)
 }
 
-// write changes or deletes a stored object. It records the intent and calls do. Then it calls keep, which adds the
-// result to a change of the index, and commits this change. The caller holds the lock of the key and has called settle.
-// Once do has returned nil, the result is committed even if the client is gone.
-func (s *Store) write(ctx context.Context, at location, isDelete bool, do func(context.Context) error, keep func(*index.Change)) error {
+// writeVersion calls do to create the file of o, whose envelope has a new generation. Then o replaces old in the index,
+// and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called settle.
+func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
+	do func(context.Context) error) error {
+	var replaced []uint64
+	if old != nil {
+		replaced = []uint64{old.Envelope}
+	}
+	if old != nil && old.Lost {
+		// The storage may have an older file instead.
+		listed, err := s.listFiles(ctx, at)
+		if err != nil {
+			return err
+		}
+		replaced = slices.DeleteFunc(withFiles(replaced, listed), func(file uint64) bool { return file == o.Envelope })
+	}
+
+	err := s.write(ctx, at, o.Envelope, do, func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) })
+	if err != nil {
+		return err
+	}
+
+	// The write has succeeded. If the deletion fails, Tidy repeats it.
+	_ = s.sweep(ctx, at, replaced)
+	return nil
+}
+
+// write creates the file with a generation, or deletes the files of a location if the generation is 0. It records the
+// intent and calls do. Then it calls keep, which adds the result to a change of the index, and commits this change.
+// The caller holds the lock of the key and has called settle. Once do has returned nil, the result is committed even if
+// the client is gone.
+func (s *Store) write(ctx context.Context, at location, generation uint64, do func(context.Context) error,
+	keep func(*index.Change)) error {
 	if err := s.CheckTerm(ctx); err != nil {
 		return err
 	}
-	in := index.Intent{Name: at.Name(), Delete: isDelete}
+	in := index.Intent{Name: at.Name(), File: generation}
 	if err := s.ix.Begin(at.name, in); err != nil {
 		return err
 	}
@@ -95,9 +131,18 @@ func (s *Store) settle(ctx context.Context, at location) error {
 	if !ok {
 		return nil
 	}
-	if err := s.learn(ctx, at, look{deleted: in.Delete}); err != nil {
+
+	var files []file
+	if in.File != 0 {
+		files = []file{{generation: in.File}}
+
+		// If the file is missing now, it may still arrive.
+		s.strays.add(at, in.File)
+	}
+	if err := s.learn(ctx, at, files, look{deleted: in.File == 0}); err != nil {
 		return fmt.Errorf("settling an unfinished write: %w", err)
 	}
+
 	c := s.ix.Change()
 	c.Settle(at.name)
 	return c.Commit()

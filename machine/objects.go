@@ -1,0 +1,210 @@
+package machine
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"coffer/internal/config"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// This file contains the steps of a move of the S3 endpoint's objects that concern claims, keys and settings. Package
+// service runs them in the order that proxy/FORMAT.md describes.
+
+// ErrMoved means that the objects of the S3 endpoint have been moved to another target or key.
+var ErrMoved = errors.New("the objects of the S3 endpoint have moved")
+
+// Objects gives the regular checks access to the objects of the S3 endpoint.
+type Objects interface {
+	// Size returns the number of bytes that the objects need at a target. It is 0 if the endpoint does not use it.
+	Size(ctx context.Context, target string) (int64, error)
+
+	// Read verifies the objects at a target whose random number is selected.
+	Read(ctx context.Context, target string, selects func(number uint32) bool) (ObjectsRead, error)
+}
+
+// ObjectsRead is the result of [Objects.Read].
+type ObjectsRead struct {
+	Versions, Bytes int64
+	Sound           bool // nothing is known to be lost or foreign, also outside of the selection
+}
+
+// ObjectPlace names the target and the key of S3 objects.
+type ObjectPlace struct {
+	Target     seal.StoreID `json:"target"`
+	Repository seal.StoreID `json:"repository"` // of the key at this target
+}
+
+// NewestPlace returns the place for S3 objects with the newest key at the target. It makes sure that this key can
+// recover from the target.
+func (t *Target) NewestPlace(ctx context.Context) (ObjectPlace, error) {
+	if err := t.SyncKey(ctx); err != nil {
+		return ObjectPlace{}, t.Explain(err)
+	}
+	return ObjectPlace{Target: t.State().ID, Repository: t.newest()}, nil
+}
+
+// TargetOf returns the target of a place, and its keys there.
+func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *seal.Keys, error) {
+	var found *Target
+	for _, t := range m.targets {
+		if t.State().ID == place.Target {
+			found = t
+		}
+	}
+
+	// A new machine may not know the ids of all targets yet.
+	for _, t := range m.targets {
+		if found != nil {
+			break
+		}
+		if id, err := t.id(ctx); err == nil && id == place.Target {
+			found = t
+		}
+	}
+	if found == nil {
+		err := errors.New("the new target of the S3 objects is not in the settings, or does not answer")
+		return nil, nil, upstream.WithHint(err, "Connect it, or add it: coffer target add PLACE")
+	}
+
+	keys := found.keysOf(place.Repository)
+	if keys == nil {
+		err := upstream.Reword(seal.ErrKey, "the S3 objects have a newer key than this machine")
+		return nil, nil, upstream.WithHint(err, "Enter it here, too: coffer recover")
+	}
+	return found, keys, nil
+}
+
+// OwnRepositories returns the IDs of the repositories of all keys with which this machine may write to the target.
+func (t *Target) OwnRepositories() []seal.StoreID {
+	var all []seal.StoreID
+	id := t.State().ID
+	for _, key := range t.Machine.Ring.State().Own {
+		all = append(all, key.Repository(id).Store())
+	}
+	return all
+}
+
+// KeyChanged reports whether a move has given the endpoint another key at its target. It then needs a new Endpoint.
+func (e *Endpoint) KeyChanged() bool {
+	keys := e.keys.Load()
+	used := e.t.State().Endpoint
+	return keys != nil && used != none && used != keys.Store()
+}
+
+// ObjectsRole says what the S3 objects of a repository are.
+type ObjectsRole int
+
+const (
+	ObjectsInUse  ObjectsRole = iota // an endpoint may serve them; also if there are none
+	ObjectsMoved                     // another place has all of them
+	ObjectsCopied                    // they are an unfinished copy of the objects of the endpoint that asks
+)
+
+// RoleOf returns the role of the S3 objects in a repository at the target t, according to their claim. Those of e
+// are always in use.
+func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.StoreID) (ObjectsRole, error) {
+	own, err := e.Keys()
+	keys := t.keysOf(repository)
+	if err != nil || keys == nil || repository == own.Store() {
+		return ObjectsInUse, err
+	}
+
+	c, err := t.readClaimsOf(ctx, keys)
+	switch {
+	case err != nil:
+		return ObjectsInUse, err
+	case c.known.moved():
+		return ObjectsMoved, nil
+	case c.known.From == own.Store():
+		return ObjectsCopied, nil
+	}
+	return ObjectsInUse, nil
+}
+
+// BeginMove claims the objects with keys at the target t for a copy of the objects of e. The caller has made sure that
+// no objects are in use there.
+func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*Endpoint, error) {
+	_, number, err := e.Term(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, err := t.readClaimsOf(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	next := t.Endpoint(e.place)
+	next.from = e.keys.Load().Store()
+	next.keys.Store(keys)
+
+	known := &c.known
+	if known.foreign() && !known.moved() && known.From != next.from {
+		return nil, c.other()
+	}
+	if known.Number == 0 || known.Ended || known.moved() {
+		known.Place = next.place
+	}
+
+	// The copies keep their generations, so all later terms need higher numbers than those of the source.
+	return next, c.take(ctx, claim{ID: rand.Text(), From: next.from, Number: number + 1})
+}
+
+// CommitMove records that all objects are at another place. The caller has verified them there, and writes no more.
+// After an error, [Endpoint.Term] tells whether the move has happened.
+func (e *Endpoint) CommitMove(ctx context.Context, to ObjectPlace) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	c, err := e.readClaims(ctx)
+	if err != nil {
+		return err
+	}
+	if c.known.ID != e.id {
+		return c.other()
+	}
+	return c.take(ctx, claim{ID: e.id, Moved: to})
+}
+
+// FollowMove makes the state and the settings file name the place to which the objects at the target have moved. It
+// returns the target of this place, or nil if the objects have not moved. It can be repeated after a kill.
+func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
+	c, err := t.readClaims(ctx)
+	if err != nil || !c.known.moved() {
+		return nil, err
+	}
+	next, keys, err := t.Machine.TargetOf(ctx, c.known.Moved)
+	if err != nil {
+		return nil, err
+	}
+
+	// A new machine must learn of the move before the new place gets objects that the old one lacks.
+	if c.stored != c.known.claim {
+		if err := c.put(ctx); err != nil {
+			return nil, fmt.Errorf("%s: %w", t.Name, err)
+		}
+	}
+
+	err = t.Update(func(s *State) {
+		s.MoveTo = ObjectPlace{}
+		s.Leftover = c.keys.Store()
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := next.Update(func(s *State) { s.Endpoint = keys.Store() }); err != nil {
+		return nil, err
+	}
+	if next.Name == t.Name {
+		return next, nil
+	}
+	return next, t.Machine.SetGatewayTarget(next.Name)
+}
+
+// SetGatewayTarget writes the target of the S3 endpoint to the settings file.
+func (m *Machine) SetGatewayTarget(name string) error {
+	return config.Edit(m.File, func(u *config.User) { u.Gateway.Target = name })
+}

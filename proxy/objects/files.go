@@ -1,0 +1,151 @@
+package objects
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/upstream"
+)
+
+// LateAfter is the time after which a failed request has probably arrived, and a storage that lists late lists a file.
+const LateAfter = time.Hour
+
+// file is one stored object of a location. Usually, a location has only the file that the index knows.
+type file struct {
+	generation uint64 // in its name
+	size       int64  // in a listing; 0 if unknown
+	stamp      string // see [index.Object.Stamp]; "" outside of a comparison
+}
+
+// withFiles returns generations, after the generations of those files that it lacks.
+func withFiles(generations []uint64, files []file) []uint64 {
+	var others []uint64
+	for _, f := range files {
+		if !slices.Contains(generations, f.generation) {
+			others = append(others, f.generation)
+		}
+	}
+	return append(others, generations...)
+}
+
+// listFiles asks the storage for the files of a location.
+func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
+	var files []file
+	err := s.storage.List(ctx, at.name, "", func(info upstream.Info) error {
+		if name, generation, ok := cutGeneration(info.Name); ok && name == at.name {
+			files = append(files, file{generation: generation, size: info.Size})
+		}
+		return nil
+	})
+	return files, err
+}
+
+// allFiles returns the generations of all files that a location may have. known is the generation in the index, or 0.
+// It comes last, so that an interrupted deletion does not uncover an older file.
+func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bool) ([]uint64, error) {
+	var generations []uint64
+	if known != 0 {
+		generations = []uint64{known}
+	}
+	generations = withFiles(generations, s.strays.files(at))
+	if s.compared.Load() && !lost {
+		return generations, nil
+	}
+
+	listed, err := s.listFiles(ctx, at)
+	return withFiles(generations, listed), err
+}
+
+// sweep deletes files of a location in their order. After an error, it remembers the remaining ones as strays.
+func (s *Store) sweep(ctx context.Context, at location, generations []uint64) error {
+	for i, generation := range generations {
+		err := s.CheckTerm(ctx)
+		if err == nil {
+			err = s.storage.Delete(ctx, at.file(generation))
+		}
+		if err != nil {
+			s.strays.add(at, generations[i:]...)
+			return err
+		}
+	}
+	return nil
+}
+
+// learnStrays learns the strays of each location whose last stray is from before a time.
+func (s *Store) learnStrays(ctx context.Context, before time.Time) error {
+	var failures error
+	for _, at := range s.strays.locations(before) {
+		err := s.locked(ctx, at, func() error {
+			files := s.strays.take(at)
+			err := s.learn(ctx, at, files, look{})
+			if err != nil {
+				s.strays.add(at, withFiles(nil, files)...)
+			}
+			return err
+		})
+		if err != nil {
+			failures = fmt.Errorf("looking for the files of failed requests: %w", err)
+		}
+		if errors.Is(err, upstream.ErrUnavailable) || ctx.Err() != nil {
+			break
+		}
+	}
+	return failures
+}
+
+// strays are files that the storage may have although the index does not use them, because a write or a deletion has
+// failed. After a restart, the first comparison finds them. The zero value is ready.
+type strays struct {
+	mu  sync.Mutex
+	all map[location]straysOf
+}
+
+// straysOf are the strays of one location.
+type straysOf struct {
+	files []file
+	last  time.Time
+}
+
+func (s *strays) add(at location, generations ...uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = make(map[location]straysOf)
+	}
+
+	files := s.all[at].files
+	for _, generation := range generations {
+		if f := (file{generation: generation}); !slices.Contains(files, f) {
+			files = append(files, f)
+		}
+	}
+	s.all[at] = straysOf{files: files, last: time.Now()}
+}
+
+func (s *strays) files(at location) []file {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.all[at].files
+}
+
+// take returns the strays of a location, and forgets them.
+func (s *strays) take(at location) []file {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files := s.all[at].files
+	delete(s.all, at)
+	return files
+}
+
+// locations returns the locations whose last stray is from before a time.
+func (s *strays) locations(before time.Time) []location {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := slices.Collect(maps.Keys(s.all))
+	return slices.DeleteFunc(all, func(at location) bool { return !s.all[at].last.Before(before) })
+}

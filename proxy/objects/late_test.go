@@ -1,0 +1,301 @@
+package objects
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"coffer/upstream"
+	"coffer/upstream/faulty"
+)
+
+// tardy is a storage that can refuse changes and execute them later, and that can list late.
+type tardy struct {
+	upstream.ObjectStore
+
+	mu      sync.Mutex
+	holding bool
+	held    []func() error
+	hidden  map[string]bool // names that listings lack; nil: the storage lists at once
+	written map[string]int
+}
+
+// newTardyStore returns a store with a bucket.
+func newTardyStore(t *testing.T) (*testStore, *tardy) {
+	s := newStore(t)
+	storage := &tardy{ObjectStore: s.faults, written: make(map[string]int)}
+	s.config.Storage = storage
+	s.reopen(true)
+	s.bucket("bucket", "")
+	return s, storage
+}
+
+// change calls do now, or keeps it for later.
+func (l *tardy) change(do func() error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.holding {
+		return do()
+	}
+	l.held = append(l.held, do)
+	return upstream.ErrUnavailable
+}
+
+// delay calls do, whose changes fail. It returns a function that executes them.
+func (l *tardy) delay(t *testing.T, do func() error) (arrive func()) {
+	t.Helper()
+	l.holding = true
+	if err := do(); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Fatalf("the delayed request: %v", err)
+	}
+	held := l.held
+	l.holding = false
+	l.held = nil
+
+	return func() {
+		for _, do := range held {
+			if err := do(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+func (l *tardy) Put(
+	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	data, err := io.ReadAll(body)
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	return upstream.Info{}, l.change(func() error {
+		l.written[name]++
+		if l.hidden != nil {
+			l.hidden[name] = true
+		}
+		_, err := l.ObjectStore.Put(context.WithoutCancel(ctx), name, bytes.NewReader(data), int64(len(data)), o)
+		return err
+	})
+}
+
+func (l *tardy) Delete(ctx context.Context, name string) error {
+	return l.change(func() error { return l.ObjectStore.Delete(context.WithoutCancel(ctx), name) })
+}
+
+func (l *tardy) ListsLate() bool { return l.hidden != nil }
+
+func (l *tardy) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return l.ObjectStore.List(ctx, prefix, after, func(info upstream.Info) error {
+		l.mu.Lock()
+		hidden := l.hidden[info.Name]
+		l.mu.Unlock()
+		if hidden {
+			return nil
+		}
+		return fn(info)
+	})
+}
+
+// expectFiles compares the number of files in the storage, including hidden ones.
+func (s *testStore) expectFiles(what string, want int) {
+	s.t.Helper()
+	var names []string
+	s.must(s.faults.List(s.t.Context(), s.prefix(), "", func(info upstream.Info) error {
+		names = append(names, info.Name)
+		return nil
+	}))
+	if len(names) != want {
+		s.t.Errorf("%s: want %d files, got\n%s", what, want, strings.Join(names, "\n"))
+	}
+}
+
+// A request that has failed arrives after a later one has succeeded. The later one wins, also for a new index.
+func TestLateRequests(t *testing.T) {
+	put := func(data []byte) func(*testStore) error {
+		return func(s *testStore) error { return s.put("key", data) }
+	}
+	remove := func(s *testStore) error {
+		_, err := s.Delete(s.t.Context(), Deletion{Bucket: "bucket", Key: "key"})
+		return err
+	}
+	lates := map[string]func(*testStore) error{
+		"small": put([]byte("late")), "stream": put(make([]byte, smallObject+1)), "deletion": remove,
+	}
+
+	for name, late := range lates {
+		for want, later := range map[string]func(*testStore) error{"new": put([]byte("new")), "": remove} {
+			s, storage := newTardyStore(t)
+			s.must(s.put("key", []byte("old")))
+			arrive := storage.delay(t, func() error { return late(s) })
+			s.must(later(s))
+			arrive()
+
+			check := func(when string) {
+				t.Helper()
+				if got := s.get("key"); string(got) != want {
+					t.Errorf("late %s, %s: got %.10q, want %q", name, when, got, want)
+				}
+			}
+			check("at once")
+			s.must(s.Compare(t.Context(), All))
+			check("after a comparison")
+			s.expectFiles(name, 1+min(len(want), 1))
+			s.reopen(true)
+			check("with a new index")
+			for file, times := range storage.written {
+				if times > 1 {
+					t.Errorf("%s was written %d times", file, times)
+				}
+			}
+		}
+	}
+}
+
+// A deletion that arrives late is no loss, and late settings of a bucket do not replace newer ones.
+func TestLateDeletionAndSettings(t *testing.T) {
+	s, storage := newTardyStore(t)
+	ctx := t.Context()
+	s.must(s.put("key", []byte("old")))
+	deletion := storage.delay(t, func() error {
+		_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
+		return err
+	})
+	settings := storage.delay(t, func() error { return s.SetVersioning(ctx, "bucket", "Suspended") })
+	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
+	s.reopen(false)
+	deletion()
+	settings()
+
+	s.must(s.Compare(ctx, nil))
+	s.expect("after the late deletion", ", lost:")
+	s.reopen(true)
+	if b, err := s.Bucket("bucket"); err != nil || b.Versioning != "Enabled" {
+		t.Errorf("the bucket is %+v, %v", b, err)
+	}
+}
+
+// A write succeeds although the replaced file cannot be deleted. This file never becomes the object again.
+func TestReplacedFileStays(t *testing.T) {
+	for _, next := range []string{"deletion", "restart and deletion", "an hour"} {
+		s, _ := newTardyStore(t)
+		s.must(s.put("key", []byte("old")))
+		s.faults.Add(faulty.Fault{Op: faulty.Delete, Err: upstream.ErrUnavailable})
+		s.must(s.put("key", []byte("new")))
+		s.faults.Reset()
+
+		if next == "an hour" {
+			s.must(s.learnStrays(t.Context(), time.Now().Add(LateAfter)))
+			s.expectFiles(next, 2)
+			continue
+		}
+		if next != "deletion" {
+			s.reopen(false)
+		}
+		s.remove("key")
+		s.expectFiles(next, 1)
+	}
+}
+
+// A drive does not list the last writes of a machine that is lost. The next machine neither loses them, nor brings back
+// what it has deleted or replaced meanwhile.
+func TestDriveListsLate(t *testing.T) {
+	next := t.TempDir()
+	s, drive := newTardyStore(t)
+	ctx := t.Context()
+	s.in(s.config.Dir, 1, 1)
+	drive.hidden = make(map[string]bool)
+	for _, key := range []string{"deleted", "kept", "replaced"} {
+		s.must(s.put(key, []byte("old")))
+	}
+	s.must(s.Compare(ctx, All))
+	s.expect("the first machine", "deleted kept replaced, lost:")
+
+	s.in(next, 2, 2)
+	s.remove("deleted")
+	s.must(s.put("replaced", []byte("new")))
+	if err := s.CopyTo(ctx, newStore(t).Store, func(Progress) {}); !errors.Is(err, ErrRecent) {
+		t.Errorf("a move before the drive lists everything: %v", err)
+	}
+
+	s.Tidy(ctx)
+	clear(drive.hidden)
+	s.tidied = s.tidied.Add(-LateAfter)
+	s.Tidy(ctx)
+	s.expect("an hour later", "kept replaced, lost:")
+	s.expectFiles("an hour later", 3)
+	if got := s.get("replaced"); string(got) != "new" {
+		t.Errorf("the replaced object is %q", got)
+	}
+}
+
+// Without an index, each file still ends as sound, lost or foreign. A forged name destroys nothing.
+func TestEachFileIsAccountedFor(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	long := strings.Repeat("long", 200)
+	for _, key := range []string{"cut", long, "sound"} {
+		s.must(s.put(key, []byte(key)))
+	}
+	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
+	s.must(s.put("versions", []byte("versions")))
+
+	sound, err := s.locate("bucket", "sound", "")
+	s.must(err)
+	_, repair := s.stored("cut")
+	foreign := []string{s.fileOf(long, ""), sound.file(1 << 62), s.prefix() + "stranger"}
+	for _, name := range append([]string{s.fileOf("cut", ""), s.fileOf("", "")}, foreign...) {
+		_, err := s.storage.Put(ctx, name, strings.NewReader("junk"), 4, upstream.PutOptions{})
+		s.must(err)
+	}
+
+	s.reopen(true)
+	s.expect("a new index", "cut sound versions, lost: cut")
+	if b, err := s.Bucket("bucket"); err != nil || b.Versioning != "Enabled" {
+		t.Errorf("the bucket is %+v, %v", b, err)
+	}
+	s.must(s.Compare(ctx, All))
+	if got := s.Foreign(); len(got) != len(foreign) {
+		t.Errorf("foreign: %q, want %q", got, foreign)
+	}
+
+	repair()
+	s.must(s.Compare(ctx, nil))
+	s.must(s.GiveUp(ctx))
+	s.must(s.checkSound(ctx, All))
+	s.expectFiles("given up", 4)
+	for _, key := range []string{"cut", "sound"} {
+		if got := s.get(key); string(got) != key {
+			t.Errorf("%s is %q", key, got)
+		}
+	}
+}
+
+// Selections that together contain each number read each object once.
+func TestReadParts(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	for _, key := range strings.Fields("a b c d e f g h") {
+		s.must(s.put(key, make([]byte, 1000)))
+		_, rot := s.stored(key)
+		rot(500)
+	}
+
+	var read int64
+	for quarter := range uint32(4) {
+		part := func(number uint32) bool { return number>>30 == quarter }
+		versions, _, err := s.Size(part)
+		s.must(errors.Join(err, s.Compare(t.Context(), part)))
+		read += versions
+		if lost, err := s.Lost(); err != nil || int64(len(lost)) != read {
+			t.Errorf("after reading %d objects, %d are lost; %v", read, len(lost), err)
+		}
+	}
+	if read != 8 {
+		t.Errorf("%d objects were read", read)
+	}
+}

@@ -1,0 +1,457 @@
+package objects
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/proxy/index"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// copiers is the number of versions that [Store.CopyTo] copies at once.
+const copiers = 4
+
+var (
+	// ErrUnsound means that a store has lost versions or foreign files, so a copy would be incomplete.
+	ErrUnsound = errors.New("objects of the S3 endpoint are lost or damaged")
+
+	// ErrRecent means that the storage lists late, and may not yet show the last writes of another gateway.
+	ErrRecent = errors.New("the drive may not list its newest objects yet, so try again in an hour")
+)
+
+// Progress describes a running [Store.CopyTo].
+type Progress struct {
+	Verifying             bool // all versions are copied
+	Versions, AllVersions int64
+	Bytes, AllBytes       int64
+}
+
+// CopyTo gives dst exactly the buckets and versions of s, and then reads all of them back. It deletes everything else
+// in dst, and skips what an earlier call has copied. Unfinished uploads are not copied.
+//
+// The caller must keep other writers out of both stores. The calls of progress do not overlap.
+func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress)) error {
+	takeover, err := s.ix.Takeover()
+	if err != nil {
+		return err
+	}
+	if s.storage.ListsLate() && time.Since(takeover).Abs() < LateAfter {
+		return ErrRecent
+	}
+	if err := s.CheckSound(ctx); err != nil {
+		return err
+	}
+
+	// The copies keep their generations, which order the versions of a key.
+	dst.ix.Seen(s.ix.Last())
+	if err := dst.CheckSound(ctx); err != nil && !errors.Is(err, ErrUnsound) {
+		return err
+	}
+	if err := dst.GiveUp(ctx); err != nil {
+		return err
+	}
+
+	var done Progress
+	done.AllVersions, done.AllBytes, err = s.Size(All)
+	if err != nil {
+		return err
+	}
+	if err := s.mirror(ctx, dst, done, progress); err != nil {
+		return err
+	}
+
+	progress(Progress{Verifying: true, AllVersions: done.AllVersions, AllBytes: done.AllBytes})
+	if err := s.verifyCopy(ctx, dst); err != nil {
+		return fmt.Errorf("verifying the copy: %w", err)
+	}
+
+	// The index of dst has seen all writes, so it needs no listing to be complete.
+	return dst.ix.SetTakeover(time.Time{})
+}
+
+// CheckSound compares the index with the storage. It returns [ErrUnsound] if a version is lost or a file is foreign.
+func (s *Store) CheckSound(ctx context.Context) error { return s.checkSound(ctx, nil) }
+
+// checkSound is like CheckSound, and also verifies the content of the versions that read selects.
+func (s *Store) checkSound(ctx context.Context, read Selection) error {
+	if err := s.settleSome(ctx, func(index.Intent) bool { return true }); err != nil {
+		return err
+	}
+	if err := s.Compare(ctx, read); err != nil {
+		return err
+	}
+
+	lost, err := s.Lost()
+	switch foreign := s.Foreign(); {
+	case err != nil:
+		return err
+	case len(lost) > 0:
+		return fmt.Errorf("%q: %w", lost[0], ErrUnsound)
+	case len(foreign) > 0:
+		return fmt.Errorf("%q: %w", foreign[0], ErrUnsound)
+	}
+	return nil
+}
+
+// mirror deletes from dst what s lacks, and copies what dst lacks.
+func (s *Store) mirror(ctx context.Context, dst *Store, done Progress, progress func(Progress)) error {
+	if err := s.copyBuckets(ctx, dst); err != nil {
+		return err
+	}
+	if err := s.copyDeletions(ctx, dst); err != nil {
+		return err
+	}
+
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(copiers)
+	err := s.eachVersion(func(at location, o *index.Object) error {
+		g.Go(func() error {
+			if err := s.copyVersion(ctx, dst, &Version{Object: o, at: at}); err != nil {
+				return fmt.Errorf("copying %q: %w", at.Name(), err)
+			}
+
+			mu.Lock()
+			defer mu.Unlock()
+			done.Versions++
+			done.Bytes += o.Sealed
+			progress(done)
+			return nil
+		})
+		return context.Cause(ctx)
+	})
+	if failed := g.Wait(); failed != nil {
+		return failed
+	}
+	return err
+}
+
+// allBuckets returns the settings of all buckets by name.
+func (s *Store) allBuckets() (map[string]*index.Bucket, error) {
+	all := make(map[string]*index.Bucket)
+	err := s.ix.Buckets(func(name string, b *index.Bucket) bool {
+		all[name] = b
+		return true
+	})
+	return all, err
+}
+
+func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
+	buckets, err := s.allBuckets()
+	if err != nil {
+		return err
+	}
+
+	for name, want := range buckets {
+		err := dst.withBucket(ctx, name, func(at location, old *index.Bucket) error {
+			b := *want
+			b.Generation = 0
+			if old != nil {
+				b.Generation = old.Generation
+			}
+			if old != nil && b == *old {
+				return nil
+			}
+			return dst.putBucket(ctx, at, &b)
+		})
+		if err != nil {
+			return fmt.Errorf("copying bucket %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// copyDeletions deletes the versions and buckets of dst that s lacks. Programs may have deleted them since an earlier
+// attempt. It also copies the records of deletions, because a failed write of that attempt may still arrive.
+func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
+	err := dst.eachVersion(func(at location, o *index.Object) error {
+		if wanted, err := s.has(at, o); err != nil || wanted {
+			return err
+		}
+		return dst.locked(ctx, at, func() error {
+			_, err := dst.deleteVersion(ctx, at)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+
+	buckets, err := dst.allBuckets()
+	if err != nil {
+		return err
+	}
+	for name := range buckets {
+		_, err := s.ix.Bucket(name)
+		if errors.Is(err, index.ErrNoBucket) {
+			err = dst.DeleteBucket(ctx, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	return s.ix.EachDeletion(func(n index.Name) error {
+		if exists, err := dst.exists(n); err != nil || exists {
+			return err
+		}
+
+		// The next write of dst makes the change durable.
+		c := dst.ix.Change()
+		c.PutDeletion(n, dst.ix.Last())
+		return c.CommitLater()
+	})
+}
+
+// exists reports whether the index has a version or a bucket.
+func (s *Store) exists(n index.Name) (bool, error) {
+	if n.Key != "" {
+		o, err := s.ix.Version(n.Bucket, n.Key, index.VersionID(n.Version))
+		return o != nil, err
+	}
+	b, err := s.ix.Bucket(n.Bucket)
+	if errors.Is(err, index.ErrNoBucket) {
+		return false, nil
+	}
+	return b != nil, err
+}
+
+// has reports whether s has a version that clients cannot tell from o. at may be a location in another store.
+func (s *Store) has(at location, o *index.Object) (bool, error) {
+	own, err := s.ix.Object(at.bucket, at.key, o.Generation)
+	if err != nil || own == nil {
+		return false, err
+	}
+	sameContent := own.Marker == o.Marker && own.Size == o.Size && own.ETag == o.ETag && own.Checksum == o.Checksum
+	sameAttributes := own.Modified == o.Modified && maps.Equal(own.Headers, o.Headers) && maps.Equal(own.Meta, o.Meta)
+	return own.Version == o.Version && sameContent && sameAttributes, nil
+}
+
+// copyVersion encrypts v again for dst, unless dst has it.
+func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
+	if copied, err := dst.has(v.at, v.Object); err != nil || copied {
+		return err
+	}
+	if err := s.CheckTerm(ctx); err != nil {
+		return err
+	}
+	at, err := dst.locate(v.at.bucket, v.at.key, v.at.version)
+	if err != nil {
+		return err
+	}
+	parts, err := s.Parts(v)
+	if err != nil {
+		return err
+	}
+
+	o := *v.Object
+	o.Stamp = ""
+	o.Deleting = false
+	if o.Envelope, err = dst.ix.Next(); err != nil {
+		return err
+	}
+	content, err := s.Open(ctx, v, 0, o.Size)
+	if err != nil {
+		return s.explainRead(ctx, v, err)
+	}
+	defer content.Close()
+
+	source := &watchedReader{Reader: content}
+	err = dst.locked(ctx, at, func() error {
+		old, err := dst.ix.Version(at.bucket, at.key, o.VersionID())
+		if err != nil {
+			return err
+		}
+		send := func(ctx context.Context) error { return dst.sendCopy(ctx, at, &o, parts, source) }
+		return dst.writeVersion(ctx, at, old, &o, parts, send)
+	})
+	if source.err != nil {
+		return s.explainRead(ctx, v, source.err)
+	}
+	return err
+}
+
+// explainRead handles the error of a read of v. If the file is missing or damaged, v is lost from now on.
+func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error {
+	if !s.damaged(ctx, failed) && !errors.Is(failed, upstream.ErrNotExist) {
+		return failed
+	}
+
+	// The storage may have executed a deletion late.
+	changed, err := s.Refresh(ctx, v, failed)
+	if changed {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrUnsound, err)
+}
+
+// watchedReader remembers the error of its reader, which the receiver of the bytes may replace by its own.
+type watchedReader struct {
+	io.Reader
+	err error
+}
+
+func (r *watchedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if err != io.EOF {
+		r.err = err
+	}
+	return n, err
+}
+
+// sendCopy stores content as the file of o. It updates o and parts, which describe the source of the copy.
+func (s *Store) sendCopy(
+	ctx context.Context, at location, o *index.Object, parts []seal.Part, content io.Reader,
+) error {
+	key, err := seal.NewObjectKey(s.keys, seal.Options{Footer: true, Multipart: len(parts) > 0})
+	if err != nil {
+		return err
+	}
+	o.ID = key.ID()
+	o.Header = key.Header()
+	options, err := s.options(at, o, false)
+	if err != nil {
+		return err
+	}
+
+	name := at.file(o.Envelope)
+	if o.Size <= smallObject {
+		var sealed bytes.Buffer
+		if err := sealCopy(&sealed, key, at, o, parts, content); err != nil {
+			return err
+		}
+		o.Sealed = int64(sealed.Len())
+		_, err := s.storage.Put(ctx, name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+		return err
+	}
+
+	up := startTransfer(func(body io.Reader) error {
+		_, err := s.storage.Put(ctx, name, body, -1, options)
+		return err
+	})
+	if err := sealCopy(up, key, at, o, parts, content); err != nil {
+		return up.abort(err)
+	}
+	o.Sealed = up.size
+	return up.close()
+}
+
+// sealCopy encrypts content to w, with the same parts as its source. It records the new salts in o and parts.
+func sealCopy(
+	w io.Writer, key *seal.ObjectKey, at location, o *index.Object, parts []seal.Part, content io.Reader,
+) error {
+	if len(parts) == 0 {
+		sw, err := key.NewWriter(w)
+		if err != nil {
+			return err
+		}
+		if _, err := io.Copy(sw, content); err != nil {
+			return err
+		}
+		sw.SetRecord(record(at, o))
+		if err := sw.Close(); err != nil {
+			return err
+		}
+		o.Salt = sw.Part().Salt
+		return nil
+	}
+
+	for i, part := range parts {
+		pw, err := key.NewPartWriter(w, part.Number)
+		if err != nil {
+			return err
+		}
+		if _, err := io.CopyN(pw, content, part.Size); err != nil {
+			return err
+		}
+		if err := pw.Close(); err != nil {
+			return err
+		}
+		parts[i].Salt = pw.Part().Salt
+	}
+
+	// The source verifies its footer when it reaches the end.
+	if _, err := io.Copy(io.Discard, content); err != nil {
+		return err
+	}
+	footer, err := key.Footer(parts, record(at, o))
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(footer)
+	return err
+}
+
+// verifyCopy reads all versions of dst, and checks that both stores have the same ones.
+func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
+	// A damaged copy is no damage of the objects, and the next attempt replaces it.
+	if err := dst.checkSound(ctx, All); errors.Is(err, ErrUnsound) {
+		return upstream.Reword(upstream.ErrDamaged, "the new target does not return what it has stored")
+	} else if err != nil {
+		return err
+	}
+
+	// Either store may have adopted a failed write that arrived late.
+	for _, pair := range [][2]*Store{{s, dst}, {dst, s}} {
+		err := pair[0].eachVersion(func(at location, o *index.Object) error {
+			has, err := pair[1].has(at, o)
+			if err == nil && !has {
+				return fmt.Errorf("%q has changed meanwhile", at.Name())
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// HasFiles reports whether the storage lists a bucket or an object of the store with an id.
+func HasFiles(ctx context.Context, storage upstream.Bucket, id seal.StoreID) (bool, error) {
+	found := errors.New("found a file")
+	err := storage.List(ctx, prefixOf(id), "", func(upstream.Info) error { return found })
+	if err == found {
+		return true, nil
+	}
+	return false, err
+}
+
+// Erase deletes all files and uploads of the store with an id, and its index and spool in the state folder dir. The
+// store must be closed.
+func Erase(ctx context.Context, storage upstream.ObjectStore, id seal.StoreID, dir string) error {
+	if err := errors.Join(os.RemoveAll(index.Path(dir, id)), os.RemoveAll(spoolOf(dir, id))); err != nil {
+		return fmt.Errorf("removing the old index: %w", err)
+	}
+
+	const batch = 1000
+	var names []string
+	err := storage.List(ctx, prefixOf(id), "", func(info upstream.Info) error {
+		names = append(names, info.Name)
+		if len(names) < batch {
+			return nil
+		}
+		full := names
+		names = nil
+		return upstream.DeleteAll(ctx, storage, full)
+	})
+	if err != nil {
+		return err
+	}
+	if err := upstream.DeleteAll(ctx, storage, names); err != nil {
+		return err
+	}
+
+	abort := func(u upstream.Upload) error { return storage.AbortMultipart(ctx, u.Name, u.ID) }
+	return storage.ListMultipart(ctx, prefixOf(id), abort)
+}

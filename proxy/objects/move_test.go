@@ -1,0 +1,180 @@
+package objects
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"coffer/proxy/index"
+	"coffer/upstream"
+)
+
+// describeAll returns everything that clients can see of a store.
+func (s *testStore) describeAll() string {
+	s.t.Helper()
+	buckets, err := s.allBuckets()
+	s.must(err)
+	settings := make(map[string]string)
+	for name, b := range buckets {
+		settings[name] = fmt.Sprint(b.Created, b.Versioning)
+	}
+
+	var text strings.Builder
+	fmt.Fprintln(&text, settings)
+	s.must(s.eachVersion(func(at location, o *index.Object) error {
+		v := &Version{Object: o, at: at}
+		r, err := s.Open(s.t.Context(), v, 0, o.Size)
+		s.must(err)
+		defer r.Close()
+		content, err := io.ReadAll(r)
+		s.must(err)
+		parts, err := s.Parts(v)
+
+		fmt.Fprintf(&text, "%.60s %x ", at.Name(), sha256.Sum256(content))
+		fmt.Fprintln(&text, o.Marker, o.ETag, o.Modified, o.Checksum, o.Headers, o.Meta)
+		for _, part := range parts {
+			fmt.Fprintln(&text, part.Number, part.Size, part.MD5)
+		}
+		return err
+	}))
+	return text.String()
+}
+
+// fill stores an object of each kind.
+func (s *testStore) fill() {
+	ctx := s.t.Context()
+	s.bucket("bucket", "")
+	s.bucket("empty", "Suspended")
+	s.must(s.put("stream", make([]byte, smallObject+1)))
+	s.must(s.put(strings.Repeat("long", 200), nil))
+	s.must(s.put("versions", []byte("null")))
+
+	w := &Write{Bucket: "bucket", Key: "parts", Headers: map[string]string{"content-type": "text/x"}}
+	u, err := s.StartUpload(ctx, w, "", "")
+	s.must(err)
+	for number, data := range map[int][]byte{2: make([]byte, upstream.MinPart), 7: []byte("the end")} {
+		_, err := s.PutPart(ctx, "bucket", "parts", u, number, content(data))
+		s.must(err)
+	}
+	all := func(_ *index.Upload, parts []index.Part) (Choice, error) { return Choice{Parts: parts}, nil }
+	_, err = s.Complete(ctx, w, u.ID, all)
+	s.must(err)
+
+	v, err := s.Find(ctx, "bucket", "versions", "")
+	s.must(err)
+	w = &Write{Bucket: "bucket", Key: "copy", Meta: map[string]string{"other": "attributes"}}
+	_, err = s.Copy(ctx, w, v, func(*index.Object) error { return nil })
+	s.must(err)
+
+	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
+	s.must(s.put("versions", []byte("one")))
+	s.remove("versions")
+	s.must(s.put("versions", []byte("two")))
+}
+
+// failing is a storage that loses the answer of each write after the first ones.
+type failing struct {
+	upstream.ObjectStore
+	left atomic.Int64
+	flip bool // it damages large objects
+}
+
+func (f *failing) Put(
+	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	data, err := io.ReadAll(body)
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	if f.flip && len(data) > smallObject {
+		data[len(data)/2] ^= 1
+	}
+
+	info, err := f.ObjectStore.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
+	if f.left.Add(-1) < 0 {
+		return info, upstream.ErrUnavailable
+	}
+	return info, err
+}
+
+// A copy has all that clients can see, although it is interrupted again and again, and the source changes in between.
+func TestCopyTo(t *testing.T) {
+	s, dst, ctx := newStore(t), newStore(t), t.Context()
+	s.fill()
+	s.bucket("deleted", "")
+	storage := &failing{ObjectStore: dst.faults}
+	dst.config.Storage = storage
+
+	for attempt := 0; ; attempt++ {
+		dst.reopen(false)
+		storage.left.Store(1)
+		err := s.CopyTo(ctx, dst.Store, func(Progress) {})
+		if err == nil {
+			break
+		}
+		if !errors.Is(err, upstream.ErrUnavailable) || attempt == 20 {
+			t.Fatalf("attempt %d: %v", attempt, err)
+		}
+	}
+
+	storage.left.Store(100)
+	s.must(s.DeleteBucket(ctx, "deleted"))
+	_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "copy", ID: index.NullVersion})
+	s.must(errors.Join(err, s.put("versions", []byte("three"))))
+	s.must(s.CopyTo(ctx, dst.Store, func(Progress) {}))
+
+	want := s.describeAll()
+	for _, index := range []string{"its index", "a new index"} {
+		if got := dst.describeAll(); got != want {
+			t.Errorf("with %s, the copy has\n%s\nwant\n%s", index, got, want)
+		}
+		dst.reopen(true)
+	}
+	dst.must(dst.put("versions", []byte("four")))
+	if got := dst.get("versions"); string(got) != "four" {
+		t.Errorf("after a write to the copy, the newest version is %q", got)
+	}
+}
+
+// A copy that the storage has damaged is noticed, and replaced by the next attempt.
+func TestCopyToVerifies(t *testing.T) {
+	s, dst := newStore(t), newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", make([]byte, smallObject+1)))
+	storage := &failing{ObjectStore: dst.faults, flip: true}
+	storage.left.Store(100)
+	dst.config.Storage = storage
+	dst.reopen(false)
+
+	if err := s.CopyTo(t.Context(), dst.Store, func(Progress) {}); !errors.Is(err, upstream.ErrDamaged) {
+		t.Errorf("with a damaged copy: %v", err)
+	}
+	storage.flip = false
+	s.must(s.CopyTo(t.Context(), dst.Store, func(Progress) {}))
+	if got, want := dst.describeAll(), s.describeAll(); got != want {
+		t.Errorf("the copy has\n%s\nwant\n%s", got, want)
+	}
+}
+
+// A failed write of an earlier attempt does not bring back an object that a program has deleted since.
+func TestCopyToWithLateWrite(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	dst, storage := newTardyStore(t)
+	copyAll := func() error { return s.CopyTo(ctx, dst.Store, func(Progress) {}) }
+	s.bucket("bucket", "")
+	s.must(copyAll())
+
+	s.must(s.put("key", nil))
+	arrive := storage.delay(t, copyAll)
+	s.remove("key")
+	s.must(copyAll())
+	arrive()
+	dst.must(dst.Compare(ctx, nil))
+	dst.expect("after the late write", ", lost:")
+}

@@ -1,0 +1,94 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"coffer/proxy/index"
+	"coffer/proxy/objects"
+	"coffer/proxy/s3"
+)
+
+var errFrozen = s3.ErrSlowDown.WithMessage("The objects are being moved, and can only be read. Try again later.")
+
+// Damage lists the first names at the target that are not sound.
+type Damage struct {
+	Lost    []index.Name
+	Foreign []string // see [objects.Store.Foreign]
+}
+
+// WithStore calls do with the open store. The context of do is done when the gateway closes.
+func (p *Proxy) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
+	p.life.RLock()
+	defer p.life.RUnlock()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.ending, cancel)()
+
+	s, err := p.store(ctx)
+	if err != nil {
+		return err
+	}
+	return do(ctx, s)
+}
+
+// Check compares the index with the target, and verifies the content of the versions that read selects. With giveUp, it
+// deletes lost objects and foreign files. It returns the damage that remains.
+func (p *Proxy) Check(ctx context.Context, read objects.Selection, giveUp bool) (damage Damage, err error) {
+	err = p.WithStore(ctx, func(ctx context.Context, s *objects.Store) (err error) {
+		if err := s.Compare(ctx, read); err != nil {
+			return err
+		}
+		if giveUp {
+			if err := s.GiveUp(ctx); err != nil {
+				return err
+			}
+		}
+
+		damage.Foreign = s.Foreign()
+		damage.Lost, err = s.Lost()
+		return err
+	})
+	return damage, err
+}
+
+// Damage returns the damage that is known, without waiting. There is none while the store is not open.
+func (p *Proxy) Damage() Damage {
+	if !p.life.TryRLock() {
+		return Damage{}
+	}
+	defer p.life.RUnlock()
+	s := p.open.Load()
+	if s == nil {
+		return Damage{}
+	}
+
+	// After an error, follow replaces the damaged index.
+	lost, _ := s.Lost()
+	return Damage{Lost: lost, Foreign: s.Foreign()}
+}
+
+// LastSize returns [objects.Store.LastSize], or 0 while the store is not open.
+func (p *Proxy) LastSize() int64 {
+	if s := p.open.Load(); s != nil {
+		return s.LastSize()
+	}
+	return 0
+}
+
+// Freeze refuses all writes with an error that clients retry, and waits until the running ones have ended. Reads go on.
+// Writes stay refused until [Proxy.Thaw], also after an error.
+func (p *Proxy) Freeze(ctx context.Context) error {
+	p.frozen.Store(true)
+	for p.writing.Load() > 0 {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return nil
+}
+
+// Thaw ends [Proxy.Freeze].
+func (p *Proxy) Thaw() { p.frozen.Store(false) }

@@ -1,0 +1,58 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"coffer/upstream"
+)
+
+// gatedStorage tells of each write that begins, and delays it until the gate is closed.
+type gatedStorage struct {
+	upstream.ObjectStore
+	began, gate chan struct{}
+}
+
+func (g gatedStorage) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	g.began <- struct{}{}
+	<-g.gate
+	return g.ObjectStore.Put(ctx, name, body, size, o)
+}
+
+// A freeze waits for a running write. Meanwhile, programs can read, and new writes get an error that they retry.
+func TestFreeze(t *testing.T) {
+	w := newBucket(t)
+	w.must(call{method: "PUT", path: "/bucket/old", body: []byte("old")}, 200)
+	began, gate, done := make(chan struct{}, 10), make(chan struct{}), make(chan answered, 1)
+	w.g.config.Bucket = gatedStorage{w.g.config.Bucket, began, gate}
+	w.g.restart()
+	go func() { done <- w.do(call{method: "PUT", path: "/bucket/running", body: []byte("data")}) }()
+	<-began
+
+	frozen := make(chan error, 1)
+	go func() { frozen <- w.g.Freeze(t.Context()) }()
+	for !w.g.frozen.Load() {
+		time.Sleep(time.Millisecond)
+	}
+	for _, method := range []string{"PUT", "DELETE"} {
+		if a := w.do(call{method: method, path: "/bucket/old"}); a.status != 503 || a.code() != "SlowDown" {
+			t.Errorf("%s during the freeze: %d %s", method, a.status, a.code())
+		}
+	}
+	if a := w.get("/bucket/old"); string(a.body) != "old" || len(frozen) > 0 {
+		t.Errorf("during the running write, a read gets %q, and %d freezes have ended", a.body, len(frozen))
+	}
+
+	close(gate)
+	if err := <-frozen; err != nil {
+		t.Fatal(err)
+	}
+	w.get("/bucket/running")
+	<-done
+	w.g.Thaw()
+	w.must(call{method: "DELETE", path: "/bucket/old"}, 204)
+}

@@ -1,0 +1,494 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/daemon"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/proxy/objects"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/upstream/retry"
+)
+
+// rekeyPatience is how long programs wait at a start while an empty endpoint gets the newest key.
+const rekeyPatience = 10 * time.Second
+
+// The phases of a move, for [MoveStatus].
+const (
+	MoveCopying   = "copy"
+	MoveVerifying = "verify"
+	MoveDeleting  = "delete" // the endpoint works, and the files that it does not use are deleted
+)
+
+// errSwitched ends the work for an endpoint whose objects have moved. The next endpoint continues it.
+var errSwitched = errors.New("the endpoint uses the new place")
+
+// MoveRequest asks for a move of the S3 endpoint's objects to the newest key.
+type MoveRequest struct {
+	Target string `json:"target"` // "" means that of an unfinished move, or the current one
+	Cancel bool   `json:"cancel"` // give an unfinished move up instead
+}
+
+// MoveStatus describes the running or the last move.
+type MoveStatus struct {
+	objects.Progress
+	Running bool   `json:"running"`
+	Phase   string `json:"phase"`
+	Target  string `json:"target"` // that the endpoint uses now
+	Error   string `json:"error"`  // why the move has stopped
+	Hint    string `json:"hint"`
+}
+
+// mover moves the objects of the endpoint, in the steps that proxy/FORMAT.md describes. The state of the targets and
+// their claims say which step is next. So the mover needs no memory to continue after a kill.
+type mover struct {
+	service *service
+	woken   chan struct{}
+
+	working sync.Mutex                 // held while steps run
+	erased  map[seal.StoreID]time.Time // when leftovers were first deleted; guarded by working
+
+	mu     sync.Mutex
+	status MoveStatus
+	stop   func() // interrupts the running steps
+}
+
+func newMover(s *service) *mover {
+	return &mover{service: s, woken: make(chan struct{}, 1), erased: make(map[seal.StoreID]time.Time), stop: func() {}}
+}
+
+// wake makes the mover look for work.
+func (v *mover) wake() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.status.Running = true
+	select {
+	case v.woken <- struct{}{}:
+	default:
+	}
+}
+
+// update changes the status, and returns it.
+func (v *mover) update(change func(*MoveStatus)) MoveStatus {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	change(&v.status)
+	return v.status
+}
+
+// move serves [Client.MoveObjects].
+func (g *gateway) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
+	e, err := g.current()
+	if err != nil {
+		return MoveStatus{}, err
+	}
+
+	switch {
+	case q == nil:
+	case q.Cancel:
+		err = g.mover.cancel(ctx, e)
+	default:
+		err = g.mover.plan(ctx, e, q.Target)
+	}
+	if q != nil && (err == nil || q.Cancel) {
+		g.mover.wake()
+	}
+	if err != nil {
+		return MoveStatus{Error: err.Error(), Hint: upstream.Hint(err)}, nil
+	}
+	return g.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
+}
+
+// plan records that the objects of e go to the newest key at a target.
+func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
+	var noPlace machine.ObjectPlace
+	planned := e.target.State().MoveTo
+	if target == "" && (planned != noPlace || e.moved.Load()) {
+		return nil
+	}
+	if target == "" {
+		target = e.target.Name
+	}
+
+	m := v.service.Machine()
+	t, err := m.Target(target)
+	if err != nil {
+		return err
+	}
+	place, err := t.NewestPlace(ctx)
+	if err != nil {
+		return err
+	}
+	keys, err := e.claim.Keys()
+	switch {
+	case err != nil:
+		return err
+	case planned == place:
+		return nil
+	case planned != noPlace:
+		err := errors.New("another move of the S3 objects is not finished")
+		return upstream.WithHint(err, "To continue it: coffer s3 move · To give it up: coffer s3 move --cancel")
+	case place.Repository == keys.Store():
+		return nil
+	}
+
+	if err := checkUnused(ctx, e, t); err != nil {
+		return err
+	}
+
+	// The switch must not fail because the service cannot change the settings.
+	if t.Name != e.target.Name {
+		if err := m.SetGatewayTarget(e.target.Name); err != nil {
+			return err
+		}
+	}
+	return e.target.Update(func(s *machine.State) { s.MoveTo = place })
+}
+
+// checkUnused returns an error if the target t has S3 objects that are in use, other than those of e.
+func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
+	own, err := e.claim.Keys()
+	if err != nil {
+		return err
+	}
+
+	for _, repository := range t.OwnRepositories() {
+		if repository == own.Store() {
+			continue
+		}
+		role, err := e.claim.RoleOf(ctx, t, repository)
+		if err != nil {
+			return err
+		}
+		if role != machine.ObjectsInUse {
+			continue
+		}
+
+		used, err := objects.HasFiles(ctx, t.Bucket(), repository)
+		if err != nil {
+			return err
+		}
+		if used {
+			err := fmt.Errorf("%q has other S3 objects, which a move would replace", t.Name)
+			return upstream.WithHint(err, "Choose another target.")
+		}
+	}
+	return nil
+}
+
+// cancel gives the planned move up, and makes its copies leftovers.
+func (v *mover) cancel(ctx context.Context, e *endpoint) error {
+	for !v.working.TryLock() {
+		v.mu.Lock()
+		v.stop()
+		v.mu.Unlock()
+		if !sleep(ctx, 10*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+	defer v.working.Unlock()
+
+	planned := e.target.State().MoveTo
+	if e.moved.Load() {
+		return upstream.WithHint(machine.ErrMoved, "Finish the move: coffer s3 move")
+	}
+	if planned == (machine.ObjectPlace{}) {
+		return errors.New("no move of the S3 objects is unfinished")
+	}
+
+	// The user may have removed the target.
+	for _, t := range v.service.Machine().Targets() {
+		if t.State().ID != planned.Target {
+			continue
+		}
+		if err := t.Update(func(s *machine.State) { s.Leftover = planned.Repository }); err != nil {
+			return err
+		}
+	}
+	return e.target.Update(func(s *machine.State) { s.MoveTo = machine.ObjectPlace{} })
+}
+
+// rekeyEmpty gives an endpoint without buckets the newest key, before programs can store anything with the old one. It
+// reports whether another endpoint replaces e.
+func (v *mover) rekeyEmpty(ctx context.Context, e *endpoint) (switched bool) {
+	if !e.target.EndpointHasOldKey() {
+		return false
+	}
+	limited, cancel := context.WithTimeout(ctx, rekeyPatience)
+	defer cancel()
+
+	var used bool
+	err := e.WithStore(limited, func(_ context.Context, s *objects.Store) (err error) {
+		used, err = s.HasBuckets()
+		return err
+	})
+
+	// After an error, the status still warns of the old key.
+	if err != nil || used || v.plan(limited, e, "") != nil {
+		return false
+	}
+	return v.attempt(limited, e) == errSwitched
+}
+
+// run does the work for an endpoint until ctx is done. It repeats what has failed.
+func (v *mover) run(ctx context.Context, e *endpoint) {
+	for ctx.Err() == nil {
+		select {
+		case <-v.woken:
+		default:
+		}
+
+		wait := objects.LateAfter
+		if err := v.attempt(ctx, e); errors.Is(err, upstream.ErrUnavailable) || e.moved.Load() {
+			wait = time.Minute
+		}
+		select {
+		case <-ctx.Done():
+		case <-v.woken:
+		case <-time.After(wait):
+		}
+	}
+}
+
+// attempt runs the next steps, and records their result in the status.
+func (v *mover) attempt(ctx context.Context, e *endpoint) error {
+	v.working.Lock()
+	defer v.working.Unlock()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	v.update(func(s *MoveStatus) {
+		s.Running = true
+		v.stop = stop
+	})
+
+	err := v.advance(retry.Long(ctx), e)
+	if err == errSwitched || errors.Is(ctx.Err(), context.Canceled) {
+		// Whoever has interrupted the steps starts the next attempt.
+		v.update(func(s *MoveStatus) { *s = MoveStatus{Running: true} })
+		return err
+	}
+
+	if errors.Is(err, objects.ErrUnsound) {
+		err = upstream.WithHint(err, "Restore them or give them up first. To see how: coffer check")
+	}
+	v.update(func(s *MoveStatus) {
+		*s = MoveStatus{Running: len(v.woken) > 0}
+		if err != nil {
+			s.Error = err.Error()
+			s.Hint = upstream.Hint(err)
+		}
+	})
+	if err != nil {
+		v.service.gateway.log.Warn("moving the objects failed; it is tried again", zap.Error(err))
+	}
+	return err
+}
+
+// advance copies the objects if a move is planned, switches if they have moved, and otherwise deletes leftovers.
+func (v *mover) advance(ctx context.Context, e *endpoint) error {
+	if e.moved.Load() {
+		if err := v.follow(ctx, e); err != nil {
+			return err
+		}
+	}
+
+	place := e.target.State().MoveTo
+	if place == (machine.ObjectPlace{}) {
+		return v.eraseLeftovers(ctx, e, v.service.Machine().Targets()...)
+	}
+
+	// Writes stay refused as long as it is not certain that the objects are still here.
+	defer func() {
+		if !e.moved.Load() {
+			e.Thaw()
+		}
+	}()
+	if err := v.copy(ctx, e, place); err != nil {
+		return err
+	}
+	e.moved.Store(true)
+	if err := e.claim.CommitMove(ctx, place); err != nil {
+		return err
+	}
+	return v.follow(ctx, e)
+}
+
+// follow starts an endpoint at the new place, and returns errSwitched. If the objects have not moved, it lets programs
+// write again.
+func (v *mover) follow(ctx context.Context, e *endpoint) error {
+	// The settings of e may lack the new target.
+	t, err := v.service.Machine().Target(e.target.Name)
+	if err != nil {
+		return err
+	}
+	next, err := t.FollowMove(ctx)
+	if err != nil {
+		return err
+	}
+	if next == nil && !e.claim.KeyChanged() {
+		e.moved.Store(false)
+		e.Thaw()
+		return nil
+	}
+
+	if reloaded := v.service.ReloadSettings(); reloaded.Error != "" {
+		return upstream.WithHint(errors.New(reloaded.Error), "Correct the settings: coffer config edit")
+	}
+	if now, err := v.service.gateway.current(); err == nil && now == e {
+		return upstream.WithHint(errors.New("the endpoint cannot start at its new place"), "coffer status")
+	}
+	return errSwitched
+}
+
+// copy makes the objects at a place equal to those of e, and verifies them. It leaves e frozen.
+func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectPlace) error {
+	m := v.service.Machine()
+	t, keys, err := m.TargetOf(ctx, place)
+	if err != nil {
+		return err
+	}
+	defer t.Hold()()
+	if err := v.clear(ctx, e, t, keys.Store()); err != nil {
+		return err
+	}
+
+	claim, err := e.claim.BeginMove(ctx, t, keys)
+	if err != nil {
+		return err
+	}
+	log := v.service.gateway.log
+	defer func() {
+		if err := claim.End(); err != nil {
+			log.Warn("the next start of the S3 endpoint may wait", zap.Error(err))
+		}
+	}()
+	copies, err := objects.Open(ctx, objects.Config{
+		Storage: t.ObjectStore(), Keys: keys, Dir: gatewayDir(m.Settings), Log: log, Term: claim.Term,
+	})
+	if err != nil {
+		return err
+	}
+
+	v.progress(objects.Progress{})
+	err = e.WithStore(ctx, func(ctx context.Context, s *objects.Store) error {
+		if err := e.Freeze(ctx); err != nil {
+			return err
+		}
+		return s.CopyTo(ctx, copies, v.progress)
+	})
+	return errors.Join(err, copies.Close())
+}
+
+func (v *mover) progress(p objects.Progress) {
+	v.update(func(s *MoveStatus) {
+		s.Progress = p
+		s.Phase = MoveCopying
+		if p.Verifying {
+			s.Phase = MoveVerifying
+		}
+	})
+}
+
+// clear makes sure that a repository at the target t has no S3 objects, except for copies of those of e.
+func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+	if err := checkUnused(ctx, e, t); err != nil {
+		return err
+	}
+
+	// The state of a target has room for only one leftover.
+	if err := v.eraseLeftovers(ctx, e, e.target, t); err != nil {
+		return err
+	}
+	err := t.Update(func(s *machine.State) {
+		if s.Leftover == repository {
+			s.Leftover = seal.StoreID{}
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	role, err := e.claim.RoleOf(ctx, t, repository)
+	if err != nil || role != machine.ObjectsMoved {
+		return err
+	}
+	return objects.Erase(ctx, t.ObjectStore(), repository, gatewayDir(t.Machine.Settings))
+}
+
+// eraseLeftovers deletes the files that moves have left behind at the targets.
+func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*machine.Target) error {
+	var failures []error
+	for _, t := range targets {
+		leftover := t.State().Leftover
+		if leftover == (seal.StoreID{}) {
+			continue
+		}
+
+		v.update(func(s *MoveStatus) { s.Phase = MoveDeleting })
+		if err := v.erase(ctx, e, t, leftover); err != nil {
+			failures = append(failures, fmt.Errorf("deleting the unused S3 objects at %q: %w", t.Name, err))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// erase deletes the S3 objects of a repository at the target t, if their claim proves that they are not needed.
+func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+	// If the place of the endpoint has failed since the move, the old files are the only ones.
+	check := func(ctx context.Context, s *objects.Store) error { return s.CheckSound(ctx) }
+	if err := e.WithStore(ctx, check); err != nil {
+		return err
+	}
+
+	defer t.Hold()()
+	role, err := e.claim.RoleOf(ctx, t, repository)
+	if err != nil {
+		return err
+	}
+	if role != machine.ObjectsInUse {
+		if err := objects.Erase(ctx, t.ObjectStore(), repository, gatewayDir(t.Machine.Settings)); err != nil {
+			return err
+		}
+
+		// A drive may list more files later.
+		if v.erased[repository].IsZero() {
+			v.erased[repository] = time.Now()
+		}
+		if t.Bucket().ListsLate() && time.Since(v.erased[repository]) < objects.LateAfter {
+			return nil
+		}
+	}
+
+	delete(v.erased, repository)
+	return t.Update(func(s *machine.State) { s.Leftover = seal.StoreID{} })
+}
+
+// problems returns what the user should know about a move.
+func (v *mover) problems(e *endpoint) []daemon.Problem {
+	status := v.update(func(*MoveStatus) {})
+	p := daemon.Problem{ID: "move", Kind: "objects"}
+	switch {
+	case status.Phase == MoveCopying, status.Phase == MoveVerifying:
+		p.General = "the objects of the S3 endpoint are being moved, so programs can only read"
+		p.Text = human.Sentence(p.General)
+		p.Hint = "To watch it: coffer s3 move · To give it up: coffer s3 move --cancel"
+		p.Minor = true
+		p.After = objects.LateAfter
+	case status.Error != "":
+		p.General = "the move of the S3 endpoint's objects is not finished"
+		p.Text = human.Sentence(p.General + ": " + status.Error)
+		p.Hint = "To continue it: coffer s3 move"
+		p.Minor = !e.moved.Load()
+	default:
+		return nil
+	}
+	return []daemon.Problem{p}
+}

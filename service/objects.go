@@ -1,0 +1,82 @@
+package service
+
+import (
+	"context"
+	"errors"
+
+	"coffer/machine"
+	"coffer/proxy/objects"
+)
+
+// ObjectDamage is the result of an [ObjectCheck]. Each list has at most 100 names.
+type ObjectDamage struct {
+	Lost    []string `json:"lost"`    // such as "s3://bucket/key"
+	Foreign []string `json:"foreign"` // files at the target that belong to no object
+}
+
+// checkObjects serves [Client.CheckObjects].
+func (g *gateway) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
+	e, err := g.current()
+	if err != nil {
+		return ObjectDamage{}, err
+	}
+	var read objects.Selection
+	if q.Read {
+		read = objects.All
+	}
+
+	damage, err := e.Check(ctx, read, q.GiveUp)
+	answer := ObjectDamage{Foreign: damage.Foreign}
+	for _, name := range damage.Lost {
+		answer.Lost = append(answer.Lost, name.String())
+	}
+	return answer, err
+}
+
+// endpointAt returns the endpoint if it uses a target, and otherwise nil.
+func (g *gateway) endpointAt(target string) *endpoint {
+	if e, err := g.current(); err == nil && e.target.Name == target {
+		return e
+	}
+	return nil
+}
+
+// Size implements [machine.Objects].
+func (g *gateway) Size(ctx context.Context, target string) (int64, error) {
+	e := g.endpointAt(target)
+	if e == nil {
+		return 0, nil
+	}
+
+	read, err := e.measure(ctx, objects.All)
+	if errors.Is(err, objects.ErrTerm) {
+		// The machine that has the objects checks them.
+		return 0, nil
+	}
+	return read.Bytes, err
+}
+
+// Read implements [machine.Objects].
+func (g *gateway) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
+	e := g.endpointAt(target)
+	if e == nil {
+		return machine.ObjectsRead{}, errors.New("the endpoint has stopped")
+	}
+	read, err := e.measure(ctx, selects)
+	if err != nil {
+		return read, err
+	}
+
+	damage, err := e.Check(ctx, selects, false)
+	read.Sound = len(damage.Lost)+len(damage.Foreign) == 0
+	return read, err
+}
+
+// measure counts the selected versions and their bytes.
+func (e *endpoint) measure(ctx context.Context, selects objects.Selection) (read machine.ObjectsRead, err error) {
+	err = e.WithStore(ctx, func(_ context.Context, s *objects.Store) (err error) {
+		read.Versions, read.Bytes, err = s.Size(selects)
+		return err
+	})
+	return read, err
+}
