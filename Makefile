@@ -243,7 +243,7 @@ chaos-backup: tools ## machines that back up, prune, delete and forge in random 
 .PHONY: chaos-gateway
 chaos-gateway: SEED ?= 1
 chaos-gateway: OPS ?= 10000
-chaos-gateway: tools ## the gateway under kill -9, over a folder and over MinIO (SEED=n OPS=10000)
+chaos-gateway: tools ## the gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
 	go test -count=1 -timeout 0 -v -run TestGatewayKilled ./internal/e2e -args -seed=$(SEED) -ops=$(OPS)
 
 .PHONY: chaos-hsm

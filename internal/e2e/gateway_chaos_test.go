@@ -5,21 +5,24 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"coffer/internal/config"
 	"coffer/internal/testuser"
 
 	"github.com/minio/minio-go/v7"
 )
 
 // "make chaos-gateway" sets a larger number.
-var operations = flag.Int("ops", 80, "how many operations the gateway acknowledges while it is killed")
+var operations = flag.Int("ops", 40, "how many operations the gateway acknowledges while it is killed")
 
 // s3Worker writes to its own keys, and remembers the possible contents of each; "" means no object.
 type s3Worker struct {
@@ -28,6 +31,7 @@ type s3Worker struct {
 	may   map[string][]string
 	acked int
 	count map[string]int // by operation
+	t     *testing.T
 }
 
 // body returns random content, which is different each time.
@@ -48,9 +52,11 @@ func (w *s3Worker) step(ctx context.Context, c *minio.Core) error {
 	var kind, after string
 	var do func() error
 	switch n := w.rng.IntN(20); {
-	case n < 4:
+	case n < 2:
+		return w.read(c, key, before)
+	case n < 6:
 		kind, do = "delete", func() error { return c.RemoveObject(ctx, "chaos", key, minio.RemoveObjectOptions{}) }
-	case n < 7:
+	case n < 8:
 		kind, after = "multipart", w.body(5<<20+w.rng.IntN(200_000))
 		do = func() error { return w.multipart(ctx, c, key, after) }
 	default:
@@ -70,8 +76,25 @@ func (w *s3Worker) step(ctx context.Context, c *minio.Core) error {
 		w.may[key] = []string{after}
 		w.acked++
 		w.count[kind]++
+	} else {
+		w.count["failed"]++
 	}
 	return err
+}
+
+// read checks an object while the faults happen. The endpoint may be unavailable, but must not give a wrong answer.
+func (w *s3Worker) read(c *minio.Core, key string, may []string) error {
+	got, err := getObject(w.t, c.Client, "chaos", key)
+	answer := minio.ToErrorResponse(err)
+	if err != nil && (answer.StatusCode == 0 || answer.StatusCode >= http.StatusInternalServerError) {
+		return err
+	}
+
+	if err != nil && answer.Code != "NoSuchKey" || !slices.Contains(may, got) {
+		w.t.Errorf("%s has %d bytes, which is none of the %d possible contents; %v", key, len(got), len(may), err)
+	}
+	w.count["read"]++
+	return nil
 }
 
 // multipart sends two parts in the wrong order, repeats one, and completes the upload.
@@ -96,55 +119,160 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 	return err
 }
 
-// TestGatewayKilled: the service is killed at random moments. No acknowledged write may be lost, no
-// object may be incomplete, and nothing may be left behind.
+// TestGatewayKilled: the service is killed at random moments, the storage executes requests late, and the objects move
+// to another target and key. No acknowledged write may be lost, no deleted object may return, no object may be
+// incomplete, and nothing may be left behind.
 func TestGatewayKilled(t *testing.T) {
-	storages(t, func(t *testing.T, up storage) {
-		m := newMachine(t, up.env...)
-		m.setUpS3(up.target)
-		service, client := m.serveS3("chaos")
-		c, rng := &minio.Core{Client: client}, rand.New(rand.NewPCG(*seed, 99))
-		workers := make([]*s3Worker, 4)
-		for i := range workers {
-			workers[i] = &s3Worker{id: i, rng: rand.New(rand.NewPCG(*seed, uint64(i))), may: make(map[string][]string), count: make(map[string]int)}
-		}
-		kills := 0
-		for ; !t.Failed() && (kills < 5 || acknowledged(workers) < *operations || len(counted(workers)) < 4); kills++ {
-			var group sync.WaitGroup
-			for _, w := range workers {
-				group.Go(func() {
-					for w.step(t.Context(), c) == nil {
-					}
-				})
-			}
-			time.Sleep(time.Duration(20+rng.IntN(600+100*kills)) * time.Millisecond)
-			service.Kill()
-			group.Wait()
-			service, _ = m.serveS3("chaos")
-			verifyObjects(t, client, workers)
-		}
-		t.Logf("%d kills, %d acknowledged operations: %v", kills, acknowledged(workers), counted(workers))
-
-		for u := range client.ListIncompleteUploads(t.Context(), "chaos", "", true) {
-			must(t, u.Err)
-			must(t, c.AbortMultipartUpload(t.Context(), "chaos", u.Key, u.UploadID))
-		}
-		service.Kill()
-		m.serveS3("chaos")
-		verifyObjects(t, client, workers)
-		testuser.Eventually(t, "an empty spool", func() bool {
-			left, err := os.ReadDir(m.Path(".local/state/coffer/gateway/spool"))
-			return err == nil && len(left) == 0
+	t.Parallel()
+	for name, start := range lateStorages {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newGatewayChaos(t, start(t))
+			c.runUntil(*operations / 2)
+			c.move()
+			c.runUntil(*operations)
+			c.checkRemains()
+			t.Logf("%d kills, %d of them during the move; %d late requests; %d acknowledged writes; %v",
+				c.kills, c.moveKills, c.up.late.count(), acknowledged(c.workers), counted(c.workers))
 		})
-		// In MinIO's folder, each object has a file xl.meta. One object describes the bucket.
-		files := m.Must("find", filepath.Join(up.dir, "s3"), "-type", "f", "(", "-name", "*=", "-o", "-name", "xl.meta", ")")
-		if listed := listObjects(t, client, "chaos"); strings.Count(files, "\n") != len(listed)+1 {
-			t.Errorf("the listing has %d objects, and the storage has\n%s", len(listed), files)
-		}
-	})
+	}
 }
 
-// counted returns the number of acknowledged operations of each kind.
+// gatewayChaos is a machine whose S3 endpoint suffers faults.
+type gatewayChaos struct {
+	*machine
+	t       *testing.T
+	up      lateStorage
+	rng     *rand.Rand
+	workers []*s3Worker
+
+	service          *testuser.Process
+	client           *minio.Client
+	kills, moveKills int
+}
+
+func newGatewayChaos(t *testing.T, up lateStorage) *gatewayChaos {
+	c := &gatewayChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
+	c.setUpS3(up.address + "/first")
+	c.service, c.client = c.serveS3("chaos")
+	for i := range 4 {
+		c.workers = append(c.workers, &s3Worker{
+			id: i, rng: rand.New(rand.NewPCG(*seed, uint64(i))), t: t,
+			may: make(map[string][]string), count: make(map[string]int),
+		})
+	}
+	return c
+}
+
+// round lets the workers and the late requests run for some time. Then it kills the service, and starts it again.
+func (c *gatewayChaos) round(length time.Duration) {
+	var killed atomic.Bool
+	var group sync.WaitGroup
+	for _, w := range c.workers {
+		group.Go(func() {
+			for !killed.Load() {
+				if w.step(c.t.Context(), &minio.Core{Client: c.client}) != nil {
+					time.Sleep(30 * time.Millisecond)
+				}
+			}
+		})
+	}
+
+	c.up.late.hold()
+	time.Sleep(length / 2)
+	c.up.late.release()
+	c.up.late.hold()
+	time.Sleep(length / 2)
+
+	c.service.Kill()
+	c.kills++
+	killed.Store(true)
+	group.Wait()
+	c.up.late.release()
+	c.service, _ = c.serveS3("chaos")
+}
+
+// verify compares the objects with the possible contents. The check first lets the endpoint see all late requests.
+func (c *gatewayChaos) verify() {
+	c.Must("coffer", "check", "--quick")
+	verifyObjects(c.t, c.client, c.workers)
+}
+
+// runUntil runs rounds until the endpoint has acknowledged a number of writes, and an upload in parts.
+func (c *gatewayChaos) runUntil(writes int) {
+	for n := 0; !c.t.Failed(); n++ {
+		hasParts := counted(c.workers)["multipart"] > 0
+		if n > 0 && hasParts && acknowledged(c.workers) >= writes {
+			return
+		}
+
+		// A slow machine needs long rounds for an upload in parts.
+		longest := min(600+300*n, 4000)
+		if !hasParts {
+			longest = 600 + 1000*n
+		}
+		c.round(time.Duration(20+c.rng.IntN(longest)) * time.Millisecond)
+		c.verify()
+	}
+}
+
+// move moves the objects to a second target and a new key. Each kill leaves the service more time than the one before.
+func (c *gatewayChaos) move() {
+	if filepath.IsAbs(c.up.address) {
+		must(c.t, os.Mkdir(c.up.address+"/second", 0o700))
+	}
+	c.Must("coffer", "target", "add", c.up.address+"/second", "--name", "second")
+	c.Must("coffer", "key", "replace", "--paper-key", c.Path("new key"))
+	moved := func() bool {
+		settings, err := config.LoadUser(c.Path("coffer.toml"))
+		must(c.t, err)
+		return settings.Gateway.Target == "second"
+	}
+
+	for length := 100 * time.Millisecond; !c.t.Failed() && !moved(); length *= 2 {
+		if length > 5*time.Minute {
+			c.t.Fatal("the move does not end")
+		}
+		command := c.Start("coffer", "s3", "move", "second")
+		c.round(length)
+		c.moveKills++
+		command.Kill()
+	}
+	c.Shows(0, `are at "second", with your newest key`, "coffer", "s3", "move", "second")
+	c.service.Until("the S3 endpoint", func() bool {
+		exists, _ := c.client.BucketExists(c.t.Context(), "chaos")
+		return exists
+	})
+	c.verify()
+}
+
+// checkRemains checks that the target has exactly the files of the objects, and that they are enough for a new index.
+func (c *gatewayChaos) checkRemains() {
+	t := c.t
+	for u := range c.client.ListIncompleteUploads(t.Context(), "chaos", "", true) {
+		must(t, u.Err)
+		must(t, minio.Core{Client: c.client}.AbortMultipartUpload(t.Context(), "chaos", u.Key, u.UploadID))
+	}
+	c.service.Kill()
+	c.service, _ = c.serveS3("chaos")
+	c.verify()
+	if left, err := filepath.Glob(c.Path(".local/state/coffer/gateway/spool/*/*")); err != nil || len(left) > 0 {
+		t.Errorf("the spool has %v, %v", left, err)
+	}
+
+	// One file describes the bucket.
+	files := objectFiles(filepath.Join(c.up.dir, "second"))
+	if listed := listObjects(t, c.client, "chaos"); len(files) != len(listed)+1 {
+		t.Errorf("the listing has %d objects, and the storage has\n%s", len(listed), strings.Join(files, "\n"))
+	}
+
+	c.service.Kill()
+	must(t, os.RemoveAll(c.Path(".local/state/coffer/gateway/index")))
+	c.service, _ = c.serveS3("chaos")
+	c.verify()
+}
+
+// counted returns the number of operations of each kind.
 func counted(workers []*s3Worker) map[string]int {
 	count := make(map[string]int)
 	for _, w := range workers {

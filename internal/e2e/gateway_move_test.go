@@ -1,0 +1,219 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/internal/testssh"
+	"coffer/internal/testuser"
+)
+
+func removeObject(t testing.TB, c *minio.Client, bucket, key string) error {
+	return c.RemoveObject(t.Context(), bucket, key, minio.RemoveObjectOptions{})
+}
+
+// expectObject waits until the endpoint answers, and compares the content of an object in the bucket "photos".
+func expectObject(t *testing.T, c *minio.Client, key, want string) {
+	t.Helper()
+	testuser.Retry(t, "the S3 endpoint", func() error {
+		_, err := c.BucketExists(t.Context(), "photos")
+		return err
+	})
+	if got, err := getObject(t, c, "photos", key); got != want {
+		t.Errorf("%s is %q, %v; want %q", key, got, err, want)
+	}
+}
+
+// says runs coffer once, and checks its exit status and that it prints all texts.
+func (m *machine) says(status int, texts []string, args ...string) {
+	m.T.Helper()
+	out, errs, code := m.Run("coffer", args...)
+	missing := func(text string) bool { return !strings.Contains(out+errs, text) }
+	if code != status || slices.ContainsFunc(texts, missing) {
+		m.T.Fatalf("coffer %s ends with %d and prints\n%s%s\nwant %d and %q", args, code, out, errs, status, texts)
+	}
+}
+
+// takeOver returns a new machine that has recovered from a target with a paper key, and has claimed its objects.
+func takeOver(t *testing.T, target, key string) *machine {
+	t.Helper()
+	m := newMachine(t)
+	m.Must("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", key)
+	m.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	return m
+}
+
+// A new machine has no index. It still reports each file that does not open, and finds the objects of a bucket whose
+// settings are damaged.
+func TestDamageOnNewMachine(t *testing.T) {
+	t.Parallel()
+	target := t.TempDir()
+	old := newMachine(t)
+	old.setUpS3(target)
+	service, c := old.serveS3("photos")
+	must(t, putObject(t, c, "photos", "damaged.jpg", "a photo"))
+	damaged := objectFiles(target)
+	must(t, putObject(t, c, "photos", "sound.jpg", "another photo"))
+	old.Must("coffer", "backup")
+	service.Kill()
+	for _, file := range damaged {
+		must(t, os.Truncate(file, 100))
+	}
+	must(t, os.WriteFile(filepath.Join(filepath.Dir(damaged[0]), "stranger="), nil, 0o600))
+
+	m := takeOver(t, target, old.Path("key"))
+	m.Start("cofferd")
+	c = m.s3Client()
+	expectObject(t, c, "sound.jpg", "another photo")
+	if _, err := getObject(t, c, "photos", "damaged.jpg"); minio.ToErrorResponse(err).Code != "ObjectCorrupt" {
+		t.Errorf("reading the damaged object: %v", err)
+	}
+	m.says(16, []string{`"s3://photos/damaged.jpg" is lost`, `/stranger" is damaged, or not from coffer`}, "check")
+
+	m.Must("coffer", "check", "--repair", "--give-up")
+	m.says(0, []string{"The objects of the S3 endpoint are sound."}, "check")
+	expectObject(t, c, "sound.jpg", "another photo")
+}
+
+// Two disks take turns at one path, on this machine or on a server. The endpoint stores nothing on the wrong one.
+func TestEndpointRefusesOtherDisk(t *testing.T) {
+	t.Parallel()
+	server := testssh.Start(t)
+	for name, scheme := range map[string]string{"folder": "", "sftp": "sftp://" + server.Address} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			own, other := filepath.Join(dir, "own"), filepath.Join(dir, "other")
+			m := newMachine(t, "PATH="+server.Path)
+			m.setUpS3(scheme + own)
+			must(t, os.Mkdir(other, 0o700))
+			m.Must("coffer", "target", "add", scheme+other, "--name", "other")
+			service, c := m.serveS3("photos")
+			must(t, putObject(t, c, "photos", "old", "old"))
+			swap := func() {
+				service.Kill()
+				for _, move := range [][2]string{{own, dir + "/drawer"}, {other, own}, {dir + "/drawer", other}} {
+					must(t, os.Rename(move[0], move[1]))
+				}
+				service = m.Start("cofferd")
+			}
+
+			swap()
+			var err error
+			service.Until("the S3 endpoint answers", func() bool {
+				err = putObject(t, c, "photos", "new", "new")
+				return err == nil || minio.ToErrorResponse(err).StatusCode != 0
+			})
+			written, _ := filepath.Glob(filepath.Join(own, "[se][3n]*", "*"))
+			if minio.ToErrorResponse(err).Code != "ServiceUnavailable" || len(written) > 0 {
+				t.Errorf("the write: %v; the other disk has %v", err, written)
+			}
+
+			swap()
+			expectObject(t, c, "old", "old")
+		})
+	}
+}
+
+// After a theft, a move gives the objects the new key. Then the old key opens none, and the new one is enough.
+func TestMoveToNewKey(t *testing.T) {
+	t.Parallel()
+	target := t.TempDir()
+	m := newMachine(t)
+	m.setUpS3(target)
+	service, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "before", "before the theft"))
+	m.Must("coffer", "backup")
+	before := objectFiles(target)
+	warns := func() bool {
+		out, _, _ := m.Run("coffer", "status")
+		return strings.Contains(out, "coffer s3 move")
+	}
+
+	m.says(0, []string{"coffer s3 move"}, "key", "replace", "--paper-key", m.Path("new key"))
+	testuser.Eventually(t, "the status warns of the old key", warns)
+	m.says(0, []string{"with your newest key"}, "s3", "move")
+	expectObject(t, c, "before", "before the theft")
+	must(t, putObject(t, c, "photos", "after", "after the theft"))
+	testuser.Eventually(t, "the status no longer warns", func() bool { return !warns() })
+	m.Must("coffer", "backup")
+	service.Kill()
+	for _, file := range before {
+		if _, err := os.Stat(file); err == nil {
+			t.Errorf("the old key still opens %s", file)
+		}
+	}
+
+	thief := newMachine(t)
+	thief.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
+	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 {
+		t.Errorf("the old key is enough for the endpoint: %s%s", out, errs)
+	}
+
+	heir := takeOver(t, target, m.Path("new key"))
+	heir.Start("cofferd")
+	expectObject(t, heir.s3Client(), "after", "after the theft")
+}
+
+// An endpoint without buckets gets a new key by itself, before a program can store anything.
+func TestEmptyEndpointGetsNewKey(t *testing.T) {
+	t.Parallel()
+	target := t.TempDir()
+	m := newMachine(t)
+	m.setUpS3(target)
+	service, c := m.serveS3("photos")
+	oldPlace := filepath.Dir(filepath.Dir(objectFiles(target)[0]))
+	must(t, c.RemoveBucket(t.Context(), "photos"))
+	service.Kill()
+
+	m.Must("coffer", "key", "replace", "--paper-key", m.Path("new key"))
+	m.serveS3("photos")
+	if files := objectFiles(target); len(files) != 1 || strings.HasPrefix(files[0], oldPlace) {
+		t.Errorf("the new bucket is in %v, and the old key opens %s", files, oldPlace)
+	}
+}
+
+// A move refuses to leave an object behind, and can be given up. A move to another target and back keeps the objects,
+// and a machine with the settings from before the move finds them.
+func TestMoveToOtherTarget(t *testing.T) {
+	t.Parallel()
+	first, second := t.TempDir(), t.TempDir()
+	m := newMachine(t)
+	m.setUpS3(first)
+	m.Must("coffer", "target", "add", second, "--name", "second")
+	service, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "rotten", random(100_000)))
+	rotten, _ := filepath.Glob(filepath.Join(first, "s3/*/*/*.o*="))
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	m.Must("coffer", "backup")
+	heir := newMachine(t)
+	heir.Must("coffer", "recover", "--yes", "--no-files", "--target", first, "--paper-key", m.Path("key"))
+
+	content, err := os.ReadFile(rotten[0])
+	must(t, err)
+	content[50_000] ^= 1
+	must(t, os.WriteFile(rotten[0], content, 0o600))
+	m.says(1, []string{"s3://photos/rotten", "coffer check"}, "s3", "move", "second")
+	must(t, putObject(t, c, "photos", "dog", "a dog"))
+	m.Must("coffer", "check", "--repair", "--give-up")
+	m.says(0, []string{"given up"}, "s3", "move", "--cancel")
+
+	for _, step := range []struct{ to, from string }{{second, first}, {first, second}, {second, first}} {
+		if left := objectFiles(step.to); len(left) > 0 {
+			t.Errorf("%s still has %v", step.to, left)
+		}
+		m.Must("coffer", "s3", "move", step.to)
+		expectObject(t, c, "cat", "a cat")
+		must(t, putObject(t, c, "photos", "dog", step.to))
+	}
+	service.Kill()
+
+	heir.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	heir.Start("cofferd")
+	expectObject(t, heir.s3Client(), "dog", second)
+}
