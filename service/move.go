@@ -135,7 +135,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 		return nil
 	case planned != noPlace:
 		err := errors.New("another move of the S3 objects is not finished")
-		return upstream.WithHint(err, "To continue it: coffer s3 move · To give it up: coffer s3 move --cancel")
+		return upstream.WithHint(err, "To continue it: coffer s3 move\nTo give it up: coffer s3 move --cancel")
 	case place.Repository == keys.Store():
 		return nil
 	}
@@ -479,7 +479,7 @@ func (v *mover) problems(e *endpoint) []daemon.Problem {
 	case status.Phase == MoveCopying, status.Phase == MoveVerifying:
 		p.General = "the objects of the S3 endpoint are being moved, so programs can only read"
 		p.Text = human.Sentence(p.General)
-		p.Hint = "To watch it: coffer s3 move · To give it up: coffer s3 move --cancel"
+		p.Hint = "To watch it: coffer s3 move"
 		p.Minor = true
 		p.After = objects.LateAfter
 	case status.Error != "":

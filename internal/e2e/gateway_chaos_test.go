@@ -229,14 +229,17 @@ func (c *gatewayChaos) move() {
 		return settings.Gateway.Target == "second"
 	}
 
+	// After the first kill, the service must continue by itself.
+	c.Start("coffer", "s3", "move", "second")
+	c.service.Until("the move is planned", func() bool {
+		return strings.Contains(c.Sh("cat .local/state/coffer/targets/*/target.json"), "move_to") || moved()
+	})
 	for length := 100 * time.Millisecond; !c.t.Failed() && !moved(); length *= 2 {
 		if length > 5*time.Minute {
 			c.t.Fatal("the move does not end")
 		}
-		command := c.Start("coffer", "s3", "move", "second")
 		c.round(length)
 		c.moveKills++
-		command.Kill()
 	}
 	c.Shows(0, `are at "second", with your newest key`, "coffer", "s3", "move", "second")
 	c.service.Until("the S3 endpoint", func() bool {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/internal/config"
 	"coffer/internal/testssh"
 	"coffer/internal/testuser"
 )
@@ -160,6 +161,31 @@ func TestMoveToNewKey(t *testing.T) {
 	expectObject(t, heir.s3Client(), "after", "after the theft")
 }
 
+// On a terminal, "key replace" offers the move. The service completes a switch that a kill has interrupted.
+func TestKeyReplaceOffersMove(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.setUpS3(t.TempDir())
+	service, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	states, err := filepath.Glob(m.Path(".local/state/coffer/targets/*/target.json"))
+	must(t, err)
+	before, err := os.ReadFile(states[0])
+	must(t, err)
+
+	x := m.Types("coffer", "key", "replace").Answers("Make a new key?", "y", "for writing down:", "w")
+	lines := x.Reads(`Line 1 +(.+?)\s+Line 2 +(.+?)\s+Line 3 +(.+?)\s+Line 4 +(.+?)\s+Type line (\d)`)
+	lines = lines[len(lines)-5:]
+	x.Types(lines[lines[4][0]-'1'])
+	x.Answers("with the new key now?", "", "with your newest key.").Ends(0)
+	expectObject(t, c, "cat", "a cat")
+
+	service.Kill()
+	must(t, os.WriteFile(states[0], before, 0o600))
+	m.Start("cofferd")
+	expectObject(t, c, "cat", "a cat")
+}
+
 // An endpoint without buckets gets a new key by itself, before a program can store anything.
 func TestEmptyEndpointGetsNewKey(t *testing.T) {
 	t.Parallel()
@@ -211,6 +237,12 @@ func TestMoveToOtherTarget(t *testing.T) {
 		expectObject(t, c, "cat", "a cat")
 		must(t, putObject(t, c, "photos", "dog", step.to))
 	}
+	service.Kill()
+
+	// A kill may come before the settings are changed.
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) { u.Gateway.Target = u.Targets[0].Name }))
+	service = m.Start("cofferd")
+	expectObject(t, c, "dog", second)
 	service.Kill()
 
 	heir.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
