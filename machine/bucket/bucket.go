@@ -23,6 +23,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/internal/config"
+	"coffer/upstream"
 )
 
 // attribute is the name of the extended attribute that contains the headers of an object, in JSON.
@@ -41,6 +42,10 @@ func Open(ctx context.Context, g config.Gateway, name string) (scan.Dir, error) 
 	c, err := connect(ctx, g, name, false)
 	if err != nil {
 		return nil, err
+	}
+	if !c.exists {
+		err := fmt.Errorf("the S3 endpoint has no bucket %q", name)
+		return nil, upstream.WithHint(err, "Get it back: coffer restore /s3/"+name)
 	}
 	return c.list(ctx, "")
 }
