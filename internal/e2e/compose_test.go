@@ -19,7 +19,7 @@ var composeFile = regexp.MustCompile("(?s)```yaml\n(# compose.yaml\n.*?)```")
 func (m *machine) startDocker() {
 	m.T.Helper()
 	docker := m.Start("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-ec", `
-ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker; mount -t tmpfs etc /etc/docker
+ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker $XDG_RUNTIME_DIR; mount -t tmpfs etc /etc/docker
 dockerd --data-root $HOME/docker --storage-driver vfs --iptables=false --default-ulimit nofile=1024 & wait`)
 	m.T.Cleanup(docker.Kill)
 	docker.Until("Docker", func() bool { return strings.Contains(docker.Log(), "API listen on") })
@@ -87,11 +87,12 @@ func TestComposeLosesContainer(t *testing.T) {
 	start()
 	m.Write("film", film)
 	m.Must("curl", s3("-T", "film", url+"film")...)
-	m.Must("curl", s3("-X", "PUT", "-d", "deleted", url+"dog")...)
+	m.Must("curl", s3("-X", "PUT", "-d", "a kitten", url+"cat")...)
 	m.Shows(0, "✓", "sh", "-c", coffer+"backup")
 
 	// No backup has these changes.
 	m.Must("curl", s3("-X", "PUT", "-d", "a cat", url+"cat")...)
+	m.Must("curl", s3("-X", "PUT", "-d", "a dog", url+"dog")...)
 	m.Must("curl", s3("-X", "DELETE", url+"dog")...)
 	lose()
 	start()
