@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bufio"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -109,7 +110,7 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 		return err
 	}
 	defer body.Close()
-	n, err := io.Copy(a, body)
+	n, err := copyContent(a, body, span.N)
 	if err != nil {
 		return err
 	}
@@ -118,6 +119,26 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 	}
 	a.start()
 	return nil
+}
+
+// A response of more than longResponse bytes is sent in writes of sendBuffer bytes, which saves system calls.
+const (
+	longResponse = 4 << 20
+	sendBuffer   = 256 << 10
+)
+
+// copyContent is like io.Copy, for content of a known size.
+func copyContent(w io.Writer, content io.Reader, size int64) (int64, error) {
+	if size <= longResponse {
+		return io.Copy(w, content)
+	}
+
+	buffered := bufio.NewWriterSize(w, sendBuffer)
+	n, err := io.Copy(buffered, content)
+	if err != nil {
+		return n, err
+	}
+	return n, buffered.Flush()
 }
 
 // describeSpan sends the header of a response.
