@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
@@ -39,10 +40,15 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 	return nil, errors.New("no access key: neither in the configuration, nor in AWS_ACCESS_KEY_ID, nor in ~/.aws/credentials")
 }
 
-// keyFiles reads the access key for each request, because a service runs for months and the files may change.
+// keyAge is the time after which keyFiles reads its files again.
+const keyAge = time.Second
+
+// keyFiles reads the access key again and again, because a service runs for months and the files may change. minio-go
+// does not call its methods concurrently.
 type keyFiles struct {
 	access, secret string // paths
 	last           credentials.Value
+	read           time.Time // when last was read
 }
 
 // Retrieve implements [credentials.Provider]. If a file is missing for a moment, the old key stays in use.
@@ -51,6 +57,7 @@ func (k *keyFiles) Retrieve() (credentials.Value, error) {
 	secret, err2 := readLine(k.secret)
 	if err = cmp.Or(err, err2); err == nil {
 		k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secret, SignerType: credentials.SignatureV4}
+		k.read = time.Now()
 	} else if k.last.AccessKeyID == "" {
 		return k.last, fmt.Errorf("reading the access key: %w", err)
 	}
@@ -63,7 +70,7 @@ func (k *keyFiles) RetrieveWithCredContext(*credentials.CredContext) (credential
 }
 
 // IsExpired implements [credentials.Provider].
-func (k *keyFiles) IsExpired() bool { return true }
+func (k *keyFiles) IsExpired() bool { return time.Since(k.read) >= keyAge }
 
 // readLine reads a file that contains one short line.
 func readLine(path string) (string, error) {

@@ -653,7 +653,9 @@ func TestCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatalf("from files: %v", err)
 	}
-	if file("secret", ""); b.Open(t.Context()) != nil {
+	file("secret", "")
+	time.Sleep(time.Second) // then the files are read again
+	if b.Open(t.Context()) != nil {
 		t.Error("the key was dropped while its file was being written")
 	}
 	if file("secret", "new"); b.Open(t.Context()) == nil {
