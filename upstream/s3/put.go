@@ -53,6 +53,7 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 			opts := s.writeOptions(name, o)
 			setConditions(&opts, o, use)
 			var crc, digest string
+			unsigned := !src.summable() && s.sendsUnsignedChunks()
 			switch {
 			case src.summable() && use&checksums != 0:
 				crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
@@ -60,16 +61,27 @@ func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int6
 			case src.summable():
 				digest, err = src.checksum(md5.New())
 				opts.DisableContentSha256 = true
+			case unsigned:
+				opts.Checksum = minio.ChecksumCRC32C
+				opts.DisableContentSha256 = true
 			case use&checksums != 0:
 				opts.Checksum = minio.ChecksumCRC32C // in a trailer
 			}
 			if err != nil {
 				return err
 			}
-			return src.send(func(r io.Reader) (err error) {
+
+			err = src.send(func(r io.Reader) (err error) {
 				done, err = s.core.PutObject(ctx, s.bucket, key, r, size, digest, "", opts)
 				return answered(done.ETag, err)
 			})
+			if unsigned {
+				return s.checkUnsignedChunks(ctx, done, err)
+			}
+			if crc != "" && done.ChecksumCRC32C == crc {
+				s.verifies.Store(true)
+			}
+			return err
 		})
 		if err != nil {
 			return upstream.Info{}, err

@@ -21,8 +21,9 @@ import (
 type features uint32
 
 const (
-	checksums  features = 1 << iota // x-amz-checksum-crc32c, as a header or a trailer
-	conditions                      // If-Match and If-None-Match
+	checksums      features = 1 << iota // x-amz-checksum-crc32c, as a header or a trailer
+	conditions                          // If-Match and If-None-Match
+	unsignedChunks                      // a stream with a checksum in its trailer, and no signature for each chunk
 )
 
 // negotiate calls send with the wanted features, except those that the service has refused before. If the service

@@ -21,18 +21,19 @@ import (
 // requests if that is safe.
 //
 // Every read verifies a sealed object, so uploads use the cheapest checksum that is safe. This is a CRC32C if the body
-// can be read twice; a service that refuses it gets an MD5 instead. Other bodies are protected by TLS, or by signed
-// chunks (SHA-256) over plain HTTP.
+// can be read twice; a service that refuses it gets an MD5 instead. Other bodies are protected by TLS. Over
+// plain HTTP, they get a CRC32C in a trailer if the service verifies it, and otherwise signed chunks (SHA-256).
 type Bucket struct {
-	core    minio.Core
-	class   string // storage class
-	lock    Lock
-	bucket  string
-	prefix  string
-	region  string
-	retry   retry.Policy
-	maxCopy int64
-	refused atomic.Uint32 // features; see negotiate
+	core     minio.Core
+	class    string // storage class
+	lock     Lock
+	bucket   string
+	prefix   string
+	region   string
+	retry    retry.Policy
+	maxCopy  int64
+	refused  atomic.Uint32 // features; see negotiate
+	verifies atomic.Bool   // the service has returned the checksum of an upload
 }
 
 // New returns the bucket of c. It reads the access key, and sends no request.

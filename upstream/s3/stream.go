@@ -1,0 +1,47 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/upstream"
+)
+
+// Without TLS, minio-go signs each chunk of a stream. The SHA-256 for this takes a quarter of the processor time of
+// an upload. A CRC32C in a trailer also detects errors of transmission. Signed chunks do not stop an attacker in the
+// network either, because he can drop the request and forge its response.
+
+// sendsUnsignedChunks reports whether a stream gets a CRC32C instead of signed chunks. The service must have returned
+// such a checksum before, because a service without checksums might store the framing as content.
+func (s *Bucket) sendsUnsignedChunks() bool {
+	refused := features(s.refused.Load())&(checksums|unsignedChunks) != 0
+	return s.core.EndpointURL().Scheme == "http" && s.verifies.Load() && !refused
+}
+
+// checkUnsignedChunks returns the error of an upload in unsigned chunks. If the service may not understand them, the
+// error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
+// close the connection before its response arrives.
+func (s *Bucket) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
+	if _, own := errors.AsType[*bodyError](err); own || err != nil && ctx.Err() != nil {
+		return err
+	}
+
+	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusLengthRequired, http.StatusNotImplemented}
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	refused := slices.Contains(refusals, answer.StatusCode) || isNetwork(err)
+	ignored := err == nil && done.ChecksumCRC32C == ""
+	if !refused && !ignored {
+		return err
+	}
+
+	// The cause is not wrapped, because a refusal would count as final.
+	s.refused.Or(uint32(unsignedChunks))
+	cause := cmp.Or(err, errors.New("the storage has not confirmed the checksum"))
+	return fmt.Errorf("%w: sending unsigned chunks: %v", upstream.ErrUnavailable, cause)
+}
