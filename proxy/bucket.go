@@ -52,8 +52,9 @@ func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
 	if err := s3.CheckBucketName(rq.bucket); err != nil {
 		return err
 	}
-	if len(in.Tags) > 0 {
-		return s3.ErrNotImplemented.WithMessage("Tags of buckets are not implemented.")
+	tags, err := encodeBucketTags(s3.Tagging{Set: in.Tags})
+	if err != nil {
+		return err
 	}
 
 	err = rq.store.CreateBucket(rq.Context(), rq.bucket)
@@ -63,8 +64,12 @@ func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
+
 	w.Header().Set("Location", "/"+rq.bucket)
-	return nil
+	if tags == "" {
+		return nil
+	}
+	return rq.store.SetBucketTags(rq.Context(), rq.bucket, tags)
 }
 
 func (p *Proxy) headBucket(w http.ResponseWriter, rq *request) error {

@@ -150,7 +150,7 @@ func (f *form) headers() (http.Header, error) {
 			if err := s3.ParseXML([]byte(value), &tagging); err != nil {
 				return nil, err
 			}
-			tags, err := tagging.Encode()
+			tags, err := tagging.Encode(s3.MaxObjectTags)
 			if err != nil {
 				return nil, err
 			}

@@ -65,6 +65,9 @@ var routes = map[string]*operation{
 	"GET " + onBucket + "?acl":        reads("GetBucketAcl", (*Proxy).getACL),
 	"PUT " + onBucket + "?acl":        receives("PutBucketAcl", (*Proxy).putACL),
 	"GET " + onBucket + "?cors":       reads("GetBucketCors", (*Proxy).getCORS),
+	"GET " + onBucket + "?tagging":    reads("GetBucketTagging", (*Proxy).getBucketTagging),
+	"PUT " + onBucket + "?tagging":    receives("PutBucketTagging", (*Proxy).putBucketTagging),
+	"DELETE " + onBucket + "?tagging": writes("DeleteBucketTagging", (*Proxy).deleteBucketTagging),
 
 	"GET " + onObject:                  reads("GetObject", (*Proxy).getObject),
 	"GET " + onObject + "?partNumber":  reads("GetObject", (*Proxy).getObject),
@@ -76,6 +79,8 @@ var routes = map[string]*operation{
 	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Proxy).getACL),
 	"PUT " + onObject + "?acl":         receives("PutObjectAcl", (*Proxy).putACL),
 	"GET " + onObject + "?tagging":     reads("GetObjectTagging", (*Proxy).getTagging),
+	"PUT " + onObject + "?tagging":     receives("PutObjectTagging", (*Proxy).putTagging),
+	"DELETE " + onObject + "?tagging":  writes("DeleteObjectTagging", (*Proxy).deleteTagging),
 	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Proxy).createUpload),
 	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Proxy).uploadPart),
 	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Proxy).completeUpload),

@@ -3,6 +3,7 @@ package proxy
 import (
 	"net/http"
 
+	"coffer/proxy/objects"
 	"coffer/proxy/s3"
 )
 
@@ -18,4 +19,71 @@ func (p *Proxy) getTagging(w http.ResponseWriter, rq *request) error {
 
 	describeVersion(w.Header(), v)
 	return writeXML(w, http.StatusOK, out)
+}
+
+func (p *Proxy) putTagging(w http.ResponseWriter, rq *request) error {
+	var in s3.Tagging
+	if err := readXML(rq, &in); err != nil {
+		return err
+	}
+	tags, err := in.Encode(s3.MaxObjectTags)
+	if err != nil {
+		return err
+	}
+	return setTags(w.Header(), rq, tags)
+}
+
+func (p *Proxy) deleteTagging(w http.ResponseWriter, rq *request) error {
+	return setTags(w.Header(), rq, "")
+}
+
+// setTags replaces the tags of the version that a request names.
+func setTags(h http.Header, rq *request, tags string) error {
+	return reading(rq, func() (*objects.Version, error) { return find(h, rq) }, func(v *objects.Version) error {
+		describeVersion(h, v)
+		return rq.store.SetHeaders(rq.Context(), v, func(old map[string]string) map[string]string {
+			return s3.SetTags(old, tags)
+		})
+	})
+}
+
+func (p *Proxy) getBucketTagging(w http.ResponseWriter, rq *request) error {
+	if rq.found.Tags == "" {
+		return s3.ErrNoSuchTagSet
+	}
+	out, err := s3.ParseTags(rq.found.Tags)
+	if err != nil {
+		return err
+	}
+	return writeXML(w, http.StatusOK, out)
+}
+
+func (p *Proxy) putBucketTagging(w http.ResponseWriter, rq *request) error {
+	var in s3.Tagging
+	if err := readXML(rq, &in); err != nil {
+		return err
+	}
+	tags, err := encodeBucketTags(in)
+	if err != nil {
+		return err
+	}
+	if err := rq.store.SetBucketTags(rq.Context(), rq.bucket, tags); err != nil {
+		return err
+	}
+
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (p *Proxy) deleteBucketTagging(_ http.ResponseWriter, rq *request) error {
+	return rq.store.SetBucketTags(rq.Context(), rq.bucket, "")
+}
+
+// encodeBucketTags checks the tags of a bucket, and returns them as the store keeps them.
+func encodeBucketTags(tagging s3.Tagging) (string, error) {
+	tags, err := tagging.Encode(s3.MaxBucketTags)
+	if len(tags) > objects.MaxBucketTags {
+		return "", s3.ErrInvalidTag.WithMessage("The tags of a bucket may have %d bytes together.", objects.MaxBucketTags)
+	}
+	return tags, err
 }

@@ -83,6 +83,7 @@ type Bucket struct {
 	Created    int64  `cbor:"1,keyasint"`           // ns since 1970
 	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
 	Generation uint64 `cbor:"3,keyasint,omitempty"`
+	Tags       string `cbor:"4,keyasint,omitempty"` // in the form of a URL query
 }
 
 // Marshal encodes the description for the storage.

@@ -66,6 +66,23 @@ func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
 	})
 }
 
+// MaxBucketTags is the maximum size of [index.Bucket.Tags] in bytes. The rest of maxSettings is for the other fields.
+const MaxBucketTags = maxSettings - 1024
+
+// SetBucketTags replaces the tags of a bucket. It returns seal.ErrTooLarge if they exceed [MaxBucketTags].
+func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
+	if len(tags) > MaxBucketTags {
+		return fmt.Errorf("tags of %d bytes: %w", len(tags), seal.ErrTooLarge)
+	}
+	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+		if b == nil {
+			return index.ErrNoBucket
+		}
+		b.Tags = tags
+		return s.putBucket(ctx, at, b)
+	})
+}
+
 // putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
 	previous := b.Generation

@@ -47,20 +47,27 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 	if _, err := s.envelope(at, &trial, true); err != nil {
 		return nil, err
 	}
-	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
-		info, err := s.storage.Head(ctx, src.at.file(source.Envelope))
-		if err == nil { // otherwise, the envelope of the copy might authenticate another object
-			err = s.checkStored(src.at, source, info)
-		}
-		if err != nil {
-			return err
-		}
-		options, err := s.options(at, o, true)
-		if err != nil {
-			return err
-		}
-		options.Source = info.Meta
-		_, err = s.storage.Copy(ctx, at.file(o.Envelope), src.at.file(source.Envelope), options)
+	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error { return s.copyFile(ctx, src, at, o) })
+}
+
+// copyFile lets the storage copy the file of src. The envelope of the copy contains the attributes of o.
+func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
+	options, err := s.options(at, o, true)
+	if err != nil {
 		return err
-	})
+	}
+
+	// Without this check, the envelope of the copy might authenticate another object.
+	from := src.at.file(src.Object.Envelope)
+	info, err := s.storage.Head(ctx, from)
+	if err != nil {
+		return err
+	}
+	if err := s.checkStored(src.at, src.Object, info); err != nil {
+		return err
+	}
+
+	options.Source = info.Meta
+	_, err = s.storage.Copy(ctx, at.file(o.Envelope), from, options)
+	return err
 }

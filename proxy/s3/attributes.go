@@ -62,7 +62,7 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 	if err != nil {
 		return a, err
 	}
-	tags, err := tagging.Encode()
+	tags, err := tagging.Encode(MaxObjectTags)
 	if tags != "" {
 		a.Headers[TagsAttribute] = tags
 	}

@@ -228,7 +228,7 @@ type UploadEntry struct {
 // CreateBucket is the optional body of a request that creates a bucket.
 type CreateBucket struct {
 	XMLName xml.Name `xml:"CreateBucketConfiguration"`
-	Tags    []Tag    `xml:"Tags>Tag"`
+	Tags    TagSet
 }
 
 // PostResponse is the response to an upload form that asks for the status 201.

@@ -13,9 +13,14 @@ import (
 // them. A GET does not return this header.
 const TagsAttribute = "x-amz-tagging"
 
-// The limits of S3. The lengths count characters.
+// The largest numbers of tags that S3 allows.
 const (
-	maxTags     = 10
+	MaxObjectTags = 10
+	MaxBucketTags = 50
+)
+
+// The longest key and value of a tag, in characters.
+const (
 	maxTagKey   = 128
 	maxTagValue = 256
 )
@@ -23,14 +28,22 @@ const (
 // tagText matches the text that S3 allows in tags.
 var tagText = regexp.MustCompile(`^[\p{L}\p{Z}\p{N}_.:/=+\-@]*$`)
 
-var errInvalidTag = &Error{Code: "InvalidTag", Status: 400}
+// The errors of tags.
+var (
+	ErrInvalidTag   = &Error{Code: "InvalidTag", Status: 400}
+	ErrNoSuchTagSet = &Error{Code: "NoSuchTagSet", Status: 404, Message: "The TagSet does not exist."}
+	errTooManyTags  = &Error{Code: "BadRequest", Status: 400}
+)
 
 // Tagging is a set of tags.
 type Tagging struct {
 	XMLName xml.Name `xml:"Tagging"`
-	Set     struct {
-		Tags []Tag `xml:"Tag"`
-	} `xml:"TagSet"`
+	Set     TagSet   `xml:"TagSet"`
+}
+
+// TagSet is the list of tags in a document.
+type TagSet struct {
+	Tags []Tag `xml:"Tag"`
 }
 
 // Tag is a label of an object.
@@ -56,21 +69,22 @@ func ParseTags(encoded string) (Tagging, error) {
 	return tagging, nil
 }
 
-// Encode returns the tags in the form of a URL query, or "" if there are none. It refuses tags that S3 does not allow.
-func (t Tagging) Encode() (string, error) {
-	if len(t.Set.Tags) > maxTags {
-		return "", &Error{Code: "BadRequest", Status: 400, Message: "Object tags cannot be greater than 10"}
+// Encode returns the tags in the form of a URL query, or "" if there are none. It refuses tags that S3 does not allow,
+// and more than limit tags.
+func (t Tagging) Encode(limit int) (string, error) {
+	if len(t.Set.Tags) > limit {
+		return "", errTooManyTags.WithMessage("Tags cannot be greater than %d", limit)
 	}
 
 	query := make(url.Values)
 	for _, tag := range t.Set.Tags {
 		switch {
 		case query.Has(tag.Key):
-			return "", errInvalidTag.WithMessage("Cannot provide multiple Tags with the same key")
+			return "", ErrInvalidTag.WithMessage("Cannot provide multiple Tags with the same key")
 		case tag.Key == "" || utf8.RuneCountInString(tag.Key) > maxTagKey || !tagText.MatchString(tag.Key):
-			return "", errInvalidTag.WithMessage("The TagKey you have provided is invalid")
+			return "", ErrInvalidTag.WithMessage("The TagKey you have provided is invalid")
 		case utf8.RuneCountInString(tag.Value) > maxTagValue || !tagText.MatchString(tag.Value):
-			return "", errInvalidTag.WithMessage("The TagValue you have provided is invalid")
+			return "", ErrInvalidTag.WithMessage("The TagValue you have provided is invalid")
 		}
 		query.Set(tag.Key, tag.Value)
 	}

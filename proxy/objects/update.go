@@ -1,0 +1,70 @@
+package objects
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"coffer/proxy/index"
+	"coffer/seal"
+)
+
+// SetHeaders replaces the headers of a version with the result of change, which must not modify its argument. The
+// version keeps its id, its time and its place among the versions of its key.
+func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[string]string) map[string]string) error {
+	return s.locked(ctx, v.at, func() error {
+		old, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+		switch {
+		case err != nil:
+			return err
+		case old == nil || old.Marker:
+			return ErrNoKey
+		case old.Lost:
+			return fmt.Errorf("the version is lost: %w", seal.ErrCorrupt)
+		}
+
+		// Another client may have replaced the version. [Store.Refresh] needs the one that was read.
+		v.Object = old
+		headers := change(old.Headers)
+		if maps.Equal(headers, old.Headers) {
+			return nil
+		}
+		return s.rewrite(ctx, v, headers)
+	})
+}
+
+// rewrite gives v a new file with other headers. The caller holds the lock of the key and has called settle.
+func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]string) error {
+	parts, err := s.Parts(v)
+	if err != nil {
+		return err
+	}
+
+	o := *v.Object
+	o.Headers = headers
+	o.Stamp = ""
+	o.Deleting = false
+	o.Envelope, err = s.ix.Next()
+	if err != nil {
+		return err
+	}
+
+	return s.writeVersion(ctx, v.at, v.Object, &o, parts, func(ctx context.Context) error {
+		err := s.copyFile(ctx, v, v.at, &o)
+		if !errors.Is(err, seal.ErrTooLarge) {
+			return err
+		}
+		return s.encryptAgain(ctx, v, &o, parts)
+	})
+}
+
+// encryptAgain stores the content of v as the file of o, for attributes that are too large for an envelope.
+func (s *Store) encryptAgain(ctx context.Context, v *Version, o *index.Object, parts []seal.Part) error {
+	content, err := s.Open(ctx, v, 0, o.Size)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	return s.sendCopy(ctx, v.at, o, parts, content)
+}
