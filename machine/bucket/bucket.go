@@ -1,7 +1,7 @@
 // Package bucket lets a backup read a bucket of the S3 endpoint like a folder, and puts the objects of a backup back.
 // It is an ordinary S3 client, so the service must run.
 //
-// Each object is a file, with its headers and metadata in an extended attribute. A backup contains the current
+// Each object is a file, with its headers, metadata and tags in an extended attribute. A backup contains the current
 // versions. Older ones are in earlier backups.
 package bucket
 
@@ -53,7 +53,7 @@ func Open(ctx context.Context, g config.Gateway, name string) (scan.Dir, error) 
 func (c *client) list(ctx context.Context, prefix string) (scan.Dir, error) {
 	d := &dir{ctx, c, make(map[string]minio.ObjectInfo), make(map[string]string)}
 	var files []minio.ObjectInfo
-	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix}) {
+	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix, WithMetadata: true}) {
 		if o.Err != nil {
 			return nil, fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
 		}
@@ -111,6 +111,9 @@ func (d *dir) File(name string) (scan.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("object %q: %w", o.Key, err)
 	}
+
+	// Only a listing contains the tags.
+	info.UserTags = o.UserTags
 	return file{body, info, header}, nil
 }
 
@@ -123,12 +126,13 @@ type file struct {
 	header http.Header
 }
 
-// Stat derives the inode number from the ETag, because S3 gives times in whole seconds.
+// Stat derives the inode number from the ETag and the tags, because S3 gives times in whole seconds, and new tags do
+// not change the time.
 func (f file) Stat(e *tree.Entry) error {
 	modified := tree.Time{Sec: f.info.LastModified.Unix()}
 	e.Type, e.Mode, e.UID, e.GID = tree.File, 0o600, uint32(os.Getuid()), uint32(os.Getgid())
 	e.Size, e.Mtime, e.Ctime = f.info.Size, modified, modified
-	e.Inode = crc64.Checksum([]byte(f.info.ETag), crc64.MakeTable(crc64.ISO))
+	e.Inode = crc64.Checksum([]byte(f.info.ETag+encodeTags(f.info.UserTags)), crc64.MakeTable(crc64.ISO))
 	return nil
 }
 
@@ -143,6 +147,9 @@ func (f file) Details(e *tree.Entry) error {
 		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(stored, name) {
 			headers[name] = f.header.Get(name)
 		}
+	}
+	if len(f.info.UserTags) > 0 {
+		headers[tagsHeader] = encodeTags(f.info.UserTags)
 	}
 	value, err := json.Marshal(headers)
 	e.Xattrs = []tree.Xattr{{Name: attribute, Value: value}}

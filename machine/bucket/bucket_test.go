@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/pem"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -124,6 +125,38 @@ func TestRoundTrip(t *testing.T) {
 	if lost := must(p.Check(ctx, objects.All, false)).Lost; len(lost) != len(want) || lost[0].Bucket != "restored" {
 		t.Errorf("still lost: %v", lost)
 	}
+}
+
+// A backup notices new tags, although the content and the time of the object stay the same. A restore brings them back.
+func TestTags(t *testing.T) {
+	ctx := t.Context()
+	_, g := endpoint(t, must(folder.Create(t.TempDir())))
+	repo := must(backup.Open(backup.Config{
+		Bucket: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: t.TempDir(),
+	}))
+	c := must(connect(ctx, g, "photos", true))
+	must(0, c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}))
+	tagged := minio.PutObjectOptions{UserTags: map[string]string{"city": "New York", "empty": ""}}
+	must(c.PutObject(ctx, "photos", "key", strings.NewReader("x"), 1, tagged))
+
+	roundTrip := func(to string, want map[string]string) {
+		t.Helper()
+		options := backup.BackupOptions{Source: "photos", Path: "/photos", Files: must(Open(ctx, g, "photos"))}
+		s, _, err := repo.Backup(ctx, options)
+		must(0, err)
+		n, _, err := Restore(ctx, g, to, repo, s)
+		must(0, err)
+
+		got := <-c.ListObjects(ctx, to, minio.ListObjectsOptions{WithMetadata: true})
+		if n != 1 || !maps.Equal(got.UserTags, want) {
+			t.Errorf("restored %d objects with the tags %v, want %v", n, got.UserTags, want)
+		}
+	}
+	roundTrip("first", tagged.UserTags)
+
+	changed := map[string]string{"city": "Zürich"}
+	must(0, c.completeTags(ctx, "key", changed))
+	roundTrip("second", changed)
 }
 
 // A restore names the objects that a backup lacks or has lost, and continues with the others.

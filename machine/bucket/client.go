@@ -27,8 +27,9 @@ import (
 // client is an S3 client for one bucket of this machine's endpoint.
 type client struct {
 	*minio.Client
-	bucket string
-	exists bool
+	transport http.RoundTripper
+	bucket    string
+	exists    bool
 }
 
 // connect returns a client with the first access key that may read the bucket, or with write, also change it.
@@ -51,7 +52,7 @@ func connect(ctx context.Context, g config.Gateway, bucket string, write bool) (
 		if err != nil {
 			return nil, fmt.Errorf("secret of access key %s: %w", k.AccessKey, err)
 		}
-		c := &client{bucket: bucket}
+		c := &client{transport: transport, bucket: bucket}
 		c.Client, err = minio.New(address.Host, &minio.Options{
 			Creds: credentials.NewStaticV4(k.AccessKey, key, ""), Region: g.Region, Secure: g.TLSCert != "",
 			Transport: transport, BucketLookup: minio.BucketLookupPath,

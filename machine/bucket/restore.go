@@ -81,7 +81,10 @@ func (c *client) restore(ctx context.Context, repo *backup.Repo, s *backup.Snaps
 	if minio.ToErrorResponse(err).Code == minio.PreconditionFailed {
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+	return true, c.completeTags(ctx, key, o.UserTags)
 }
 
 // writing returns the options of the PUT that restores a file with its headers.
@@ -92,10 +95,16 @@ func writing(e backup.Entry) (minio.PutObjectOptions, error) {
 			return minio.PutObjectOptions{}, fmt.Errorf("headers: %w", err)
 		}
 	}
+	userTags, err := decodeTags(h[tagsHeader])
+	if err != nil {
+		return minio.PutObjectOptions{}, err
+	}
+	delete(h, tagsHeader)
+
 	o := minio.PutObjectOptions{
 		CacheControl: h["Cache-Control"], ContentDisposition: h["Content-Disposition"], ContentEncoding: h["Content-Encoding"],
 		ContentLanguage: h["Content-Language"], ContentType: h["Content-Type"], StorageClass: h["X-Amz-Storage-Class"],
-		UserMetadata: h, DisableMultipart: e.Size <= maxPut,
+		UserMetadata: h, UserTags: userTags, DisableMultipart: e.Size <= maxPut,
 	}
 	for _, name := range stored {
 		delete(h, name)
