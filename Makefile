@@ -54,11 +54,21 @@ test-race: need-test tools ## the tests of the packages with the race detector
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 
 .PHONY: test-programs
-test-programs: need-test tools .cache/debian.tar ## all client programs of the gateway, the packages, and other slow tests of whole programs
+test-programs: need-test tools sdks .cache/debian.tar ## all client programs of the gateway, the packages, and other slow tests of whole programs
 	@.ci/need docker-compose
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
+
+# The AWS SDKs for Ruby and JavaScript. The second needs Node.js 20 or newer, with npm.
+.PHONY: sdks
+sdks: .cache/sdk/node_modules/.package-lock.json
+	@.ci/need ruby ruby-aws-sdk-s3
+
+.cache/sdk/node_modules/.package-lock.json: tools/sdk/package.json tools/sdk/package-lock.json
+	mkdir -p .cache/sdk
+	cp $^ .cache/sdk
+	cd .cache/sdk && npm ci --ignore-scripts --no-audit --no-fund
 
 .PHONY: test-searches
 test-searches: need-test tools ## all rounds of the random tests of backups and of the vault
