@@ -58,7 +58,7 @@ func (p *Proxy) authenticate(rq *request) error {
 
 	who := access[signed.Key.ID]
 	rq.who, rq.payload = &who, signed.Payload
-	if rq.bucket != "" && !who.mayUse(rq.bucket) || rq.op.write && who.Rights == "read" {
+	if (rq.bucket != "" && !who.mayUse(rq.bucket)) || (rq.op.write && who.Rights == "read") {
 		return s3.ErrAccessDenied
 	}
 	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"

@@ -268,7 +268,7 @@ func (p *Proxy) postObject(w http.ResponseWriter, rq *request) error {
 // that it cannot interpret.
 func redirection(rq *request, o *index.Object) string {
 	target, err := url.Parse(rq.form.fields["success_action_redirect"])
-	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
+	if err != nil || (target.Scheme != "http" && target.Scheme != "https") {
 		return ""
 	}
 

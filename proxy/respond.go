@@ -110,7 +110,8 @@ func (p *Proxy) sendError(a *answer, rq *request, err error) *s3.Error {
 		h.Set("Retry-After", "1")
 	}
 	_ = writeXML(a, e.Status, s3.ErrorResponse{ // fails only if the client is gone; the log has e
-		Code: e.Code, Message: e.Message, Key: rq.key, BucketName: rq.bucket, Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
+		Code: e.Code, Message: e.Message, Key: rq.key, BucketName: rq.bucket,
+		Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
 	})
 	return e
 }

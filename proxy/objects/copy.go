@@ -47,7 +47,9 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 	if _, err := s.envelope(at, &trial, true); err != nil {
 		return nil, err
 	}
-	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error { return s.copyFile(ctx, src, at, o) })
+	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
+		return s.copyFile(ctx, src, at, o)
+	})
 }
 
 // copyFile lets the storage copy the file of src. The envelope of the copy contains the attributes of o.

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// TagsAttribute is the name under which [Attributes.Headers] contains the tags of an object, as [Tagging.Encode] returns
-// them. A GET does not return this header.
+// TagsAttribute is the name under which [Attributes.Headers] contains the tags of an object, as [Tagging.Encode]
+// returns them. A GET does not return this header.
 const TagsAttribute = "x-amz-tagging"
 
 // The largest numbers of tags that S3 allows.

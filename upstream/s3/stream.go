@@ -28,7 +28,7 @@ func (s *Bucket) sendsUnsignedChunks() bool {
 // error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
 // close the connection before its response arrives.
 func (s *Bucket) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
-	if _, own := errors.AsType[*bodyError](err); own || err != nil && ctx.Err() != nil {
+	if _, own := errors.AsType[*bodyError](err); own || (err != nil && ctx.Err() != nil) {
 		return err
 	}
 
