@@ -11,9 +11,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"coffer/internal/durable"
 	"coffer/keyring"
@@ -62,14 +63,16 @@ type Endpoint struct {
 	from      seal.StoreID              // see [claim]
 	keys      atomic.Pointer[seal.Keys] // nil until they are known; then they never change
 
-	mu   sync.Mutex
+	// busy protects the claim. It is no mutex, because a takeover holds it for a long time, and others must be able to
+	// give up meanwhile.
+	busy *semaphore.Weighted
 	file string // of the known claim; "" until this process has made a claim
 }
 
 // Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same place, only one
 // may be able to run at a time. So a process need not wait for an earlier one of its place.
 func (t *Target) Endpoint(place string) *Endpoint {
-	return &Endpoint{t: t, id: rand.Text(), place: cmp.Or(place, rand.Text())}
+	return &Endpoint{t: t, id: rand.Text(), place: cmp.Or(place, rand.Text()), busy: semaphore.NewWeighted(1)}
 }
 
 // Keys returns the keys of the objects, like [Target.EndpointKeys]. They stay the same after a move.
@@ -106,8 +109,11 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
 // [ErrMoved] if the objects are at another place.
 func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	if err := e.busy.Acquire(ctx, 1); err != nil {
+		return 0, 0, err
+	}
+	defer e.busy.Release(1)
+
 	for range 10 {
 		c, err := e.readClaims(ctx)
 		if err != nil {
@@ -146,8 +152,11 @@ func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 
 // End records that this process writes no more objects. Then the next start need not wait, even after a reboot.
 func (e *Endpoint) End() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	if err := e.busy.Acquire(context.Background(), 1); err != nil {
+		return err
+	}
+	defer e.busy.Release(1)
+
 	c := &claims{file: e.file}
 	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id || c.known.Place != e.place {
 		return nil // this process has not had the target

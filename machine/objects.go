@@ -156,8 +156,10 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 // CommitMove records that all objects are at another place. The caller has verified them there, and writes no more.
 // After an error, [Endpoint.Term] tells whether the move has happened.
 func (e *Endpoint) CommitMove(ctx context.Context, to ObjectPlace) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	if err := e.busy.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer e.busy.Release(1)
 
 	c, err := e.readClaims(ctx)
 	if err != nil {
