@@ -558,6 +558,8 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 		return w.explainsFailure(p.Target, p.Folder)
 	case "loss":
 		return w.explainsLoss()
+	case "gateway", "objects":
+		return w.explainsEndpointFault() || w.bucket.refused
 	case "unreadable":
 		return w.cardAway || w.cardWasAway && w.anyDrive((*drive).faulty)
 	case "damage":

@@ -27,6 +27,8 @@ type record struct {
 	somewhere floors        // what a ✓ in the status has promised, on any of the disks
 	lastGood  []*madeBackup // of pics on each disk, before the present accident
 
+	bucket bucketRecord
+
 	happened
 }
 

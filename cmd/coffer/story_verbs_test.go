@@ -30,6 +30,10 @@ var verbs = map[string]func(w *world, n int){
 	"tidy":   (*world).tidy,
 	"busy":   (*world).writeNextToLog,
 
+	// A program uses the S3 endpoint.
+	"object": (*world).changeObject,
+	"s3move": (*world).moveObjects,
+
 	// She backs up, and looks after the backups.
 	"backup":  func(w *world, _ int) { w.backup() },
 	"name":    func(w *world, _ int) { w.backup("--keep", "named") },
@@ -308,7 +312,8 @@ func (w *world) forget(n int) {
 func (w *world) check(flags ...string) reply {
 	r := w.coffer(append([]string{"check"}, flags...)...)
 	repairNeedsRoom := len(flags) > 0 && w.anyDrive(func(d *drive) bool { return d.full })
-	w.requireCause(r, w.anyDrive((*drive).isDamaged) || w.anyDrive((*drive).inDrawer) || repairNeedsRoom)
+	diskFails := w.anyDrive((*drive).isDamaged) || w.anyDrive((*drive).inDrawer) || repairNeedsRoom
+	w.requireCause(r, diskFails || w.explainsEndpointFault())
 	return r
 }
 
@@ -407,11 +412,11 @@ func (w *world) addTarget(n int) {
 
 // removeTarget removes one of two disks from the settings.
 func (w *world) removeTarget(n int) {
-	if len(w.settings().Targets) < 2 {
+	removed := w.drive(pick(n, diskNames...))
+	if len(w.settings().Targets) < 2 || w.holdsObjects(removed) {
 		return
 	}
 
-	removed := w.drive(pick(n, diskNames...))
 	w.mustType("target", "remove", removed.name)
 	w.readTargets()
 
@@ -574,6 +579,7 @@ func (w *world) cloneDisk(n int) {
 		w.must(os.Rename(dir+" copy", dir))
 		w.must(os.Rename(dir+" aside", dir+" copy"))
 		d.contents, *d.clone = *d.clone, d.contents
+		w.bucket.abandoned = w.bucket.abandoned || d == w.bucket.disk
 		d.damaged = true
 		w.abandon(d)
 		clear(w.somewhere)

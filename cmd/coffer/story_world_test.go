@@ -518,4 +518,5 @@ func (w *world) end() {
 	w.backup()
 	w.check()
 	w.drill()
+	w.loseEndpoint()
 }
