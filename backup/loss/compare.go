@@ -70,12 +70,14 @@ func pathTo(dir string) func(string) bool {
 type comparison struct {
 	old, fresh  Side
 	inherited   bool                  // another machine made old, so the entries that fresh lacks are absent
-	mayBeStale  bool                  // sound files of fresh that are older than in old are absent, too
 	onlyCounted bool                  // skip managed directories, unless their files would be absent
 	mountsMayGo bool                  // the files of a mount that has gone are deleted, not absent
 	visits      func(dir string) bool // nil: all directories
 	compared    map[directory]bool    // if not nil: old directories that other comparisons with fresh have visited
 	known       *differences          // may be nil
+
+	// mustBeRecent reports whether a file is absent if fresh has a sound version that is older than in old. It may be nil.
+	mustBeRecent func(name string) bool
 
 	// hidden reports whether the files that a directory has lost are out of reach, and not deleted. It may be nil.
 	hidden func(dir string, old, fresh *tree.Entry) bool
@@ -258,11 +260,11 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 	if fresh != nil {
 		c.arrive(in, fresh, false)
 	}
-	stale := c.mayBeStale && hasContent(fresh) && !hasNoise(fresh)
-	kind := kindOf(old, fresh, in.absent || stale)
+	name := tree.Join(in.path, old.Name)
+	kind := kindOf(old, fresh, in.absent || c.isStale(name, old, fresh))
 	counted := old.Type == tree.File && (kind == Absent || (in.counted && old.Size > 0))
 	c.gone = append(c.gone, Gone{
-		Path:     tree.Join(in.path, old.Name),
+		Path:     name,
 		Kind:     kind,
 		Counted:  counted,
 		Mtime:    old.Mtime,
@@ -273,6 +275,12 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 		vanished: in.vanished,
 	})
 	return nil
+}
+
+// isStale reports whether an earlier version stands in for the file old.
+func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
+	isEarlierVersion := hasContent(fresh) && !hasNoise(fresh) && Older(fresh.Mtime, old.Mtime)
+	return isEarlierVersion && c.mustBeRecent != nil && c.mustBeRecent(name)
 }
 
 func (c *comparison) arrive(in place, e *tree.Entry, newName bool) {

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"coffer/backup/snapshot"
@@ -143,6 +144,9 @@ type finder struct {
 	noise    map[string]string // for each file with noise under a new name, the file that it has replaced
 	steps    []*comparison     // of the backups of the loss
 	failed   error
+
+	// took reports whether the loss may have taken a file of the last good backup.
+	took func(name string) bool
 }
 
 // find examines backups that begin with the last good one. They are sorted, oldest first.
@@ -163,6 +167,10 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		end--
 	}
 
+	// Few losses need these comparisons.
+	taken := sync.OnceValue(func() func(string) bool { return f.taken(ctx, backups[0], backups[1:end]) })
+	f.took = func(name string) bool { return taken()(name) }
+
 	for _, g := range f.compare(ctx, backups[0], nil, nil) {
 		f.original[g.Path] = true
 		f.add(g, backups[0])
@@ -179,6 +187,30 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	found, err := f.result(ctx)
 	found.LastGood = backups[0]
 	return found, errors.Join(f.failed, err)
+}
+
+func anyFile(string) bool { return true }
+
+// taken returns a function that accepts the files of lastGood that the later backups of the loss have as deleted, garbled
+// or absent. If the backup that reports the loss is not here or cannot be read, the function accepts each file.
+func (f *finder) taken(ctx context.Context, lastGood Side, later []Side) func(name string) bool {
+	reportedNow := !f.Now.Order().After(f.Loss.To)
+	reportIsHere := len(later) > 0 && later[len(later)-1].Order().Equal(f.Loss.To)
+	if !reportedNow && !reportIsHere {
+		return anyFile
+	}
+
+	taken := make(map[string]bool)
+	for _, b := range later {
+		c := &comparison{old: lastGood, fresh: b, inherited: lastGood.History != b.History}
+		if c.run(ctx) != nil {
+			return anyFile
+		}
+		for _, g := range c.gone {
+			taken[g.Path] = taken[g.Path] || g.Kind != Edited
+		}
+	}
+	return func(name string) bool { return taken[name] }
 }
 
 // compareAll calls use for the gone files of each backup except the first.
@@ -219,10 +251,14 @@ func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f
 func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
 	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
 
-	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old. And
-	// any machine may have restored lost files from a disk that lacks the last good backup.
-	isLastGood := b.Order().Equal(f.Loss.From)
-	c.mayBeStale = isLastGood || (f.Loss.Garbled && b.History != f.Now.History)
+	switch {
+	case f.Loss.Garbled && b.History != f.Now.History:
+		// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
+		c.mustBeRecent = anyFile
+	case b.Order().Equal(f.Loss.From):
+		// The user may have restored lost files from a disk that lacks the last good backup.
+		c.mustBeRecent = f.took
+	}
 
 	// Only the backup that opened the loss could ask the disk.
 	if f.Loss.Absent {

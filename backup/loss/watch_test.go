@@ -584,9 +584,43 @@ func TestStaleFilesKeepLossOpen(t *testing.T) {
 	m.replace(m.backUp())
 
 	each("files/data/%d", 0, 200, m.create)
-	each(album, 0, 60, func(name string) {
-		m.write(name, "an early version")
-		m.check(os.Chtimes(m.path(name), time.Time{}, time.Unix(1e9, 0)))
-	})
+	each(album, 0, 60, m.backdate)
+	m.hasLoss(m.backUp(), 60)
+}
+
+// backdate gives a file a content and a time from long ago, as a copy from an old disk does.
+func (m *machine) backdate(name string) {
+	m.write(name, "an early version")
+	m.check(os.Chtimes(m.path(name), time.Time{}, time.Unix(1e9, 0)))
+}
+
+func TestOnlyLostFilesMustBeRecent(t *testing.T) {
+	for name, destroy := range map[string]func(*machine, string){"deletion": (*machine).remove, "ransomware": (*machine).encrypt} {
+		t.Run(name, func(t *testing.T) {
+			m, _ := withAlbum(t)
+			each(album, 0, 60, func(name string) { destroy(m, name) })
+			m.hasLoss(m.backUp(), 60)
+
+			m.backdate("files/data/0")
+			each(album, 0, 1, m.backdate)
+			each(album, 1, 60, m.create)
+			m.hasLoss(m.backUp(), 1)
+
+			each(album, 0, 1, m.create)
+			m.hasLoss(m.backUp(), 0)
+		})
+	}
+}
+
+// Without the backup that reports the loss, it is unknown which files the loss has taken.
+func TestOldVersionsKeepLossOpenAtAnotherTarget(t *testing.T) {
+	m, _ := withAlbum(t)
+	first := m.repos[0]
+	each(album, 0, 60, m.remove)
+	reported := m.backUpTo(m.addTarget())
+	m.hasLoss(reported, 60)
+
+	m.repos = []*target{first}
+	each(album, 0, 60, m.backdate)
 	m.hasLoss(m.backUp(), 60)
 }
