@@ -219,3 +219,35 @@ func TestUnreadableFolderOfPacks(t *testing.T) {
 		t.Errorf("%d lost packs, %d bytes stored again", report.LostPacks, report.Added)
 	}
 }
+
+// stuckName cannot replace one object.
+type stuckName struct {
+	Bucket
+	name string
+}
+
+func (b stuckName) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if name == b.name {
+		return upstream.Info{}, errors.Join(upstream.ErrUnavailable, syscall.EIO)
+	}
+	return b.Bucket.Put(ctx, name, body, size, o)
+}
+
+// Each report of lost packs makes the service back up again.
+func TestUnmendableDocumentIsNoNewDoubt(t *testing.T) {
+	f := newFixture(t)
+	f.write("photo", random(1, 200<<10))
+	f.settle()
+	first, _ := f.backup()
+	f.tear(store.SnapshotDir, 0)
+	f.tear(store.PackDir, 0)
+	f.conf.Bucket = stuckName{Bucket: f.bucket, name: store.SnapshotDir + first.Name.String()}
+	f.reopen()
+	f.backup()
+
+	for range 3 {
+		if _, report := f.backup(); report.LostPacks > 0 {
+			t.Errorf("%d lost packs are reported again", report.LostPacks)
+		}
+	}
+}

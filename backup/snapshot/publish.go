@@ -59,7 +59,6 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 		return nil, err
 	}
 	if mended {
-		c.Store.Doubt(time.Now())
 		l, err = p.readAll(ctx)
 		if err != nil {
 			return nil, err

@@ -154,15 +154,25 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 	}
 
 	s.log.Warn("a torn object is written again", zap.String("object", object))
-	return true, s.PutSealed(ctx, object, sealed)
+	err = s.PutSealed(ctx, object, sealed)
+	if err != nil {
+		return false, err
+	}
+
+	// The same accident may have torn packs.
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	s.compared = false
+	return true, nil
 }
 
-// Doubt notes that the bucket may have lost data until t.
+// Doubt notes that the bucket may have lost data until t. It does nothing if it knows this already.
 func (s *Store) Doubt(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if !s.compared.After(t) {
-		s.compared = time.Time{}
+	if t.After(s.doubted) {
+		s.doubted = t
+		s.compared = false
 	}
 }
 
@@ -174,11 +184,10 @@ func (s *Store) Doubt(t time.Time) {
 func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.bucket.ListsLate() || !s.compared.IsZero() {
+	if s.bucket.ListsLate() || s.compared {
 		return 0, nil
 	}
 
-	began := time.Now()
 	unseen := s.expectedPacks()
 	anyEmpty := false
 	see := func(name pack.Name, found upstream.Info) {
@@ -202,7 +211,7 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 		return 0, fmt.Errorf("comparing the packs with the index: %w", err)
 	}
 
-	s.compared = began
+	s.compared = true
 	return s.setAbsent(unseen), nil
 }
 
