@@ -114,10 +114,13 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-// Env adds mount points and slow files to the real file system. See package env.
+// Env adds mount points, slow files and hidden writes to the real file system. See package env.
 type Env interface {
 	IsMountPoint(inode uint64) bool
 	Opening(name string) // is called before a file is opened for reading
+
+	// ChangeTime returns the change time that a file shows instead of the real one.
+	ChangeTime(inode uint64, real tree.Time) tree.Time
 }
 
 func (d *Dir) mountPoint(fd int, name string, st *unix.Stat_t) bool {
@@ -155,6 +158,9 @@ func fill(e *tree.Entry, st *unix.Stat_t) {
 	e.Inode, e.Device = uint64(st.Ino), uint64(st.Dev)
 	e.InCloud = dataless(st)
 	e.Mtime, e.Ctime = timeOf(st.Mtim), timeOf(st.Ctim)
+	if system, simulated := env.As[Env](); simulated {
+		e.Ctime = system.ChangeTime(e.Inode, e.Ctime)
+	}
 	if e.Type == tree.CharDevice || e.Type == tree.BlockDevice {
 		e.Major, e.Minor = unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev))
 	}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"maps"
@@ -20,6 +21,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/daemon"
 	"coffer/daemon/notify"
 	"coffer/internal/config"
@@ -27,6 +29,7 @@ import (
 	"coffer/service"
 	"coffer/upstream"
 	"coffer/upstream/open"
+	"coffer/upstream/share"
 )
 
 var _ interface {
@@ -37,6 +40,7 @@ var _ interface {
 	open.Env
 	osfs.Env
 	service.Env
+	share.Env
 } = (*simulation)(nil)
 
 // simulation is the computer around coffer. It is safe for concurrent use.
@@ -57,12 +61,26 @@ type simulation struct {
 	watches   map[*watch]bool
 	listeners map[string]*pipeListener
 	pings     map[string]string // the last path that each host has received
+	awake     <-chan struct{}   // closed when the share answers again; nil: it answers
+
+	// hiddenWrites contains the change time that each file had before a write that has left it alone.
+	hiddenWrites map[fileState]tree.Time
 
 	writes    int
 	deadAt    int    // the write with this number kills the command; 0: none
 	kill      func() // cancels the running command
+	pullAt    int    // the write with this number arrives, but its disk is pulled before the flush; 0: none
 	storedAt  map[string]time.Time
 	snapshots []storedSnapshot
+
+	// unflushed contains the objects of each disk that a pulled cable may tear, because no barrier has followed them.
+	unflushed map[string][]string
+}
+
+// fileState is a file between two changes.
+type fileState struct {
+	inode uint64
+	ctime tree.Time
 }
 
 // storedSnapshot is a snapshot that has arrived at a disk.
@@ -85,6 +103,9 @@ func newSimulation(media string) *simulation {
 		listeners: make(map[string]*pipeListener),
 		pings:     make(map[string]string),
 		storedAt:  make(map[string]time.Time),
+		unflushed: make(map[string][]string),
+
+		hiddenWrites: make(map[fileState]tree.Time),
 	}
 }
 
@@ -127,6 +148,50 @@ func (s *simulation) IsMountPoint(inode uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return inode == s.mountedAt
+}
+
+func (s *simulation) ChangeTime(inode uint64, real tree.Time) tree.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.hiddenWrites[fileState{inode: inode, ctime: real}], real)
+}
+
+// hideWrite lets a file keep its change time. before and after describe the file around a write.
+func (s *simulation) hideWrite(before, after *syscall.Stat_t) {
+	ctime := func(st *syscall.Stat_t) tree.Time {
+		sec, nsec := st.Ctim.Unix()
+		return tree.Time{Sec: sec, Nsec: uint32(nsec)}
+	}
+	shown := s.ChangeTime(before.Ino, ctime(before))
+	s.locked(func() { s.hiddenWrites[fileState{inode: after.Ino, ctime: ctime(after)}] = shown })
+}
+
+// nas is the name of the only target that is on a share.
+const nas = "nas"
+
+// shareFolder returns the mount point of the share.
+func (s *simulation) shareFolder() string { return filepath.Join(filepath.Dir(s.media), nas) }
+
+func (s *simulation) Shares() []disk.Share {
+	return []disk.Share{{Path: s.shareFolder(), Kind: "nfs4", Source: nas + ":/backups"}}
+}
+
+func (s *simulation) AwaitShare() {
+	var awake <-chan struct{}
+	s.locked(func() { awake = s.awake })
+	if awake != nil {
+		<-awake
+	}
+}
+
+// hangShare stops the share until wake is called, but at most for the given time.
+func (s *simulation) hangShare(longest time.Duration) (wake func()) {
+	hanging, cancel := context.WithTimeout(context.Background(), longest)
+	s.locked(func() { s.awake = hanging.Done() })
+	return func() {
+		s.locked(func() { s.awake = nil })
+		cancel()
+	}
 }
 
 func (s *simulation) Opening(name string) {
@@ -228,15 +293,38 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: "pipe"} }
 
-// simulatedStorage is the storage on a disk. It has the fake clock, can be full, and can kill a command at a write.
+// simulatedStorage is the storage on a disk. It has the fake clock, can be full, and can kill a command at a write. On
+// the share, it can hang.
 type simulatedStorage struct {
-	open.Storage
+	share.Folder
 	sim  *simulation
 	disk string
 }
 
-func (s *simulation) WrapStorage(uuid string, real open.Storage) open.Storage {
-	return simulatedStorage{Storage: real, sim: s, disk: uuid}
+func (s *simulation) WrapStorage(uuid string, real share.Folder) share.Folder {
+	return simulatedStorage{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
+}
+
+// reach returns when the storage answers.
+func (s simulatedStorage) reach() {
+	if s.disk == nas {
+		s.sim.AwaitShare()
+	}
+}
+
+func (s simulatedStorage) Open(ctx context.Context) error {
+	s.reach()
+	return s.Folder.Open(ctx)
+}
+
+func (s simulatedStorage) Head(ctx context.Context, name string) (upstream.Info, error) {
+	s.reach()
+	return s.Folder.Head(ctx, name)
+}
+
+func (s simulatedStorage) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	s.reach()
+	return s.Folder.Get(ctx, name, off, n)
 }
 
 // admit counts a write, and returns an error if it must fail.
@@ -256,6 +344,7 @@ func (s simulatedStorage) admit(needsRoom bool) error {
 }
 
 func (s simulatedStorage) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	s.reach()
 	s.sim.writing.Lock()
 	defer s.sim.writing.Unlock()
 
@@ -263,31 +352,48 @@ func (s simulatedStorage) Put(ctx context.Context, name string, body io.Reader, 
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	info, err := s.Storage.Put(ctx, name, body, size, o)
+	info, err := s.Folder.Put(ctx, name, body, size, o)
 	if err != nil {
 		return info, err
 	}
 
 	info.ModTime = time.Now().Round(0)
-	s.sim.locked(func() {
-		s.sim.storedAt[path.Join(s.disk, name)] = info.ModTime
-		if repository, id, ok := strings.Cut(name, "/snapshots/"); ok {
-			s.sim.snapshots = append(s.sim.snapshots, storedSnapshot{disk: s.disk, repository: repository, id: id, at: info.ModTime})
-		}
-	})
+	s.sim.mu.Lock()
+	defer s.sim.mu.Unlock()
+	s.sim.storedAt[path.Join(s.disk, name)] = info.ModTime
+	if repository, id, ok := strings.Cut(name, "/snapshots/"); ok {
+		s.sim.snapshots = append(s.sim.snapshots, storedSnapshot{disk: s.disk, repository: repository, id: id, at: info.ModTime})
+	}
+
+	pulled := s.sim.pullAt > 0 && s.sim.writes >= s.sim.pullAt
+	if !o.Deferred {
+		s.sim.unflushed[s.disk] = nil
+	}
+	if o.Deferred || pulled {
+		s.sim.unflushed[s.disk] = append(s.sim.unflushed[s.disk], name)
+	}
+	if pulled {
+		s.sim.deadAt = s.sim.writes
+		s.sim.kill()
+		return upstream.Info{}, context.Canceled
+	}
 	return info, nil
 }
 
 func (s simulatedStorage) Delete(ctx context.Context, name string) error {
+	s.reach()
 	err := s.admit(false)
 	if err != nil {
 		return err
 	}
-	return s.Storage.Delete(ctx, name)
+
+	s.sim.locked(func() { s.sim.unflushed[s.disk] = nil })
+	return s.Folder.Delete(ctx, name)
 }
 
 func (s simulatedStorage) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return s.Storage.List(ctx, prefix, after, func(info upstream.Info) error {
+	s.reach()
+	return s.Folder.List(ctx, prefix, after, func(info upstream.Info) error {
 		s.sim.locked(func() { info.ModTime = s.sim.storedAt[path.Join(s.disk, info.Name)] })
 		return fn(info)
 	})

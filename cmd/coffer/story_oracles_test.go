@@ -69,6 +69,36 @@ func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
 	return false
 }
 
+// judgeComplete requires that "coffer backup" has saved docs and pics on each sound disk and on the given ones, and that
+// these backups restore the present files. Earlier damage is no excuse.
+func (w *world) judgeComplete(r reply, disks ...*drive) {
+	var result backupResult
+	w.decode(r, &result)
+
+	for _, s := range result.Backups {
+		folder := strings.TrimPrefix(s.Folder, "~/")
+		counts := s.Target != "" && (folder == docs || (folder == pics && !w.picsAway && !w.cardWasAway))
+		if !counts {
+			continue
+		}
+		d := w.drive(s.Target)
+		if !d.isSound() && !slices.Contains(disks, d) {
+			continue
+		}
+		if s.Error != "" {
+			w.complain("a backup fails although its disk works", "%s to %q: %s", s.Folder, s.Target, s.Error)
+		}
+
+		to := w.newFolder("restored")
+		restored := w.coffer("restore", "--json", s.Folder, "--target", d.name, "--at", s.Backup, "--to", to)
+		got := w.readFiles(to, folder).own(folder)
+		want := w.observe().files.own(folder)
+		if !maps.Equal(got, want) {
+			w.complain("a new backup lacks the present files", "%.20v, not %.20v: %s", got, want, restored)
+		}
+	}
+}
+
 // Oracle 2: each refusal has a cause, and its advice works.
 
 // requireCause complains if a command has failed, and the story does not explain this.
@@ -483,6 +513,19 @@ func (w *world) judgeLetter(letter string) {
 	sign := st.Headline.Sign()
 	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.cardAway {
 		w.complain("a busy file makes the status pending", "%s %s", sign, st.Headline)
+	}
+}
+
+// judgeHang requires that no command has waited for the share, and that the status names it.
+func (w *world) judgeHang(took time.Duration) {
+	if took >= longestHang {
+		w.complain("a command waits for a share that hangs", "the user has waited for %s", took)
+	}
+
+	st := w.readStatus()
+	named := slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Name == nas && t.Silent })
+	if !named || st.Headline.Sign() == "✓" {
+		w.complain("status hides a share that hangs", "%s", w.coffer("status"))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"coffer/internal/config"
@@ -29,6 +30,7 @@ var verbs = map[string]func(w *world, n int){
 	"move":   (*world).moveAlbum,
 	"tidy":   (*world).tidy,
 	"busy":   (*world).writeNextToLog,
+	"sneak":  (*world).editWithoutTrace,
 
 	// A program uses the S3 endpoint.
 	"object": (*world).changeObject,
@@ -64,6 +66,9 @@ var verbs = map[string]func(w *world, n int){
 	"full":    (*world).toggleFull,
 	"clone":   (*world).cloneDisk,
 	"rot":     (*world).rot,
+	"tear":    (*world).tearPack,
+	"pull":    (*world).pullDuringBackup,
+	"hang":    (*world).hangShare,
 	"unmount": (*world).togglePics,
 	"card":    (*world).toggleCard,
 	"eject":   (*world).ejectCard,
@@ -272,6 +277,40 @@ func (w *world) writeNextToLog(n int) {
 	w.write(busyLog, "")
 	w.logDeleted = time.Now()
 	w.sleep(3 * time.Minute)
+}
+
+// container is a file whose program keeps its size and its times, as VeraCrypt does.
+const container = "docs/container"
+
+// editWithoutTrace changes only the content of a file. With an even digit, the user then asks coffer to read all files.
+// Otherwise, a year passes. One disk must get the change now, and the others with their next backup.
+func (w *world) editWithoutTrace(n int) {
+	if w.clockBack || !w.anyDrive((*drive).isSound) {
+		return
+	}
+
+	w.stopService()
+	content := func() string { return fmt.Sprintf("version %09d", w.sequence) }
+	if w.observe().files[container] == "" {
+		w.set(container, content())
+	}
+	w.backup()
+
+	file := filepath.Join(w.pc.home, container)
+	before, err := os.Stat(file)
+	w.must(err)
+	w.set(container, content())
+	w.must(os.Chtimes(file, time.Time{}, before.ModTime()))
+	after, err := os.Stat(file)
+	w.must(err)
+	w.sim.hideWrite(before.Sys().(*syscall.Stat_t), after.Sys().(*syscall.Stat_t))
+
+	if n%2 == 0 {
+		w.judgeComplete(w.backup("--reread"))
+	} else {
+		w.sleep(366 * 24 * time.Hour)
+		w.judgeComplete(w.backup())
+	}
 }
 
 // backup types "coffer backup", and records each success that it reports.
@@ -591,7 +630,34 @@ func (w *world) cloneDisk(n int) {
 func (w *world) rot(n int) {
 	d := w.drives[0]
 	kind := pick(n, "/packs/", "/index/", "/snapshots/")
-	var file string
+	file := w.newestFile(d, kind)
+	if file == "" {
+		return
+	}
+
+	w.spoil(file, func(data []byte) []byte {
+		data[len(data)/2]++
+		return data
+	})
+	d.damaged = true
+	w.abandon(d)
+
+	// The snapshot may have been the only one that closes a loss.
+	w.accident = w.accident || (w.massChange && kind == "/snapshots/")
+}
+
+// fileOf returns the file that contains an object of a disk, or "". The disk must be plugged in.
+func (w *world) fileOf(d *drive, object string) string {
+	files, err := filepath.Glob(w.path("media", d.name, "coffer", object+"*"))
+	w.must(err)
+	if len(files) == 0 {
+		return ""
+	}
+	return files[0]
+}
+
+// newestFile returns the file of the newest object on a disk whose name contains kind, or "".
+func (w *world) newestFile(d *drive, kind string) (file string) {
 	var newest time.Time
 	for _, object := range w.sim.objects() {
 		name, onDisk := strings.CutPrefix(object.name, d.name+"/")
@@ -599,29 +665,126 @@ func (w *world) rot(n int) {
 			continue
 		}
 
-		files, err := filepath.Glob(w.path("media", d.name, "coffer", name+"*"))
-		w.must(err)
-		if len(files) > 0 {
-			file = files[0]
+		if found := w.fileOf(d, name); found != "" {
+			file = found
 			newest = object.at
 		}
 	}
-	if file == "" {
+	return file
+}
+
+// spoil changes the content of a file on a disk, unless the file is empty.
+func (w *world) spoil(file string, change func(data []byte) []byte) {
+	data, err := os.ReadFile(file)
+	w.must(err)
+	if len(data) == 0 {
 		return
 	}
 
-	data, err := os.ReadFile(file)
-	w.must(err)
-	data[len(data)/2]++
-
 	// The old file may have a hard link in a clone.
 	w.must(os.Remove(file))
-	w.must(os.WriteFile(file, data, 0o600))
+	w.must(os.WriteFile(file, change(data), 0o600))
+}
+
+// tear leaves nothing of a file. With an odd digit, it leaves half.
+func (w *world) tear(file string, n int) {
+	w.spoil(file, func(data []byte) []byte { return data[:n%2*len(data)/2] })
+}
+
+// tearPack lets a sound disk lose the data of its newest pack while it is unplugged. Old versions may be lost then, but
+// the next backup must be complete without a repair.
+func (w *world) tearPack(n int) {
+	d := pick(n/2, w.drives...)
+	file := w.newestFile(d, "/packs/")
+	if !d.isSound() || file == "" {
+		return
+	}
+
+	inDrawer := strings.Replace(file, w.path("media"), w.path("drawer"), 1)
+	w.plug(d, false)
+	w.sleep(2 * time.Second)
+	w.tear(inDrawer, n)
 	d.damaged = true
 	w.abandon(d)
+	w.plug(d, true)
+	w.judgeComplete(w.backup(), d)
+}
 
-	// The snapshot may have been the only one that closes a loss.
-	w.accident = w.accident || (w.massChange && kind == "/snapshots/")
+// pullDuringBackup pulls the disks at one write of a backup, which tears each object that was not flushed. The disks
+// get no excuse for that: the next backup, and all later commands, must work as on sound disks.
+func (w *world) pullDuringBackup(n int) {
+	// Only the machine that was interrupted can mend a torn document, and it needs room for that.
+	if w.anyDrive(func(d *drive) bool { return d.plugged && d.full }) {
+		return
+	}
+
+	w.stopService()
+	w.edit("docs/a")
+	w.interrupted = true
+	w.sim.locked(func() { w.sim.pullAt = w.sim.writes + n/2 + 1 })
+	w.coffer("backup")
+	w.sim.locked(func() {
+		w.sim.pullAt = 0
+		w.sim.deadAt = 0
+	})
+
+	for _, d := range w.drives {
+		var torn []string
+		w.sim.locked(func() { torn = w.sim.unflushed[d.name] })
+		for _, object := range torn {
+			if file := w.fileOf(d, object); file != "" {
+				w.tear(file, n)
+			}
+		}
+	}
+	w.judgeComplete(w.backup())
+}
+
+// longestHang is much longer than the deadlines of all commands in hangShare together.
+const longestHang = 3 * time.Hour
+
+// hangShare gives the user a NAS as another target, until it hangs. She goes on working, and then gives it away.
+func (w *world) hangShare(int) {
+	if w.anyDrive((*drive).faulty) || w.picsAway || w.cardAway || w.explainsLoss() {
+		return
+	}
+
+	d := &drive{name: nas, used: true, target: true, plugged: true, contents: contents{saved: floors{}}}
+	w.drives = append(w.drives, d)
+	w.must(os.Mkdir(w.sim.shareFolder(), 0o700))
+	w.mustType("target", "add", w.sim.shareFolder(), "--history=false")
+	w.backup()
+
+	w.workWithout(d)
+	w.sleep(time.Minute)
+	w.judgeComplete(w.backup())
+
+	w.mustType("target", "remove", nas)
+	w.sleep(3 * w.sim.SettingsInterval())
+	w.must(os.RemoveAll(w.sim.shareFolder()))
+	w.drives = w.drives[:len(w.drives)-1]
+	w.backups = slices.DeleteFunc(w.backups, func(b *madeBackup) bool { return b.disk == nas })
+	w.backup()
+}
+
+// workWithout lets the share hang, while the user backs up, restores and looks at the status.
+func (w *world) workWithout(share *drive) {
+	began := time.Now()
+	wake := w.sim.hangShare(longestHang)
+	share.plugged = false
+	defer func() {
+		wake()
+		share.plugged = true
+	}()
+
+	w.edit("docs/a")
+	w.judgeComplete(w.backup())
+	w.restore(0)
+
+	w.startService()
+	w.edit("docs/b")
+	w.sleep(10 * time.Minute)
+	w.judgeHang(time.Since(began))
 }
 
 // togglePics makes pics an empty mount point, or mounts it again. A new machine cannot know that it was a mount point,

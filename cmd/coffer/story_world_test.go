@@ -411,6 +411,7 @@ func (w *world) anyDrive(is func(*drive) bool) bool {
 
 func (d *drive) inDrawer() bool  { return !d.plugged }
 func (d *drive) isDamaged() bool { return d.damaged }
+func (d *drive) isSound() bool   { return d.target && !d.faulty() }
 func (d *drive) faulty() bool    { return d.target && (!d.plugged || d.full || d.damaged) }
 
 // plug connects a disk, or puts it into the drawer.

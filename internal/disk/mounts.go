@@ -43,8 +43,8 @@ var remote = regexp.MustCompile(`^(fuse|fuse\..*|nfs4?|cifs|smb3|9p|ceph|afs|aut
 // Shares returns the shares in the order of mounting. It only reads the mount table. Windows has no such table: see
 // [IsNetworkVolume].
 func Shares() (all []Share) {
-	if _, simulated := env.As[Env](); simulated {
-		return nil
+	if e, simulated := env.As[Env](); simulated {
+		return e.Shares()
 	}
 
 	table, _ := mounts()

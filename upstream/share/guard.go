@@ -17,6 +17,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/env"
 	"coffer/upstream"
 )
 
@@ -68,8 +69,17 @@ func NewGuard(dir string) *Guard {
 	}
 }
 
+// Env lets a share hang. See package env.
+type Env interface {
+	AwaitShare() // returns when the share answers
+}
+
 // probe asks two questions that no cache of this machine can answer: the free space, and a name that nobody has used.
 func probe(dir string) bool {
+	if e, simulated := env.As[Env](); simulated {
+		e.AwaitShare()
+	}
+
 	_, _, _ = disk.Room(dir) // some file systems do not report their size
 	_, err := os.Lstat(filepath.Join(dir, "probe-"+rand.Text()))
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
