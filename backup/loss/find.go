@@ -191,8 +191,8 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 
 func anyFile(string) bool { return true }
 
-// taken returns a function that accepts the files of lastGood that the later backups of the loss have as deleted, garbled
-// or absent. If the backup that reports the loss is not here or cannot be read, the function accepts each file.
+// taken returns a function that accepts the files of lastGood that the later backups of the loss have as deleted,
+// garbled or absent. If the backup that reports the loss is not here or cannot be read, the function accepts each file.
 func (f *finder) taken(ctx context.Context, lastGood Side, later []Side) func(name string) bool {
 	reportedNow := !f.Now.Order().After(f.Loss.To)
 	reportIsHere := len(later) > 0 && later[len(later)-1].Order().Equal(f.Loss.To)

@@ -69,8 +69,8 @@ func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
 	return false
 }
 
-// judgeComplete requires that "coffer backup" has saved docs and pics on each sound disk and on the given ones, and that
-// these backups restore the present files. Earlier damage is no excuse.
+// judgeComplete requires that "coffer backup" has saved docs and pics on each sound disk and on the given ones, and
+// that these backups restore the present files. Earlier damage is no excuse.
 func (w *world) judgeComplete(r reply, disks ...*drive) {
 	var result backupResult
 	w.decode(r, &result)
