@@ -76,8 +76,9 @@ type comparison struct {
 	compared    map[directory]bool    // if not nil: old directories that other comparisons with fresh have visited
 	known       *differences          // may be nil
 
-	// mustBeRecent reports whether a file is absent if fresh has a sound version that is older than in old. It may be nil.
-	mustBeRecent func(name string) bool
+	// tooOld is asked about each sound file of fresh that is older than in old. If it returns true, the file is absent.
+	// It may be nil.
+	tooOld func(name string, mtime tree.Time) bool
 
 	// hidden reports whether the files that a directory has lost are out of reach, and not deleted. It may be nil.
 	hidden func(dir string, old, fresh *tree.Entry) bool
@@ -279,8 +280,8 @@ func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry
 
 // isStale reports whether an earlier version stands in for the file old.
 func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
-	isEarlierVersion := hasContent(fresh) && !hasNoise(fresh) && Older(fresh.Mtime, old.Mtime)
-	return isEarlierVersion && c.mustBeRecent != nil && c.mustBeRecent(name)
+	isEarlierVersion := hasContent(old) && hasContent(fresh) && !hasNoise(fresh) && Older(fresh.Mtime, old.Mtime)
+	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
 }
 
 func (c *comparison) arrive(in place, e *tree.Entry, newName bool) {

@@ -145,8 +145,8 @@ type finder struct {
 	steps    []*comparison     // of the backups of the loss
 	failed   error
 
-	// took reports whether the loss may have taken a file of the last good backup.
-	took func(name string) bool
+	// takenVersions calls [finder.taken] at most once. Few losses need it.
+	takenVersions func() map[string]tree.Time
 }
 
 // find examines backups that begin with the last good one. They are sorted, oldest first.
@@ -162,14 +162,12 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		original: make(map[string]bool),
 		noise:    make(map[string]string),
 	}
+	f.takenVersions = sync.OnceValue(func() map[string]tree.Time { return f.taken(ctx, backups) })
+
 	end := len(backups)
 	for end > 1 && backups[end-1].Order().After(q.Loss.To) {
 		end--
 	}
-
-	// Few losses need these comparisons.
-	taken := sync.OnceValue(func() func(string) bool { return f.taken(ctx, backups[0], backups[1:end]) })
-	f.took = func(name string) bool { return taken()(name) }
 
 	for _, g := range f.compare(ctx, backups[0], nil, nil) {
 		f.original[g.Path] = true
@@ -189,29 +187,41 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	return found, errors.Join(f.failed, err)
 }
 
-func anyFile(string) bool { return true }
-
-// taken returns a function that accepts the files of lastGood that the later backups of the loss have as deleted,
-// garbled or absent. If the backup that reports the loss is not here or cannot be read, the function accepts each file.
-func (f *finder) taken(ctx context.Context, lastGood Side, later []Side) func(name string) bool {
-	reportedNow := !f.Now.Order().After(f.Loss.To)
-	reportIsHere := len(later) > 0 && later[len(later)-1].Order().Equal(f.Loss.To)
-	if !reportedNow && !reportIsHere {
-		return anyFile
+// taken returns the mtime of the newest sound version of each file that has been deleted, garbled or absent since the
+// first of the backups. The result is nil if the backup that reports the loss is not here, or if one cannot be read.
+func (f *finder) taken(ctx context.Context, backups []Side) map[string]tree.Time {
+	reports := func(b Side) bool { return b.Order().Equal(f.Loss.To) }
+	if f.Now.Order().After(f.Loss.To) && !slices.ContainsFunc(backups, reports) {
+		return nil
 	}
 
-	taken := make(map[string]bool)
-	for _, b := range later {
-		c := &comparison{old: lastGood, fresh: b, inherited: lastGood.History != b.History}
+	taken := make(map[string]tree.Time)
+	for i, next := range backups[1:] {
+		c := &comparison{old: backups[i], fresh: next, inherited: backups[i].History != next.History}
 		if c.run(ctx) != nil {
-			return anyFile
+			return nil
 		}
+
 		for _, g := range c.gone {
-			taken[g.Path] = taken[g.Path] || g.Kind != Edited
+			newest, known := taken[g.Path]
+			if g.Kind != Edited && f.isSound(g) && (!known || g.Mtime.Sec > newest.Sec) {
+				taken[g.Path] = g.Mtime
+			}
 		}
 	}
-	return func(name string) bool { return taken[name] }
+	return taken
 }
+
+// olderThanTaken reports whether the loss may have taken a newer version of a file. The user may have restored the file
+// from a disk that lacks this version.
+func (f *finder) olderThanTaken(name string, mtime tree.Time) bool {
+	taken := f.takenVersions()
+	newest, wasTaken := taken[name]
+	return taken == nil || (wasTaken && Older(mtime, newest))
+}
+
+// isSound reports whether the old version of a gone file is worth a restore.
+func (f *finder) isSound(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
 
 // compareAll calls use for the gone files of each backup except the first.
 func (f *finder) compareAll(ctx context.Context, backups []Side, visits func(string) bool, use func(Gone, Side)) {
@@ -251,13 +261,10 @@ func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f
 func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
 	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
 
-	switch {
-	case f.Loss.Garbled && b.History != f.Now.History:
-		// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
-		c.mustBeRecent = anyFile
-	case b.Order().Equal(f.Loss.From):
-		// The user may have restored lost files from a disk that lacks the last good backup.
-		c.mustBeRecent = f.took
+	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
+	c.tooOld = f.olderThanTaken
+	if f.Loss.Garbled && b.History != f.Now.History {
+		c.tooOld = func(string, tree.Time) bool { return true }
 	}
 
 	// Only the backup that opened the loss could ask the disk.
@@ -309,13 +316,12 @@ func (f *finder) add(g Gone, in Side) {
 // improve replaces the version of a gone file if g is a better one: sound versions come first, and then newer ones.
 func (f *finder) improve(g Gone, in Side) {
 	file := f.files[g.Path]
-	sound := func(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
 
 	// Each backup needs a restore of its own, so an unchanged file stays with the backup in which it was found first.
 	unchanged := g.content == file.content && g.ctime == file.ctime && g.Counted == file.Counted
 	better := !unchanged && snapshot.OldestFirst(in.Snapshot, file.In.Snapshot) > 0
-	if sound(g) != sound(file.Gone) {
-		better = sound(g)
+	if f.isSound(g) != f.isSound(file.Gone) {
+		better = f.isSound(g)
 	}
 	if !better {
 		return

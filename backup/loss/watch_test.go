@@ -624,3 +624,43 @@ func TestOldVersionsKeepLossOpenAtAnotherTarget(t *testing.T) {
 	each(album, 0, 60, m.backdate)
 	m.hasLoss(m.backUp(), 60)
 }
+
+// The last files went after the backup that opened the loss.
+func TestLateLostFilesMustBeRecent(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 55, m.remove)
+	m.hasLoss(m.backUp(), 55)
+	each(album, 55, 60, m.remove)
+	m.hasLoss(m.backUp(), 60)
+
+	each(album, 0, 55, m.create)
+	each(album, 55, 60, m.backdate)
+	m.hasLoss(m.backUp(), 5)
+}
+
+// An edit in the hour before the deletion lets the loss begin before the newest version of a lost file.
+func TestVersionsInsideLossMustBeRecent(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.write("files/data/0", "an unrelated edit")
+	each(album, 0, 1, func(name string) { m.write(name, "the newest version") })
+	m.backUp()
+	each(album, 0, 60, m.remove)
+	m.hasLoss(m.backUp(), 60)
+
+	each(album, 0, 60, m.create)
+	each(album, 0, 1, func(name string) { m.check(os.Chtimes(m.path(name), time.Time{}, time.Unix(1e9, 0))) })
+	m.hasLoss(m.backUp(), 1)
+}
+
+// The version that the user had last counts, even if she has had a newer one before.
+func TestRevertedFileIsBack(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 1, m.backdate)
+	m.backUp()
+	each(album, 0, 60, m.remove)
+	m.hasLoss(m.backUp(), 60)
+
+	each(album, 0, 1, m.backdate)
+	each(album, 1, 60, m.create)
+	m.hasLoss(m.backUp(), 0)
+}

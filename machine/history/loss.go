@@ -91,23 +91,25 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 
 // unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
 func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
-	i := slices.IndexFunc(l.backups, func(b choose.Backup) bool {
+	lacking := slices.DeleteFunc(slices.Clone(l.backups), func(b choose.Backup) bool {
 		ofLoss := !b.Order().Before(l.From) && b.Order().Before(l.To)
-		return ofLoss && b.Offline != "" && !l.hasTwin(b)
+		return !ofLoss || b.Offline == "" || l.hasTwin(b)
 	})
 	fewer := int64(len(found.Lost)) < l.Files && !now.Order().Before(l.To)
 
-	// An earlier backup has as many files as the last good one, but perhaps in older versions.
-	afterLoss := now.Time.IsZero() || now.Order().After(l.From)
-	lacksLastGood := afterLoss && i >= 0 && l.backups[i].Order().Equal(l.From)
-	if found.Complete && !lacksLastGood && (i < 0 || !fewer) {
-		return nil
-	}
+	// The backups that are here may have all files, but in older versions.
+	lacksVersions := slices.ContainsFunc(lacking, func(b choose.Backup) bool {
+		beforeNow := now.Time.IsZero() || now.Order().After(b.Order())
+		return beforeNow && (b.Order().Equal(l.From) || b.Stats.New+b.Stats.Changed > 0)
+	})
 
-	if i < 0 {
+	switch {
+	case len(lacking) > 0 && (!found.Complete || fewer || lacksVersions):
+		return []backup.Gap{l.offlineGap(lacking[0].Offline)}
+	case !found.Complete:
 		return []backup.Gap{l.offlineGap("")}
 	}
-	return []backup.Gap{l.offlineGap(l.backups[i].Offline)}
+	return nil
 }
 
 // offlineGap says that the loss needs backups at a target that does not answer. Its name is empty if it is unknown.
