@@ -315,7 +315,9 @@ var inherited = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
 
 // judgeInheritance judges the files that coffer-restore has written from a disk.
 func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
-	w.requireCause(r, d.damaged || w.copiedDamage || w.interrupted || w.lacksBackupOn(d) || w.hasNested() || w.cardWasAway)
+	hasDamage := d.damaged || w.copiedDamage
+	lacksFiles := w.lacksBackupOn(d) || (w.accident && w.missedVersions(d))
+	w.requireCause(r, hasDamage || lacksFiles || w.interrupted || w.hasNested() || w.cardWasAway)
 	if r.status != exitOK {
 		return
 	}
@@ -335,6 +337,16 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 		delete(homes, "")
 	}
 	w.judgeFiles(r.name, d.saved, []string{docs, pics}, slices.Collect(maps.Values(homes))...)
+}
+
+// missedVersions reports whether another disk has a later edition of a file than d.
+func (w *world) missedVersions(d *drive) bool {
+	for path, sequence := range w.promised(func(other *drive) bool { return other.used }) {
+		if sequence > d.saved[path] {
+			return true
+		}
+	}
+	return false
 }
 
 // lacksBackupOn reports whether docs, pics or the dump has no reported backup on a disk.
