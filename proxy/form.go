@@ -111,17 +111,17 @@ func (p *Proxy) readForm(rq *request) (*form, error) {
 	}
 }
 
-// check completes the fields key and bucket, and checks all fields against the policy.
+// check completes the fields, and checks them against the policy.
 func (f *form) check(bucket string) (err error) {
 	f.policy, err = s3.ParsePolicy(f.fields["policy"])
 	if err != nil {
 		return err
 	}
 
-	// Some browsers send the whole path of a file.
-	filename := f.file.FileName()
-	filename = filename[strings.LastIndexAny(filename, `/\`)+1:]
-	key := strings.ReplaceAll(f.fields["key"], "${filename}", filename)
+	if err := f.insertFilename(); err != nil {
+		return err
+	}
+	key := f.fields["key"]
 	if key == "" {
 		return s3.ErrInvalidArgument.WithMessage("Bucket POST must contain a field named 'key'. " +
 			"If it is specified, please check the order of the fields.")
@@ -133,9 +133,26 @@ func (f *form) check(bucket string) (err error) {
 		return s3.ErrAccessDenied.WithMessage("The form names another bucket than its address.")
 	}
 
-	f.fields["key"] = key
 	f.fields["bucket"] = bucket
 	return f.policy.Check(f.fields, time.Now())
+}
+
+// insertFilename replaces ${filename} in all fields with the name of the file.
+func (f *form) insertFilename() error {
+	// Some browsers send the whole path of a file.
+	filename := f.file.FileName()
+	filename = filename[strings.LastIndexAny(filename, `/\`)+1:]
+
+	const variable = "${filename}"
+	added := 0
+	for name, value := range f.fields {
+		added += strings.Count(value, variable) * len(filename)
+		if added > maxFormFields {
+			return s3.ErrFormTooLarge
+		}
+		f.fields[name] = strings.ReplaceAll(value, variable, filename)
+	}
+	return nil
 }
 
 // headers returns the headers of a PUT that stores the same object as the form.

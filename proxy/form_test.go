@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -20,6 +21,7 @@ type testForm struct {
 	conditions string            // more conditions, each with a comma before it
 	fields     map[string]string // more fields; they replace the usual ones
 	expired    bool
+	filename   string // "" means C:\photos\a.jpg
 	content    []byte
 	after      string // the name of a field that follows the file
 	cut        int    // bytes that are missing at the end of the body
@@ -51,7 +53,7 @@ func (w *wire) post(f testForm) answered {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parts.WriteField(name, fields[name])
 	}
-	file, _ := parts.CreateFormFile("file", `C:\photos\a.jpg`)
+	file, _ := parts.CreateFormFile("file", cmp.Or(f.filename, `C:\photos\a.jpg`))
 	file.Write(f.content)
 	if f.after != "" {
 		parts.WriteField(f.after, "more")
@@ -86,6 +88,8 @@ func TestForm(t *testing.T) {
 	for _, tt := range []struct{ name, value, header, want string }{
 		{"Content-Type", "image/jpeg", "Content-Type", "image/jpeg"},
 		{"x-amz-meta-owner", "Anna", "X-Amz-Meta-Owner", "Anna"},
+		{"x-amz-meta-name", "${filename}", "X-Amz-Meta-Name", "a.jpg"},
+		{"Content-Disposition", "inline; filename=${filename}", "Content-Disposition", "inline; filename=a.jpg"},
 		{"tagging", tags, "X-Amz-Tagging-Count", "1"},
 		{"acl", "private", "X-Amz-Tagging-Count", ""},
 	} {
@@ -113,6 +117,10 @@ func TestFormRefused(t *testing.T) {
 	long := make([]byte, readAhead+70_000)
 	images := testForm{conditions: `, ["starts-with", "$Content-Type", "image/"]`}
 	images.fields = map[string]string{"Content-Type": "image/png, text/html"}
+	typeInName := testForm{conditions: images.conditions, filename: "png,html"}
+	typeInName.fields = map[string]string{"Content-Type": "image/${filename}"}
+	growing := field("Cache-Control", strings.Repeat("${filename}", 100))
+	growing.filename = strings.Repeat("x", 500)
 
 	for name, tt := range map[string]struct {
 		form testForm
@@ -128,6 +136,8 @@ func TestFormRefused(t *testing.T) {
 		"another bucket":    {testForm{conditions: `, {"bucket": "other"}`}, "AccessDenied"},
 		"extra field":       {set("Content-Type", "text/html"), "AccessDenied"},
 		"second type":       {images, "AccessDenied"},
+		"type in the name":  {typeInName, "AccessDenied"},
+		"growing fields":    {growing, "MaxPostPreDataLengthExceeded"},
 		"unknown condition": {testForm{conditions: `, ["ends-with", "$key", "g"]`}, "InvalidPolicyDocument"},
 		"public":            {field("acl", "public-read"), "NotImplemented"},
 		"no header":         {field("x-amz-meta-a", "\x00"), "InvalidArgument"},

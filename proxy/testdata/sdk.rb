@@ -32,11 +32,13 @@ put.body = "by PUT"
 send_request put
 check send_request(Net::HTTP::Get.new(URI(photo.presigned_url(:get)))).body, "by PUT"
 
-form = bucket.presigned_post(key: "forms/${filename}", acl: "private", success_action_status: "201")
+form = bucket.presigned_post(key: "forms/${filename}", acl: "private", success_action_status: "201",
+                             metadata: { "original-filename" => "${filename}" })
 post = Net::HTTP::Post.new(URI(form.url))
 post.set_form(form.fields.to_a + [["file", "by form", { filename: "a.txt" }]], "multipart/form-data")
 check send_request(post).code, "201"
 check bucket.object("forms/a.txt").get.body.read, "by form"
+check bucket.object("forms/a.txt").metadata, { "original-filename" => "a.txt" }
 
 object = { bucket: "app", key: "dump.sql.gz" }
 check s3.get_object_tagging(object).tag_set.map(&:to_h), [{ key: "kind", value: "dump" }]
