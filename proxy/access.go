@@ -58,7 +58,10 @@ func (p *Proxy) authenticate(rq *request) error {
 
 	who := access[signed.Key.ID]
 	rq.who, rq.payload = &who, signed.Payload
-	if (rq.bucket != "" && !who.mayUse(rq.bucket)) || (rq.op.write && who.Rights == "read") {
+	if rq.bucket != "" && !who.mayUse(rq.bucket) {
+		return s3.ErrAccessDenied.WithMessage("The access key does not open the bucket '%s'. %s", rq.bucket, hostHint)
+	}
+	if rq.op.write && who.Rights == "read" {
 		return s3.ErrAccessDenied
 	}
 	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"

@@ -37,9 +37,6 @@ func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
 
 // createBucket accepts any region in the body, because the gateway answers for all regions.
 func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
-	if err := p.checkHost(rq); err != nil {
-		return err
-	}
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
 	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {

@@ -38,8 +38,8 @@ func bucketInHost(host, domain string) string {
 // checkHost refuses a request whose host name is unknown, and begins with the name of another existing bucket. The
 // client probably means that bucket.
 //
-// Only operations that need no existing bucket call it. Without the check, the upload of an empty object would create a
-// bucket, and a listing of objects would seem to be empty.
+// Without the check, a write could create a bucket or change another one, and a listing of objects would seem to be
+// empty. Other reads are not checked, so that backups also work on a machine that is named like a bucket.
 func (p *Proxy) checkHost(rq *request) error {
 	host := rq.hostname()
 	if host == p.config.Domain || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"coffer/proxy/sign"
 )
 
 // at sends a request with another host name.
@@ -30,7 +32,7 @@ func TestDomain(t *testing.T) {
 		{"with.dots.s3.home", "/key", "/with.dots/key"},
 		{"bucket.localhost", "/local", "/bucket/local"},
 		{"s3.home", "/bucket/path", "/bucket/path"},
-		{"bucket.nos3.home", "/with.dots/other", "/with.dots/other"},
+		{"none.nos3.home", "/with.dots/other", "/with.dots/other"},
 	} {
 		if a := w.at(tt.host, call{method: "PUT", path: tt.path, body: []byte(tt.host)}); a.status != 200 {
 			t.Fatalf("%s: %d %s", tt.host, a.status, a.body)
@@ -72,6 +74,35 @@ func TestUnknownHost(t *testing.T) {
 			t.Errorf("%s %s: %d %s", c.method, c.path, a.status, a.body)
 		}
 	}
+}
+
+// Without a domain, a key that begins with the name of another bucket changes nothing in that bucket.
+func TestUnknownHostAndOtherBucket(t *testing.T) {
+	w := newBucket(t)
+	w.must(call{method: "PUT", path: "/photos"}, 200)
+	w.must(call{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
+	w.must(call{method: "PUT", path: "/empty"}, 200)
+
+	// The first access key is like one from "coffer s3 add".
+	key := sign.NewKey(testAccess, testSecret)
+	for _, access := range []AccessKey{{Key: key, Buckets: []string{"bucket"}}, {Key: key}} {
+		w.g.SetAccess([]AccessKey{access})
+		for _, c := range []call{
+			{method: "DELETE", path: "/photos/a.jpg"},
+			{method: "PUT", path: "/photos/a.jpg", body: []byte("new")},
+			{method: "PUT", path: "/none/a.jpg", body: []byte("new")},
+			{method: "DELETE", path: "/empty"},
+		} {
+			if a := w.at("bucket.s3.home", c); a.status < 400 || !strings.Contains(string(a.body), "domain") {
+				t.Errorf("%s %s: %d %s, want an error that names the setting", c.method, c.path, a.status, a.body)
+			}
+		}
+	}
+
+	if got := w.get("/photos/a.jpg").body; string(got) != "old" {
+		t.Errorf("the object in the other bucket contains %q", got)
+	}
+	w.must(call{method: "HEAD", path: "/empty"}, 200)
 }
 
 // Each operation refuses a body that it does not understand, and changes nothing.

@@ -163,6 +163,9 @@ func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
 		if p.frozen.Load() {
 			return errFrozen
 		}
+		if err := p.checkHost(rq); err != nil {
+			return err
+		}
 		if err := rq.store.CheckRoom(rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"); err != nil {
 			return err
 		}
