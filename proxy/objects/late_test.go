@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"coffer/proxy/index"
 	"coffer/upstream"
 	"coffer/upstream/faulty"
+	"coffer/upstream/staging"
 )
 
 // tardy is a storage that can refuse changes and execute them later, and that can list late.
@@ -176,6 +178,35 @@ func TestLateDeletionAndSettings(t *testing.T) {
 	s.reopen(true)
 	if b, err := s.Bucket("bucket"); err != nil || b.Versioning != "Enabled" {
 		t.Errorf("the bucket is %+v, %v", b, err)
+	}
+}
+
+// A client repeats the completion of an upload, and just then the index learns that the first attempt has arrived. Both
+// attempts have the same file, which must stay.
+func TestLateCompletion(t *testing.T) {
+	s, storage := newTardyStore(t)
+	ctx := t.Context()
+	s.config.Storage = staging.New(storage, t.TempDir())
+	s.reopen(false)
+
+	w := &Write{Bucket: "bucket", Key: "key"}
+	u, err := s.StartUpload(ctx, w, "", "")
+	s.must(err)
+	_, err = s.PutPart(ctx, "bucket", "key", u, 1, content([]byte("part")))
+	s.must(err)
+	complete := func() error {
+		all := func(_ *index.Upload, parts []index.Part) (Choice, error) { return Choice{Parts: parts}, nil }
+		_, err := s.Complete(ctx, w, u.ID, all)
+		return err
+	}
+	arrive := storage.delay(t, complete)
+	arrive()
+
+	// With Absent, the write itself learns the file, at the moment when a comparison could do so.
+	w.Absent = true
+	s.must(complete())
+	if got := s.get("key"); string(got) != "part" {
+		t.Errorf("the object is %q", got)
 	}
 }
 

@@ -81,8 +81,11 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 		if err != nil {
 			return err
 		}
-		replaced = slices.DeleteFunc(withFiles(replaced, listed), func(file uint64) bool { return file == o.Envelope })
+		replaced = withFiles(replaced, listed)
 	}
+
+	// All attempts to complete an upload have the same file, and the index may have learned an earlier one.
+	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.Envelope })
 
 	err := s.write(ctx, at, o.Envelope, do, func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) })
 	if err != nil {
