@@ -208,9 +208,13 @@ func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 
 // claimsOf returns the claims to the objects with these keys, without reading them.
 func (t *Target) claimsOf(keys *seal.Keys) *claims {
-	id := keys.Store().String()
-	file := filepath.Join(t.Machine.Settings.StateDir, "endpoint-"+id)
-	return &claims{t: t, keys: keys, name: endpoints + id, file: file}
+	id := keys.Store()
+	return &claims{t: t, keys: keys, name: endpoints + id.String(), file: t.Machine.claimFile(id)}
+}
+
+// claimFile returns the file with the known claim to the objects of a repository.
+func (m *Machine) claimFile(repository seal.StoreID) string {
+	return filepath.Join(m.Settings.StateDir, "endpoint-"+repository.String())
 }
 
 // readClaimsOf reads both claims. It adopts the stored claim unless this machine knows a later one.

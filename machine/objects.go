@@ -3,8 +3,10 @@ package machine
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 
 	"coffer/internal/config"
 	"coffer/seal"
@@ -47,6 +49,9 @@ func (t *Target) NewestPlace(ctx context.Context) (ObjectPlace, error) {
 	return ObjectPlace{Target: t.State().ID, Repository: t.newest()}, nil
 }
 
+// errNoNewTarget means that the target of an [ObjectPlace] was not found.
+var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings, or does not answer")
+
 // TargetOf returns the target of a place, and its keys there.
 func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *seal.Keys, error) {
 	var found *Target
@@ -66,8 +71,7 @@ func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *se
 		}
 	}
 	if found == nil {
-		err := errors.New("the new target of the S3 objects is not in the settings, or does not answer")
-		return nil, nil, upstream.WithHint(err, "Connect it, or add it: coffer target add PLACE")
+		return nil, nil, upstream.WithHint(errNoNewTarget, "Connect it, or add it: coffer target add PLACE")
 	}
 
 	keys := found.keysOf(place.Repository)
@@ -99,8 +103,8 @@ func (e *Endpoint) KeyChanged() bool {
 type ObjectsRole int
 
 const (
-	ObjectsInUse  ObjectsRole = iota // an endpoint may serve them; also if there are none
-	ObjectsMoved                     // another place has all of them
+	ObjectsInUse  ObjectsRole = iota // an endpoint may need them; also if there are none
+	ObjectsMoved                     // the endpoint that asks has got all of them
 	ObjectsCopied                    // they are an unfinished copy of the objects of the endpoint that asks
 )
 
@@ -117,12 +121,29 @@ func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.StoreI
 	switch {
 	case err != nil:
 		return ObjectsInUse, err
-	case c.known.moved():
+	case t.Machine.hasMoved(repository, own.Store()):
 		return ObjectsMoved, nil
 	case c.known.From == own.Store():
 		return ObjectsCopied, nil
 	}
 	return ObjectsInUse, nil
+}
+
+// hasMoved reports whether the claims that this machine knows lead from one repository to another. It sends no request,
+// because a target between the two may be gone.
+func (m *Machine) hasMoved(from, to seal.StoreID) bool {
+	seen := make(map[seal.StoreID]bool)
+	for from != to && !seen[from] {
+		seen[from] = true
+
+		var known knownClaim
+		raw, err := os.ReadFile(m.claimFile(from))
+		if err != nil || json.Unmarshal(raw, &known) != nil || !known.moved() {
+			return false
+		}
+		from = known.Moved.Repository
+	}
+	return from == to
 }
 
 // BeginMove claims the objects with keys at the target t for a copy of the objects of e. The caller has made sure that
@@ -179,6 +200,10 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 		return nil, err
 	}
 	next, keys, err := t.Machine.TargetOf(ctx, c.known.Moved)
+	if errors.Is(err, errNoNewTarget) {
+		ifLost := "\nIf it is lost, begin again without its objects: coffer s3 on --here"
+		return nil, upstream.WithHint(errNoNewTarget, upstream.Hint(err)+ifLost)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -204,6 +229,29 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 		return next, nil
 	}
 	return next, t.Machine.SetGatewayTarget(next.Name)
+}
+
+// ForgetMove lets an endpoint use the target again, if its objects have moved away. The endpoint gets only the objects
+// that the move has not deleted yet. Those at the other place stay there.
+func (t *Target) ForgetMove(ctx context.Context) error {
+	c, err := t.readClaims(ctx)
+	if err != nil || !c.known.moved() {
+		return err
+	}
+	if err := t.Update(func(s *State) { s.MoveTo = ObjectPlace{} }); err != nil {
+		return err
+	}
+	return c.take(ctx, claim{ID: rand.Text()})
+}
+
+// ReceivesObjects reports whether an unfinished move takes the objects of the S3 endpoint to the target.
+func (t *Target) ReceivesObjects() bool {
+	from, err := t.Machine.Gateway()
+	if err != nil || from == t || t.Machine.Settings.Gateway.Listen == "" {
+		return false
+	}
+	to := from.State().MoveTo.Target
+	return to != none && to == t.State().ID
 }
 
 // SetGatewayTarget writes the target of the S3 endpoint to the settings file.

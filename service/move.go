@@ -143,6 +143,9 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}
+	if err := checkRoom(ctx, e, t, place.Repository); err != nil {
+		return err
+	}
 
 	// The switch must not fail because the service cannot change the settings.
 	if t.Name != e.target.Name {
@@ -182,6 +185,26 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 		}
 	}
 	return nil
+}
+
+// checkRoom returns an error if copies of the objects of e would fill the target t, which would also stop its backups.
+func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+	// The files of an earlier move are used or deleted, so the missing room is unknown.
+	begun, err := objects.HasFiles(ctx, t.Bucket(), repository)
+	if err != nil || begun {
+		return err
+	}
+
+	all, err := e.measure(ctx, objects.All)
+	if err != nil {
+		return err
+	}
+	room, err := t.HasRoom(ctx, all.Bytes)
+	if err != nil || room {
+		return err
+	}
+	err = fmt.Errorf("%q has no room for a copy of the S3 objects, which need %s", t.Name, human.Size(all.Bytes))
+	return upstream.WithHint(err, "Free space there, or choose a larger target: coffer s3 move TARGET")
 }
 
 // cancel gives the planned move up, and makes its copies leftovers.
@@ -278,6 +301,9 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 
 	if errors.Is(err, objects.ErrUnsound) {
 		err = upstream.WithHint(err, "Restore them or give them up first. To see how: coffer check")
+	}
+	if errors.Is(err, upstream.ErrFull) && !e.moved.Load() {
+		err = upstream.WithHint(err, "Free space there. Or give the move up, and delete its copies: coffer s3 move --cancel")
 	}
 	v.update(func(s *MoveStatus) {
 		*s = MoveStatus{Running: len(v.woken) > 0}

@@ -208,11 +208,15 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 	if m, err = a.openEndpointToContainers(m, c); err != nil {
 		return nil, err
 	}
-	if isNew {
-		// The lost container still has its claim at the target.
-		err = a.useEndpoint(ctx, m, true)
+	if !isNew {
+		return m, nil
 	}
-	return m, err
+
+	// The lost container still has its claim at the target, and may have moved the objects after its last backup.
+	if err := a.followMoves(ctx, m); err != nil {
+		return nil, err
+	}
+	return m, a.useEndpoint(ctx, m, true)
 }
 
 // containerTarget makes the settings of a target, and saves the access key of a bucket.

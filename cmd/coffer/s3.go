@@ -26,7 +26,7 @@ import (
 func (a *app) s3Command() *cobra.Command {
 	var id, listen string
 	var key config.GatewayKey
-	var readOnly, containers, yes bool
+	var readOnly, containers, here, yes bool
 	on := &cobra.Command{
 		Use: "on", Short: "Turn the S3 endpoint on",
 		Long: `On lets S3 programs store encrypted objects at a target. It first stores and reads a test object
@@ -39,10 +39,16 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 			if containers {
 				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)))
 			}
+			if here {
+				if err := forgetMove(ctx, m); err != nil {
+					return err
+				}
+			}
 			return a.s3On(ctx, m, listen, yes)
 		}),
 	}
 	on.Flags().BoolVar(&containers, "containers", false, "let containers on this machine use the endpoint")
+	on.Flags().BoolVar(&here, "here", false, "if the objects have moved to another target, begin again without them")
 	on.Flags().BoolVar(&yes, "yes", false, "ask nothing, and stop the endpoint of another machine")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 	off := &cobra.Command{

@@ -154,3 +154,12 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 	}
 	return nil
 }
+
+// forgetMove keeps the S3 endpoint at the target of the settings, even if its objects have moved away.
+func forgetMove(ctx context.Context, m *machine.Machine) error {
+	t, err := m.Gateway()
+	if err != nil {
+		return err
+	}
+	return t.Explain(t.ForgetMove(ctx))
+}

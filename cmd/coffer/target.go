@@ -16,6 +16,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/vault"
+	"coffer/seal"
 )
 
 func (a *app) targetCommand() *cobra.Command {
@@ -174,6 +175,10 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if len(m.Targets()) == 1 {
 		return hint(usagef("%q is the only target", t.Name), "Add another one first: coffer target add")
 	}
+	if t.ReceivesObjects() {
+		err := fmt.Errorf("the objects of the S3 endpoint are being moved to %q", t.Name)
+		return hint(err, "Give the move up first: coffer s3 move --cancel")
+	}
 	pinned, err := t.CountPinned(ctx)
 	if err != nil {
 		return err
@@ -183,6 +188,9 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	}
 	if pinned > 0 {
 		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
+	}
+	if leftover := t.State().Leftover; leftover != (seal.StoreID{}) {
+		a.note("! A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
 	}
 
 	err = a.applied(ctx, m.Settings)

@@ -226,6 +226,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	must(t, os.WriteFile(rotten[0], content, 0o600))
 	m.says(1, []string{"s3://photos/rotten", "coffer check"}, "s3", "move", "second")
 	must(t, putObject(t, c, "photos", "dog", "a dog"))
+	m.says(1, []string{"coffer s3 move --cancel"}, "target", "remove", "second")
 	m.Must("coffer", "check", "--repair", "--give-up")
 	m.says(0, []string{"given up"}, "s3", "move", "--cancel")
 
@@ -248,4 +249,44 @@ func TestMoveToOtherTarget(t *testing.T) {
 	heir.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	heir.Start("cofferd")
 	expectObject(t, heir.s3Client(), "dog", second)
+}
+
+// The new target dies after a move. The old target can have an endpoint again, and its backups bring the objects back.
+func TestNewTargetDiesAfterMove(t *testing.T) {
+	t.Parallel()
+	second := t.TempDir()
+	m := newMachine(t)
+	m.setUpS3(t.TempDir())
+	m.Must("coffer", "target", "add", second, "--name", "second")
+	service, c := m.serveS3("photos")
+	m.Must("coffer", "s3", "add", "photos")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	m.Must("coffer", "backup")
+	m.Must("coffer", "s3", "move", "second")
+	service.Kill()
+	must(t, os.RemoveAll(second))
+
+	m.Must("coffer", "s3", "off", "--yes")
+	m.Must("coffer", "target", "remove", "second")
+	m.says(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	m.Must("coffer", "s3", "on", "--here", "--listen", testuser.FreeAddress(t))
+	_, c = m.serveS3("photos")
+	m.Must("coffer", "s3", "add", "photos")
+	m.Must("coffer", "restore", "/s3/photos")
+	expectObject(t, c, "cat", "a cat")
+}
+
+// A move does not begin if its copies would fill the target, because backups and programs could no longer write there.
+func TestMoveWithoutRoom(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Must("mount", "--mkdir", "-t", "tmpfs", "-o", "size=24m", "tmpfs", m.Path("disk"))
+	t.Cleanup(func() { m.Must("umount", "--lazy", m.Path("disk")) })
+	m.setUpS3(m.Path("disk"))
+	_, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "film", strings.Repeat("x", 12<<20)))
+
+	m.Run("coffer", "key", "replace", "--paper-key", m.Path("new key"))
+	m.says(1, []string{"has no room for a copy"}, "s3", "move")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
 }

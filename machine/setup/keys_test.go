@@ -333,6 +333,55 @@ func TestInventedFolder(t *testing.T) {
 	}
 }
 
+// An interrupted recovery has left the id of another target with the same name. The next recovery ignores it.
+func TestRecoveryAfterOtherTarget(t *testing.T) {
+	w := newKeyWorld(t)
+	w.step("A saves")
+	file, settings := w.settings("C", "disk")
+	interrupted, err := prepare(file, settings)
+	w.must(err)
+	w.must(interrupted.Targets()[0].Remember(seal.NewStoreID()))
+
+	w.recover("C", "A", w.papers[0])
+	if !w.on["C"] {
+		t.Error("the recovery has found no backups")
+	}
+}
+
+// What a move has left behind may be deleted only by the endpoint that has got the objects, also through further moves.
+// If their new target dies and an endpoint begins again elsewhere, they are the only copy.
+func TestRoleOfMovedObjects(t *testing.T) {
+	w, ctx := newKeyWorld(t), t.Context()
+	for _, name := range []string{"second", "third"} {
+		w.must(w.open("A").AddTarget(ctx, config.Target{Name: name, Path: w.path(name)}))
+	}
+
+	targets := w.open("A").Targets()
+	var endpoints []*machine.Endpoint
+	var places []machine.ObjectPlace
+	for _, target := range targets {
+		place, err := target.NewestPlace(ctx)
+		w.must(err)
+		e := target.Endpoint("here")
+		_, _, err = e.Term(ctx)
+		w.must(err)
+		endpoints = append(endpoints, e)
+		places = append(places, place)
+	}
+	expect := func(asking int, want machine.ObjectsRole) {
+		t.Helper()
+		if got, err := endpoints[asking].RoleOf(ctx, targets[0], places[0].Repository); err != nil || got != want {
+			t.Errorf("the endpoint at %q gets the role %d, %v; want %d", targets[asking].Name, got, err, want)
+		}
+	}
+
+	w.must(endpoints[0].CommitMove(ctx, places[1]))
+	expect(1, machine.ObjectsMoved)
+	expect(2, machine.ObjectsInUse)
+	w.must(endpoints[1].CommitMove(ctx, places[2]))
+	expect(2, machine.ObjectsMoved)
+}
+
 // A thief who makes the S3 endpoint use the old key is noticed.
 func TestEndpointWithOldKey(t *testing.T) {
 	w := newKeyWorld(t)
