@@ -67,10 +67,10 @@ func (b Backup) continues(earlier Backup) bool {
 	return b.Repo == earlier.Repo && b.Path == earlier.Path && b.Single == earlier.Single
 }
 
-// onDisk reports whether b has saved files of the machine, and not a bucket or the output of a command.
-func (b Backup) onDisk() bool {
-	// An imported snapshot does not list the sources.
-	if len(b.Sources) == 0 {
+// OnDisk reports whether b has saved files of the machine, and not a bucket or the output of a command.
+func (b Backup) OnDisk() bool {
+	// An imported snapshot has neither sources nor settings. A machine that backs up only buckets has settings.
+	if len(b.Sources) == 0 && len(b.Settings) == 0 {
 		return !b.Single
 	}
 	return b.Lists(b.Source)

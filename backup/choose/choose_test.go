@@ -65,7 +65,7 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	name@3!      the same file, which the backup could not read and has kept
 //	=2           made by machine 2
 //	seen1        this machine has seen backup 1 of an earlier one
-//	checkpoint, damaged, offline, dump, moved (the source had another path), twin (of the backup before)
+//	checkpoint, damaged, offline, dump, bucket, moved (the source had another path), twin (of the backup before)
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
 	repos := make(map[string]*repository)
@@ -97,6 +97,9 @@ func parse(t *testing.T, lines []string) []Backup {
 				s.Single = true
 				s.Sources = s.Sources[1:]
 				b.Top = filepath.Dir(b.Top)
+			case word == "bucket":
+				s.Sources = s.Sources[1:]
+				s.Settings = []byte("{}")
 			case word[0] == '+':
 				s.Sources = append(s.Sources, word[1:])
 			case word == "twin":
@@ -226,6 +229,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen1 f@1"}},
 		{name: "gap/new machine has seen the newer file", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen2 f@1"}},
+		{name: "gap/a machine with only a bucket has nothing to see", path: "/s3/b", want: "/s3/b=2",
+			backups: []string{"A /s3/b bucket f@1 g@1", "A /s3/b bucket =2 f@1"}},
 		{name: "gap/new machine has seen a twin", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1 g@1", "B /h twin f@1 g@1", "A /h =2 seen1 f@1"}},
 		{name: "gap/machine in between has not seen it", path: "/h", want: "/h=4 !newer 2",

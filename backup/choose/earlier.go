@@ -18,7 +18,7 @@ import (
 
 // noteUnseen adds a gap if an earlier machine made a backup that the next machine has never compared with its files.
 func (c *chooser) noteUnseen(ctx context.Context, p Part) {
-	if !p.Backup.onDisk() {
+	if !p.Backup.OnDisk() {
 		return
 	}
 
