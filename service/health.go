@@ -187,6 +187,12 @@ func (g *gateway) testEndpoint(ctx context.Context) error {
 
 	err = e.target.ProbeObjects(ctx)
 	e.health.noteOwn(proxy.Result{Write: true, Err: err})
+	if err != nil {
+		return err
+	}
+
+	// The endpoint works only if it has the claim. This waits for a takeover, and ends the report of the other machine.
+	_, _, err = g.term(e)(ctx)
 	return err
 }
 
