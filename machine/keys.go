@@ -166,22 +166,40 @@ func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
 		return t.EndpointKeys()
 	}
 
-	// The newest key with a claim has the objects, unless they were only being copied there.
-	used := t.newest()
-	for _, key := range t.Machine.Ring.State().Own {
-		c := t.claimsOf(key.Repository(id))
-		if err := c.get(ctx); err != nil {
-			return nil, err
-		}
-		if !c.unchanged.IfAbsent && c.stored.From == none {
-			used = c.keys.Store()
-			break
-		}
+	claimed, err := t.claimedRepository(ctx, id)
+	if err != nil {
+		return nil, err
 	}
+	used := cmp.Or(claimed, t.newest())
 	if err := t.Update(func(s *State) { s.Endpoint = cmp.Or(s.Endpoint, used) }); err != nil {
 		return nil, err
 	}
 	return t.EndpointKeys()
+}
+
+// HadEndpoint reports whether an S3 endpoint with one of this machine's keys has used the target.
+func (t *Target) HadEndpoint(ctx context.Context) (bool, error) {
+	id, err := t.id(ctx)
+	if err != nil {
+		return false, err
+	}
+	claimed, err := t.claimedRepository(ctx, id)
+	return claimed != none, err
+}
+
+// claimedRepository returns the repository with the S3 objects at the target with this id, or none. It is that of the
+// newest key with a claim, unless the objects were only being copied there.
+func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.StoreID, error) {
+	for _, key := range t.Machine.Ring.State().Own {
+		c := t.claimsOf(key.Repository(id))
+		if err := c.get(ctx); err != nil {
+			return none, err
+		}
+		if !c.unchanged.IfAbsent && c.stored.From == none {
+			return c.keys.Store(), nil
+		}
+	}
+	return none, nil
 }
 
 // EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [upstream.ErrUnavailable] if a request

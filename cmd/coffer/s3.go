@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -150,6 +151,9 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 		return hint(err, "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
 	}
 
+	if err := a.findObjects(ctx, m); err != nil {
+		return err
+	}
 	if err := a.followMoves(ctx, m); err != nil {
 		return err
 	}
@@ -166,6 +170,47 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 
 	g.Listen = next.Gateway.Listen
 	return config.SetGateway(a.configFile, g.Listen)
+}
+
+// searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
+const searchTimeout = 30 * time.Second
+
+// findObjects chooses the target of an endpoint that is off, unless the settings name one. It prefers a target that an
+// endpoint has used, because the settings of a new machine may be from before "s3 on".
+func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
+	g := &m.Settings.Gateway
+	if g.Listen != "" || len(m.Targets()) == 1 {
+		return nil
+	}
+
+	// m.Settings has the first target as a default.
+	text, err := os.ReadFile(a.configFile)
+	if err != nil {
+		return err
+	}
+	written, err := config.ParseUser(string(text))
+	if err != nil || written.Gateway.Target != "" {
+		return err
+	}
+
+	var silent []string
+	for _, t := range m.Targets() {
+		soon, cancel := context.WithTimeout(ctx, searchTimeout)
+		used, err := t.HadEndpoint(soon)
+		cancel()
+		if used {
+			g.Target = t.Name
+			return m.SetGatewayTarget(t.Name)
+		}
+		if err != nil && t.Name != g.Target {
+			silent = append(silent, strconv.Quote(t.Name))
+		}
+	}
+	if len(silent) > 0 && ctx.Err() == nil {
+		a.note("! coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(silent))
+		a.note("  If there are some, set target below [gateway], and type the command again: coffer config edit")
+	}
+	return ctx.Err()
 }
 
 // testEndpoint gives the service the new settings, and lets it test its endpoint.
@@ -222,6 +267,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
+	a.note("The endpoint waits 20 seconds for the other one to stop.")
 	return t.UseEndpoint(ctx, true)
 }
 
@@ -372,6 +418,9 @@ type s3KeyAdded struct {
 func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.GatewayKey) error {
 	if err := m.Settings.Gateway.Check(); err != nil {
 		return hint(err, "Correct it: coffer config edit")
+	}
+	if err := a.findObjects(ctx, m); err != nil {
+		return err
 	}
 	k, err := a.saveAccessKey(m, k, newSecret())
 	if err != nil {

@@ -150,6 +150,27 @@ func TestAddBucket(t *testing.T) {
 	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "y").Ends(0)
 	m.Must("coffer", "backup")
 	m.Shows(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
+	m.says(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
+}
+
+// The last backup is from before "s3 on". A new machine recovers from another target, and still finds the objects.
+func TestEndpointAfterOldSettings(t *testing.T) {
+	t.Parallel()
+	old := newMachine(t)
+	old.SetUp(old.Path("disk"))
+	old.Sh("mkdir second; coffer target add second; coffer backup")
+	m := newMachine(t)
+	m.Must("coffer", "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
+
+	old.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	service, c := old.serveS3("photos")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	service.Kill()
+
+	m.Start("cofferd")
+	m.answers()
+	m.says(0, []string{`only at "disk"`}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	wantObject(t, m.s3Client(), "photos", "cat", "a cat")
 }
 
 // The container starts only with a key and a target that survive it, and never begins again next to backups.
