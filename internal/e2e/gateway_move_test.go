@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -199,9 +200,14 @@ func TestEmptyEndpointGetsNewKey(t *testing.T) {
 
 	m.Must("coffer", "key", "replace", "--paper-key", m.Path("new key"))
 	m.serveS3("photos")
-	if files := objectFiles(target); len(files) != 1 || strings.HasPrefix(files[0], oldPlace) {
-		t.Errorf("the new bucket is in %v, and the old key opens %s", files, oldPlace)
-	}
+
+	// On a busy machine, the endpoint answers first, and finishes the move in the background.
+	testuser.Retry(t, "the bucket has the new key", func() error {
+		if files := objectFiles(target); len(files) != 1 || strings.HasPrefix(files[0], oldPlace) {
+			return fmt.Errorf("the new bucket is in %v, and the old key opens %s", files, oldPlace)
+		}
+		return nil
+	})
 }
 
 // A move refuses to leave an object behind, and can be given up. A move to another target and back keeps the objects,
