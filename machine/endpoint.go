@@ -32,6 +32,9 @@ const endpointPause = 20 * time.Second
 // endpoints is the folder of the claims at a target. A claim is named after the repository whose key seals it.
 const endpoints = "endpoint/"
 
+// objectsFolder contains a folder of S3 objects for each repository at a target.
+const objectsFolder = "s3/"
+
 // claimFormat is the version of proxy/FORMAT.md.
 const claimFormat = 1
 

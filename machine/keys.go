@@ -188,8 +188,9 @@ func (t *Target) HadEndpoint(ctx context.Context) (bool, error) {
 }
 
 // claimedRepository returns the repository with the S3 objects at the target with this id, or none. It is that of the
-// newest key with a claim, unless the objects were only being copied there.
+// newest key with a claim, unless the objects were only being copied there. Without such a claim, the files decide.
 func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.StoreID, error) {
+	var unclaimed []seal.StoreID
 	for _, key := range t.Machine.Ring.State().Own {
 		c := t.claimsOf(key.Repository(id))
 		if err := c.get(ctx); err != nil {
@@ -197,6 +198,21 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.S
 		}
 		if !c.unchanged.IfAbsent && c.stored.From == none {
 			return c.keys.Store(), nil
+		}
+		if c.unchanged.IfAbsent {
+			unclaimed = append(unclaimed, c.keys.Store())
+		}
+	}
+
+	// If the claim is lost, an endpoint with another key would seem to be empty and sound.
+	found := errors.New("found a file")
+	for _, repository := range unclaimed {
+		err := t.bucket.List(ctx, objectsFolder+repository.String()+"/", "", func(upstream.Info) error { return found })
+		if errors.Is(err, found) {
+			return repository, nil
+		}
+		if err != nil {
+			return none, err
 		}
 	}
 	return none, nil

@@ -396,6 +396,24 @@ func TestEndpointWithOldKey(t *testing.T) {
 	}
 }
 
+// Without its claim, the objects of an old key are still found.
+func TestEndpointWithLostClaim(t *testing.T) {
+	w := newKeyWorld(t)
+	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
+		w.step(step)
+	}
+	target := w.open("A").Targets()[0]
+	old := w.papers[0].Repository(target.State().ID).Store()
+	_, err := target.Bucket().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
+	w.must(err)
+
+	keys, err := target.MeetEndpoint(t.Context())
+	w.must(err)
+	if keys.Store() != old {
+		t.Errorf("the endpoint uses %s, but the objects are in %s", keys.Store(), old)
+	}
+}
+
 // A part of the first backup with a new key is not restored, and the next key deletes it.
 func TestUnfinishedFirstBackup(t *testing.T) {
 	w := newKeyWorld(t)
