@@ -73,6 +73,32 @@ func TestHalfOfSource(t *testing.T) {
 	}
 }
 
+func TestFewFilesAreNoHalfOfSource(t *testing.T) {
+	m := newMachine(t)
+	each("files/%d", 0, 12, m.create)
+	m.backUp()
+	each("files/%d", 0, 9, m.remove)
+	m.noticesNothing(m.backUp())
+}
+
+func TestOldFilesOfOtherTypesOpenNoLoss(t *testing.T) {
+	m, _ := withAlbum(t)
+	each("files/data/%d", 0, 60, m.remove)
+	m.noticesNothing(m.backUp())
+}
+
+// The 40 photos would set a pin together with the 60 other files.
+func TestReturnedFilesLeaveList(t *testing.T) {
+	m, _ := withAlbum(t)
+	each(album, 0, 40, m.remove)
+	m.backUp()
+	each(album, 0, 40, m.create)
+	m.backUp()
+
+	each("files/data/%d", 0, 60, m.remove)
+	m.noticesNothing(m.backUp())
+}
+
 func TestYoungPhotosOpenNoLoss(t *testing.T) {
 	m := newMachine(t)
 	m.now = time.Now().Add(6 * day)
@@ -254,6 +280,20 @@ func TestFirstBackupWithNewKey(t *testing.T) {
 	m.hasLoss(m.backUpTo(m.addTarget()), 60)
 }
 
+// Contents cannot be compared across keys, so size and time must show that a file is unchanged.
+func TestNewKeyEditsNoFiles(t *testing.T) {
+	m, _ := withAlbum(t)
+	m.key = seal.NewKey()
+	m.addTarget()
+	slices.Reverse(m.repos)
+	each(album, 0, 10, m.encrypt)
+
+	found := m.find(m.backUp())
+	if len(found.Lost) != 10 || found.Edited != 0 {
+		t.Errorf("%d files are lost and %d edited, want 10 and 0", len(found.Lost), found.Edited)
+	}
+}
+
 func TestNewRepositoryRefusesEmptyFolder(t *testing.T) {
 	m, _ := withAlbum(t)
 	m.remove("files")
@@ -413,6 +453,24 @@ func TestFindTakesNewestSoundVersion(t *testing.T) {
 	}
 	if len(found.Lost) != 11 || !found.Complete || found.Dir() != "/Photos/2024" {
 		t.Errorf("found %v in %s", paths(found.Lost), found.Dir())
+	}
+}
+
+// After the user has deleted the garbled files, their newest versions in the backups are noise.
+func TestFindSkipsDeletedNoise(t *testing.T) {
+	m, good := withAlbum(t)
+	each(album, 0, 10, m.encrypt)
+	m.backUp()
+	each(album, 0, 10, m.remove)
+
+	found := m.find(m.backUp())
+	if len(found.Lost) != 10 {
+		t.Fatalf("found %v", paths(found.Lost))
+	}
+	for _, f := range found.Lost {
+		if f.In.ID != good.ID {
+			t.Errorf("%s comes from the backup of %v", f.Path, f.In.Time)
+		}
 	}
 }
 
