@@ -27,6 +27,19 @@ func TestRandomBytesAreNoise(t *testing.T) {
 	}
 }
 
+func TestKnownSignatureIsNoNoise(t *testing.T) {
+	head := make([]byte, NoiseSample)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(head)
+	if !IsNoise(head) {
+		t.Fatal("the random bytes are no noise")
+	}
+
+	copy(head, "\xff\xd8\xff")
+	if IsNoise(head) {
+		t.Error("a JPEG file is noise")
+	}
+}
+
 func TestOrdinaryFilesAreNoNoise(t *testing.T) {
 	source, err := os.ReadFile("walk.go")
 	if err != nil {

@@ -16,6 +16,7 @@ func TestPinLasts(t *testing.T) {
 		days int
 	}{
 		{Keep{Last: 1}, 30}, {Keep{Daily: 60}, 60}, {Keep{Weekly: 10}, 70}, {Keep{Monthly: 1200}, 365}, {Keep{Within: 90 * day}, 90},
+		{Keep{Within: 900 * day}, 365},
 	} {
 		group := []*Snapshot{{Time: at(0)}, {Time: at(2)}, {Time: at(3)}, {Time: at(4), Pin: at(2)}, {Time: at(5)}}
 		if pinned := test.keep.Pinned(group, Pins(group), at(4+test.days)); len(pinned) != 3 || pinned[group[0]] || pinned[group[4]] {
