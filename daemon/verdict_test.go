@@ -133,6 +133,29 @@ func TestUnreadableFilesGetNoTick(t *testing.T) {
 	})
 }
 
+func TestOverdueChangesArePending(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var onBattery atomic.Bool
+		b := begin(t, state, func(_ bench, c *setup) {
+			c.targets[0].Network = true
+			c.hold = func(context.Context, config.Power) string {
+				if onBattery.Load() {
+					return "on battery, 12 %"
+				}
+				return ""
+			}
+		}, testFolder("docs"))
+		time.Sleep(10 * time.Minute)
+		onBattery.Store(true)
+		time.Sleep(10 * time.Minute)
+		wantLevel(t, b, Good)
+
+		b.change("/docs/a")
+		time.Sleep(30 * time.Minute)
+		wantLevel(t, b, Pending)
+	})
+}
+
 // On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
 func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
