@@ -89,6 +89,18 @@ func TestRestoreNamesDeletedFiles(t *testing.T) {
 	}
 }
 
+// Neither of the two deletions takes half of the album.
+func TestRestoreComparesWithFullestBackup(t *testing.T) {
+	p := withAlbum(t)
+	p.run(exitOK, "backup")
+	p.deletesPhotos(3)
+	p.run(exitOK, "backup")
+	p.check(os.Remove(p.path(album, "3.jpg")))
+	p.run(exitOK, "backup")
+
+	p.hasGap("! 4 files that it had today", exitIncomplete, "restore", p.path(album), "--to", p.path("out"))
+}
+
 func TestMovedAndManagedFilesAreNotDeleted(t *testing.T) {
 	p := withAlbum(t)
 	p.write(album+"/.thumbnails/0.png", "small")

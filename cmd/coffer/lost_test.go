@@ -12,6 +12,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
+	"coffer/internal/testuser"
 )
 
 const lostPhotos = 12
@@ -101,6 +102,17 @@ func TestRansomwareIsUndone(t *testing.T) {
 		p.run(exitOK, "backup")
 		p.says("No large loss of files is known", exitFailed, "restore", "--lost")
 	}
+}
+
+func TestEmptiedFilesComeBack(t *testing.T) {
+	p := withPhotos(t)
+	for i := range lostPhotos {
+		p.check(os.Truncate(p.path(photoName(i)), 0))
+	}
+	p.run(exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
 }
 
 func TestLossIsAccepted(t *testing.T) {
@@ -219,6 +231,17 @@ func TestServiceReportsLoss(t *testing.T) {
 	p.run(exitOK, "restore", "--lost")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "status")
+}
+
+// The folder has a schedule, so the restored files do not start a backup themselves.
+func TestRestoreClosesLoss(t *testing.T) {
+	p := withPhotos(t)
+	p.check(config.Edit(p.open().File, func(u *config.User) { u.Folders[0].Schedule = []string{"03:00"} }))
+	p.startsService()
+	p.losesAlbum()
+
+	p.run(exitOK, "restore", "--lost")
+	testuser.Eventually(t, "the loss is closed", func() bool { return p.command("status").Run() == nil })
 }
 
 // The encrypted versions are newer than the restored ones, but nobody misses them.
