@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coffer/daemon"
+	"coffer/internal/config"
 	"coffer/machine"
 )
 
@@ -20,7 +21,7 @@ func TestStatusProblems(t *testing.T) {
 	s := status{Service: st, Findings: []machine.Finding{{State: "warning", Text: "the key is not replaced everywhere"}}}
 	s.judge()
 	a := &app{out: &out}
-	if err := a.printStatus(nil, s); err != nil {
+	if err := a.printStatus(&machine.Machine{Settings: new(config.User)}, s); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Count(out.String(), "A ✓ Fine") != 3 {
