@@ -44,21 +44,26 @@ test: need-test tools check-fast ## all tests, with short searches
 	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
 
 # the tests in internal/e2e that the tag exhaustive adds or extends
-SLOW := TestFamily|TestRelease|TestPackagesReproducible|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
+PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
+SLOW := TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: test-race test-programs test-kernel test-searches ## test-race, test-programs, test-kernel and test-searches
+test-all: test-race test-programs test-packages test-kernel test-searches ## test-race, test-programs, test-packages, test-kernel and test-searches
 
 .PHONY: test-race
 test-race: need-test tools ## the tests of the packages with the race detector
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 
 .PHONY: test-programs
-test-programs: need-test tools sdks .cache/debian.tar ## all client programs of the gateway, the packages, and other slow tests of whole programs
+test-programs: need-test tools sdks ## all client programs of the gateway, containers, and other slow tests of whole programs
 	@.ci/need docker-compose
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
+
+.PHONY: test-packages
+test-packages: need-test tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
+	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(PACKAGED)' ./internal/e2e
 
 # The AWS SDKs for Ruby and JavaScript. The second needs Node.js 20 or newer, with npm.
 .PHONY: sdks
