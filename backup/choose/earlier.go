@@ -39,6 +39,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 			c.noteAhead(ctx, p, b, p.Path, true)
 		}
 		if !b.Incomplete {
+			c.noteKeptEarlier(ctx, p, b)
 			next = b.History
 			seen = b.Seen
 		}
@@ -47,13 +48,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 
 // noteKept adds a gap if the backup of p could not read a path, and another repository has a later state of it.
 func (c *chooser) noteKept(ctx context.Context, p Part) {
-	var others []Backup
-	for _, b := range c.all {
-		listed := slices.ContainsFunc(others, func(o Backup) bool { return o.Repo == b.Repo })
-		if b.Source == p.Backup.Source && b.Repo != p.Backup.Repo && !listed {
-			others = append(others, b)
-		}
-	}
+	others := newestElsewhere(c.all, p.Backup)
 	if !p.Backup.Partial || len(others) == 0 {
 		return
 	}
@@ -68,6 +63,50 @@ func (c *chooser) noteKept(ctx context.Context, p Part) {
 			c.noteAhead(ctx, p, b, path, false)
 		}
 	}
+}
+
+// noteKeptEarlier is like noteKept, for the last backup of an earlier machine. The next machine may have restored the
+// old entries of last, and saved them as its own files.
+func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
+	ofSameMachine := slices.DeleteFunc(slices.Clone(c.all), func(b Backup) bool { return b.History != last.History })
+	others := newestElsewhere(ofSameMachine, last)
+	if !last.Partial || last.Offline != "" || len(others) == 0 {
+		return
+	}
+
+	then, err := look(ctx, last, p.Path)
+	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+		return
+	}
+	var paths []string
+	if err == nil {
+		paths, err = keptPaths(ctx, then)
+	}
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(last, err))
+		return
+	}
+
+	for _, path := range paths {
+		// The user has deleted the whole path since.
+		if _, err := look(ctx, p.Backup, path); errors.Is(err, browse.ErrNoPath) {
+			continue
+		}
+		for _, b := range others {
+			c.noteAhead(ctx, p, b, path, false)
+		}
+	}
+}
+
+// newestElsewhere returns the newest backup of the source of own in each other repository. all is sorted, newest first.
+func newestElsewhere(all []Backup, own Backup) (others []Backup) {
+	for _, b := range all {
+		listed := slices.ContainsFunc(others, func(o Backup) bool { return o.Repo == b.Repo })
+		if b.Source == own.Source && b.Repo != own.Repo && !listed {
+			others = append(others, b)
+		}
+	}
+	return others
 }
 
 // keptPaths returns the outermost paths in p whose entries come from an earlier backup.
