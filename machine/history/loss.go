@@ -11,6 +11,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -86,7 +87,21 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	if err != nil {
 		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
 	}
-	return found, l.unreachable(found, now), nil
+	return found, append(l.unreachable(found, now), h.hiddenByDamage(l, found)...), nil
+}
+
+// hiddenByDamage returns a gap if found has fewer files than the loss, and a snapshot of the loss may be damaged.
+func (h *History) hiddenByDamage(l lossOf, found loss.Found) []backup.Gap {
+	if found.LastGood.Snapshot == nil || int64(len(found.Lost)) >= l.Files {
+		return nil
+	}
+
+	for _, problem := range h.problems {
+		if snapshot.MayHide(problem, found.LastGood.Snapshot) {
+			return []backup.Gap{damage("Some lost files of "+l.Source+" cannot be listed", problem)}
+		}
+	}
+	return nil
 }
 
 // unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
