@@ -1066,7 +1066,10 @@ func (w *world) restoreLost(int) {
 	r := w.coffer("restore", "--json", "--lost")
 	w.judgeGaps(r)
 	complete := w.adopt()
-	if r.status == exitOK && complete {
+
+	// After the clock went back, an edit on a later machine looks older than the version of the earlier machine.
+	editsLookOld := w.clockBack && w.retired != nil
+	if r.status == exitOK && complete && !editsLookOld {
 		w.expectNoMoreLoss()
 	}
 }
