@@ -90,9 +90,9 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	return found, append(l.unreachable(found, now), h.hiddenByDamage(l, found)...), nil
 }
 
-// hiddenByDamage returns a gap if found has fewer files than the loss, and a snapshot of the loss may be damaged.
+// hiddenByDamage returns a gap if a damaged snapshot may have more lost files than found, or newer versions.
 func (h *History) hiddenByDamage(l lossOf, found loss.Found) []backup.Gap {
-	if found.LastGood.Snapshot == nil || int64(len(found.Lost)) >= l.Files {
+	if found.LastGood.Snapshot == nil {
 		return nil
 	}
 
