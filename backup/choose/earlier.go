@@ -93,9 +93,30 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 			continue
 		}
 		for _, b := range others {
-			c.noteAhead(ctx, p, b, path, false)
+			c.noteAhead(ctx, p, b, path, c.neverArrived(ctx, b, last, path))
 		}
 	}
+}
+
+// neverArrived reports whether b shows a later state of path than last, with a new file that no backup after last has.
+// A backup that cannot be read counts as empty, which is the safe side. The caller reports that b cannot be read.
+func (c *chooser) neverArrived(ctx context.Context, b, last Backup, path string) bool {
+	added, _ := readState(ctx, b, path)
+	kept, _ := readState(ctx, last, path)
+	if !added.changed.After(kept.changed) {
+		return false
+	}
+
+	for _, next := range c.usable {
+		if len(added.files) == 0 || last.after(next) {
+			break
+		}
+		has, _ := readState(ctx, next, path)
+		for name := range has.files {
+			delete(added.files, name)
+		}
+	}
+	return len(added.files) > 0
 }
 
 // newestElsewhere returns the newest backup of the source of own in each other repository. all is sorted, newest first.
