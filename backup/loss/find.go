@@ -22,6 +22,7 @@ type Query struct {
 	Backups   []Side // of the source, at all targets, in any order. Those after Now are ignored
 	Now       Side   // the backup that lacks the files; with [Side.Empty], it lacks all
 	Elsewhere []Side // the present backups of the other sources, to which files may have moved
+	Problem   error  // says which snapshots are damaged or missing, as for [snapshot.MayHide]
 
 	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
 	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
@@ -44,7 +45,7 @@ type Found struct {
 	Noise    []File // the files that have replaced garbled files under other names; only Path and In are set
 	Edited   int    // number of other counted files that have changed
 	LastGood Side   // the oldest backup of the loss that is here; its Snapshot is nil if there is none
-	Complete bool   // false: the last good backup is not here, so the lists may lack files
+	Complete bool   // false: a backup of the loss is not here, so the lists may lack files
 }
 
 // Resolved reports whether so few files remain that the loss is over.
@@ -98,10 +99,11 @@ func Find(ctx context.Context, q Query) (Found, error) {
 	sortSides(backups)
 	first, hasLastGood := slices.BinarySearchFunc(backups, q.Loss.From, func(b Side, t time.Time) int { return b.Order().Compare(t) })
 
-	// Without the last good backup, only the number of files shows that another target has them all.
+	// If a backup of the loss is not here, only the number of files shows that the others have them all.
 	found, err := q.find(ctx, backups[first:])
-	found.Complete = hasLastGood || q.haveAll(ctx, backups[first:], found)
-	if found.Complete {
+	hasAllBackups := hasLastGood && !snapshot.MayHide(q.Problem, found.LastGood.Snapshot)
+	found.Complete = hasAllBackups || q.haveAll(ctx, backups[first:], found)
+	if found.Complete || hasLastGood {
 		return found, err
 	}
 

@@ -312,7 +312,14 @@ func (j *Judgment) close() {
 // count computes the files of the open loss, and closes it if they are back. If it cannot, the loss stays as it is.
 func (j *Judgment) count(ctx context.Context) {
 	all := j.w.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
-	q := Query{Loss: j.record.Loss, Now: j.now, Elsewhere: j.neighbors(all), LeftOut: j.w.o.LeftOut, MountsMayGo: j.w.o.MountsMayGo}
+	q := Query{
+		Loss:        j.record.Loss,
+		Now:         j.now,
+		Elsewhere:   j.neighbors(all),
+		Problem:     j.w.run.Problem,
+		LeftOut:     j.w.o.LeftOut,
+		MountsMayGo: j.w.o.MountsMayGo,
+	}
 	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
 
 	// Absent files are not back only because this target keeps them. Otherwise, each backup to a target that has never

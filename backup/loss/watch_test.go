@@ -507,6 +507,41 @@ func TestFindWithoutLastGoodBackup(t *testing.T) {
 	}
 }
 
+// Only a damaged snapshot has most of the lost files, so the return of the others does not close the loss.
+func TestDamagedSnapshotKeepsLossOpen(t *testing.T) {
+	for _, onlyThere := range []bool{true, false} {
+		m := newMachine(t)
+		each(album, 0, 60, m.create)
+		m.create("files/notes")
+		m.backUp()
+
+		m.remove(fmt.Sprintf(album, 0))
+		lost := int64(60)
+		if onlyThere {
+			each(album, 60, 80, m.create)
+			lost = 80
+		}
+		damaged := m.backUp()
+		m.remove("files/Photos")
+		m.hasLoss(m.backUp(), lost)
+
+		objects := m.repos[0].bucket.State()
+		for name, data := range objects {
+			if strings.HasSuffix(name, damaged.ID) {
+				objects[name] = data[1:]
+			}
+		}
+		m.repos[0].bucket.Restore(objects)
+		m.loseCache()
+
+		each(album, 0, 60, m.create)
+		if !onlyThere {
+			lost = 0
+		}
+		m.hasLoss(m.backUp(), lost)
+	}
+}
+
 // The target with the last good backup has burnt. The other one got the same files a moment earlier or later.
 func TestLossClosesWithoutItsFirstTarget(t *testing.T) {
 	for _, earlier := range []bool{true, false} {

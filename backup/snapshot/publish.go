@@ -32,6 +32,7 @@ const Attempts = 10
 // Publisher publishes the snapshots of one run. It is not safe for concurrent use.
 type Publisher struct {
 	All       []*Snapshot // snapshots that existed at the beginning, and those of this run
+	Problem   error       // [Listing.Problem] at the beginning: All may lack snapshots
 	LostPacks int         // number of packs of the index that were found missing or torn at the beginning
 
 	c *Catalog
@@ -65,8 +66,10 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 		}
 	}
 
-	if err := l.Problem(); err != nil { // a damaged snapshot must not stop new backups
-		c.Log.Warn("some snapshots cannot be read", zap.Error(err))
+	// A damaged snapshot must not stop new backups.
+	p.Problem = l.Problem()
+	if p.Problem != nil {
+		c.Log.Warn("some snapshots cannot be read", zap.Error(p.Problem))
 	}
 	p.complete, p.All = c.Store.Losses(), l.Counted
 	return p, p.join(ctx)
