@@ -290,6 +290,29 @@ func TestLostFilesWithOlderDisk(t *testing.T) {
 	p.hasGap(`on "target", which does not answer`, exitIncomplete, "restore", "--lost")
 }
 
+// After the loss has begun, a photo gets a new version that only the disk in the drawer has.
+func TestLostFileIsNewerOnOfflineDisk(t *testing.T) {
+	for _, edited := range []string{photoName(0), "files/notes"} {
+		p := withPhotos(t)
+		p.addSecond()
+		p.run(exitOK, "backup")
+		p.losesAlbum()
+
+		p.write(edited, "a new version")
+		p.backsUpWithout("second")
+		p.check(os.RemoveAll(p.path("files/album")))
+		p.write("files/notes", "the last version")
+		p.backsUpWithout("target")
+
+		p.check(os.Rename(p.path("target"), p.path("drawer")))
+		if edited == "files/notes" {
+			p.run(exitOK, "restore", "--lost")
+		} else {
+			p.hasGap(`"target" does not answer, and may have newer versions of them`, exitIncomplete, "restore", "--lost")
+		}
+	}
+}
+
 // The deletion of a single photo may be the beginning of a loss.
 func TestKeepSparesRecentlyGoneFiles(t *testing.T) {
 	p := withPhotos(t)

@@ -87,7 +87,52 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	if err != nil {
 		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
 	}
-	return found, append(l.unreachable(found, now), h.hiddenByDamage(l, found)...), nil
+
+	gaps := l.unreachable(found, now)
+	if len(gaps) == 0 {
+		gaps = h.newerOffline(ctx, l, q, found)
+	}
+	return found, append(gaps, h.hiddenByDamage(l, found)...), nil
+}
+
+// newerOffline returns a gap if an offline backup from the end of the loss or later may have a lost file in a version
+// that found lacks. found is the answer to q. Such backups are common, so it compares their cached directories.
+func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, found loss.Found) []backup.Gap {
+	offline := make(map[*backup.Snapshot]string)
+	var last string
+	for _, b := range l.backups {
+		if b.Offline != "" && !b.Order().Before(l.To) && !l.hasTwin(b) {
+			q.Backups = append(q.Backups, h.side(b.Snapshot))
+			offline[b.Snapshot] = b.Offline
+			last = b.Offline
+		}
+	}
+	if len(offline) == 0 {
+		return nil
+	}
+
+	everywhere, err := loss.Find(ctx, q)
+	if err != nil {
+		return []backup.Gap{l.newerGap(last)}
+	}
+
+	here := make(map[string]loss.File)
+	for _, f := range found.Lost {
+		here[f.Path] = f
+	}
+	for _, f := range everywhere.Lost {
+		own, has := here[f.Path]
+		sameVersion := has && own.Mtime == f.Mtime && own.Size() == f.Size()
+		if target := offline[f.In.Snapshot]; target != "" && !sameVersion {
+			return []backup.Gap{l.newerGap(target)}
+		}
+	}
+	return nil
+}
+
+// newerGap says that a target which does not answer may have newer versions of lost files.
+func (l lossOf) newerGap(target string) backup.Gap {
+	return l.connectGap(fmt.Sprintf("%q does not answer, and may have newer versions of them.", target))
 }
 
 // hiddenByDamage returns a gap if a damaged snapshot may have more lost files than found, or newer versions.
@@ -133,9 +178,14 @@ func (l lossOf) offlineGap(target string) backup.Gap {
 	if target != "" {
 		where = fmt.Sprintf("The backups from before are on %q, which does not answer.", target)
 	}
+	return l.connectGap(where)
+}
+
+// connectGap returns the gap of a loss that needs another target. The sentence why says which one.
+func (l lossOf) connectGap(why string) backup.Gap {
 	return backup.Gap{
 		Kind: loss.GapKind,
-		Text: l.Text() + " " + where,
+		Text: l.Text() + " " + why,
 		Hint: "Connect it, then: coffer restore --lost\nTo do without them: coffer backup --accept",
 	}
 }
