@@ -22,6 +22,7 @@ import (
 	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
+	"coffer/vault/protocol"
 )
 
 // search is the result of [app.searchBackups].
@@ -203,10 +204,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 		}
 		places = settings.Targets
 	} else {
-		for _, t := range places {
-			found, _ := setup.Look(ctx, t) // there are other ways to the key
-			public.Kits = append(public.Kits, found.Kits...)
-		}
+		public = lookAtAll(ctx, places)
 	}
 
 	if keys, err = a.getKeys(ctx, f, public); err != nil {
@@ -229,6 +227,26 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config
 	first := settings.Targets[0]
 	settings.Targets = append(settings.Targets, slices.DeleteFunc(places, first.SameAddress)...)
 	return keys, noted, nil
+}
+
+// lookAtAll returns the kits of all places. It also returns their card, unless they have different ones, because a try
+// with the wrong card would count.
+func lookAtAll(ctx context.Context, places []config.Target) (public keyring.Public) {
+	codes := make(map[protocol.Code]bool)
+	for _, t := range places {
+		// A place that fails is no error, because there are other ways to the key.
+		found, _ := setup.Look(ctx, t)
+		public.Kits = append(public.Kits, found.Kits...)
+		if found.Card != nil {
+			public.Card = found.Card
+			codes[found.Card.Code] = true
+		}
+	}
+
+	if len(codes) > 1 {
+		public.Card = nil
+	}
+	return public
 }
 
 // placesOfNote returns the targets in the vault's note, except the known ones. A recovery saves their access keys.
