@@ -615,6 +615,8 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 		return w.explainsLoss()
 	case "gateway", "objects":
 		return w.explainsEndpointFault() || w.bucket.refused
+	case "vault":
+		return w.explainsVaultProblem()
 	case "unreadable":
 		return w.cardAway || w.cardWasAway && w.anyDrive((*drive).faulty)
 	case "damage":

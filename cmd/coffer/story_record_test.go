@@ -28,6 +28,7 @@ type record struct {
 	lastGood  []*madeBackup // of pics on each disk, before the present accident
 
 	bucket bucketRecord
+	vault  vaultRecord
 
 	happened
 }

@@ -914,6 +914,11 @@ func (w *world) recover(flags ...string) (*pc, reply) {
 
 // onNewPC types a command with a paper key on a new machine, and stays there.
 func (w *world) onNewPC(args ...string) (p *pc, r reply) {
+	p, r = w.onNewPCWithPassword(args)
+	if p != nil {
+		return p, r
+	}
+
 	for _, paper := range slices.Backward(w.papers) {
 		p = w.newPC()
 		p.oldPaper = paper != w.papers[len(w.papers)-1]

@@ -519,5 +519,6 @@ func (w *world) end() {
 	w.backup()
 	w.check()
 	w.drill()
+	w.endVault()
 	w.loseEndpoint()
 }
