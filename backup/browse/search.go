@@ -23,7 +23,7 @@ func (r *Browser) Search(ctx context.Context, snapshots []*snapshot.Snapshot, ma
 	if len(snapshots) == 0 {
 		return nil
 	}
-	x := searcher{r: r, match: match, spare: make(chan struct{}, store.Workers()), dirs: make(map[chunk.ID]*foundDir)}
+	x := searcher{r: r, match: match, spare: make(chan struct{}, r.st.Workers()), dirs: make(map[chunk.ID]*foundDir)}
 	newest := snapshots[len(snapshots)-1] // first, because the others share most directories with it
 	if _, err := x.dir(ctx, newest.Root.Subtree); err != nil {
 		return fmt.Errorf("searching snapshot %.8s: %w", newest.ID, err)

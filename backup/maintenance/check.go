@@ -247,7 +247,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 		}
 	}
 	var g errgroup.Group
-	g.SetLimit(max(2, store.Workers()))
+	g.SetLimit(max(2, c.m.st.Workers()))
 	err := c.eachRecord(ctx, func(n int, rec *pack.Record) error {
 		if c.chosen(n) {
 			g.Go(func() error { return c.readPack(ctx, n, rec) })

@@ -85,7 +85,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	}
 	w := p.m.st.NewRewriter(ctx, going)
 	var readers errgroup.Group
-	readers.SetLimit(min(2, store.Workers())) // one can read while the other waits for the storage
+	readers.SetLimit(min(2, p.m.st.Workers())) // one can read while the other waits for the storage
 	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) error {
 		if some[n] {
 			readers.Go(func() error {

@@ -18,6 +18,7 @@ import (
 // RepairOptions say how thorough a repair is.
 type RepairOptions struct {
 	ReadData bool                // read all data; otherwise, only packs that are missing or have a wrong length are found
+	Part     Part                // with ReadData: the packs to read
 	Others   []*snapshot.Catalog // other targets of the same backup key, which may have copies of damaged data
 	GiveUp   bool                // delete unreadable snapshots and removals, and lost files in other snapshots; no prune may run meanwhile
 	Progress func(report.Progress)
@@ -75,7 +76,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 // repairPacks describes the packs that no readable index object describes. It removes packs that are damaged or
 // missing, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
-	c := m.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData}, started: time.Now()})
+	c := m.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData, Part: o.Part}, started: time.Now()})
 	defer report.Every(o.Progress, c.progress)()
 	if err := m.cat.NoteRemovals(ctx); err != nil {
 		return err

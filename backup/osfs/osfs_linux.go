@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,11 @@ const (
 // mountRoot reports whether something is mounted on a directory, even if it is another directory of
 // the same file system.
 func mountRoot(fd int, name string) bool {
+	// Before version 11, Android kills an app that calls statx.
+	if runtime.GOOS == "android" {
+		return false
+	}
+
 	var st unix.Statx_t
 	flags := unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT
 	if name == "" {

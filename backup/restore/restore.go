@@ -61,6 +61,9 @@ type Options struct {
 	// Skip reports whether to leave out a path of the snapshot, like Exclude. It may be nil.
 	Skip func(path string, dir bool) bool
 
+	// Failed gets the error of each file that is not restored. The calls may be concurrent. It may be nil.
+	Failed func(path string, err error)
+
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
@@ -123,6 +126,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups),
 		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
+	x.log.OnFailure = o.Failed
 	x.findOwn()
 	err := x.run(ctx)
 	if err != nil {
@@ -486,7 +490,7 @@ func (p *packWants) split(n int) (parts [][]want) {
 func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
 	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
-	workers := max(3, store.Workers())
+	workers := max(3, x.st.Workers())
 
 	// A reader keeps the buffers of its largest segment, so only small reads can have many readers.
 	large := newReaders(workers)

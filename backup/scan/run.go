@@ -216,7 +216,7 @@ func newRun(o *Options) *run {
 func (n *run) store() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup
-	for range max(2, store.Workers()) {
+	for range max(2, n.st.Workers()) {
 		r := &reader{run: n, chunker: newChunker(n.st, n.w)}
 		n.readers = append(n.readers, r)
 		readers.Go(func() { n.w.Fail(r.loop(tasks)) })

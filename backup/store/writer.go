@@ -96,14 +96,14 @@ func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ct
 // NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
 func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
 	w := &Writer{s: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
-		jobs: make(chan *Job, Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
+		jobs: make(chan *Job, s.Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
 	w.trees.z = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	for range uploads {
 		w.free <- new(bytes.Buffer)
 		w.senders.Go(func() { w.Fail(w.send()) })
 	}
-	for range Workers() {
+	for range s.Workers() {
 		w.workers.Go(func() { w.Fail(w.work()) })
 	}
 	return w
