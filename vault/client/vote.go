@@ -27,7 +27,7 @@ func (e *OtherCode) Unwrap() error { return ErrFriendCode }
 
 // Code returns the code that this person reads out to the friends. It asks no server.
 func (c *Client) Code() (protocol.Code, error) {
-	known, err := load(c.Path)
+	known, err := c.load(c.Path)
 	if err != nil {
 		return "", err
 	}
@@ -92,7 +92,7 @@ func (s *session) wrongCode(code protocol.Code) error {
 
 // Inviters returns the friends whose lines let a person use the servers. It asks no server.
 func (c *Client) Inviters(name string) (names []string, err error) {
-	known, err := load(c.Path)
+	known, err := c.load(c.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 
 // OldKeyVotes reports whether the list has an older key of this person, and not the newest one. It asks no server.
 func (c *Client) OldKeyVotes() (bool, error) {
-	known, err := load(c.Path)
+	known, err := c.load(c.Path)
 	if err != nil {
 		return false, err
 	}

@@ -119,6 +119,22 @@ func CardCode(backupKey [32]byte, vault VaultID, card uint64) Code {
 	return newCode([15]byte(b[:15]))
 }
 
+// CardHalf derives the half of each card's code that an app keeps in the user's storage. The app's server keeps the
+// other half, which is the [Code.XOR] of the code and this half.
+func CardHalf(backupKey [32]byte) Code {
+	b := derive(backupKey, "coffer vault card half\n", nil)
+	return newCode([15]byte(b[:15]))
+}
+
+// XOR combines the first 15 characters of two valid codes. The result has a check character of its own.
+func (c Code) XOR(other Code) Code {
+	var b [15]byte
+	for i := range b {
+		b[i] = c[i] ^ other[i]
+	}
+	return newCode(b)
+}
+
 // CardMemory is the memory that [CardKey] uses, in KiB. Tests lower it.
 var CardMemory uint32 = 64 << 10
 
