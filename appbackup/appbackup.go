@@ -1,0 +1,166 @@
+// Package appbackup gives the users of an app end-to-end encrypted backups in their own storage. A key of 64 characters
+// or a password opens a backup. docs/PHONES.md is the guide, and package mobile adapts this package to gomobile.
+//
+// The app supplies a [Config], and gets a [Backup], which is in one of three states:
+//
+//	Off        TurnOnWithKey or TurnOnWithPassword lead to On; UnlockWithKey or UnlockWithPassword lead to Restoring
+//	Restoring  Restore leads to On
+//	On         Run makes a backup; SetPassword adds or changes the password
+//
+// TurnOff and Delete lead to Off from each state. Only one phone owns a backup: the one that has turned it on, or the
+// last one that has restored it.
+//
+// Each error matches exactly one [Code]. The app may be killed at any time. After an error or a kill, repeat the call
+// unless [Backup.Status] shows its result.
+package appbackup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"coffer/seal"
+)
+
+// Config describes the backup of one user on one phone.
+type Config struct {
+	// StateDir is the absolute path of a private folder for this user, which the system does not clear. The package
+	// creates it. It needs room for one export, and should be on the same file system as the app's databases.
+	StateDir string
+
+	// DeviceKey has 32 random bytes that never leave this phone. It encrypts the secrets in StateDir. With another
+	// DeviceKey, the backup is [Off].
+	DeviceKey []byte
+
+	// Drive stores the backup.
+	Drive Drive
+
+	// Data exports and imports the data that changes.
+	Data Data
+
+	// Files is optional. It is the absolute path of a folder with files that do not change, such as photos. It must not
+	// contain StateDir or be inside it, and must not contain a database.
+	Files string
+
+	// Account is optional, but a password needs it. Without it, a restore cannot notice that the drive has returned to
+	// an older state.
+	Account Account
+
+	// Progress is optional. Run and Restore call it several times a second, from another goroutine, with the bytes that
+	// they have finished and the bytes that they have found so far. Both numbers begin again for each part of the work.
+	Progress func(done, total int64)
+}
+
+// Data is the part of the app's data that changes, such as its databases.
+type Data interface {
+	// Export writes a consistent copy into the empty folder dir: at least one file, and only files and folders.
+	Export(ctx context.Context, dir string) error
+
+	// Import takes over a complete copy of what Export has written. It may move the files out of dir. After an error or
+	// a kill, the next Restore calls it again, with a new copy.
+	Import(ctx context.Context, dir string) error
+}
+
+// Account is the user's account on the server of the app. Calls report its errors as [ErrOffline], unless they match
+// [ErrDenied].
+type Account interface {
+	// Load returns the text of the last Save on any phone of this user, or "" if there was none.
+	Load(ctx context.Context) (note string, err error)
+
+	// Save stores a note of a few hundred bytes, which may be empty. A password is useless without this note. The note
+	// alone allows no guess of the password.
+	Save(ctx context.Context, note string) error
+
+	// Group returns the output of "coffer friends group" for the vault of this user. A user's vault must not change.
+	// Only a password needs Group and Ticket.
+	Group(ctx context.Context) (string, error)
+
+	// Ticket returns the result of [SignTicket], which the app's server computes. All three texts are hex digits.
+	Ticket(ctx context.Context, vault, owner string) (ticket string, err error)
+}
+
+// Backup is the backup of one user on one phone. It is safe for concurrent use, but runs one call at a time: a second
+// call, also from another process, returns [ErrBusy]. A call in the wrong [State] returns [ErrState].
+type Backup struct {
+	config Config
+	device *seal.Keys // encrypts the secrets in dir
+	dir    string     // in StateDir; its name depends on the device key
+
+	unanswered *passwordTry // may be nil; only the running call uses it
+}
+
+// phoneDirPrefix begins the name of each subfolder of StateDir.
+const phoneDirPrefix = "phone-"
+
+// Open returns the backup that c describes. It reads no file and sends no request. The error is [ErrInput].
+func Open(c Config) (*Backup, error) {
+	if err := c.check(); err != nil {
+		return nil, err
+	}
+
+	key, err := seal.KeyFromBytes(c.DeviceKey)
+	if err != nil {
+		return nil, fmt.Errorf("%w: DeviceKey: %v", ErrInput, err)
+	}
+	device := key.Keys(seal.StoreID{})
+	name := device.Derive("app state folder v1")
+
+	// A binding only lends the bytes.
+	c.DeviceKey = nil
+	dir := filepath.Join(c.StateDir, fmt.Sprintf("%s%x", phoneDirPrefix, name[:8]))
+	return &Backup{config: c, device: device, dir: dir}, nil
+}
+
+func (c *Config) check() error {
+	hasFiles := c.Files != ""
+	switch {
+	case !filepath.IsAbs(c.StateDir):
+		return fmt.Errorf("%w: StateDir must be an absolute path", ErrInput)
+	case hasFiles && !filepath.IsAbs(c.Files):
+		return fmt.Errorf("%w: Files must be an absolute path, or empty", ErrInput)
+	case hasFiles && nested(c.Files, c.StateDir):
+		return errNested
+	case len(c.DeviceKey) != seal.KeySize || bytes.Count(c.DeviceKey, c.DeviceKey[:1]) == seal.KeySize:
+		return fmt.Errorf("%w: DeviceKey must have 32 random bytes", ErrInput)
+	case c.Drive == nil || c.Data == nil:
+		return fmt.Errorf("%w: Drive and Data are required", ErrInput)
+	}
+	return nil
+}
+
+var errNested = fmt.Errorf("%w: StateDir and Files must not contain each other", ErrInput)
+
+// nested reports whether one of two absolute paths is inside the other, or equal to it.
+func nested(a, b string) bool {
+	withSlash := func(path string) string { return strings.TrimSuffix(filepath.ToSlash(filepath.Clean(path)), "/") + "/" }
+	return strings.HasPrefix(withSlash(a), withSlash(b)) || strings.HasPrefix(withSlash(b), withSlash(a))
+}
+
+// State says which methods of a [Backup] work.
+type State string
+
+// The states of a [Backup].
+const (
+	Off       State = "off"       // this phone has no key for a backup
+	Restoring State = "restoring" // it has the key, but not yet the data
+	On        State = "on"        // it makes backups
+)
+
+// Status is what a phone knows without a request.
+type Status struct {
+	State State
+	Last  time.Time // when the last complete backup began that this phone has made or restored; zero if there is none
+}
+
+// Status returns at once, also during another call. It sends no request. The error is [ErrFailed] if StateDir cannot be
+// read, or is damaged. [Backup.TurnOff] removes a damaged state.
+func (b *Backup) Status() (Status, error) {
+	s, err := b.loadState()
+	if err != nil {
+		return Status{}, coded(context.Background(), err)
+	}
+	return Status{State: s.State, Last: s.Last}, nil
+}

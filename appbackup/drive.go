@@ -1,0 +1,396 @@
+package appbackup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/upstream"
+	"coffer/upstream/retry"
+)
+
+// Drive is the storage of one user. It sees only encrypted data, sizes and times.
+//
+// Up to 32 goroutines call its methods at once. A failed request is repeated five times, unless its error matches
+// [ErrFull], [ErrDenied] or [fs.ErrNotExist]. A canceled call does not wait for its requests.
+type Drive interface {
+	// Put stores an object of up to 5 MiB, and returns its ID when the server has all of it. The ID must not be empty.
+	// It may be the name, if the drive replaces objects. Otherwise, the drive may keep older objects of this name. A name
+	// consists of a-z, 0-9, "-", "." and "/".
+	Put(ctx context.Context, name string, data []byte) (id string, err error)
+
+	// Get returns exactly length bytes of an object, from offset on. The range is inside the object, and is not empty.
+	// If the object does not exist, the error must match [fs.ErrNotExist].
+	Get(ctx context.Context, id string, offset, length int64) ([]byte, error)
+
+	// List returns all objects, in any order. It may lack the changes of the last hour. If it cannot return all objects,
+	// it must fail.
+	List(ctx context.Context) ([]Object, error)
+
+	// Delete deletes an object. If the object does not exist, it returns nil, or an error that matches [fs.ErrNotExist].
+	Delete(ctx context.Context, id string) error
+}
+
+// Object describes an object of a [Drive].
+type Object struct {
+	ID   string    // as Put has returned it
+	Name string    // as Put has got it
+	Size int64     // in bytes
+	Time time.Time // when the drive has received it
+}
+
+// listingLasts is how long a call relies on one listing.
+const listingLasts = 10 * time.Minute
+
+// driveBucket is a Drive as an [upstream.Bucket], during one call. It answers Head and List from one listing.
+type driveBucket struct {
+	drive  Drive
+	policy retry.Policy
+	failed func(error) // gets the error of each request that has failed for good, unless the drive is only full
+
+	mu      sync.Mutex // protects the following fields
+	listed  time.Time
+	objects map[string][]Object // by name, the oldest first
+	recent  recentChanges
+}
+
+func newDriveBucket(drive Drive, recentFile string, failed func(error)) *driveBucket {
+	return &driveBucket{
+		drive:  drive,
+		policy: retry.Policy{Retries: retry.Default},
+		failed: failed,
+		recent: recentChanges{file: recentFile},
+	}
+}
+
+// ask sends a request, and repeats it after temporary errors. Its errors are those of package upstream.
+func ask[T any](ctx context.Context, b *driveBucket, what string, request func() (T, error)) (result T, err error) {
+	// The system starts a backup again when the network is back, so a long task does not wait for it.
+	failures := 0
+	again := func(error) bool {
+		failures++
+		return failures <= b.policy.Retries
+	}
+
+	err = b.policy.Do(ctx, again, func() (err error) {
+		result, err = await(ctx, request)
+		if err == nil || ctx.Err() != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		return fmt.Errorf("%s: %w: %v", what, upstreamKind(err), err)
+	})
+	if ctx.Err() == nil && (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)) {
+		b.failed(err)
+	}
+	return result, err
+}
+
+// await returns the result of request, or returns early when ctx is done.
+func await[T any](ctx context.Context, request func() (T, error)) (none T, err error) {
+	if err := ctx.Err(); err != nil {
+		return none, err
+	}
+
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = request()
+		done <- err
+	}()
+
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}
+
+func upstreamKind(err error) error {
+	switch {
+	case errors.Is(err, ErrFull):
+		return upstream.ErrFull
+	case errors.Is(err, ErrDenied):
+		return upstream.ErrDenied
+	case errors.Is(err, fs.ErrNotExist):
+		return upstream.ErrNotExist
+	}
+	return upstream.ErrUnavailable
+}
+
+// onlyDenied makes each error temporary that does not match [ErrDenied]. So a failed listing is never an empty drive.
+func onlyDenied(err error) error {
+	if err == nil || errors.Is(err, ErrDenied) {
+		return err
+	}
+	return errors.New(err.Error())
+}
+
+// view calls read while it holds b.mu. If the last listing is too old, it lists the drive first.
+func (b *driveBucket) view(ctx context.Context, read func()) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	// The monotonic clock stands still while a phone sleeps.
+	if b.objects == nil || time.Since(b.listed.Round(0)).Abs() > listingLasts {
+		if err := b.list(ctx); err != nil {
+			return err
+		}
+	}
+	read()
+	return ctx.Err()
+}
+
+// list fills b.objects from a listing, and adds the recent changes of this phone. The caller holds b.mu.
+func (b *driveBucket) list(ctx context.Context) error {
+	began := time.Now()
+	all, err := ask(ctx, b, "Drive.List", func() ([]Object, error) {
+		all, err := b.drive.List(ctx)
+		if slices.ContainsFunc(all, func(o Object) bool { return o.ID == "" || o.Size < 0 }) {
+			return nil, errors.New("an object has no ID, or a negative size")
+		}
+		return slices.Clone(all), onlyDenied(err)
+	})
+	if err != nil {
+		return err
+	}
+
+	changes, err := b.recent.load()
+	if err != nil {
+		return err
+	}
+	changes, err = b.unlisted(ctx, changes, all)
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(all, func(a, b Object) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
+	b.listed = began
+	b.objects = make(map[string][]Object)
+	for _, o := range all {
+		b.apply(change{Object: o})
+	}
+	for _, c := range changes {
+		b.apply(c)
+	}
+	return nil
+}
+
+// unlisted returns the changes that a listing lacks. It asks for each of their objects, because the drive may have lost
+// the object, or may be another drive. A backup must not rely on such an object.
+func (b *driveBucket) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
+	listed := make(map[Object]bool)
+	for _, o := range listing {
+		listed[Object{ID: o.ID, Size: o.Size}] = true
+	}
+	changes = slices.DeleteFunc(changes, func(c change) bool { return !c.Deleted && listed[Object{ID: c.ID, Size: c.Size}] })
+
+	var requests errgroup.Group
+	requests.SetLimit(8)
+	for i, c := range changes {
+		if c.Deleted || c.Size == 0 {
+			continue
+		}
+		requests.Go(func() error {
+			_, err := b.read(ctx, c.Object, 0, 1)
+			if errors.Is(err, upstream.ErrNotExist) {
+				changes[i].Deleted = true
+				return nil
+			}
+			return err
+		})
+	}
+	return changes, requests.Wait()
+}
+
+// apply changes b.objects. The caller holds b.mu.
+func (b *driveBucket) apply(c change) {
+	b.objects[c.Name] = slices.DeleteFunc(b.objects[c.Name], func(o Object) bool { return o.ID == c.ID })
+	if !c.Deleted {
+		b.objects[c.Name] = append(b.objects[c.Name], c.Object)
+	}
+}
+
+// record notes a change that the drive has confirmed.
+func (b *driveBucket) record(c change) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.apply(c)
+	return b.recent.add(c)
+}
+
+// copies returns the objects with a name, the oldest first.
+func (b *driveBucket) copies(ctx context.Context, name string) (all []Object, err error) {
+	if err := upstream.CheckName(name); err != nil {
+		return nil, err
+	}
+	err = b.view(ctx, func() { all = slices.Clone(b.objects[name]) })
+	return all, err
+}
+
+func (b *driveBucket) newest(ctx context.Context, name string) (Object, error) {
+	all, err := b.copies(ctx, name)
+	if err != nil {
+		return Object{}, err
+	}
+	if len(all) == 0 {
+		return Object{}, fmt.Errorf("%s: %w", name, upstream.ErrNotExist)
+	}
+	return all[len(all)-1], nil
+}
+
+func (o Object) info() upstream.Info {
+	return upstream.Info{Name: o.Name, Size: o.Size, ModTime: o.Time, ETag: fmt.Sprint(o.ID, "-", o.Time.UnixNano())}
+}
+
+func (b *driveBucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+	o, err := b.newest(ctx, name)
+	return o.info(), err
+}
+
+func (b *driveBucket) Put(
+	ctx context.Context, name string, body io.Reader, size int64, options upstream.PutOptions,
+) (upstream.Info, error) {
+	if options.IfMatch != "" || options.Meta != nil {
+		return upstream.Info{}, errors.ErrUnsupported
+	}
+	old, err := b.copies(ctx, name)
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	if options.IfAbsent && len(old) > 0 {
+		return upstream.Info{}, upstream.ErrExists
+	}
+
+	// The drive gets a copy, because it may still read the data after a cancellation.
+	data := bytes.NewBuffer(make([]byte, 0, max(size, 0)))
+	if _, err := upstream.CopyBody(ctx, data, body, size); err != nil {
+		return upstream.Info{}, err
+	}
+	id, err := ask(ctx, b, "Drive.Put of "+name, func() (string, error) {
+		id, err := b.drive.Put(ctx, name, data.Bytes())
+		if err == nil && id == "" {
+			return "", errors.New("it has returned no ID")
+		}
+		if errors.Is(err, ErrFull) {
+			return "", err
+		}
+		return id, onlyDenied(err)
+	})
+	if err != nil {
+		return upstream.Info{}, err
+	}
+
+	stored := Object{ID: id, Name: name, Size: int64(data.Len()), Time: time.Now()}
+	if err := b.record(change{Object: stored}); err != nil {
+		return upstream.Info{}, err
+	}
+	return stored.info(), b.remove(ctx, slices.DeleteFunc(old, func(o Object) bool { return o.ID == id }))
+}
+
+func (b *driveBucket) Delete(ctx context.Context, name string) error {
+	all, err := b.copies(ctx, name)
+	if err != nil {
+		return err
+	}
+	return b.remove(ctx, all)
+}
+
+func (b *driveBucket) remove(ctx context.Context, objects []Object) error {
+	for _, o := range objects {
+		_, err := ask(ctx, b, "Drive.Delete of "+o.Name, func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) })
+		if err != nil && !errors.Is(err, upstream.ErrNotExist) {
+			return err
+		}
+
+		o.Time = time.Now()
+		if err := b.record(change{Object: o, Deleted: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *driveBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	o, err := b.newest(ctx, name)
+	if err != nil {
+		return nil, upstream.Info{}, err
+	}
+
+	off, n = upstream.CutRange(off, n, o.Size)
+	data, err := b.read(ctx, o, off, n)
+	if err != nil {
+		return nil, upstream.Info{}, err
+	}
+	return io.NopCloser(contextReader{ctx, bytes.NewReader(data)}), o.info(), nil
+}
+
+// read returns a range that is inside the object.
+func (b *driveBucket) read(ctx context.Context, o Object, offset, length int64) ([]byte, error) {
+	if length == 0 {
+		return nil, nil
+	}
+
+	return ask(ctx, b, "Drive.Get of "+o.Name, func() ([]byte, error) {
+		data, err := b.drive.Get(ctx, o.ID, offset, length)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, err
+		case err == nil && int64(len(data)) != length:
+			return nil, fmt.Errorf("it has returned %d bytes, not %d", len(data), length)
+		}
+		return data, onlyDenied(err)
+	})
+}
+
+// contextReader fails when ctx is done, as [upstream.Bucket] demands.
+type contextReader struct {
+	ctx  context.Context
+	data io.Reader
+}
+
+func (r contextReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return r.data.Read(p)
+}
+
+func (b *driveBucket) List(ctx context.Context, prefix, after string, visit func(upstream.Info) error) error {
+	var found []Object
+	err := b.view(ctx, func() {
+		for name, copies := range b.objects {
+			if len(copies) > 0 && name > after && strings.HasPrefix(name, prefix) {
+				found = append(found, copies[len(copies)-1])
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(found, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
+	for _, o := range found {
+		if err := visit(o.info()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *driveBucket) ListsLate() bool                     { return true }
+func (b *driveBucket) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
+func (b *driveBucket) Locker() upstream.Locker             { return nil }
+func (b *driveBucket) Close() error                        { return nil }

@@ -1,0 +1,180 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"coffer/keyring"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// profileHost is the host in the public profile of a phone's repository.
+const profileHost = "mobile app"
+
+// NewKey returns a key for the user to write down: four lines of 16 characters in groups of four. Each line ends with a
+// newline. It needs the state [Off], and sends no request. Until the state changes, each call returns the same key.
+func (b *Backup) NewKey(ctx context.Context) (key string, err error) {
+	err = b.do(ctx, Off, func(c *call, _ context.Context) error {
+		if err := c.prepareKey(); err != nil {
+			return err
+		}
+		key = keyring.PaperText(c.key)
+		return nil
+	})
+	return key, err
+}
+
+// prepareKey creates the key of a new backup, unless an earlier call has done so. That key may be on paper already.
+func (c *call) prepareKey() error {
+	if c.Key != nil {
+		return nil
+	}
+	if err := c.begin(seal.NewKey()); err != nil {
+		return err
+	}
+	return c.save()
+}
+
+// TurnOnWithKey changes the state from [Off] to [On]. Call [Backup.Run] next. typed is the result of [Backup.NewKey] as
+// the user has typed it again. Case, spaces, hyphens and line breaks do not matter.
+//
+// The error is [ErrInput] for a typing mistake, and [ErrWrongKey] for another key. It is [ErrExists] if the drive has
+// a backup, or if the account knows one.
+func (b *Backup) TurnOnWithKey(ctx context.Context, typed string) error {
+	return b.do(ctx, Off, func(c *call, ctx context.Context) error {
+		key, err := keyring.ParsePaper(typed)
+		if err != nil {
+			return err
+		}
+		if c.Key == nil || !key.Equal(c.key) {
+			return fmt.Errorf("%w: this is not the result of NewKey", ErrWrongKey)
+		}
+
+		if err := c.prepareRepository(ctx); err != nil {
+			return err
+		}
+		c.addMethod(keyring.MethodPaper)
+		return c.turnOn(ctx)
+	})
+}
+
+// prepareRepository chooses the repository of a new backup. It returns [ErrExists] if the user has another one.
+func (c *call) prepareRepository(ctx context.Context) error {
+	there, err := c.look(ctx)
+	if err == nil && there.Store != c.Profile.Store {
+		return fmt.Errorf("%w: the drive has a backup", ErrExists)
+	}
+	if err != nil && !errors.Is(err, keyring.ErrNoStore) {
+		return err
+	}
+
+	n, err := c.loadNote(ctx)
+	if err != nil {
+		return err
+	}
+	if len(n.without(c.Profile.Store).Entries) > 0 {
+		return fmt.Errorf("%w: the account knows a backup that is not in this drive", ErrExists)
+	}
+	if !c.Profile.Created.IsZero() {
+		return nil
+	}
+
+	target, err := keyring.LoadTarget(ctx, c.bucket)
+	if errors.Is(err, keyring.ErrNoStore) {
+		target = seal.NewStoreID()
+	} else if err != nil {
+		return err
+	}
+
+	// The state is saved before the first write, so that a repeated call recognises its own repository.
+	c.Profile = keyring.NewProfile(c.key.Repository(target), profileHost, time.Now())
+	return c.save()
+}
+
+func (c *call) addMethod(kind string) {
+	c.Profile = c.Profile.With(keyring.Method{Kind: kind, Since: time.Now().UTC()})
+}
+
+func (c *call) turnOn(ctx context.Context) error {
+	if err := c.syncKeyFiles(ctx); err != nil {
+		return err
+	}
+	if err := c.openRepo(); err != nil {
+		return err
+	}
+	if err := c.takeOver(ctx); err != nil {
+		return err
+	}
+	if err := c.eraseCopies(); err != nil {
+		return err
+	}
+
+	c.State = On
+	return c.save()
+}
+
+// syncKeyFiles writes the small public objects that are missing or out of date. The caller saves the state.
+func (c *call) syncKeyFiles(ctx context.Context) error {
+	_, err := keyring.LoadTarget(ctx, c.bucket)
+	if errors.Is(err, keyring.ErrNoStore) {
+		err = keyring.SaveTarget(ctx, c.bucket, c.keys().Target(), upstream.PutOptions{})
+	}
+	if err != nil {
+		return err
+	}
+
+	profile, err := keyring.SyncProfile(ctx, c.bucket, c.keys(), c.Profile)
+	if err != nil {
+		return err
+	}
+	c.Profile = profile
+	if !c.hasPassword() {
+		return nil
+	}
+	return c.syncHalf(ctx)
+}
+
+// UnlockWithKey changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It changes nothing in the drive
+// or the account. Case, spaces, hyphens and line breaks in typed do not matter.
+//
+// The error is [ErrInput] for a typing mistake, [ErrWrongKey] for the key of another backup, and [ErrNoBackup] if the
+// drive has none.
+func (b *Backup) UnlockWithKey(ctx context.Context, typed string) error {
+	return b.do(ctx, Off, func(c *call, ctx context.Context) error {
+		key, err := keyring.ParsePaper(typed)
+		if err != nil {
+			return err
+		}
+		target, _, err := keyring.Open(ctx, c.bucket, key)
+		if err != nil {
+			return err
+		}
+
+		if err := c.adopt(ctx, key, key.Repository(target)); err != nil {
+			return err
+		}
+		return c.save()
+	})
+}
+
+// adopt prepares the state [Restoring] for the repository of keys. The caller saves the state.
+func (c *call) adopt(ctx context.Context, key seal.Key, keys *seal.Keys) error {
+	profile, err := keyring.LoadProfile(ctx, c.bucket, keys, profileHost)
+	if err != nil {
+		return err
+	}
+	if err := c.begin(key); err != nil {
+		return err
+	}
+
+	c.State = Restoring
+	c.Profile = profile
+	return c.eraseCopies()
+}
+
+// TurnOff removes the key from this phone, in any state, and changes the state to [Off]. The backup and its password
+// stay. It sends no request.
+func (b *Backup) TurnOff(ctx context.Context) error { return b.locked(ctx, b.erase) }

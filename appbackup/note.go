@@ -1,0 +1,140 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"coffer/seal"
+)
+
+const noteVersion = 1
+
+// note is the text in the user's account. It normally has one entry. A restore while the user is signed in to another
+// account adds a second entry, so that the card of the first one is not lost.
+type note struct {
+	Version int     `json:"coffer"`
+	Entries []entry `json:"backups"`
+}
+
+// entry describes one repository.
+type entry struct {
+	Repository seal.StoreID `json:"repository"`
+	Claim      claim        `json:"claim"`           // of the owner
+	Newest     position     `json:"newest,omitzero"` // the newest complete backup
+	Card       string       `json:"card,omitempty"`  // its code is masked with the object halfName
+}
+
+// of returns the entry of a repository, or the zero value.
+func (n note) of(repository seal.StoreID) entry {
+	for _, e := range n.Entries {
+		if e.Repository == repository {
+			return e
+		}
+	}
+	return entry{}
+}
+
+func (n note) has(repository seal.StoreID) bool { return n.of(repository).Claim != "" }
+
+func (n note) without(repository seal.StoreID) note {
+	others := slices.DeleteFunc(slices.Clone(n.Entries), func(e entry) bool { return e.Repository == repository })
+	return note{Entries: others}
+}
+
+// accountError gives an error of the Account a code.
+func accountError(method string, err error) error {
+	code := ErrOffline
+	if errors.Is(err, ErrDenied) {
+		code = ErrDenied
+	}
+	return fmt.Errorf("%w: Account.%s: %v", code, method, err)
+}
+
+// loadNote returns a note without entries if there is no account, or if it has no note.
+func (c *call) loadNote(ctx context.Context) (note, error) {
+	if c.config.Account == nil {
+		return note{}, nil
+	}
+	text, err := c.config.Account.Load(ctx)
+	if err != nil {
+		return note{}, accountError("Load", err)
+	}
+	if text == "" {
+		return note{}, nil
+	}
+
+	var n note
+	err = json.Unmarshal([]byte(text), &n)
+	if n.Version > noteVersion {
+		return note{}, errors.New("a newer version of the app has written the note in the account")
+	}
+	invalid := func(e entry) bool { return !e.Claim.valid() }
+	if err != nil || n.Version != noteVersion || slices.ContainsFunc(n.Entries, invalid) {
+		return note{}, fmt.Errorf("%w: Account.Load has returned a text that is no note", ErrInput)
+	}
+	return n, nil
+}
+
+func (c *call) saveNote(ctx context.Context, n note) (err error) {
+	if c.config.Account == nil {
+		return nil
+	}
+
+	var text []byte
+	if len(n.Entries) > 0 {
+		n.Version = noteVersion
+		if text, err = json.Marshal(n); err != nil {
+			return fmt.Errorf("encoding the note: %w", err)
+		}
+	}
+	if err := c.config.Account.Save(ctx, string(text)); err != nil {
+		return accountError("Save", err)
+	}
+	return nil
+}
+
+// ownNote returns the note, or [ErrMoved] if it shows that this phone is not the owner.
+func (c *call) ownNote(ctx context.Context) (note, error) {
+	n, err := c.loadNote(ctx)
+	switch {
+	case err != nil:
+		return note{}, err
+	case len(n.Entries) > 0 && !n.has(c.Profile.Store):
+		return note{}, fmt.Errorf("%w: the account belongs to another backup", ErrMoved)
+	case n.of(c.Profile.Store).Claim > c.Claim:
+		return note{}, errRestoredElsewhere
+	}
+	return n, nil
+}
+
+// updateNote is like saveEntry, but only if this phone is still the owner.
+func (c *call) updateNote(ctx context.Context, newest position) error {
+	n, err := c.ownNote(ctx)
+	if err != nil {
+		return err
+	}
+	return c.saveEntry(ctx, n, newest)
+}
+
+// saveEntry saves n with this phone's claim and card, and with the backup newest. It keeps the old card if this phone
+// knows none, and the old backup if newest is zero.
+func (c *call) saveEntry(ctx context.Context, n note, newest position) error {
+	old := n.of(c.Profile.Store)
+	updated := entry{
+		Repository: c.Profile.Store,
+		Claim:      c.Claim,
+		Newest:     cmp.Or(newest, old.Newest),
+		Card:       cmp.Or(c.Card, old.Card),
+	}
+	if updated == old {
+		return nil
+	}
+
+	n = n.without(c.Profile.Store)
+	n.Entries = append(n.Entries, updated)
+	return c.saveNote(ctx, n)
+}

@@ -1,0 +1,219 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+)
+
+// RestoreOptions choose what [Backup.Restore] restores. The zero value is the newest complete backup, without any loss.
+type RestoreOptions struct {
+	// Before, unless it is zero, chooses the newest backup that began before this time. To return to an earlier day, call
+	// TurnOff, unlock the backup again, and set Before.
+	Before time.Time
+
+	// AcceptDamage continues although the drive lacks newer backups, or parts of Files. Set it only after ErrDamaged, and
+	// after asking the user. It never accepts a damaged export, a failed request, or an error of the phone's storage.
+	AcceptDamage bool
+}
+
+// Restore changes the state from [Restoring] to [On]. It adds the files that [Config.Files] lacks, and never replaces
+// one. It then downloads the whole export, makes this phone the owner of the backup, and calls [Data.Import]. A repeated
+// call keeps the files that an earlier call has restored.
+//
+// The error is [ErrNoBackup] if no backup was finished, or none before o.Before. It is [ErrDamaged] if data is damaged or
+// missing, or if the account knows a newer backup than the drive. A drive that lists late causes this for up to an hour
+// after a backup. If the export is damaged, set o.Before to restore an earlier backup.
+func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
+	return b.do(ctx, Restoring, func(c *call, ctx context.Context) error {
+		if err := c.openRepo(); err != nil {
+			return err
+		}
+		chosen, newest, err := c.chooseBackup(ctx, o)
+		if err != nil {
+			return err
+		}
+
+		lostFiles, err := c.restoreFiles(ctx, chosen, o.AcceptDamage)
+		if err != nil {
+			return err
+		}
+		if err := c.restoreExport(ctx, chosen); err != nil {
+			return err
+		}
+
+		if err := snapshot.Continue(c.dir, newest, time.Time{}); err != nil {
+			return fmt.Errorf("continuing the history of the backups: %w", err)
+		}
+		if !lostFiles {
+			c.repo.Settle(chosen)
+		}
+		if err := c.takeOver(ctx); err != nil {
+			return err
+		}
+		return c.importExport(ctx, chosen)
+	})
+}
+
+// chooseBackup returns the backup to restore, and the newest complete backup in the drive.
+func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newest *backup.Snapshot, err error) {
+	n, err := c.loadNote(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	noted := n.of(c.Profile.Store).Newest
+
+	all, problem := c.repo.Snapshots(ctx)
+	if problem != nil && !isDamage(problem) {
+		return nil, nil, problem
+	}
+	all = slices.DeleteFunc(all, func(s *backup.Snapshot) bool { return s.Incomplete || claimOf(s) == "" })
+
+	var stored position
+	for _, s := range all {
+		if positionOf(s).after(stored) {
+			newest = s
+			stored = positionOf(s)
+		}
+	}
+	if noted.after(stored) && !o.AcceptDamage {
+		return nil, nil, fmt.Errorf("%w: the drive lacks the backup of %s", ErrDamaged, noted.Time.Format(time.RFC3339))
+	}
+
+	candidates := c.candidates(all, o.Before)
+	if len(candidates) == 0 && problem != nil {
+		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, problem)
+	}
+	if len(candidates) == 0 {
+		return nil, nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
+	}
+
+	plan, err := choose.Choose(ctx, candidates, choose.Request{Path: source})
+	if err != nil {
+		return nil, nil, fmt.Errorf("choosing a backup: %w", err)
+	}
+	chosen = plan.Parts[0].Backup.Snapshot
+	switch {
+	case o.AcceptDamage:
+	case snapshot.MayHide(problem, chosen):
+		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, problem)
+	case len(plan.Gaps) > 0:
+		return nil, nil, fmt.Errorf("%w: %s", ErrDamaged, plan.Gaps[0].Text)
+	}
+	return chosen, newest, ctx.Err()
+}
+
+// candidates returns the backups of the greatest claim that has one before a time. A zero time means any time.
+func (c *call) candidates(complete []*backup.Snapshot, before time.Time) (all []choose.Backup) {
+	var greatest claim
+	for _, s := range complete {
+		tooLate := !before.IsZero() && !s.Time.Before(before)
+		if tooLate || claimOf(s) < greatest {
+			continue
+		}
+		if claimOf(s) > greatest {
+			greatest = claimOf(s)
+			all = nil
+		}
+		all = append(all, choose.Backup{Snapshot: s, Top: source, Repo: c.repo.Browser})
+	}
+	return all
+}
+
+// isDamage reports whether the content of the drive has caused an error, and not a request or this phone.
+func isDamage(err error) bool {
+	kinds := []error{backup.ErrBadSnapshot, backup.ErrRollback, backup.ErrNeverSaved, snapshot.ErrBadRemoval}
+	return store.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+}
+
+// restoreFiles adds the missing files to Files. It reports whether it has given up damaged files.
+func (c *call) restoreFiles(ctx context.Context, s *backup.Snapshot, acceptDamage bool) (lost bool, err error) {
+	_, err = c.repo.Stat(ctx, s, "/"+filesName)
+	if errors.Is(err, backup.ErrNoPath) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if c.config.Files == "" {
+		return false, fmt.Errorf("%w: the backup has files, but Config.Files is empty", ErrInput)
+	}
+
+	exists := func(path string, dir bool) bool {
+		info, err := os.Lstat(filepath.Join(c.config.Files, strings.TrimPrefix(path, filesName+"/")))
+		return err == nil && !(dir && info.IsDir())
+	}
+	err = c.restoreArea(ctx, s, backup.RestoreOptions{To: c.config.Files, Paths: []string{filesName}, Skip: exists})
+	if acceptDamage && errors.Is(err, ErrDamaged) {
+		return true, nil
+	}
+	return false, err
+}
+
+func (c *call) restoreExport(ctx context.Context, s *backup.Snapshot) error {
+	// An interrupted Import may have changed the last copy.
+	if err := os.RemoveAll(c.path(exportDir)); err != nil {
+		return fmt.Errorf("removing the last export: %w", err)
+	}
+
+	err := c.restoreArea(ctx, s, backup.RestoreOptions{To: c.path(exportDir), Paths: []string{exportName}})
+	if errors.Is(err, ErrDamaged) {
+		return fmt.Errorf("%w, in the export of %s", err, s.Time.UTC().Format(time.RFC3339))
+	}
+	return err
+}
+
+// restoreArea restores one folder of a snapshot. It returns [ErrDamaged] only if damage is the reason for each file that
+// is missing.
+func (c *call) restoreArea(ctx context.Context, s *backup.Snapshot, o backup.RestoreOptions) error {
+	var once sync.Once
+	var failure error
+	o.Failed = func(path string, err error) {
+		if !isDamage(err) {
+			once.Do(func() { failure = fmt.Errorf("%w: restoring %s: %v", ErrFailed, path, err) })
+		}
+	}
+	o.Strip = true
+	o.Merge = true
+	o.Progress = c.progress
+
+	report, err := c.repo.Restore(ctx, s, o)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case failure != nil:
+		return failure
+	case errors.Is(err, backup.ErrNeverSaved):
+		return fmt.Errorf("%w: %v", ErrDamaged, err)
+	case err != nil:
+		return err
+	case len(report.Failed) > 0:
+		first := report.Failed[0]
+		return fmt.Errorf("%w: %d files cannot be restored, such as %s: %s", ErrDamaged, len(report.Failed), first.Path, first.Err)
+	}
+	return nil
+}
+
+func (c *call) importExport(ctx context.Context, s *backup.Snapshot) error {
+	if err := c.config.Data.Import(ctx, c.path(exportDir)); err != nil {
+		return fmt.Errorf("%w: Import: %v", ErrFailed, err)
+	}
+	if err := os.RemoveAll(c.path(exportDir)); err != nil {
+		return fmt.Errorf("removing the export: %w", err)
+	}
+
+	c.State = On
+	c.Last = s.Time
+	return c.save()
+}

@@ -1,0 +1,187 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/loss"
+	"coffer/upstream"
+)
+
+// checkpointEvery is how much work a kill wastes at most, apart from the packs that are on their way. Tests
+// shorten it.
+var checkpointEvery = 30 * time.Second
+
+// Run makes a backup. It needs the state [On]. Call it each night, or more often. A killed Run keeps what it has stored
+// until about 30 seconds before, and the next Run continues.
+//
+// Once in 20 hours, Run then does the upkeep. It checks the password, reads 1/26 of the stored data, and repairs damage.
+// It keeps the last backup of 7 days and of 4 weeks, and for 30 days the last backup before many files were deleted. It
+// deletes the backups of earlier phones 30 days after the first backup of this phone.
+//
+// [ErrMoved] means that another phone owns the backup. [ErrNoBackup] means that the backup was deleted, or that this is
+// another drive. [ErrInput] means that Export has written nothing, or that Files is missing or contains a database. If
+// Files contains a database or an unreadable file, Run stores all other data, but the backup does not count as complete.
+//
+// After an error of the account or the upkeep, [Backup.Status] shows the new backup. In this case, [ErrDamaged] means
+// that the drive has lost older backups. [ErrFailed] may mean that too few servers of the vault can return the key.
+func (b *Backup) Run(ctx context.Context) error { return b.do(ctx, On, (*call).run) }
+
+func (c *call) run(ctx context.Context) error {
+	if err := c.openRepo(); err != nil {
+		return err
+	}
+	if err := c.checkOwner(ctx); err != nil {
+		return err
+	}
+
+	// An account that does not answer must not prevent the backup. The update of the note reports it.
+	if _, err := c.ownNote(ctx); errors.Is(err, ErrMoved) {
+		return err
+	}
+
+	s, err := c.backUp(ctx)
+	if errors.Is(err, upstream.ErrFull) && isDue(c.Maintained) {
+		// Only the upkeep frees space. If it fails, too, the full drive is still the reason.
+		_ = c.clean(ctx)
+	}
+	if s == nil {
+		return err
+	}
+	return c.afterBackup(ctx, s, err)
+}
+
+// afterBackup records a new snapshot, and does the upkeep. lacking says why the snapshot is not whole, or is nil.
+func (c *call) afterBackup(ctx context.Context, s *backup.Snapshot, lacking error) error {
+	noteErr := c.updateNote(ctx, positionOf(s))
+	if errors.Is(noteErr, ErrMoved) {
+		return noteErr
+	}
+
+	// The drive and the password do not depend on each other, so an error in one does not end the care for the other.
+	var driveErr, vaultErr error
+	if isDue(c.Maintained) {
+		driveErr = c.maintain(ctx, lacking == nil)
+	}
+	if isDue(c.VaultChecked) && c.hasPassword() {
+		vaultErr = c.checkVault(ctx)
+	}
+	return cmp.Or(driveErr, lacking, noteErr, vaultErr)
+}
+
+// backUp stores a snapshot, and advances the status. If the snapshot lacks some of Files, backUp returns it with an
+// error, and the status stays.
+func (c *call) backUp(ctx context.Context) (*backup.Snapshot, error) {
+	if err := c.checkFiles(); err != nil {
+		return nil, err
+	}
+
+	// If the export cannot be removed now, the next run reports it.
+	defer os.RemoveAll(c.path(exportDir))
+	if err := c.export(ctx); err != nil {
+		return nil, err
+	}
+
+	files := newAppSource(c.path(exportDir), c.config.Files, c.stop)
+	s, report, err := c.repo.Backup(ctx, backup.BackupOptions{
+		Source:     source,
+		Path:       source,
+		Host:       string(c.Claim),
+		Files:      files,
+		WatchFiles: true,
+		Every:      checkpointEvery,
+		Progress:   c.progress,
+
+		// The app knows its deletions, so a large loss only sets a pin.
+		Losses: loss.Options{Cache: c.lossCache(), Accept: true},
+	})
+	if errors.Is(err, backup.ErrUnconfirmed) {
+		return s, err
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if files.files != nil && files.files.database.Load() != nil {
+		const text = "%w: Files contains the database %s; move it out of Files, and copy it in Export"
+		return s, fmt.Errorf(text, ErrInput, *files.files.database.Load())
+	}
+	if len(report.Failed) > 0 {
+		first := report.Failed[0]
+		return s, fmt.Errorf("%w: reading %s: %s", ErrFailed, first.Path, first.Err)
+	}
+
+	c.Last = s.Time
+	c.First = cmp.Or(c.First, s.Time)
+	return s, c.save()
+}
+
+func (c *call) lossCache() *loss.Cache {
+	return &loss.Cache{Dir: filepath.Join(c.path(cacheDir), "losses")}
+}
+
+func (c *call) progress(p backup.Progress) {
+	if c.config.Progress != nil {
+		c.config.Progress(p.Bytes, p.AllBytes)
+	}
+}
+
+// checkFiles returns [ErrInput] unless Files is a folder apart from StateDir. Open has only compared their names.
+func (c *call) checkFiles() error {
+	if c.config.Files == "" {
+		return nil
+	}
+
+	files, err := filepath.EvalSymlinks(c.config.Files)
+	if err != nil {
+		return fmt.Errorf("%w: Files: %v", ErrInput, err)
+	}
+	if info, err := os.Stat(files); err != nil || !info.IsDir() {
+		return fmt.Errorf("%w: Files is not a folder", ErrInput)
+	}
+	stateDir, err := filepath.EvalSymlinks(c.config.StateDir)
+	if err != nil {
+		return err
+	}
+	if nested(files, stateDir) {
+		return errNested
+	}
+	return nil
+}
+
+// export lets the app fill an empty folder.
+func (c *call) export(ctx context.Context) error {
+	dir := c.path(exportDir)
+	if err := os.RemoveAll(dir); err != nil {
+		return fmt.Errorf("removing the last export: %w", err)
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	if err := c.config.Data.Export(ctx, dir); err != nil {
+		return fmt.Errorf("%w: Export: %v", ErrFailed, err)
+	}
+
+	files := 0
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil || entry.IsDir():
+			return err
+		case !entry.Type().IsRegular():
+			return fmt.Errorf("%w: Export has written %s, which is not a regular file", ErrInput, entry.Name())
+		}
+		files++
+		return nil
+	})
+	if err == nil && files == 0 {
+		return fmt.Errorf("%w: Export has written nothing", ErrInput)
+	}
+	return err
+}

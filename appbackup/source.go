@@ -1,0 +1,196 @@
+package appbackup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+
+	"coffer/backup/osfs"
+	"coffer/backup/scan"
+	"coffer/backup/tree"
+)
+
+// Each snapshot has the same paths, because iOS moves the real folders at each update of the app.
+const (
+	source     = "/app"
+	exportName = "export"
+	filesName  = "files"
+)
+
+// appSource is the top directory of a snapshot. It implements [scan.Dir].
+type appSource struct {
+	export, files *area // files may be nil
+}
+
+// area is the export, or the folder Files.
+type area struct {
+	path string
+
+	// failed gets each error of the export. The engine would keep the file of the last backup, which does not fit the
+	// other files. It is nil for Files.
+	failed func(error)
+
+	// salt changes the inodes of the export in each run, so that the engine reads it even if times and sizes are the same.
+	salt uint64
+
+	database atomic.Pointer[string] // the name of a database in Files that was left out
+}
+
+func newAppSource(export, files string, exportFailed func(error)) *appSource {
+	s := &appSource{export: &area{path: export, failed: exportFailed, salt: rand.Uint64()}}
+	if files != "" {
+		s.files = &area{path: files}
+	}
+	return s
+}
+
+func (s *appSource) Names() ([]string, error) {
+	if s.files == nil {
+		return []string{exportName}, nil
+	}
+	return []string{exportName, filesName}, nil
+}
+
+func (s *appSource) Dir(name string) (scan.Dir, error) {
+	var a *area
+	switch name {
+	case "", exportName:
+		a = s.export
+	case filesName:
+		a = s.files
+	}
+	if a == nil {
+		return nil, fs.ErrNotExist
+	}
+
+	dir, err := osfs.Open(a.path)
+	if err != nil {
+		return nil, a.report(err)
+	}
+	return areaDir{a, dir}, nil
+}
+
+func (s *appSource) Stat(name string, e *tree.Entry) error {
+	dir, err := s.Dir(name)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+
+	own := e.Name
+	err = dir.Stat("", e)
+	e.Name = own
+	return err
+}
+
+func (*appSource) Details(string, *tree.Entry) error { return nil }
+func (*appSource) File(string) (scan.File, error)    { return nil, fs.ErrNotExist }
+func (*appSource) Close() error                      { return nil }
+
+func (a *area) isExport() bool { return a.failed != nil }
+
+// report returns err. The engine also asks for names that need not exist.
+func (a *area) report(err error) error {
+	if a.isExport() && err != nil && err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
+		a.failed(fmt.Errorf("%w: reading the export: %v", ErrFailed, err))
+	}
+	return err
+}
+
+// simplify removes what another phone cannot use: owners, extended attributes, hard links and mounts.
+func (a *area) simplify(e *tree.Entry) {
+	e.UID = osfs.UnknownID
+	e.GID = osfs.UnknownID
+	e.Xattrs = nil
+	e.Flags &^= tree.Linked | tree.Mounted
+	e.Device = 0
+	if e.Type == tree.File {
+		e.Inode ^= a.salt
+	}
+}
+
+// areaDir is a directory of an area. It implements [scan.Dir].
+type areaDir struct {
+	*area
+	dir *osfs.Dir
+}
+
+func (d areaDir) Close() error { return d.dir.Close() }
+
+func (d areaDir) Names() ([]string, error) {
+	names, err := d.dir.Names()
+	return names, d.report(err)
+}
+
+func (d areaDir) Stat(name string, e *tree.Entry) error {
+	defer d.simplify(e)
+	return d.report(d.dir.Stat(name, e))
+}
+
+// Details adds only the target of a symlink.
+func (d areaDir) Details(name string, e *tree.Entry) error {
+	if e.Type != tree.Symlink {
+		return nil
+	}
+	defer d.simplify(e)
+	return d.report(d.dir.Details(name, e))
+}
+
+func (d areaDir) Dir(name string) (scan.Dir, error) {
+	sub, err := d.dir.Dir(name)
+	if err != nil {
+		return nil, d.report(err)
+	}
+	return areaDir{d.area, sub}, nil
+}
+
+// File never opens a database in Files, or its logs. A process that closes any descriptor of a file loses its locks on
+// this file, so the app could corrupt the database.
+func (d areaDir) File(name string) (scan.File, error) {
+	if database, ok := d.liveDatabase(name); ok {
+		d.database.Store(&database)
+		return nil, fmt.Errorf("%s is a database in use", database)
+	}
+
+	file, err := d.dir.File(name)
+	if err != nil {
+		return nil, d.report(err)
+	}
+	return areaFile{d.area, file}, nil
+}
+
+// liveDatabase returns the database in Files to which a file belongs, if that database has a log.
+func (d areaDir) liveDatabase(name string) (database string, ok bool) {
+	if d.isExport() {
+		return "", false
+	}
+
+	exists := func(name string) bool { return d.dir.Stat(name, new(tree.Entry)) == nil }
+	if database, isLog := osfs.DatabaseOf(name); isLog && exists(database) {
+		return database, true
+	}
+	return name, slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return exists(name + suffix) })
+}
+
+// areaFile implements [scan.File].
+type areaFile struct {
+	*area
+	file *osfs.File
+}
+
+func (f areaFile) Close() error              { return f.file.Close() }
+func (f areaFile) Details(*tree.Entry) error { return nil }
+
+func (f areaFile) Read(p []byte) (int, error) {
+	n, err := f.file.Read(p)
+	return n, f.report(err)
+}
+
+func (f areaFile) Stat(e *tree.Entry) error {
+	defer f.simplify(e)
+	return f.report(f.file.Stat(e))
+}

@@ -1,0 +1,231 @@
+package appbackup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"coffer/backup"
+	"coffer/internal/durable"
+	"coffer/internal/flock"
+	"coffer/keyring"
+	"coffer/seal"
+)
+
+// Files and folders in StateDir.
+const (
+	lockFile   = "lock"
+	recentFile = "recent.json" // outlasts TurnOff, because the drive may not list this phone's last changes yet
+)
+
+// Files and folders in the subfolder of a device key.
+const (
+	stateFile = "state" // encrypted
+	vaultFile = "vault" // encrypted
+	exportDir = "export"
+	cacheDir  = "cache" // not in the system's caches, because a prune counts its waiting time here
+)
+
+const stateVersion = 1
+
+// state is the content of stateFile. So each change of the state is one atomic write.
+type state struct {
+	Version int       `json:"version"`
+	State   State     `json:"state"`
+	Last    time.Time `json:"last,omitzero"`
+
+	// While the state is Off, these fields belong to a backup that is being turned on.
+	Key     []byte          `json:"key,omitempty"`
+	Profile keyring.Profile `json:"profile,omitzero"`
+	Claim   claim           `json:"claim,omitempty"`
+	Card    string          `json:"card,omitempty"` // as in the note; empty until this phone has asked the vault
+
+	First        time.Time `json:"first,omitzero"`         // when this phone has completed its first backup
+	Maintained   time.Time `json:"maintained,omitzero"`    // when the upkeep of the drive has last finished
+	VaultChecked time.Time `json:"vault_checked,omitzero"` // when the password has last worked
+	CheckFrom    uint32    `json:"check_from,omitzero"`    // where the next check begins to read
+}
+
+func (b *Backup) path(name string) string { return filepath.Join(b.dir, name) }
+
+func (b *Backup) loadState() (state, error) {
+	sealed, err := os.ReadFile(b.path(stateFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return state{State: Off}, nil
+	}
+	if err != nil {
+		return state{}, fmt.Errorf("reading the state: %w", err)
+	}
+
+	// The decoder's error may contain a part of the key.
+	var s state
+	plain, err := b.device.Open(stateFile, sealed)
+	if err != nil || json.Unmarshal(plain, &s) != nil {
+		return state{}, fmt.Errorf("%s is damaged; turn the backup off, and unlock it again", b.path(stateFile))
+	}
+	if s.Version != stateVersion {
+		return state{}, fmt.Errorf("a newer version of the app has written %s", b.path(stateFile))
+	}
+	return s, nil
+}
+
+// call is one running method of a Backup.
+type call struct {
+	*Backup
+	state
+
+	bucket *driveBucket
+	key    seal.Key     // set if the state has a Key
+	repo   *backup.Repo // nil until openRepo is called
+
+	// stop ends the context of the call. The call then fails with this cause.
+	stop context.CancelCauseFunc
+}
+
+// anyState lets [Backup.do] accept each state.
+const anyState State = ""
+
+// locked runs work while no other call uses StateDir, and gives its error a code.
+func (b *Backup) locked(ctx context.Context, work func() error) (err error) {
+	defer func() { err = coded(ctx, err) }()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := durable.MkdirAll(b.config.StateDir, 0o700); err != nil {
+		return fmt.Errorf("creating StateDir: %w", err)
+	}
+
+	unlock, err := flock.TryLock(filepath.Join(b.config.StateDir, lockFile))
+	if errors.Is(err, flock.ErrLocked) {
+		return fmt.Errorf("%w: another call is running", ErrBusy)
+	}
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return work()
+}
+
+// do runs work if the backup is in the wanted state.
+//
+// The engine continues after some failed requests, and may take them for damage. So the first request that fails for
+// good ends the context of work, and its error is the error of the call.
+func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.Context) error) error {
+	return b.locked(ctx, func() error {
+		s, err := b.loadState()
+		if err != nil {
+			return err
+		}
+		if wanted != anyState && s.State != wanted {
+			return fmt.Errorf("%w: the backup is %q, not %q", ErrState, s.State, wanted)
+		}
+
+		ctx, stop := context.WithCancelCause(ctx)
+		defer stop(nil)
+		c := &call{Backup: b, state: s, stop: stop}
+		c.bucket = newDriveBucket(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), stop)
+		if s.Key != nil {
+			if c.key, err = seal.KeyFromBytes(s.Key); err != nil {
+				return err
+			}
+		}
+
+		err = work(c, ctx)
+		if err != nil && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return err
+	})
+}
+
+func (c *call) save() error {
+	c.Version = stateVersion
+	plain, err := json.Marshal(c.state)
+	if err != nil {
+		return fmt.Errorf("encoding the state: %w", err)
+	}
+
+	if err := durable.WriteFile(c.path(stateFile), c.device.Seal(stateFile, plain), 0o600); err != nil {
+		return fmt.Errorf("saving the state: %w", err)
+	}
+	return nil
+}
+
+// begin replaces all that this phone knows by a key. The caller saves the state.
+func (c *call) begin(key seal.Key) error {
+	if err := c.erase(); err != nil {
+		return err
+	}
+
+	raw := key.Bytes()
+	c.key = key
+	c.state = state{State: Off, Key: raw[:]}
+	return durable.MkdirAll(c.dir, 0o700)
+}
+
+// erase removes the key, and then all other files of this device key.
+func (b *Backup) erase() error {
+	if err := durable.Remove(b.path(stateFile)); err != nil {
+		return fmt.Errorf("removing the key: %w", err)
+	}
+	return os.RemoveAll(b.dir)
+}
+
+// eraseCopies removes the states of other device keys. The system may have copied them from another phone.
+func (b *Backup) eraseCopies() error {
+	entries, err := os.ReadDir(b.config.StateDir)
+	if err != nil {
+		return err
+	}
+
+	for _, entry := range entries {
+		dir := filepath.Join(b.config.StateDir, entry.Name())
+		if !strings.HasPrefix(entry.Name(), phoneDirPrefix) || dir == b.dir {
+			continue
+		}
+		if err := os.RemoveAll(dir); err != nil {
+			return fmt.Errorf("removing the state of another phone: %w", err)
+		}
+	}
+	return nil
+}
+
+// keys returns the keys of this phone's repository.
+func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Store) }
+
+// These limit the memory of a run. Small packs also limit the data that a kill wastes.
+const (
+	packSize = 4 << 20
+	cores    = 2
+)
+
+// openRepo sets c.repo. It sends no request.
+func (c *call) openRepo() (err error) {
+	c.repo, err = backup.Open(backup.Config{
+		Bucket:   keyring.Repository(c.bucket, c.Profile.Store),
+		Keys:     c.keys(),
+		CacheDir: c.path(cacheDir),
+		StateDir: c.dir,
+		PackSize: packSize,
+		Cores:    cores,
+	})
+	return err
+}
+
+// look returns the profile of the newest repository in the drive. It is not verified. The error is [keyring.ErrNoStore]
+// if the drive has no repository.
+func (c *call) look(ctx context.Context) (keyring.Profile, error) {
+	public, err := keyring.Look(ctx, c.bucket)
+
+	// Look takes a profile that it cannot read for a lost one.
+	if ctx.Err() != nil {
+		return keyring.Profile{}, ctx.Err()
+	}
+	return public.Profile, err
+}

@@ -1,0 +1,143 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/maintenance"
+)
+
+const (
+	// upkeepEvery is less than a day, so that the upkeep runs each night, although the system varies the hour.
+	upkeepEvery = 20 * time.Hour
+
+	// checkWidth selects 1/26 of the packs.
+	checkWidth = maintenance.WholeWidth/26 + 1
+
+	// earlierPhonesStay is how long the backups of earlier phones outlast the first backup of this one.
+	earlierPhonesStay = 30 * 24 * time.Hour
+)
+
+var keep = backup.Keep{Daily: 7, Weekly: 4}
+
+// isDue reports whether the upkeep should run again. A time in the future comes from a wrong clock.
+func isDue(last time.Time) bool { return time.Since(last).Abs() >= upkeepEvery }
+
+// maintain checks and repairs the repository, and deletes old backups. whole says that this run has saved all files.
+func (c *call) maintain(ctx context.Context, whole bool) error {
+	// The backup may have taken hours.
+	if err := c.checkOwner(ctx); err != nil {
+		return err
+	}
+	if err := c.syncKeyFiles(ctx); err != nil {
+		return err
+	}
+
+	part := maintenance.Part{From: c.CheckFrom, Width: checkWidth}
+	report, err := c.repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
+	if err != nil {
+		return err
+	}
+	lost := len(report.Rollbacks) > 0
+	if len(report.Problems) > 0 {
+		gaveUp, err := c.repair(ctx, part)
+		if err != nil {
+			return err
+		}
+		lost = lost || gaveUp
+	}
+
+	// Nobody can ask the user of a phone to bring backups back. Until their loss is accepted, a prune frees nothing.
+	if deleted, _ := c.repo.Deleted(); lost || len(deleted) > 0 {
+		lost = true
+		c.repo.Accept()
+	}
+
+	// Backups that lack files must not displace the last ones that have all files.
+	if whole {
+		if err := c.clean(ctx); err != nil {
+			return err
+		}
+	}
+
+	c.Maintained = time.Now()
+	c.CheckFrom = part.End()
+	if err := c.save(); err != nil {
+		return err
+	}
+	if lost {
+		return fmt.Errorf("%w: the new backup is stored, but the drive has lost older backups, or parts of them", ErrDamaged)
+	}
+	return nil
+}
+
+// repair replaces damaged data by copies, and by the data that the phone still has. It reports whether it had to give up
+// parts of older backups.
+func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, err error) {
+	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: true, Part: part})
+	if err != nil {
+		return false, err
+	}
+	if first.Chunks == 0 && len(first.Lost) == 0 {
+		return false, nil
+	}
+
+	s, lacking := c.backUp(ctx)
+	if s == nil {
+		return false, lacking
+	}
+	if err := c.checkOwner(ctx); err != nil {
+		return false, err
+	}
+	second, err := c.repo.Repair(ctx, maintenance.RepairOptions{GiveUp: true})
+	if err != nil {
+		return false, err
+	}
+
+	if err := c.updateNote(ctx, positionOf(s)); err != nil {
+		return false, err
+	}
+	return second.Chunks > 0, lacking
+}
+
+// clean forgets the backups that no rule keeps, and frees their space a few days later.
+func (c *call) clean(ctx context.Context) error {
+	pins := c.lossCache().Pins(c.repo.History(), source, time.Now())
+	forgotten, err := c.repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins})
+	if err != nil {
+		return fmt.Errorf("forgetting old backups: %w", err)
+	}
+
+	if ids := c.expiredOfEarlierPhones(forgotten.Kept); len(ids) > 0 {
+		if _, err := c.repo.Forget(ctx, backup.ForgetOptions{IDs: ids}); err != nil {
+			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
+		}
+	}
+
+	_, err = c.repo.Prune(ctx, maintenance.PruneOptions{})
+	return err
+}
+
+// expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones, once their time is over. They stay as long as
+// the drive has no complete backup of this phone.
+func (c *call) expiredOfEarlierPhones(all []*backup.Snapshot) (ids []string) {
+	if c.First.IsZero() || time.Since(c.First) < earlierPhonesStay {
+		return nil
+	}
+
+	replaced := false
+	for _, s := range all {
+		switch maker := claimOf(s); {
+		case maker == c.Claim:
+			replaced = replaced || !s.Incomplete
+		case maker != "" && maker < c.Claim:
+			ids = append(ids, s.ID)
+		}
+	}
+	if !replaced {
+		return nil
+	}
+	return ids
+}
