@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -256,6 +257,14 @@ func TestDownWithUnpluggedHSM(t *testing.T) {
 	out, _, status := m.Pipe("yes\n", "coffer-vault", "down", "--now", "--dir", m.dir)
 	if status == 0 || !strings.Contains(out, `whose labels begin with "coffer`) {
 		t.Errorf("down ends with %d and prints %s", status, out)
+	}
+
+	// The service refuses a missing library before it reads any file of the server.
+	missing := keystore.Settings{Module: "/usr/lib/missing/pkcs11.so"}
+	err := withLabels(eraseKeys(defaultDir, missing), m.dir, missing)
+	labels := regexp.MustCompile(`labels begin with "\w+"`).FindString(out)
+	if err == nil || !strings.Contains(err.Error(), labels) {
+		t.Errorf("without the library, got %v, want %s", err, labels)
 	}
 
 	must(t, os.Rename(token.Dir+".away", token.Dir))

@@ -329,8 +329,15 @@ func Erase(dir string, s Settings) error {
 		// The first start has failed before it made a key.
 		return nil
 	}
+	return err
+}
+
+// LabelPrefix returns how the labels of a server's keys in a PKCS#11 module begin. It needs neither module nor PIN.
+func LabelPrefix(dir string, s Settings) (string, error) {
+	i, err := readIdentity(dir)
 	if err != nil {
-		return fmt.Errorf("erasing the keys whose labels begin with %q: %w", config.LabelPrefix(), err)
+		return "", err
 	}
-	return nil
+	config := hsm.Config{Server: [nameSize]byte(i.Name), Inside: !s.Wrap}
+	return config.LabelPrefix(), nil
 }
