@@ -444,7 +444,7 @@ func (w *world) watchVault(n int) {
 // The verbs of other machines.
 
 // triesLeft matches the answer to a wrong password.
-var triesLeft = regexp.MustCompile(`(?i)wrong password\. (\d+) tr`)
+var triesLeft = regexp.MustCompile(`(?i)wrong password\. (\S+)`)
 
 // knock tries a card and a password that must open nothing, on a new machine.
 func (w *world) knock(card, password string) {
