@@ -30,6 +30,7 @@ type Config struct {
 	SecretKey     Secret
 	AccessKeyFile string
 	SecretKeyFile string
+	SessionToken  Secret // belongs to AccessKey, if that key is temporary
 
 	IAM bool // get temporary access keys from this EC2 machine, container or pod, instead
 

@@ -22,7 +22,7 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 		if c.AccessKey == "" || c.SecretKey.Reveal() == "" {
 			return nil, errors.New("set both the access key and the secret key, or neither")
 		}
-		return credentials.NewStaticV4(c.AccessKey, c.SecretKey.Reveal(), ""), nil
+		return credentials.NewStaticV4(c.AccessKey, c.SecretKey.Reveal(), c.SessionToken.Reveal()), nil
 	case c.AccessKeyFile != "" || c.SecretKeyFile != "":
 		keys := credentials.New(&keyFiles{access: c.AccessKeyFile, secret: c.SecretKeyFile})
 		_, err := keys.GetWithContext(nil)

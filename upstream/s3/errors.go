@@ -126,8 +126,8 @@ func answerKind(a minio.ErrorResponse) error {
 	return nil
 }
 
-// isDenied reports whether the access key lacks the permission.
-func isDenied(err error) bool {
+// IsDenied reports whether the access key lacks the permission.
+func IsDenied(err error) bool {
 	var answer minio.ErrorResponse
 	return errors.As(err, &answer) && answer.Code == minio.AccessDenied
 }

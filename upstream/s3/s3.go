@@ -205,7 +205,7 @@ func (s *Bucket) Delete(ctx context.Context, name string) error {
 	if err == nil {
 		err = s.do(ctx, remove)
 	}
-	if version != "" && isDenied(err) { // some access keys may hide objects, but not delete versions
+	if version != "" && IsDenied(err) { // some access keys may hide objects, but not delete versions
 		version = ""
 		err = s.do(ctx, remove)
 	}

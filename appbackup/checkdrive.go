@@ -1,0 +1,379 @@
+package appbackup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// checkFolder contains all objects of [CheckDrive]. No backup has this folder.
+	checkFolder = "check-drive/"
+
+	checkObjects  = 1100    // more than the largest page of a listing, at all known providers
+	checkBytes    = 5 << 20 // the largest object
+	checkParallel = 32      // requests at the same time, as in a backup
+	checkAttempts = 6       // of each request
+
+	checkListingWait = 2 * time.Minute // for a drive that lists late
+	checkClockError  = 24 * time.Hour  // between the drive and this device
+)
+
+// CheckDrive tests your implementation of [Drive] against the real service. Call it once during development, and not
+// on the phones of users. It sends about 2,400 requests.
+//
+// It stores 1,100 small objects, one of 5 MiB, and one name twice. It reads ranges, compares the listing, and deletes
+// the objects again. It waits two minutes for a listing that is late. It changes only names that begin with
+// "check-drive/". If a failed check leaves some of them, the next check deletes them.
+//
+// If the drive breaks a rule, the error is [ErrInput], and says what to change. If a request keeps failing, the error
+// is [ErrOffline], [ErrFull] or [ErrDenied].
+func CheckDrive(ctx context.Context, drive Drive) error {
+	if drive == nil {
+		return fmt.Errorf("%w: CheckDrive needs a drive", ErrInput)
+	}
+
+	check := &driveCheck{drive: drive, folder: checkFolder + strings.ToLower(rand.Text()) + "/"}
+	err := check.run(ctx)
+	cleanupErr := check.cleanUp(ctx)
+
+	err = cmp.Or(err, cleanupErr)
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", ErrCanceled, ctx.Err())
+	}
+	return err
+}
+
+// driveCheck is one run of [CheckDrive].
+type driveCheck struct {
+	drive   Drive
+	folder  string    // of this run
+	samples []*sample // the newest object of each name
+}
+
+// sample is an object that the check has stored.
+type sample struct {
+	name string
+	id   string
+	data []byte
+}
+
+// brokenRule returns the error for a drive that does not behave as [Drive] demands.
+func brokenRule(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrInput, fmt.Sprintf(format, args...))
+}
+
+func (c *driveCheck) run(ctx context.Context) error {
+	steps := []func(context.Context) error{c.checkRanges, c.checkNameTwice, c.checkManyObjects, c.checkDelete}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// newSample returns random data for a name in the folder of this run.
+func (c *driveCheck) newSample(name string, size int) *sample {
+	s := &sample{name: c.folder + name, data: make([]byte, size)}
+	rand.Read(s.data)
+	return s
+}
+
+func (c *driveCheck) checkRanges(ctx context.Context) error {
+	large := c.newSample("packs/ab/large", checkBytes)
+	if err := c.put(ctx, large); err != nil {
+		return err
+	}
+	c.samples = append(c.samples, large)
+
+	ranges := []struct{ offset, length int }{{0, 1}, {1000, 3000}, {checkBytes - 16, 16}, {0, checkBytes}}
+	for _, r := range ranges {
+		if err := c.compareRange(ctx, large, r.offset, r.length); err != nil {
+			return err
+		}
+	}
+	return c.awaitListing(ctx)
+}
+
+func (c *driveCheck) checkNameTwice(ctx context.Context) error {
+	older := c.newSample("twice.json", 100)
+	if err := c.put(ctx, older); err != nil {
+		return err
+	}
+
+	// Some drives store times in whole seconds.
+	if err := pauseCheck(ctx, time.Second); err != nil {
+		return err
+	}
+	newer := c.newSample("twice.json", 60)
+	if err := c.put(ctx, newer); err != nil {
+		return err
+	}
+	c.samples = append(c.samples, newer)
+	if err := c.awaitListing(ctx); err != nil {
+		return err
+	}
+
+	if older.id != newer.id {
+		if err := c.delete(ctx, older.id); err != nil {
+			return err
+		}
+	}
+	return c.compareRange(ctx, newer, 0, len(newer.data))
+}
+
+func (c *driveCheck) checkManyObjects(ctx context.Context) error {
+	var small []*sample
+	for i := range checkObjects {
+		small = append(small, c.newSample(fmt.Sprintf("many/%04d", i), 16+i%16))
+	}
+	if err := inParallel(ctx, small, c.put); err != nil {
+		return err
+	}
+	c.samples = append(c.samples, small...)
+
+	err := inParallel(ctx, small[:checkObjects/10], func(ctx context.Context, s *sample) error {
+		return c.compareRange(ctx, s, 0, len(s.data))
+	})
+	if err != nil {
+		return err
+	}
+	return c.awaitListing(ctx)
+}
+
+// checkDelete deletes one object. The library depends on this to free space, and to delete a backup.
+func (c *driveCheck) checkDelete(ctx context.Context) error {
+	last := len(c.samples) - 1
+	deleted := c.samples[last]
+	c.samples = c.samples[:last]
+	if err := c.delete(ctx, deleted.id); err != nil {
+		return err
+	}
+
+	err := c.listUntil(ctx, func(listed map[string][]Object) error {
+		if slices.ContainsFunc(listed[deleted.name], func(o Object) bool { return o.ID == deleted.id }) {
+			return brokenRule("List still shows an object after Delete; leave out the trash")
+		}
+		return c.compareListing(listed)
+	})
+	if err != nil {
+		return err
+	}
+
+	const remedy = `return fs.ErrNotExist, or a text that begins with "missing:"`
+	_, err = c.get(ctx, deleted.id, 0, 1)
+	if err == nil {
+		return brokenRule("Get returns an object after Delete; delete it for good, not to the trash")
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return brokenRule("Get of a deleted object fails with %q; %s", err, remedy)
+	}
+	if err := c.delete(ctx, deleted.id); err != nil {
+		return brokenRule("Delete of a deleted object fails with %q; %s", err, remedy)
+	}
+	return nil
+}
+
+// cleanUp deletes the objects of this check, and the listed objects of earlier checks.
+func (c *driveCheck) cleanUp(ctx context.Context) error {
+	listed, err := c.list(ctx)
+	if err != nil {
+		return err
+	}
+
+	var ids []string
+	for _, s := range c.samples {
+		ids = append(ids, s.id)
+	}
+	for name, objects := range listed {
+		if !strings.HasPrefix(name, checkFolder) {
+			continue
+		}
+		for _, o := range objects {
+			ids = append(ids, o.ID)
+		}
+	}
+	slices.Sort(ids)
+	return inParallel(ctx, slices.Compact(ids), c.delete)
+}
+
+func (c *driveCheck) compareRange(ctx context.Context, s *sample, offset, length int) error {
+	got, err := c.get(ctx, s.id, offset, length)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return brokenRule("Get does not find %s by the ID from Put, although nobody has deleted this ID", s.name)
+	case err != nil:
+		return err
+	case len(got) != length:
+		return brokenRule("Get returns %d bytes for offset %d and length %d of an object with %d bytes",
+			len(got), offset, length, len(s.data))
+	case !bytes.Equal(got, s.data[offset:offset+length]):
+		return brokenRule("Get returns other bytes than Put has received for %s, at offset %d", s.name, offset)
+	}
+	return nil
+}
+
+// compareListing returns an error unless each sample is the newest listed object of its name.
+func (c *driveCheck) compareListing(listed map[string][]Object) error {
+	var missing []string
+	for _, s := range c.samples {
+		objects := listed[s.name]
+		if len(objects) == 0 {
+			missing = append(missing, s.name)
+			continue
+		}
+		if err := compareListed(s, objects); err != nil {
+			return err
+		}
+	}
+
+	if len(missing) > 0 {
+		return brokenRule("List lacks %d of %d names, such as %s; read all pages, and return each name unchanged",
+			len(missing), len(c.samples), missing[0])
+	}
+	return nil
+}
+
+// compareListed returns an error unless the newest of the objects is s.
+func compareListed(s *sample, objects []Object) error {
+	i := slices.IndexFunc(objects, func(o Object) bool { return o.ID == s.id })
+	if i < 0 {
+		return brokenRule("List shows %s with the ID %q, but Put has returned %q", s.name, objects[0].ID, s.id)
+	}
+
+	listed := objects[i]
+	// A repeated Put leaves a copy, which has the same size.
+	hidesSample := func(o Object) bool { return o.Size != listed.Size && !o.Time.Before(listed.Time) }
+	switch {
+	case listed.Size != int64(len(s.data)):
+		return brokenRule("List shows %s with %d bytes, but Put has received %d", s.name, listed.Size, len(s.data))
+	case time.Since(listed.Time).Abs() > checkClockError:
+		return brokenRule("List shows %s with the time %s; return the time of the upload, and check its unit",
+			s.name, listed.Time.UTC().Format(time.RFC3339))
+	case slices.ContainsFunc(objects, hidesSample):
+		return brokenRule("List shows two objects called %s, and the newer one has no later time", s.name)
+	}
+	return nil
+}
+
+func (c *driveCheck) awaitListing(ctx context.Context) error {
+	return c.listUntil(ctx, c.compareListing)
+}
+
+// listUntil lists the drive until compare accepts the objects. After checkListingWait, it returns the error of compare.
+func (c *driveCheck) listUntil(ctx context.Context, compare func(map[string][]Object) error) error {
+	deadline := time.Now().Add(checkListingWait)
+	for {
+		listed, err := c.list(ctx)
+		if err != nil {
+			return err
+		}
+		if err := compare(listed); err == nil || time.Now().After(deadline) {
+			return err
+		}
+		if err := pauseCheck(ctx, checkListingWait/12); err != nil {
+			return err
+		}
+	}
+}
+
+// put stores s, and sets its ID.
+func (c *driveCheck) put(ctx context.Context, s *sample) error {
+	id, err := repeatRequest(ctx, fmt.Sprintf("Put of %d bytes", len(s.data)), func() (string, error) {
+		return c.drive.Put(ctx, s.name, bytes.Clone(s.data))
+	})
+	s.id = id
+
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return brokenRule("Put of %s fails with %q; a name contains slashes, so create its folders", s.name, err)
+	case err == nil && s.id == "":
+		return brokenRule("Put returns no ID")
+	}
+	return err
+}
+
+func (c *driveCheck) get(ctx context.Context, id string, offset, length int) ([]byte, error) {
+	return repeatRequest(ctx, "Get", func() ([]byte, error) {
+		return c.drive.Get(ctx, id, int64(offset), int64(length))
+	})
+}
+
+// list returns all objects of the drive by name.
+func (c *driveCheck) list(ctx context.Context) (map[string][]Object, error) {
+	objects, err := repeatRequest(ctx, "List", func() ([]Object, error) { return c.drive.List(ctx) })
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, brokenRule("List fails with %q; an empty drive has an empty list", err)
+	}
+
+	byName := make(map[string][]Object)
+	for _, o := range objects {
+		byName[o.Name] = append(byName[o.Name], o)
+	}
+	return byName, err
+}
+
+// delete also succeeds if the object is missing.
+func (c *driveCheck) delete(ctx context.Context, id string) error {
+	_, err := repeatRequest(ctx, "Delete", func() (any, error) { return nil, c.drive.Delete(ctx, id) })
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// repeatRequest repeats a request after temporary errors, because drives limit the rate of requests. Its error matches
+// [fs.ErrNotExist], or has a [Code].
+func repeatRequest[T any](ctx context.Context, method string, request func() (T, error)) (none T, err error) {
+	for attempt := 1; ; attempt++ {
+		result, err := await(ctx, request)
+		switch {
+		case err == nil, errors.Is(err, fs.ErrNotExist):
+			return result, err
+		case errors.Is(err, ErrFull):
+			return none, fmt.Errorf("%w: %s: %v", ErrFull, method, err)
+		case errors.Is(err, ErrDenied):
+			return none, fmt.Errorf("%w: %s: %v", ErrDenied, method, err)
+		case attempt == checkAttempts:
+			return none, fmt.Errorf("%w: %s: %v", ErrOffline, method, err)
+		}
+
+		if err := pauseCheck(ctx, 250*time.Millisecond<<attempt); err != nil {
+			return none, err
+		}
+	}
+}
+
+// inParallel calls fn for each item, until the first error.
+func inParallel[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
+	// After an error, the running requests finish. Otherwise, they could store objects after the cleanup.
+	group, failed := errgroup.WithContext(ctx)
+	group.SetLimit(checkParallel)
+	for _, item := range items {
+		if failed.Err() != nil {
+			break
+		}
+		group.Go(func() error { return fn(ctx, item) })
+	}
+	err := group.Wait()
+	return cmp.Or(err, ctx.Err())
+}
+
+func pauseCheck(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
