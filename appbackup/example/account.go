@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"coffer/appbackup"
+)
+
+// account is an [appbackup.Account] on the server in server.go. It only passes texts on.
+type account struct {
+	url     string // of the app's server; a real one has https
+	session string // proves who the user is
+}
+
+func (a account) Load(ctx context.Context) (note string, err error) {
+	return a.request(ctx, http.MethodGet, "/note", "")
+}
+
+func (a account) Save(ctx context.Context, note string) error {
+	_, err := a.request(ctx, http.MethodPut, "/note", note)
+	return err
+}
+
+func (a account) Group(ctx context.Context) (string, error) {
+	return a.request(ctx, http.MethodGet, "/group", "")
+}
+
+func (a account) Ticket(ctx context.Context, vault, owner string) (string, error) {
+	return a.request(ctx, http.MethodPost, "/ticket/"+vault+"/"+owner, "")
+}
+
+// request sends a text to the server, and returns the answer.
+func (a account) request(ctx context.Context, method, path, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, a.url+path, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("Authorization", "Bearer "+a.session)
+
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+
+	answer, err := io.ReadAll(response.Body)
+	if err != nil {
+		return "", err
+	}
+
+	switch response.StatusCode {
+	case http.StatusOK:
+		return string(answer), nil
+	case http.StatusUnauthorized:
+		return "", fmt.Errorf("%w: the session has ended", appbackup.ErrDenied)
+	default:
+		return "", fmt.Errorf("the app's server answers %s: %s", response.Status, strings.TrimSpace(string(answer)))
+	}
+}

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"crypto/ed25519"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/appbackup"
+)
+
+const (
+	// maxNote limits the bytes of a note. A note has a few hundred.
+	maxNote = 4096
+
+	// newOwnerEvery limits the backup keys of one user, because each takes a place in the vault for ever.
+	newOwnerEvery = 24 * time.Hour
+)
+
+// server is the part of the app's server that passwords need. It never sees a password, a key or a message.
+type server struct {
+	key   ed25519.PrivateKey // signs tickets
+	group string             // printed by "coffer friends group"
+	users sync.Map           // a *user for each name; a real server has a database here
+}
+
+// user is what the server stores for each account.
+type user struct {
+	mu         sync.Mutex
+	note       string
+	owner      string // identifies the newest backup key
+	ownerSince time.Time
+}
+
+func newServer(key ed25519.PrivateKey, group string) http.Handler {
+	s := &server{key: key, group: group}
+
+	mux := http.NewServeMux()
+	mux.Handle("GET /note", s.signedIn(s.loadNote))
+	mux.Handle("PUT /note", s.signedIn(s.saveNote))
+	mux.Handle("GET /group", s.signedIn(s.showGroup))
+	mux.Handle("POST /ticket/{vault}/{owner}", s.signedIn(s.signTicket))
+	return mux
+}
+
+// signedIn finds the user of a request. REPLACE THIS with your own sessions: here, each name is a valid session.
+func (s *server) signedIn(handle func(http.ResponseWriter, *http.Request, *user)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		name, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+		if !ok {
+			http.Error(w, "sign in first", http.StatusUnauthorized)
+			return
+		}
+
+		stored, _ := s.users.LoadOrStore(name, new(user))
+		u := stored.(*user)
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		handle(w, r, u)
+	}
+}
+
+// loadNote answers with an empty text if the user has no note.
+func (s *server) loadNote(w http.ResponseWriter, _ *http.Request, u *user) {
+	io.WriteString(w, u.note)
+}
+
+// saveNote must store the note durably before it answers. Without the note, the password opens nothing.
+func (s *server) saveNote(w http.ResponseWriter, r *http.Request, u *user) {
+	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxNote))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	u.note = string(note)
+}
+
+func (s *server) showGroup(w http.ResponseWriter, _ *http.Request, _ *user) {
+	io.WriteString(w, s.group)
+}
+
+// signTicket admits a backup key of the user to the vault.
+func (s *server) signTicket(w http.ResponseWriter, r *http.Request, u *user) {
+	owner := r.PathValue("owner")
+	isNew := owner != u.owner
+	if isNew && time.Since(u.ownerSince) < newOwnerEvery {
+		http.Error(w, "you can begin only one new backup a day", http.StatusTooManyRequests)
+		return
+	}
+
+	ticket, err := appbackup.SignTicket(s.key, r.PathValue("vault"), owner)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	if isNew {
+		u.owner = owner
+		u.ownerSince = time.Now()
+	}
+	io.WriteString(w, ticket)
+}
