@@ -48,7 +48,7 @@ PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
 SLOW := TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: test-race test-programs test-packages test-kernel test-searches ## test-race, test-programs, test-packages, test-kernel and test-searches
+test-all: test-race test-programs test-bindings test-packages test-kernel test-searches ## test-race, test-programs, test-bindings, test-packages, test-kernel and test-searches
 
 .PHONY: test-race
 test-race: need-test tools ## the tests of the packages with the race detector
@@ -78,6 +78,16 @@ sdks: .cache/sdk/node_modules/.package-lock.json
 .PHONY: test-searches
 test-searches: need-test tools ## all rounds of the random tests of backups and of the vault
 	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./vault/...
+
+.PHONY: test-bindings
+test-bindings: ## the library for phones from Java, and its Objective-C
+	@.ci/need clang default-jdk-headless libxerial-sqlite-jdbc-java sqlite3
+	go test -tags exhaustive -count=1 -timeout 40m -v -run 'TestGobind|TestJava|TestObjectiveC' ./appbackup/mobile
+
+.PHONY: test-phones
+test-phones: test-bindings ## test-bindings, the library as an Android program under qemu, and its build for iOS
+	@.ci/need libc6-arm64-cross qemu-user
+	go test -tags exhaustive -count=1 -timeout 40m -v -run 'TestAndroid|TestCompilesForIOS' ./appbackup/mobile
 
 .PHONY: test-mysql
 test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump; needs micromamba, because Debian has only MariaDB

@@ -1,0 +1,19 @@
+#!/bin/bash
+# generate.sh writes gobind's code for Java and Objective-C to $OUT. Run it in the root of the repository.
+# Like the module of an app in docs/PHONES.md, $OUT is a module that uses this clone.
+set -euo pipefail
+clone=$PWD
+
+rm -rf "$OUT/java" "$OUT/src"
+cp tools/gobind/go.mod "$OUT/go.mod"
+sort -u go.sum tools/gobind/go.sum >"$OUT/go.sum"
+
+# gobind asks for newer versions of these modules. With them, all of coffer would be compiled again.
+replacements=$(go list -m -f '-replace={{.Path}}={{.Path}}@{{.Version}}' golang.org/x/sys golang.org/x/sync)
+
+cd "$OUT"
+export GOFLAGS=-mod=mod
+# shellcheck disable=SC2086
+go mod edit -require=coffer@v0.0.0 -replace=coffer="$clone" $replacements
+go list -deps coffer/appbackup/mobile >/dev/null
+go tool gobind -lang=go,java,objc -outdir=. coffer/appbackup/mobile

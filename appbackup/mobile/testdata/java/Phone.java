@@ -1,0 +1,65 @@
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.security.SecureRandom;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import mobile.Account;
+import mobile.AppData;
+import mobile.Backup;
+import mobile.Drive;
+import mobile.Mobile;
+
+/** Phone is the chat app on one phone. It has a SQLite database and a folder of photos. */
+final class Phone implements AppData {
+    private static final String DATABASE = "chats.db";
+
+    final Path database;
+    final Path media;
+    final Backup backup;
+
+    Phone(Path home, Drive drive, Account account) throws Exception {
+        database = home.resolve(DATABASE);
+        media = Files.createDirectories(home.resolve("media"));
+
+        byte[] deviceKey = new byte[32];
+        new SecureRandom().nextBytes(deviceKey);
+        backup = Mobile.open(home.resolve("backup").toString(), deviceKey, drive, this, media.toString(), account);
+    }
+
+    Connection connect() throws SQLException {
+        return DriverManager.getConnection("jdbc:sqlite:" + database);
+    }
+
+    @Override
+    public void exportTo(String dir) throws SQLException {
+        try (Connection connection = connect();
+                PreparedStatement copy = connection.prepareStatement("vacuum into ?")) {
+            copy.setString(1, Path.of(dir, DATABASE).toString());
+            copy.execute();
+        }
+    }
+
+    @Override
+    public void importFrom(String dir) throws IOException {
+        for (String suffix : new String[] {"", "-wal", "-shm", "-journal"}) {
+            Files.deleteIfExists(database.resolveSibling(DATABASE + suffix));
+        }
+        Files.move(Path.of(dir, DATABASE), database, StandardCopyOption.ATOMIC_MOVE);
+    }
+
+    /** Runs SQL in another process, like an extension of the app. It deletes the log if the app has lost its locks. */
+    String query(String sql) throws Exception {
+        Process sqlite = new ProcessBuilder("sqlite3", "-cmd", ".timeout 60000", database.toString(), sql)
+                .redirectErrorStream(true)
+                .start();
+        String output = new String(sqlite.getInputStream().readAllBytes()).trim();
+        if (sqlite.waitFor() != 0) {
+            throw new SQLException(output);
+        }
+        return output;
+    }
+}
