@@ -120,7 +120,7 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	case "newer":
 		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || w.cardWasAway || w.partlyRecovered
 	case "offline":
-		return w.anyDrive((*drive).inDrawer)
+		return w.anyDrive((*drive).inDrawer) || (w.nasInSettings && strings.Contains(g.Text, nas))
 	case "never saved":
 		return w.cardWasAway || w.copiedDamage
 	case "not read":

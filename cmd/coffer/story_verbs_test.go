@@ -764,7 +764,10 @@ func (w *world) hangShare(int) {
 	w.must(os.RemoveAll(w.sim.shareFolder()))
 	w.drives = w.drives[:len(w.drives)-1]
 	w.backups = slices.DeleteFunc(w.backups, func(b *madeBackup) bool { return b.disk == nas })
+
+	// A recovery takes the settings that have the newest key, and such a backup is incomplete while the dump fails.
 	w.backup()
+	w.nasInSettings = w.dumpFails && len(w.papers) > 1
 }
 
 // workWithout lets the share hang, while the user backs up, restores and looks at the status.
