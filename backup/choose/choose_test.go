@@ -109,6 +109,7 @@ func parse(t *testing.T, lines []string) []Backup {
 			case strings.HasPrefix(word, "seen"):
 				s.Seen = day(int(word[4] - '0'))
 			case changed == "?":
+				s.Partial = true
 				repo.files[s]["/"+name] = browse.Entry{Type: "file", Missing: true}
 			default:
 				changed, kept := strings.CutSuffix(changed, "!")
@@ -239,6 +240,12 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!"}},
 		{name: "gap/kept file is the newest", path: "/h", want: "/h=3",
 			backups: []string{"B /h f@1", "A /h f@2", "A /h f@2!"}},
+		{name: "gap/unread file is saved elsewhere", path: "/h", want: "/h=2 !newer 1",
+			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
+		{name: "gap/next machine lacks an unread file", path: "/h", want: "/h=3 !newer 1",
+			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
+		{name: "gap/next machine has deleted an unread file", path: "/h", want: "/h=4",
+			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 f@1 g@3", "B /h =2 seen2 g@3"}},
 		{name: "gap/next machine lacks a file behind a kept one", path: "/h/card", want: "/h/card=4 !newer 2",
 			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 card@1! card/f@1!",
 				"A /h =2 seen3 card/f@1 card/new@4"}},

@@ -3,6 +3,7 @@ package choose
 import (
 	"context"
 	"errors"
+	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -88,23 +89,24 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	}
 
 	for _, path := range paths {
-		// The user has deleted the whole path since.
-		if _, err := look(ctx, p.Backup, path); errors.Is(err, browse.ErrNoPath) {
-			continue
-		}
+		_, err := look(ctx, p.Backup, path)
+		deletedSince := errors.Is(err, browse.ErrNoPath)
 		for _, b := range others {
-			c.noteAhead(ctx, p, b, path, c.neverArrived(ctx, b, last, path))
+			missed := c.neverArrived(ctx, b, last, path)
+			if missed || !deletedSince {
+				c.noteAhead(ctx, p, b, path, missed)
+			}
 		}
 	}
 }
 
-// neverArrived reports whether b shows a later state of path than last, with a new file that no backup after last has.
+// neverArrived reports whether b has a file in path that last has missed, and that no backup after last has either.
 // A backup that cannot be read counts as empty, which is the safe side. The caller reports that b cannot be read.
 func (c *chooser) neverArrived(ctx context.Context, b, last Backup, path string) bool {
 	added, _ := readState(ctx, b, path)
 	kept, _ := readState(ctx, last, path)
 	if !added.changed.After(kept.changed) {
-		return false
+		maps.DeleteFunc(added.files, func(name string, _ version) bool { return !kept.neverSaved(name) })
 	}
 
 	for _, next := range c.usable {
@@ -130,7 +132,7 @@ func newestElsewhere(all []Backup, own Backup) (others []Backup) {
 	return others
 }
 
-// keptPaths returns the outermost paths in p whose entries come from an earlier backup.
+// keptPaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
 func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
 		above, err := look(ctx, p.Backup, dir)
@@ -148,7 +150,7 @@ func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e browse.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		inLast := len(paths) > 0 && Within(paths[len(paths)-1], path)
-		if e.Changed && !inLast {
+		if (e.Changed || e.Missing) && !inLast {
 			paths = append(paths, path)
 		}
 		return nil
@@ -174,7 +176,7 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	files := 0
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
-		ahead := (has && version.modified.Sub(own.modified) > coarseTime) || (!has && isLater)
+		ahead := (has && version.modified.Sub(own.modified) > coarseTime) || (!has && (isLater || ours.neverSaved(path)))
 		if ahead && c.gives(p, path, version.size) {
 			files++
 		}
@@ -193,16 +195,25 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 type state struct {
 	files   map[string]version // by path
 	changed time.Time          // the latest time of a file or directory
+	unsaved []string           // the paths that existed, but have no content
+}
+
+// neverSaved reports whether the backup lacks a file because it could not read the file, or a directory above it.
+func (s state) neverSaved(file string) bool {
+	return slices.ContainsFunc(s.unsaved, func(path string) bool { return Within(path, file) })
 }
 
 // readState returns an empty state if b lacks path.
 func readState(ctx context.Context, b Backup, path string) (state, error) {
 	s := state{files: make(map[string]version)}
 	top, err := look(ctx, b, path)
-	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+	switch {
+	case errors.Is(err, browse.ErrNoPath):
 		return s, nil
-	}
-	if err != nil {
+	case errors.Is(err, restore.ErrNeverSaved):
+		s.unsaved = []string{path}
+		return s, nil
+	case err != nil:
 		return s, err
 	}
 
@@ -211,8 +222,13 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 		if e.ModTime.Before(b.End.Add(coarseTime)) {
 			s.changed = later(s.changed, e.ModTime)
 		}
-		if e.Type == "file" && !e.Missing {
-			s.files[filepath.Join(b.Top, name)] = version{size: e.Size, modified: e.ModTime}
+
+		path := filepath.Join(b.Top, name)
+		switch {
+		case e.Missing:
+			s.unsaved = append(s.unsaved, path)
+		case e.Type == "file":
+			s.files[path] = version{size: e.Size, modified: e.ModTime}
 		}
 		return nil
 	})
