@@ -277,7 +277,13 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	if len(gaps) > 0 {
 		who += " and its advice"
 	}
-	w.judgeFiles(who, w.reachable(), folders, results...)
+
+	// While the card is away, no backup can store its file again at a disk that has lost it.
+	promised := w.reachable()
+	if hasGap(gaps, "never saved") {
+		promised[cardPhoto] = w.promised(func(d *drive) bool { return d.plugged && !d.damaged })[cardPhoto]
+	}
+	w.judgeFiles(who, promised, folders, results...)
 }
 
 // follow types a command from a hint. It returns the files that are then in the folders, and the gaps of the command.

@@ -99,7 +99,7 @@ func pick[T any](n int, variants ...T) T { return variants[n%len(variants)] }
 
 var (
 	// everyday contains the files that the user edits and deletes.
-	everyday = []string{"docs/a", "docs/b", "docs/inner/c", "docs/inner/d.raw", "pics/e", "pics/f", "pics/card/g"}
+	everyday = []string{"docs/a", "docs/b", "docs/inner/c", "docs/inner/d.raw", "pics/e", "pics/f", cardPhoto}
 
 	// anchors are never deleted, because coffer takes an empty folder for an unmounted disk.
 	anchors = []string{"docs/keep", "docs/inner/keep", "pics/keep"}

@@ -32,6 +32,7 @@ const (
 	pics  = "pics"
 	card  = "pics/card" // a mount point
 
+	cardPhoto      = card + "/g"
 	dumpName       = "/dumps/shop.sql"
 	metricsAddress = "127.0.0.1:9100"
 )
