@@ -121,10 +121,11 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 	return nil
 }
 
-// A response of more than longResponse bytes is sent in writes of sendBuffer bytes, which saves system calls.
+// A response of more than longResponse bytes is sent in writes of sendBuffer bytes, so the client wakes up
+// less often. A write may take a minute, so a larger buffer would cut slow clients off.
 const (
 	longResponse = 4 << 20
-	sendBuffer   = 256 << 10
+	sendBuffer   = 512 << 10
 )
 
 // copyContent is like io.Copy, for content of a known size.

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -86,8 +87,23 @@ func (s *Store) source(at location, o *index.Object) seal.Source {
 		if err := s.checkStored(at, o, info); err != nil {
 			return nil, errors.Join(err, body.Close())
 		}
+		if n > longRead {
+			return bufferedBody{Reader: bufio.NewReaderSize(body, readBuffer), Closer: body}, nil
+		}
 		return body, nil
 	}
+}
+
+// A range of more than longRead bytes is read up to readBuffer bytes at a time, so the sender wakes up less often.
+const (
+	longRead   = 4 << 20
+	readBuffer = 512 << 10
+)
+
+// bufferedBody reads the content of a file through a buffer.
+type bufferedBody struct {
+	io.Reader
+	io.Closer
 }
 
 // checkStored returns ErrOther if the storage does not hold the object of o.
