@@ -158,6 +158,20 @@ func TestLateRequests(t *testing.T) {
 	}
 }
 
+// A write arrives after the deletion of its key. The next call of Tidy deletes its file, so a new index lacks it, too.
+func TestLateWriteAfterDeletion(t *testing.T) {
+	s, storage := newTardyStore(t)
+	s.Tidy(t.Context())
+	arrive := storage.delay(t, func() error { return s.put("key", []byte("late")) })
+	s.remove("key")
+	s.Tidy(t.Context())
+
+	arrive()
+	s.Tidy(t.Context())
+	s.reopen(true)
+	s.expect("with a new index", ", lost:")
+}
+
 // A deletion that arrives late is no loss, and late settings of a bucket do not replace newer ones.
 func TestLateDeletionAndSettings(t *testing.T) {
 	s, storage := newTardyStore(t)
