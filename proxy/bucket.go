@@ -15,12 +15,6 @@ const defaultRegion = "us-east-1"
 
 // listBuckets returns all buckets in one page.
 func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
-	if listsObjects(rq.query) {
-		if err := p.checkHost(rq); err != nil {
-			return err
-		}
-	}
-
 	out := s3.BucketList{Owner: rq.who.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
 		if rq.who.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
@@ -54,19 +48,22 @@ func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	err = rq.store.CreateBucket(rq.Context(), rq.bucket)
+	err = rq.store.CreateBucket(rq.Context(), rq.bucket, tags)
+
+	// In this region, S3 lets the owner create a bucket again. Nothing changes, so other tags are refused.
 	if errors.Is(err, objects.ErrBucketExists) && p.config.Region == defaultRegion {
-		err = nil // in this region, S3 lets the owner create a bucket again; nothing changes
+		existing, failed := rq.store.Bucket(rq.bucket)
+		if failed != nil || tags == "" || tags == existing.Tags {
+			err = failed
+		}
+		rq.fromIndex = true
 	}
 	if err != nil {
 		return err
 	}
 
 	w.Header().Set("Location", "/"+rq.bucket)
-	if tags == "" {
-		return nil
-	}
-	return rq.store.SetBucketTags(rq.Context(), rq.bucket, tags)
+	return nil
 }
 
 func (p *Proxy) headBucket(w http.ResponseWriter, rq *request) error {

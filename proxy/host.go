@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 
 	"coffer/proxy/index"
@@ -35,11 +34,8 @@ func bucketInHost(host, domain string) string {
 	return ""
 }
 
-// checkHost refuses a request whose host name is unknown, and begins with the name of another existing bucket. The
-// client probably means that bucket.
-//
-// Without the check, a write could create a bucket or change another one, and a listing of objects would seem to be
-// empty. Other reads are not checked, so that backups also work on a machine that is named like a bucket.
+// checkHost refuses a request whose host name is unknown, and begins with the name of an existing bucket. The client
+// may mean that bucket. Then the path is only the key, and the gateway would use another object or operation.
 func (p *Proxy) checkHost(rq *request) error {
 	host := rq.hostname()
 	if host == p.config.Domain || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
@@ -49,7 +45,7 @@ func (p *Proxy) checkHost(rq *request) error {
 	// The name of a bucket may contain dots.
 	for end, c := range host {
 		bucket := host[:end]
-		if c != '.' || bucket == rq.bucket || !rq.who.mayUse(bucket) {
+		if c != '.' || !rq.who.mayUse(bucket) {
 			continue
 		}
 		_, err := rq.store.Bucket(bucket)
@@ -62,11 +58,6 @@ func (p *Proxy) checkHost(rq *request) error {
 		}
 	}
 	return nil
-}
-
-// listsObjects reports whether a query has parameters of ListObjects.
-func listsObjects(query url.Values) bool {
-	return slices.ContainsFunc([]string{"delimiter", "encoding-type", "marker", "max-keys", "prefix"}, query.Has)
 }
 
 // location returns the URL of the object that a POST has created.

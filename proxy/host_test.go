@@ -68,10 +68,23 @@ func TestUnknownHost(t *testing.T) {
 		t.Errorf("want one bucket: %s", list)
 	}
 
-	// The host name of the endpoint itself may begin with the name of a bucket.
-	for _, c := range []call{{method: "GET", path: "/"}, {method: "PUT", path: "/bucket"}} {
-		if a := w.at("bucket.home", c); a.status != 200 {
-			t.Errorf("%s %s: %d %s", c.method, c.path, a.status, a.body)
+}
+
+// A host name that begins with a bucket has two meanings, so no request succeeds until the domain is set.
+func TestAmbiguousHost(t *testing.T) {
+	for domain, want := range map[string]int{"": 400, "bucket.home": 200} {
+		w := newBucket(t, func(c *Config) { c.Domain = domain })
+		w.must(call{method: "PUT", path: "/photos"}, 200)
+		w.must(call{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
+
+		for _, c := range []call{
+			{method: "GET", path: "/"},
+			{method: "GET", path: "/photos/a.jpg"},
+			{method: "PUT", path: "/bucket/a.jpg", body: []byte("new")},
+		} {
+			if a := w.at("bucket.home", c); a.status != want {
+				t.Errorf("domain %q, %s %s: %d %s", domain, c.method, c.path, a.status, a.body)
+			}
 		}
 	}
 }

@@ -20,17 +20,11 @@ func (p *Proxy) report(rq *request, err error) {
 		return
 	}
 
-	var stores bool
-	switch rq.op.name {
-	case "PutObject", "PostObject", "CopyObject", "CompleteMultipartUpload", "CreateBucket":
-		stores = true
-	}
-
 	failure, failed := errors.AsType[*s3.Error](err)
 	switch {
 	case failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil:
 		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
-	case err == nil && (stores || rq.op.name == "GetObject"):
-		p.config.Report(Result{Write: stores})
+	case err == nil && rq.op.proof && !rq.fromIndex:
+		p.config.Report(Result{Write: rq.op.write})
 	}
 }

@@ -35,6 +35,8 @@ type request struct {
 	store   *objects.Store
 	found   *index.Bucket // the bucket, except for CreateBucket
 	answer  *answer
+
+	fromIndex bool // the index has answered, although the operation usually needs the storage
 }
 
 // answer records the status and size of a response. They are for the log, and show whether an error can still be sent.
@@ -157,14 +159,14 @@ func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
 	if rq.store, err = p.store(rq.Context()); err != nil {
 		return err
 	}
+	if err := p.checkHost(rq); err != nil {
+		return err
+	}
 	if rq.op.write {
 		p.writing.Add(1)
 		defer p.writing.Add(-1)
 		if p.frozen.Load() {
 			return errFrozen
-		}
-		if err := p.checkHost(rq); err != nil {
-			return err
 		}
 		if err := rq.store.CheckRoom(rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"); err != nil {
 			return err

@@ -18,6 +18,7 @@ type operation struct {
 	name   string
 	write  bool // needs the right to write
 	body   bool // the handler reads the body; without this, a request with a body is refused
+	proof  bool // a success proves that the storage works; see [Proxy.report]
 	handle handler
 }
 
@@ -39,6 +40,12 @@ func receives(name string, handle handler) *operation {
 	return &operation{name: name, write: true, body: true, handle: handle}
 }
 
+// withProof marks an operation that succeeds only after the storage has stored or returned data.
+func (op *operation) withProof() *operation {
+	op.proof = true
+	return op
+}
+
 // The levels of a path.
 const (
 	onService = "/"
@@ -50,10 +57,10 @@ const (
 var routes = map[string]*operation{
 	"GET " + onService: reads("ListBuckets", (*Proxy).listBuckets),
 
-	"PUT " + onBucket:                 receives("CreateBucket", (*Proxy).createBucket),
+	"PUT " + onBucket:                 receives("CreateBucket", (*Proxy).createBucket).withProof(),
 	"HEAD " + onBucket:                reads("HeadBucket", (*Proxy).headBucket),
 	"DELETE " + onBucket:              writes("DeleteBucket", (*Proxy).deleteBucket),
-	"POST " + onBucket:                receives("PostObject", (*Proxy).postObject),
+	"POST " + onBucket:                receives("PostObject", (*Proxy).postObject).withProof(),
 	"GET " + onBucket:                 reads("ListObjects", (*Proxy).listObjects),
 	"GET " + onBucket + "?list-type":  reads("ListObjectsV2", (*Proxy).listObjectsV2),
 	"GET " + onBucket + "?versions":   reads("ListObjectVersions", (*Proxy).listVersions),
@@ -69,11 +76,11 @@ var routes = map[string]*operation{
 	"PUT " + onBucket + "?tagging":    receives("PutBucketTagging", (*Proxy).putBucketTagging),
 	"DELETE " + onBucket + "?tagging": writes("DeleteBucketTagging", (*Proxy).deleteBucketTagging),
 
-	"GET " + onObject:                  reads("GetObject", (*Proxy).getObject),
-	"GET " + onObject + "?partNumber":  reads("GetObject", (*Proxy).getObject),
+	"GET " + onObject:                  reads("GetObject", (*Proxy).getObject).withProof(),
+	"GET " + onObject + "?partNumber":  reads("GetObject", (*Proxy).getObject).withProof(),
 	"HEAD " + onObject:                 reads("HeadObject", (*Proxy).getObject),
 	"HEAD " + onObject + "?partNumber": reads("HeadObject", (*Proxy).getObject),
-	"PUT " + onObject:                  receives("PutObject", (*Proxy).putObject),
+	"PUT " + onObject:                  receives("PutObject", (*Proxy).putObject).withProof(),
 	"DELETE " + onObject:               writes("DeleteObject", (*Proxy).deleteObject),
 	"GET " + onObject + "?attributes":  reads("GetObjectAttributes", (*Proxy).getAttributes),
 	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Proxy).getACL),
@@ -83,14 +90,14 @@ var routes = map[string]*operation{
 	"DELETE " + onObject + "?tagging":  writes("DeleteObjectTagging", (*Proxy).deleteTagging),
 	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Proxy).createUpload),
 	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Proxy).uploadPart),
-	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Proxy).completeUpload),
+	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Proxy).completeUpload).withProof(),
 	"DELETE " + onObject + "?uploadId": writes("AbortMultipartUpload", (*Proxy).abortUpload),
 	"GET " + onObject + "?uploadId":    reads("ListParts", (*Proxy).listParts),
 }
 
 // copies are the operations that the header X-Amz-Copy-Source selects, by the operation without this header.
 var copies = map[string]*operation{
-	"PutObject":  writes("CopyObject", (*Proxy).copyObject),
+	"PutObject":  writes("CopyObject", (*Proxy).copyObject).withProof(),
 	"UploadPart": writes("UploadPartCopy", (*Proxy).uploadPartCopy),
 }
 

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"net/http"
 
 	"coffer/proxy/objects"
@@ -30,18 +31,28 @@ func (p *Proxy) putTagging(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	return setTags(w.Header(), rq, tags)
+	return p.setTags(w.Header(), rq, tags)
 }
 
 func (p *Proxy) deleteTagging(w http.ResponseWriter, rq *request) error {
-	return setTags(w.Header(), rq, "")
+	return p.setTags(w.Header(), rq, "")
 }
 
 // setTags replaces the tags of the version that a request names.
-func setTags(h http.Header, rq *request, tags string) error {
+//
+// This copies the object, which may take longer than the client waits. keepAlive cannot help, because clients do not
+// look for an error in the body of this response. So the copy continues without the client, whose next try finds it.
+func (p *Proxy) setTags(h http.Header, rq *request, tags string) error {
 	return reading(rq, func() (*objects.Version, error) { return find(h, rq) }, func(v *objects.Version) error {
+		ctx, cancel := context.WithCancel(p.ending)
+		defer cancel()
+		detach := context.AfterFunc(rq.Context(), cancel)
+		defer detach()
+
 		describeVersion(h, v)
-		return rq.store.SetHeaders(rq.Context(), v, func(old map[string]string) map[string]string {
+		return rq.store.SetHeaders(ctx, v, func(old map[string]string) map[string]string {
+			// The key is locked now, so this change cannot overtake a later one.
+			detach()
 			return s3.SetTags(old, tags)
 		})
 	})

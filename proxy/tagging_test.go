@@ -2,11 +2,14 @@ package proxy
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"coffer/proxy/objects"
+	"coffer/upstream"
 )
 
 // tagging returns a document with a number of tags that have the same value.
@@ -89,4 +92,51 @@ func TestBucketTags(t *testing.T) {
 	const configuration = "<CreateBucketConfiguration><Tags><Tag><Key>a</Key></Tag></Tags></CreateBucketConfiguration>"
 	w.must(call{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
 	w.must(call{method: "GET", path: "/tagged", query: "tagging="}, 200)
+
+	// Creating a bucket again changes nothing.
+	w.must(call{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
+	w.must(call{method: "PUT", path: "/bucket", body: []byte(configuration)}, 409)
+	w.must(get, 404)
+}
+
+// heldCopies is a storage whose copies wait for the test.
+type heldCopies struct {
+	upstream.ObjectStore
+	begun, released chan struct{}
+}
+
+func (h *heldCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	h.begun <- struct{}{}
+	<-h.released
+	if err := ctx.Err(); err != nil {
+		return upstream.Info{}, err
+	}
+	return h.ObjectStore.Copy(ctx, dst, src, o)
+}
+
+// A change of tags outlasts a client that gives up, so its next try does not begin the copy again.
+func TestSlowChangeOfTags(t *testing.T) {
+	storage := &heldCopies{begun: make(chan struct{}, 2), released: make(chan struct{})}
+	w := newBucket(t, func(c *Config) {
+		storage.ObjectStore = c.Bucket
+		c.Bucket = storage
+	})
+	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("film")}, 200)
+
+	change := call{method: "PUT", path: "/bucket/key", query: "tagging=", body: tagging(1, "x")}
+	ctx, giveUp := context.WithCancel(t.Context())
+	r := w.request(change).WithContext(ctx)
+	w.sign(r)
+	r.Header.Set("Content-Length", fmt.Sprint(r.ContentLength))
+	go func() {
+		<-storage.begun
+		giveUp()
+		close(storage.released)
+	}()
+	w.g.ServeHTTP(httptest.NewRecorder(), r)
+
+	w.must(change, 200)
+	if len(storage.begun) > 0 {
+		t.Error("the object was copied again")
+	}
 }

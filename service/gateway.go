@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -96,7 +97,13 @@ func (g *gateway) term(e *endpoint) objects.Term {
 		first, number, err = e.claim.Term(ctx)
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.other = nil; errors.Is(err, machine.ErrOtherEndpoint) {
+
+		// After a takeover, the mover may have leftovers to delete.
+		if g.other != nil && err == nil {
+			g.mover.wake()
+		}
+		g.other = nil
+		if errors.Is(err, machine.ErrOtherEndpoint) {
 			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrTerm, err)
 		}
 		if errors.Is(err, machine.ErrMoved) {
@@ -182,10 +189,16 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
 		Bucket: target.ObjectStore(), Keys: e.claim, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
-		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: e.settings.Domain,
+		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: domainOf(e.settings),
 		Log: g.log, Metrics: &g.metrics,
 	})
 	return err
+}
+
+// domainOf returns the host name of the endpoint itself. By default, it is the name at which coffer looks for it.
+func domainOf(c config.Gateway) string {
+	host, _, _ := net.SplitHostPort(c.Listen) // the settings are checked
+	return cmp.Or(c.Domain, host)
 }
 
 // gatewayDir returns the state folder of the endpoint.

@@ -30,13 +30,16 @@ func (s *Store) HasBuckets() (bool, error) {
 	return len(all) > 0, err
 }
 
-// CreateBucket creates a bucket, or returns ErrBucketExists.
-func (s *Store) CreateBucket(ctx context.Context, name string) error {
+// CreateBucket creates a bucket, or returns ErrBucketExists. The tags are as for [Store.SetBucketTags].
+func (s *Store) CreateBucket(ctx context.Context, name, tags string) error {
+	if err := checkBucketTags(tags); err != nil {
+		return err
+	}
 	return s.withBucket(ctx, name, func(at location, old *index.Bucket) error {
 		if old != nil {
 			return ErrBucketExists
 		}
-		return s.putBucket(ctx, at, &index.Bucket{Created: time.Now().UnixNano()})
+		return s.putBucket(ctx, at, &index.Bucket{Created: time.Now().UnixNano(), Tags: tags})
 	})
 }
 
@@ -69,10 +72,17 @@ func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
 // MaxBucketTags is the maximum size of [index.Bucket.Tags] in bytes. The rest of maxSettings is for the other fields.
 const MaxBucketTags = maxSettings - 1024
 
-// SetBucketTags replaces the tags of a bucket. It returns seal.ErrTooLarge if they exceed [MaxBucketTags].
-func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
+func checkBucketTags(tags string) error {
 	if len(tags) > MaxBucketTags {
 		return fmt.Errorf("tags of %d bytes: %w", len(tags), seal.ErrTooLarge)
+	}
+	return nil
+}
+
+// SetBucketTags replaces the tags of a bucket. It returns seal.ErrTooLarge if they exceed [MaxBucketTags].
+func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
+	if err := checkBucketTags(tags); err != nil {
+		return err
 	}
 	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
 		if b == nil {

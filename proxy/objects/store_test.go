@@ -83,7 +83,7 @@ func (s *testStore) reopen(lost bool) {
 
 func (s *testStore) bucket(name, versioning string) {
 	s.t.Helper()
-	s.must(s.CreateBucket(s.t.Context(), name))
+	s.must(s.CreateBucket(s.t.Context(), name, ""))
 	if versioning != "" {
 		s.must(s.SetVersioning(s.t.Context(), name, versioning))
 	}
