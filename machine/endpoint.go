@@ -32,9 +32,6 @@ const endpointPause = 20 * time.Second
 // endpoints is the folder of the claims at a target. A claim is named after the repository whose key seals it.
 const endpoints = "endpoint/"
 
-// objectsFolder contains a folder of S3 objects for each repository at a target.
-const objectsFolder = "s3/"
-
 // claimFormat is the version of proxy/FORMAT.md.
 const claimFormat = 1
 
@@ -110,7 +107,7 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
-// [ErrMoved] if the objects are at another place.
+// [ErrMoved] if the objects are at another place, and [ErrUnfinishedCopy] if they have not all arrived here.
 func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
 		return 0, 0, err
@@ -130,6 +127,11 @@ func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
 		case c.stored != k.claim && k.Number > 0:
 			err = c.put(ctx)
 		case k.ID != e.id:
+			if e.from == none {
+				if err := c.refuseCopy(ctx); err != nil {
+					return 0, 0, err
+				}
+			}
 			if k.Number == 0 || k.Ended {
 				k.Place = e.place
 			}
@@ -170,12 +172,17 @@ func (e *Endpoint) End() error {
 
 // UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
 // move, it stops that endpoint instead, and the endpoint of this machine continues with its objects. The error is
-// [ErrMoved] if the objects are at another place.
+// [ErrMoved] if the objects are at another place, and [ErrUnfinishedCopy] if they have not all arrived here.
 func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 	c, err := t.readClaims(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if err := c.refuseCopy(ctx); err != nil {
+		return err
+	}
+
+	switch {
 	case c.known.moved():
 		return fmt.Errorf("%s: %w", t.Name, ErrMoved)
 	case !c.known.foreign():

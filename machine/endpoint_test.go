@@ -103,8 +103,8 @@ func testEndpointTerm(t *testing.T) {
 	expect("second power cut", ben.Endpoint("last"), "5 9 20s")
 }
 
-// A program leaves the objects of a newer format alone.
-func TestNewerClaim(t *testing.T) {
+// newTestTarget returns the target of a new machine, in an empty folder.
+func newTestTarget(t *testing.T) *Target {
 	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	testfiles.Must(t, errors.Join(err, bucket.Create(t.Context())))
 	key, id, dir := seal.NewKey(), seal.NewStoreID(), t.TempDir()
@@ -113,14 +113,42 @@ func TestNewerClaim(t *testing.T) {
 	m := &Machine{Settings: &config.User{StateDir: dir}, Ring: ring}
 	target := &Target{Target: config.Target{Name: "target"}, Machine: m, bucket: bucket}
 	testfiles.Must(t, errors.Join(err, target.Remember(id)))
+	testfiles.Must(t, keyring.SaveTarget(t.Context(), bucket, id, upstream.PutOptions{}))
+	return target
+}
 
-	c := target.claimsOf(key.Repository(id))
+// A program leaves the objects of a newer format alone.
+func TestNewerClaim(t *testing.T) {
+	target := newTestTarget(t)
+	c := target.claimsOf(target.keysOf(target.newest()))
 	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "format": 2}`))
-	_, err = bucket.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
+	_, err := target.bucket.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 
 	_, _, err = target.Endpoint("here").Term(t.Context())
 	if !errors.Is(err, keyring.ErrVersion) || !errors.Is(target.UseEndpoint(t.Context(), true), keyring.ErrVersion) {
 		t.Errorf("got %v", err)
 	}
+}
+
+// No endpoint serves the copies of an unfinished move, unless the user accepts them.
+func TestUnfinishedCopy(t *testing.T) {
+	target := newTestTarget(t)
+	c, err := target.readClaims(t.Context())
+	testfiles.Must(t, err)
+	c.known.Place = "here"
+	testfiles.Must(t, c.take(t.Context(), claim{ID: "mover", From: seal.NewStoreID()}))
+	testfiles.Must(t, target.UseEndpoint(t.Context(), false))
+
+	name := upstream.ObjectsFolder(c.keys.Store()) + "copy"
+	_, err = target.bucket.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
+	testfiles.Must(t, err)
+	_, _, err = target.Endpoint("here").Term(t.Context())
+	if !errors.Is(err, ErrUnfinishedCopy) || !errors.Is(target.UseEndpoint(t.Context(), true), ErrUnfinishedCopy) {
+		t.Errorf("got %v", err)
+	}
+
+	testfiles.Must(t, target.ForgetMove(t.Context()))
+	_, _, err = target.Endpoint("here").Term(t.Context())
+	testfiles.Must(t, err)
 }

@@ -205,14 +205,13 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.S
 	}
 
 	// If the claim is lost, an endpoint with another key would seem to be empty and sound.
-	found := errors.New("found a file")
 	for _, repository := range unclaimed {
-		err := t.bucket.List(ctx, objectsFolder+repository.String()+"/", "", func(upstream.Info) error { return found })
-		if errors.Is(err, found) {
-			return repository, nil
-		}
+		found, err := t.HasObjects(ctx, repository)
 		if err != nil {
 			return none, err
+		}
+		if found {
+			return repository, nil
 		}
 	}
 	return none, nil

@@ -19,6 +19,9 @@ import (
 // ErrMoved means that the objects of the S3 endpoint have been moved to another target or key.
 var ErrMoved = errors.New("the objects of the S3 endpoint have moved")
 
+// ErrUnfinishedCopy means that the objects at a target come from a move that may not have copied all of them.
+var ErrUnfinishedCopy = errors.New("its S3 objects are copies from an unfinished move, and some may be missing or old")
+
 // Objects gives the regular checks access to the objects of the S3 endpoint.
 type Objects interface {
 	// Size returns the number of bytes that the objects need at a target. It is 0 if the endpoint does not use it.
@@ -92,6 +95,11 @@ func (t *Target) OwnRepositories() []seal.StoreID {
 	return all
 }
 
+// HasObjects reports whether the target lists an S3 bucket or object in a repository.
+func (t *Target) HasObjects(ctx context.Context, repository seal.StoreID) (bool, error) {
+	return upstream.HasAny(ctx, t.Bucket(), upstream.ObjectsFolder(repository))
+}
+
 // KeyChanged reports whether a move has given the endpoint another key at its target. It then needs a new Endpoint.
 func (e *Endpoint) KeyChanged() bool {
 	keys := e.keys.Load()
@@ -144,6 +152,55 @@ func (m *Machine) hasMoved(from, to seal.StoreID) bool {
 		from = known.Moved.Repository
 	}
 	return from == to
+}
+
+// refuseCopy returns [ErrUnfinishedCopy] if the claim marks the objects as copies, and no claim has committed their
+// move.
+func (c *claims) refuseCopy(ctx context.Context) error {
+	repository := c.keys.Store()
+	if c.known.From == none || c.t.Machine.hasMoved(c.known.From, repository) {
+		return nil
+	}
+
+	// The claim stays after the copies are deleted.
+	found, err := c.t.HasObjects(ctx, repository)
+	if err != nil || !found {
+		return err
+	}
+	return upstream.WithHint(fmt.Errorf("%s: %w", c.t.Name, ErrUnfinishedCopy),
+		"Set target below [gateway] to the target where the move began: coffer config edit\n"+
+			"If that target is lost, use the copies: coffer s3 on --here")
+}
+
+// GiveUpMove forgets the plan to move the objects at t, and lets the service delete what moves of these objects have
+// left at the target other. It reports whether there are such files. Call it before a takeover, because only the state
+// of the machine that has begun a move knows them.
+func (t *Target) GiveUpMove(ctx context.Context, other *Target) (found bool, err error) {
+	if err := t.Update(func(s *State) { s.MoveTo = ObjectPlace{} }); err != nil {
+		return false, err
+	}
+	if _, err := other.id(ctx); err != nil {
+		return false, err
+	}
+
+	for _, repository := range other.OwnRepositories() {
+		role, err := t.Endpoint("").RoleOf(ctx, other, repository)
+		if err != nil {
+			return false, err
+		}
+		if role == ObjectsInUse {
+			continue
+		}
+
+		found, err := other.HasObjects(ctx, repository)
+		if err != nil {
+			return false, err
+		}
+		if found {
+			return true, other.Update(func(s *State) { s.Leftover = repository })
+		}
+	}
+	return false, nil
 }
 
 // BeginMove claims the objects with keys at the target t for a copy of the objects of e. The caller has made sure that
@@ -232,10 +289,11 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 }
 
 // ForgetMove lets an endpoint use the target again, if its objects have moved away. The endpoint gets only the objects
-// that the move has not deleted yet. Those at the other place stay there.
+// that the move has not deleted yet. Those at the other place stay there. It also accepts the copies of an unfinished
+// move.
 func (t *Target) ForgetMove(ctx context.Context) error {
 	c, err := t.readClaims(ctx)
-	if err != nil || !c.known.moved() {
+	if err != nil || (!c.known.moved() && c.known.From == none) {
 		return err
 	}
 	if err := t.Update(func(s *State) { s.MoveTo = ObjectPlace{} }); err != nil {

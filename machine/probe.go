@@ -8,18 +8,29 @@ import (
 	"io"
 	"maps"
 	"strings"
+	"time"
 
 	"coffer/upstream"
+	"coffer/upstream/staging"
 )
+
+// oldProbe is the age from which a test object belongs to no running test.
+const oldProbe = time.Hour
 
 // ProbeObjects finds out whether the S3 endpoint can use the target. It stores a small object as an upload in parts
 // with metadata, reads it back, and deletes it.
+//
+// A cloud drive may hide the object for an hour, which the endpoint tolerates. Then only the write is tested here. The
+// service still proves that the drive returns what it has stored, because it reads its claim back.
 func (t *Target) ProbeObjects(ctx context.Context) error {
 	if _, err := t.identify(ctx, false); err != nil {
 		return t.Explain(err)
 	}
+	return t.probe(ctx, t.ObjectStore())
+}
 
-	store := t.ObjectStore()
+// probe tests the store of the target.
+func (t *Target) probe(ctx context.Context, store upstream.ObjectStore) error {
 	name := probeFolder + strings.ToLower(rand.Text())
 	content := rand.Text()
 	meta := map[string]string{"test": rand.Text()}
@@ -28,13 +39,37 @@ func (t *Target) ProbeObjects(ctx context.Context) error {
 	}
 
 	err := readBack(ctx, store, name, content, meta)
+	if err != nil && !errors.Is(err, staging.ErrHidden) {
+		_ = store.Delete(ctx, name) // its error would say less than err
+		return t.Explain(fmt.Errorf("reading a test object at %q: %w", t.Name, err))
+	}
+	if err := deleteProbes(ctx, store, name); err != nil {
+		return t.Explain(fmt.Errorf("deleting a test object at %q: %w", t.Name, err))
+	}
+	return nil
+}
+
+// deleteProbes deletes the test object with a name, unless the storage hides it. It also deletes the test objects that
+// were hidden in earlier tests.
+func deleteProbes(ctx context.Context, b upstream.Bucket, name string) error {
+	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, staging.ErrHidden) {
+		return err
+	}
+	if !b.ListsLate() {
+		return nil
+	}
+
+	var old []string
+	err := b.List(ctx, probeFolder, "", func(info upstream.Info) error {
+		if time.Since(info.ModTime) > oldProbe {
+			old = append(old, info.Name)
+		}
+		return nil
+	})
 	if err != nil {
-		err = fmt.Errorf("reading a test object at %q: %w", t.Name, err)
+		return err
 	}
-	if failed := store.Delete(ctx, name); failed != nil && err == nil {
-		err = fmt.Errorf("deleting a test object at %q: %w", t.Name, failed)
-	}
-	return t.Explain(err)
+	return upstream.DeleteAll(ctx, b, old)
 }
 
 // storeInParts stores content as an upload with one part.

@@ -45,6 +45,8 @@ type MoveStatus struct {
 	Target  string `json:"target"` // that the endpoint uses now
 	Error   string `json:"error"`  // why the move has stopped
 	Hint    string `json:"hint"`
+
+	displaced bool // the cause of Error is the endpoint of another machine
 }
 
 // mover moves the objects of the endpoint, in the steps that proxy/FORMAT.md describes. The state of the targets and
@@ -175,7 +177,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 			continue
 		}
 
-		used, err := objects.HasFiles(ctx, t.Bucket(), repository)
+		used, err := t.HasObjects(ctx, repository)
 		if err != nil {
 			return err
 		}
@@ -190,7 +192,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 // checkRoom returns an error if copies of the objects of e would fill the target t, which would also stop its backups.
 func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
 	// The files of an earlier move are used or deleted, so the missing room is unknown.
-	begun, err := objects.HasFiles(ctx, t.Bucket(), repository)
+	begun, err := t.HasObjects(ctx, repository)
 	if err != nil || begun {
 		return err
 	}
@@ -310,6 +312,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 		if err != nil {
 			s.Error = err.Error()
 			s.Hint = upstream.Hint(err)
+			s.displaced = errors.Is(err, objects.ErrTerm) || errors.Is(err, machine.ErrOtherEndpoint)
 		}
 	})
 	if err != nil {
@@ -508,7 +511,7 @@ func (v *mover) problems(e *endpoint) []daemon.Problem {
 		p.Hint = "To watch it: coffer s3 move"
 		p.Minor = true
 		p.After = objects.LateAfter
-	case status.Error != "":
+	case status.Error != "" && (e.moved.Load() || !status.displaced):
 		p.General = "the move of the S3 endpoint's objects is not finished"
 		p.Text = human.Sentence(p.General + ": " + status.Error)
 		p.Hint = "To continue it: coffer s3 move"

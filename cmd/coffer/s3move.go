@@ -155,7 +155,23 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 	return nil
 }
 
-// forgetMove keeps the S3 endpoint at the target of the settings, even if its objects have moved away.
+// giveUpMoves ends the moves that another machine has begun with the objects at t, and says what they have left.
+func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) {
+	for _, other := range t.Machine.Targets() {
+		soon, cancel := context.WithTimeout(ctx, searchTimeout)
+		found, err := t.GiveUpMove(soon, other)
+		cancel()
+		switch {
+		case err != nil:
+			a.note("! coffer cannot look for S3 objects that a move has left at %q: %v", other.Name, other.Explain(err))
+		case found:
+			a.note("! An unfinished move has left S3 objects at %q.", other.Name)
+			a.note("  The service deletes them if the objects at %q are sound.", t.Name)
+		}
+	}
+}
+
+// forgetMove keeps the S3 endpoint at the target of the settings, even if objects have moved away or not arrived.
 func forgetMove(ctx context.Context, m *machine.Machine) error {
 	t, err := m.Gateway()
 	if err != nil {

@@ -417,16 +417,6 @@ func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 	return nil
 }
 
-// HasFiles reports whether the storage lists a bucket or an object of the store with an id.
-func HasFiles(ctx context.Context, storage upstream.Bucket, id seal.StoreID) (bool, error) {
-	found := errors.New("found a file")
-	err := storage.List(ctx, prefixOf(id), "", func(upstream.Info) error { return found })
-	if err == found {
-		return true, nil
-	}
-	return false, err
-}
-
 // Erase deletes all files and uploads of the store with an id, and its index and spool in the state folder dir. The
 // store must be closed.
 func Erase(ctx context.Context, storage upstream.ObjectStore, id seal.StoreID, dir string) error {
@@ -436,7 +426,7 @@ func Erase(ctx context.Context, storage upstream.ObjectStore, id seal.StoreID, d
 
 	const batch = 1000
 	var names []string
-	err := storage.List(ctx, prefixOf(id), "", func(info upstream.Info) error {
+	err := storage.List(ctx, upstream.ObjectsFolder(id), "", func(info upstream.Info) error {
 		names = append(names, info.Name)
 		if len(names) < batch {
 			return nil
@@ -453,5 +443,5 @@ func Erase(ctx context.Context, storage upstream.ObjectStore, id seal.StoreID, d
 	}
 
 	abort := func(u upstream.Upload) error { return storage.AbortMultipart(ctx, u.Name, u.ID) }
-	return storage.ListMultipart(ctx, prefixOf(id), abort)
+	return storage.ListMultipart(ctx, upstream.ObjectsFolder(id), abort)
 }

@@ -11,6 +11,7 @@ import (
 
 	"coffer/proxy/index"
 	"coffer/seal"
+	"coffer/upstream"
 )
 
 // The names in the storage begin with "s3/ID/BUCKET/", and end with a generation. Between them is "bucket." for the
@@ -25,10 +26,7 @@ const (
 	envelopeKey      = "coffer" // in the metadata of the stored object
 )
 
-// prefixOf returns the beginning of all names of a store.
-func prefixOf(id seal.StoreID) string { return "s3/" + id.String() + "/" }
-
-func (s *Store) prefix() string { return prefixOf(s.keys.Store()) }
+func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.Store()) }
 
 // location is one version of one object.
 type location struct {

@@ -1,0 +1,66 @@
+package machine
+
+import (
+	"context"
+	"io"
+	"testing"
+	"time"
+
+	"coffer/internal/testfiles"
+	"coffer/upstream"
+	"coffer/upstream/staging"
+)
+
+// slowDrive denies that objects exist until the test declares them old.
+type slowDrive struct {
+	upstream.Bucket
+	old map[string]bool
+}
+
+func (d *slowDrive) ListsLate() bool { return true }
+
+func (d *slowDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
+	if !d.old[name] {
+		return upstream.Info{}, upstream.ErrNotExist
+	}
+	return d.Bucket.Head(ctx, name)
+}
+
+func (d *slowDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if !d.old[name] {
+		return nil, upstream.Info{}, upstream.ErrNotExist
+	}
+	return d.Bucket.Get(ctx, name, off, n)
+}
+
+func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return d.Bucket.List(ctx, prefix, after, func(info upstream.Info) error {
+		if !d.old[info.Name] {
+			return nil
+		}
+		info.ModTime = info.ModTime.Add(-2 * time.Hour)
+		return fn(info)
+	})
+}
+
+// The test of the endpoint works on a drive that hides new objects. The next test deletes the object of the last one.
+func TestProbeOnSlowDrive(t *testing.T) {
+	target := newTestTarget(t)
+	drive := &slowDrive{Bucket: target.Bucket(), old: make(map[string]bool)}
+	store := staging.New(drive, t.TempDir())
+	defer store.Close()
+
+	for range 2 {
+		testfiles.Must(t, target.probe(t.Context(), store))
+
+		var left []string
+		testfiles.Must(t, drive.Bucket.List(t.Context(), probeFolder, "", func(info upstream.Info) error {
+			left = append(left, info.Name)
+			drive.old[info.Name] = true
+			return nil
+		}))
+		if len(left) != 1 {
+			t.Fatalf("the drive has the test objects %v", left)
+		}
+	}
+}
