@@ -17,6 +17,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -62,8 +63,17 @@ func (a *app) containerCommand() *cobra.Command {
 
 COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE name files that contain these secrets.
 If the volume is empty and the targets have backups, the container continues with them.
+It refuses if one of the targets is empty then, because its disk may not be mounted.
 Without COFFER_TARGETS, it runs the service with the settings in the volume.`
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return a.container(cmd.Context()) }
+
+	var empty []string
+	cmd.Flags().StringArrayVar(&empty, "empty", nil, "confirm that this `TARGET` is lost or new, fill the volume, and exit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if len(empty) > 0 {
+			return a.confirmEmpty(cmd.Context(), empty)
+		}
+		return a.container(cmd.Context())
+	}
 	return cmd
 }
 
@@ -73,6 +83,8 @@ type containerSettings struct {
 	bucket string
 	secret string
 	key    seal.Key
+
+	confirmed []string // the places that the user knows to be empty
 }
 
 // container applies the variables, and runs the service. It returns only after an error.
@@ -107,6 +119,41 @@ func (a *app) container(ctx context.Context) error {
 		a.done("The bucket %q is ready.", c.bucket)
 	}
 	select {}
+}
+
+// confirmEmpty fills an empty volume, although some targets are empty. It is a command and no variable, because a
+// variable would stay, and also apply when a disk is not mounted.
+func (a *app) confirmEmpty(ctx context.Context, places []string) error {
+	c, err := a.readContainerSettings()
+	if err != nil {
+		return err
+	}
+	for _, place := range places {
+		if !slices.Contains(c.places, place) {
+			return usagef("%s does not contain %s", targetsVariable, place)
+		}
+	}
+	if disk.Exists(a.configFile) {
+		return hint(usagef("--empty needs an empty volume"), "Remove the volume first: docker compose down --volumes")
+	}
+
+	c.confirmed = places
+	if _, err := a.applyContainerSettings(ctx, c); err != nil {
+		return err
+	}
+	a.printText("Now start the container: docker compose up -d")
+	return nil
+}
+
+// checkEmpty returns an error unless the user has confirmed all empty places. A disk that is not mounted looks like a
+// lost one, and new objects would go to the disk below it.
+func (c containerSettings) checkEmpty(empty []string) error {
+	if !slices.ContainsFunc(empty, func(place string) bool { return !slices.Contains(c.confirmed, place) }) {
+		return nil
+	}
+	err := fmt.Errorf("there is nothing at %s, although another target is in use", human.And(empty))
+	return hint(err, "Mount the disk, and start the container again.\n"+
+		"If it is lost or new: docker compose run --rm coffer coffer container --empty "+strings.Join(empty, " --empty "))
 }
 
 // awaitService waits until the service answers.
@@ -316,7 +363,10 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 	}
 
 	if len(used) > 0 {
-		if err := a.recoverContainer(ctx, used, empty, c.key); !errors.Is(err, history.ErrNoBackups) {
+		if err := a.recoverContainer(ctx, c, used, empty); !errors.Is(err, history.ErrNoBackups) {
+			return err
+		}
+		if err := c.checkEmpty(empty); err != nil {
 			return err
 		}
 	}
@@ -329,14 +379,14 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 
 // recoverContainer gets the settings of a lost container back, with all its buckets and access keys. It sets up the
 // empty places again that were its targets.
-func (a *app) recoverContainer(ctx context.Context, targets []config.Target, empty []string, key seal.Key) error {
+func (a *app) recoverContainer(ctx context.Context, c containerSettings, targets []config.Target, empty []string) error {
 	// Backups name targets, so the names of the places need only differ.
 	for i := range targets {
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
 	}
 
 	s := new(search)
-	if err := a.openRecovery(ctx, new(recoverFlags), s, &config.User{Targets: targets}, []seal.Key{key}); err != nil {
+	if err := a.openRecovery(ctx, new(recoverFlags), s, &config.User{Targets: targets}, []seal.Key{c.key}); err != nil {
 		return err
 	}
 	refuse := errors.New("the last backup has a key that was replaced")
@@ -348,6 +398,9 @@ func (a *app) recoverContainer(ctx context.Context, targets []config.Target, emp
 	chosen, err := a.chooseMachine(ctx, s, &recoverFlags{from: containerHost})
 	if err != nil {
 		return hint(err, "These backups belong to another machine. Give the container its own targets.")
+	}
+	if err := c.checkEmpty(empty); err != nil {
+		return err
 	}
 	m, err := s.Replace(ctx, chosen)
 	if err != nil {

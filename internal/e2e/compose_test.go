@@ -105,6 +105,8 @@ func TestComposeLosesContainer(t *testing.T) {
 
 	lose()
 	m.Sh("rm -r disk1")
+	m.Shows(1, "Mount the disk", "docker-compose", "run", "--rm", "-T", "coffer")
+	m.Sh("docker-compose run --rm -T coffer coffer container --empty /objects")
 	m.Sh("docker-compose up -d")
 	m.Shows(0, "works", "sh", "-c", coffer+"status | grep S3")
 	m.Sh(coffer + "restore /s3/photos")
