@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -32,7 +33,8 @@ func (a *app) s3Command() *cobra.Command {
 		Use: "on", Short: "Turn the S3 endpoint on",
 		Long: `On lets S3 programs store encrypted objects at a target. It first stores and reads a test object
 there, so you can also use it to test the endpoint. Only one machine's endpoint can use a target.
-If another machine uses it, "on" asks whether to take over its objects.
+If another machine uses it, "on" asks whether to take over its objects. If the service is not
+running, "on" saves the settings, and ends with exit status 3.
 
 With --containers, programs in Docker or Podman on this machine can use the endpoint, too. Other
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
@@ -49,7 +51,7 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 		}),
 	}
 	on.Flags().BoolVar(&containers, "containers", false, "let containers on this machine use the endpoint")
-	on.Flags().BoolVar(&here, "here", false, "if the objects have moved to another target, begin again without them")
+	on.Flags().BoolVar(&here, "here", false, "use this target as it is, even if objects have moved away or not arrived")
 	on.Flags().BoolVar(&yes, "yes", false, "ask nothing, and stop the endpoint of another machine")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 	off := &cobra.Command{
@@ -94,6 +96,13 @@ Buckets get no new backups, but their earlier backups stay.`,
 		}))
 }
 
+// s3TurnedOn is the output of "s3 on" with --json.
+type s3TurnedOn struct {
+	outcome
+	Endpoint  string `json:"endpoint"`
+	AccessKey string `json:"access_key,omitempty"` // only if the command has created the first access key
+}
+
 // s3On turns the endpoint on, and creates an access key if there is none.
 func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
 	if err := a.prepareEndpoint(ctx, m, listen, yes); err != nil {
@@ -107,29 +116,41 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 			return err
 		}
 	}
-	err := a.testEndpoint(ctx, m)
-	stopped := errors.Is(err, service.ErrNotRunning)
-	if err != nil && !stopped {
+
+	var gaps []backup.Gap
+	switch err := a.testEndpoint(ctx, m); {
+	case errors.Is(err, service.ErrNotRunning):
+		text := "The S3 endpoint does not answer yet, because the service is not running."
+		gaps = append(gaps, backup.Gap{Kind: "not running", Text: text, Hint: startService()})
+	case err != nil:
 		return err
 	}
 
-	a.note("%s The S3 endpoint is on, at %s.", tick, g.URL())
-	a.note("  It stores objects only at %q, and needs this target all the time. A test object has arrived there.", g.Target)
-	if g.Everywhere() {
-		a.note("  In containers, it is %s. Docker needs: --add-host host.docker.internal:host-gateway", urlInContainers(g))
-	} else {
-		a.note("  For programs in containers: coffer s3 on --containers")
+	details := describeEndpoint(g)
+	if first.AccessKey != "" {
+		details += fmt.Sprintf("\n  Give its new access key to S3 programs: %s", a.evalLine(first.AccessKey))
 	}
-	if g.Everywhere() && g.TLSCert == "" && !g.AllowPlain {
-		a.note("  It refuses other machines, because it has no certificate.")
+	err := a.conclude("The S3 endpoint is on, at "+details, "The S3 endpoint is set up, at "+details, gaps)
+	return errors.Join(err, a.answer(s3TurnedOn{outcome: outcomeOf(gaps), Endpoint: g.URL(), AccessKey: first.AccessKey}))
+}
+
+// describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
+func describeEndpoint(g *config.Gateway) string {
+	lines := []string{
+		g.URL() + ".",
+		fmt.Sprintf("It stores objects only at %q, and needs this target all the time.", g.Target) +
+			" A test object has arrived there.",
 	}
-	if stopped {
-		a.note("! It answers only while the service runs. %s", startService())
+	if !g.Everywhere() {
+		return strings.Join(append(lines, "For programs in containers: coffer s3 on --containers"), "\n  ")
 	}
-	if first.AccessKey == "" {
-		return nil
+
+	const docker = "Docker needs: --add-host host.docker.internal:host-gateway"
+	lines = append(lines, fmt.Sprintf("In containers, it is %s. %s", urlInContainers(g), docker))
+	if g.TLSCert == "" && !g.AllowPlain {
+		lines = append(lines, "It refuses other machines, because it has no certificate.")
 	}
-	return a.printAccessKey(first)
+	return strings.Join(lines, "\n  ")
 }
 
 // prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. It changes nothing
@@ -255,6 +276,9 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
 		a.note("  If it has no bucket, it gets the new key by itself. Otherwise: coffer s3 move")
 	}
+	if errors.Is(err, machine.ErrUnfinishedCopy) {
+		return err
+	}
 	if !errors.Is(err, machine.ErrOtherEndpoint) {
 		return nil // after another error, the service tries again
 	}
@@ -267,6 +291,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
+	a.giveUpMoves(ctx, t)
 	a.note("The endpoint waits 20 seconds for the other one to stop.")
 	return t.UseEndpoint(ctx, true)
 }

@@ -30,13 +30,13 @@ var answers = map[string]any{
 	"friends": friendsShown{}, "friends group": groupShown{}, "friends invite": invited{},
 	"password": passwordSet{}, "recover": recovered{}, "restore": restoreResult{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setupResult{}, "skip": []skipped{}, "status": status{},
-	"s3 add": s3BucketAdded{},
+	"s3 add": s3BucketAdded{}, "s3 on": s3TurnedOn{},
 	"target": []target{}, "web": pageLink{}, "error": failure{},
 }
 
 // like maps a command to another one that prints the same type.
 var like = map[string]string{
-	"key list": "key", "target list": "target", "s3 on": "s3 key add",
+	"key list": "key", "target list": "target",
 	"friends confirm": "friends", "friends join": "friends", "friends list": "friends", "friends remove": "friends",
 }
 

@@ -46,7 +46,7 @@ func takeOver(t *testing.T, target, key string) *machine {
 	t.Helper()
 	m := newMachine(t)
 	m.Must("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", key)
-	m.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	m.prepareS3("--yes")
 	return m
 }
 
@@ -153,7 +153,7 @@ func TestMoveToNewKey(t *testing.T) {
 
 	thief := newMachine(t)
 	thief.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
-	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 {
+	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 || code == 3 {
 		t.Errorf("the old key is enough for the endpoint: %s%s", out, errs)
 	}
 
@@ -252,7 +252,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	expectObject(t, c, "dog", second)
 	service.Kill()
 
-	heir.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	heir.prepareS3("--yes")
 	heir.Start("cofferd")
 	expectObject(t, heir.s3Client(), "dog", second)
 }
@@ -275,7 +275,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 	m.Must("coffer", "s3", "off", "--yes")
 	m.Must("coffer", "target", "remove", "second")
 	m.says(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
-	m.Must("coffer", "s3", "on", "--here", "--listen", testuser.FreeAddress(t))
+	m.prepareS3("--here")
 	_, c = m.serveS3("photos")
 	m.Must("coffer", "s3", "add", "photos")
 	m.Must("coffer", "restore", "/s3/photos")
@@ -295,4 +295,52 @@ func TestMoveWithoutRoom(t *testing.T) {
 	m.Run("coffer", "key", "replace", "--paper-key", m.Path("new key"))
 	m.says(1, []string{"has no room for a copy"}, "s3", "move")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
+}
+
+// A machine is lost during a move. A new machine does not serve the copies. It reports them, and deletes them.
+func TestMachineLostDuringMove(t *testing.T) {
+	t.Parallel()
+	first, second := t.TempDir(), t.TempDir()
+	m := newMachine(t)
+	m.setUpS3(first)
+	m.Must("coffer", "target", "add", second, "--name", "second")
+	service, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "cat", random(100_000)))
+	m.Must("coffer", "backup")
+
+	// The damage stops the move after it has copied the bucket.
+	files, _ := filepath.Glob(filepath.Join(first, "s3/*/*/*.o*="))
+	content, err := os.ReadFile(files[0])
+	must(t, err)
+	content[50_000] ^= 1
+	must(t, os.WriteFile(files[0], content, 0o600))
+	m.says(1, nil, "s3", "move", "second")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	service.Kill()
+	if len(objectFiles(second)) == 0 {
+		t.Fatal("the move has copied nothing")
+	}
+
+	heir := newMachine(t)
+	heir.Must("coffer", "recover", "--yes", "--no-files", "--target", first, "--paper-key", m.Path("key"))
+	use := func(target int) {
+		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.User) { u.Gateway.Target = u.Targets[target].Name }))
+	}
+	use(1)
+	heir.says(1, []string{"unfinished move", "coffer s3 on --here"}, "s3", "on", "--yes")
+
+	use(0)
+	heir.Start("cofferd")
+	heir.answers()
+	heir.says(0, []string{`has left S3 objects at "second"`}, "s3", "on", "--yes")
+	expectObject(t, heir.s3Client(), "cat", "a cat")
+	testuser.Eventually(t, "the copies are deleted", func() bool { return len(objectFiles(second)) == 0 })
+
+	// The lost machine comes back. Its move fails, but this is no problem of its own.
+	service = m.Start("cofferd")
+	service.Until("the move fails", func() bool { return strings.Contains(service.Log(), "moving the objects failed") })
+	m.Shows(1, "another machine's S3 endpoint uses this target", "coffer", "status")
+	if out, _, _ := m.Run("coffer", "status", "--json"); strings.Contains(out, "is not finished") {
+		t.Errorf("the status is\n%s", out)
+	}
 }

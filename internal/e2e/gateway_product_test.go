@@ -8,6 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/internal/config"
 	"coffer/internal/testssh"
 	"coffer/internal/testuser"
 )
@@ -84,7 +85,15 @@ func TestEndpointOnEarnsItsTick(t *testing.T) {
 	}
 
 	m.Sh("rm disk/coffer-test")
-	m.Append("coffer.toml", "\n[gateway]\ntls_cert = 'missing.crt'\ntls_key = 'missing.key'\n")
+	refuses("the service is not running")
+	if out, _, status := m.Run("coffer", "s3", "on", "--json"); status != 3 || !strings.Contains(out, "not running") {
+		t.Errorf("s3 on --json exits with %d, and prints\n%s", status, out)
+	}
+
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) {
+		u.Gateway.TLSCert = "missing.crt"
+		u.Gateway.TLSKey = "missing.key"
+	}))
 	m.Start("cofferd")
 	m.answers()
 	refuses("missing.key")
@@ -162,7 +171,7 @@ func TestEndpointAfterOldSettings(t *testing.T) {
 	m := newMachine(t)
 	m.Must("coffer", "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
 
-	old.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	old.prepareS3()
 	service, c := old.serveS3("photos")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	service.Kill()
@@ -207,4 +216,39 @@ func TestContainerRefuses(t *testing.T) {
 			t.Fatalf("with %q, the container has been set up", tt.env)
 		}
 	}
+}
+
+// A new container writes nothing to an empty target until the user confirms it, because its disk may not be mounted.
+func TestContainerWithUnmountedDisk(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh("mkdir objects backup volume; coffer container key >paper.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"),
+		"COFFER_TARGETS="+m.Path("objects")+" "+m.Path("backup"), "COFFER_BUCKET=photos",
+		"COFFER_SECRET_KEY=0123456789", "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
+
+	// The container needs a fixed port.
+	start := func() *testuser.Process {
+		return m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && exec coffer container")
+	}
+	container := start()
+	container.Until("the first backups", func() bool {
+		out, _, _ := m.Run("coffer", "status")
+		return strings.Contains(container.Log(), "is ready") && strings.Contains(out, "Everything is backed up")
+	})
+	container.Kill()
+
+	m.Sh("rm -r volume; mv objects unmounted; mkdir volume objects")
+	container = start()
+	testuser.Eventually(t, "the container ends", container.Ended)
+	if container.Wait() != 1 || !strings.Contains(container.Log(), "Mount the disk") {
+		t.Errorf("the container prints\n%s", container.Log())
+	}
+	if written := m.Sh("find objects -mindepth 1; find volume -name coffer.toml"); written != "" {
+		t.Fatalf("the container has written\n%s", written)
+	}
+
+	m.says(1, []string{"Mount the disk"}, "container", "--empty", m.Path("backup"))
+	m.says(0, []string{"is set up again", "coffer restore /s3/"}, "container", "--empty", m.Path("objects"))
+	m.says(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
 }
