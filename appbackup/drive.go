@@ -27,7 +27,7 @@ import (
 type Drive interface {
 	// Put stores an object of up to 5 MiB, and returns its ID when the server has all of it. The ID must not be empty.
 	// It may be the name, if the drive replaces objects. Otherwise, the drive may keep older objects of this name. A name
-	// consists of a-z, 0-9, "-", "." and "/".
+	// consists of a-z, 0-9, "-", "." and "/". Put must not change data, or use it after it returns.
 	Put(ctx context.Context, name string, data []byte) (id string, err error)
 
 	// Get returns exactly length bytes of an object, from offset on. The range is inside the object, and is not empty.
@@ -195,7 +195,8 @@ func (b *driveBucket) unlisted(ctx context.Context, changes []change, listing []
 	for _, o := range listing {
 		listed[Object{ID: o.ID, Size: o.Size}] = true
 	}
-	changes = slices.DeleteFunc(changes, func(c change) bool { return !c.Deleted && listed[Object{ID: c.ID, Size: c.Size}] })
+	shown := func(c change) bool { return !c.Deleted && listed[Object{ID: c.ID, Size: c.Size}] }
+	changes = slices.DeleteFunc(changes, shown)
 
 	var requests errgroup.Group
 	requests.SetLimit(8)
@@ -274,13 +275,25 @@ func (b *driveBucket) Put(
 		return upstream.Info{}, upstream.ErrExists
 	}
 
-	// The drive gets a copy, because it may still read the data after a cancellation.
-	data := bytes.NewBuffer(make([]byte, 0, max(size, 0)))
-	if _, err := upstream.CopyBody(ctx, data, body, size); err != nil {
+	stored, err := b.send(ctx, name, body, size)
+	if err != nil {
 		return upstream.Info{}, err
 	}
+	if err := b.record(change{Object: stored}); err != nil {
+		return upstream.Info{}, err
+	}
+	return stored.info(), b.remove(ctx, slices.DeleteFunc(old, func(o Object) bool { return o.ID == stored.ID }))
+}
+
+// send stores a new object.
+func (b *driveBucket) send(ctx context.Context, name string, body io.Reader, size int64) (Object, error) {
+	content, err := contentOf(ctx, body, size)
+	if err != nil {
+		return Object{}, err
+	}
+
 	id, err := ask(ctx, b, "Drive.Put of "+name, func() (string, error) {
-		id, err := b.drive.Put(ctx, name, data.Bytes())
+		id, err := b.drive.Put(ctx, name, content)
 		if err == nil && id == "" {
 			return "", errors.New("it has returned no ID")
 		}
@@ -289,15 +302,29 @@ func (b *driveBucket) Put(
 		}
 		return id, onlyDenied(err)
 	})
-	if err != nil {
-		return upstream.Info{}, err
+	return Object{ID: id, Name: name, Size: int64(len(content)), Time: time.Now()}, err
+}
+
+// contentOf returns the bytes of a body. It does not copy a pack, because this would take a third of the memory of a
+// backup. After a cancellation, the drive may still read the pack, but a canceled backup never uses its buffers again.
+func contentOf(ctx context.Context, body io.Reader, size int64) ([]byte, error) {
+	if inMemory, ok := body.(*bytes.Reader); ok && size == int64(inMemory.Len()) {
+		var content borrower
+		_, err := inMemory.WriteTo(&content)
+		return content, err
 	}
 
-	stored := Object{ID: id, Name: name, Size: int64(data.Len()), Time: time.Now()}
-	if err := b.record(change{Object: stored}); err != nil {
-		return upstream.Info{}, err
-	}
-	return stored.info(), b.remove(ctx, slices.DeleteFunc(old, func(o Object) bool { return o.ID == id }))
+	var content bytes.Buffer
+	_, err := upstream.CopyBody(ctx, &content, body, size)
+	return content.Bytes(), err
+}
+
+// borrower keeps the slice of the only Write of [bytes.Reader.WriteTo].
+type borrower []byte
+
+func (b *borrower) Write(p []byte) (int, error) {
+	*b = p
+	return len(p), nil
 }
 
 func (b *driveBucket) Delete(ctx context.Context, name string) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/store"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
 	"coffer/keyring"
@@ -199,12 +200,6 @@ func (b *Backup) eraseCopies() error {
 // keys returns the keys of this phone's repository.
 func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Store) }
 
-// These limit the memory of a run. Small packs also limit the data that a kill wastes.
-const (
-	packSize = 4 << 20
-	cores    = 2
-)
-
 // openRepo sets c.repo. It sends no request.
 func (c *call) openRepo() (err error) {
 	c.repo, err = backup.Open(backup.Config{
@@ -212,8 +207,7 @@ func (c *call) openRepo() (err error) {
 		Keys:     c.keys(),
 		CacheDir: c.path(cacheDir),
 		StateDir: c.dir,
-		PackSize: packSize,
-		Cores:    cores,
+		Format:   store.PhoneFormat,
 	})
 	return err
 }

@@ -88,10 +88,7 @@ type Config struct {
 	StateDir string                // private folder for the history, the same for all targets; may be lost or full; empty: none
 	Log      *zap.Logger           // nil logs nothing
 	Metrics  prometheus.Registerer // nil registers nothing
-	PackSize int                   // bytes in a full pack; 0: 24 MiB
-	Cores    int                   // most cores that a run uses, because each needs buffers; 0: all
-
-	format store.Format // for tests
+	Format   store.Format          // zero: [store.DefaultFormat]
 }
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.
@@ -107,10 +104,7 @@ type Repo struct {
 // the caller must check first that the right disk is mounted.
 func Open(c Config) (*Repo, error) {
 	log := cmp.Or(c.Log, zap.NewNop())
-	c.format = cmp.Or(c.format, store.DefaultFormat)
-	c.format.PackSize = cmp.Or(c.PackSize, c.format.PackSize)
-	c.format.Cores = c.Cores
-	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.format, Log: log})
+	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.Format, Log: log})
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func newFixture(tb testing.TB) *fixture {
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}
-	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), format: small}
+	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Format: small}
 	f.reopen()
 	return f
 }

@@ -235,7 +235,7 @@ func TestKilled(t *testing.T) {
 	b, err := folder.Create(dir)
 	must(t, err)
 	f.bucket = b
-	f.conf = Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir(), format: small}
+	f.conf = Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Format: small}
 	f.fill()
 	for i := range 20 {
 		f.write(fmt.Sprintf("big%d", i), random(uint64(i)+50, 300<<10))

@@ -30,7 +30,7 @@ func TestFullDiskIsFreed(t *testing.T) {
 	must(t, err)
 	defer folder.Close()
 	f.conf.Bucket, f.conf.Keys = folder, seal.NewKey().Keys(seal.NewStoreID())
-	f.conf.format.PackSize = 2 << 20
+	f.conf.Format.PackSize = 2 << 20
 	f.reopen()
 	noise := rand.NewChaCha8([32]byte{})
 	change := func(size int) {

@@ -152,7 +152,7 @@ func TestRepairLostDirectories(t *testing.T) {
 // A very large file has lists of its chunks. If the storage has lost such a list, a repair gives up only this file.
 func TestRepairLostList(t *testing.T) {
 	f := newFixture(t)
-	f.conf.format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
+	f.conf.Format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
 	f.reopen()
 	f.write("large", random(1, 700_000))
 	f.settle()

@@ -48,8 +48,8 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		f.conf.Bucket = bucket
 
 		// With the usual sizes, the test would spend its time on clearing buffers.
-		f.conf.format.Segment = 32 << 10
-		f.conf.format.InMemory = store.DefaultFormat.InMemory
+		f.conf.Format.Segment = 32 << 10
+		f.conf.Format.InMemory = store.DefaultFormat.InMemory
 		f.reopen()
 
 		for i := range backups {

@@ -51,8 +51,8 @@ func liveBytes() int64 {
 func TestMemoryOfIndex(t *testing.T) {
 	const chunks = 20 * 500 * 21
 	f := newFixture(t)
-	f.conf.format = store.DefaultFormat
-	f.conf.format.InMemory = 1000
+	f.conf.Format = store.DefaultFormat
+	f.conf.Format.InMemory = 1000
 	samples := describePhotos(t, f.reopen().Store)
 	st := f.reopen().Store
 	written, err := os.Stat(st.CacheFile("table"))
@@ -86,7 +86,7 @@ func TestMemoryOfIndex(t *testing.T) {
 func TestSkimmedIndexIsPruned(t *testing.T) {
 	f := newFixture(t)
 	f.conf.CacheDir = ""
-	f.conf.format.InMemory = 2
+	f.conf.Format.InMemory = 2
 	writer := f.reopen()
 	name := func(n int) string { return fmt.Sprintf("file%02d", n) }
 	content := func(n int) []byte { return random(uint64(n), 9000) }
@@ -150,7 +150,7 @@ func TestIndexShrinks(t *testing.T) {
 // The file of the table is damaged while a process uses it. That is no damage of the repository.
 func TestCheckWithDamagedTable(t *testing.T) {
 	f := newFixture(t)
-	f.conf.format.InMemory = 2
+	f.conf.Format.InMemory = 2
 	f.reopen()
 	f.write("file", random(1, 200_000))
 	f.backup()

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 
@@ -14,8 +15,8 @@ import (
 // full.
 const filesPerSegment = 512
 
-// pieceSize is the size of the chunks of an SQLite database, in bytes. It is a multiple of each page size. SQLite
-// changes pages in place, so borders that follow the content would gain nothing.
+// pieceSize is the usual size of the chunks of an SQLite database, in bytes. It is a multiple of each page size.
+// SQLite changes pages in place, so borders that follow the content would gain nothing.
 const pieceSize = 64 << 10
 
 // chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is
@@ -25,12 +26,14 @@ type chunker struct {
 	cut    *chunk.Cutter
 	window []byte
 	full   int           // size of a full segment, in bytes
+	piece  int           // size of the chunks of a database, in bytes
 	small  [2]*store.Job // segments of small files: compressible and not compressible
 }
 
 func newChunker(st *store.Store, w *store.Writer) *chunker {
 	cut := st.Cutter()
-	return &chunker{w: w, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment()}
+	piece := min(cmp.Or(st.Piece(), pieceSize), cut.Params().Max)
+	return &chunker{w: w, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment(), piece: piece}
 }
 
 // chunkIDs collects the ids of a file's chunks in their order.
@@ -44,7 +47,7 @@ type chunkIDs interface {
 // cursor is the position of a chunker in a file. The caller moves it over holes.
 type cursor struct {
 	offset int64
-	paged  bool // the file is cut at multiples of pieceSize
+	paged  bool // the file is cut at multiples of chunker.piece
 }
 
 // isPaged reports whether a file that begins with head is an SQLite database or its write-ahead log. Only the content
@@ -89,7 +92,7 @@ func (c *chunker) nextBorder(data []byte, file *cursor) int {
 	if !file.paged {
 		return c.cut.Cut(data)
 	}
-	piece := int64(min(pieceSize, c.cut.Params().Max))
+	piece := int64(c.piece)
 	return min(len(data), int(piece-file.offset%piece))
 }
 
