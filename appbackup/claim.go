@@ -118,11 +118,14 @@ func (c *call) checkOwner(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found && newest.Store != c.Profile.Store && newest.Host != "" && !c.Profile.Created.After(newest.Created) {
-		return fmt.Errorf("%w: another phone has begun a backup in this drive", ErrMoved)
-	}
-	if newest.Store != c.Profile.Store && !found {
+
+	// If the profile of this repository is lost, an older repository may come first.
+	other := newest.Store != c.Profile.Store
+	switch {
+	case other && !found:
 		return errClaimGone
+	case other && !newest.Created.Before(c.Profile.Created):
+		return fmt.Errorf("%w: another phone has begun a backup in this drive", ErrMoved)
 	}
 
 	greatest, err := c.greatestClaim(ctx)

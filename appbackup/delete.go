@@ -21,7 +21,7 @@ type Found struct {
 	ID       string    // for Delete
 	Password bool      // whether a password opens it
 	Size     int64     // bytes in the drive, with all older versions
-	Time     time.Time // when the drive has last received a backup or a part of one; zero if it has not
+	Time     time.Time // when the drive has last received a backup or a checkpoint; may be zero
 
 	// Elsewhere means that the account knows a backup, but this drive has none. The user has probably signed in to the
 	// wrong drive. Then Size is 0, and the other fields come from the account.
@@ -83,12 +83,14 @@ func (c *call) objectsOf(ctx context.Context, repository seal.StoreID) (all []up
 	return all, err
 }
 
-// Delete deletes the backup whose ID [Backup.Find] has returned, and changes the state to [Off]. It works in each state,
-// and needs no key, so a user who has lost the key can begin again. In the state [On], it deletes the password from the
-// vault first. If Find has set Elsewhere, the data stays in the other drive, but no password opens it any more.
+// Delete deletes the backup whose ID [Backup.Find] has returned, and changes the state to [Off]. It works in each
+// state, and needs no key, so a user who has lost the key can begin again. In the state [On], it deletes the password
+// from the vault first. If Find has set Elsewhere, the data stays in the other drive, but no password opens it any
+// more.
 //
 // The error is [ErrInput] for another ID, and for the backups of a computer. It is [ErrMoved] if the state is On, and
-// another phone owns the backup. In these cases, nothing is deleted. After other errors, repeat the call with the same ID.
+// another phone owns the backup. In these cases, nothing is deleted. After other errors, repeat the call with the same
+// ID.
 func (b *Backup) Delete(ctx context.Context, id string) error {
 	return b.do(ctx, anyState, func(c *call, ctx context.Context) error {
 		repository, err := seal.ParseStoreID(id)

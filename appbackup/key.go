@@ -137,8 +137,8 @@ func (c *call) syncKeyFiles(ctx context.Context) error {
 	return c.syncHalf(ctx)
 }
 
-// UnlockWithKey changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It changes nothing in the drive
-// or the account. Case, spaces, hyphens and line breaks in typed do not matter.
+// UnlockWithKey changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It changes nothing in the
+// drive or the account. Case, spaces, hyphens and line breaks in typed do not matter.
 //
 // The error is [ErrInput] for a typing mistake, [ErrWrongKey] for the key of another backup, and [ErrNoBackup] if the
 // drive has none.

@@ -43,8 +43,8 @@ func parseHex(dst []byte, text string) bool {
 	return err == nil && hex.EncodeToString(dst) == text
 }
 
-// TurnOnWithPassword changes the state from [Off] to [On]. Call [Backup.Run] next. It stores a new key in the vault, and
-// needs [Config.Account].
+// TurnOnWithPassword changes the state from [Off] to [On]. Call [Backup.Run] next. It stores a new key in the vault,
+// and needs [Config.Account].
 //
 // The error is [ErrInput] for an empty password, and [ErrWeakPassword] for a weak one. It is [ErrExists] if the drive
 // has a backup, or if the account knows one.
@@ -66,8 +66,8 @@ func (b *Backup) TurnOnWithPassword(ctx context.Context, password string) error 
 	})
 }
 
-// SetPassword adds or changes the password, and allows ten new tries. It needs the state [On], and [Config.Account]. The
-// key stays the same. After an error, either the old or the new password may work, until a repeated call succeeds.
+// SetPassword adds or changes the password, and allows ten new tries. It needs the state [On], and [Config.Account].
+// The key stays the same. After an error, either the old or the new password may work, until a repeated call succeeds.
 //
 // The error is [ErrInput] for an empty password, and [ErrWeakPassword] for a weak one. [ErrMoved] and [ErrNoBackup] are
 // as for [Backup.Run].
@@ -198,13 +198,13 @@ func (c *call) syncHalf(ctx context.Context) error {
 	return c.put(ctx, name, want)
 }
 
-// UnlockWithPassword changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It needs [Config.Account],
-// and changes nothing in the drive or the account.
+// UnlockWithPassword changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It needs
+// [Config.Account], and changes nothing in the drive or the account.
 //
-// [ErrWrongPassword] uses one of ten tries, and the right password allows ten again. After the tenth wrong password, the
-// error is [ErrNoTries]. [ErrOffline] and [ErrCanceled] may use a try, too, but the same password then costs no second
-// try on this Backup. Other errors use no try. The error is [ErrNoBackup] if the drive has no backup. It is [ErrInput]
-// if the backup has no password, or belongs to another account.
+// [ErrWrongPassword] uses one of ten tries, and the right password allows ten again. After the tenth wrong password,
+// the error is [ErrNoTries]. [ErrOffline] and [ErrCanceled] may use a try, too, but the same password then costs no
+// second try on this Backup. Other errors use no try. The error is [ErrNoBackup] if the drive has no backup. It is
+// [ErrInput] if the backup has no password, or belongs to another account.
 func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error {
 	return b.do(ctx, Off, func(c *call, ctx context.Context) error {
 		if err := c.checkInput(password); err != nil {

@@ -29,12 +29,12 @@ type RestoreOptions struct {
 }
 
 // Restore changes the state from [Restoring] to [On]. It adds the files that [Config.Files] lacks, and never replaces
-// one. It then downloads the whole export, makes this phone the owner of the backup, and calls [Data.Import]. A repeated
-// call keeps the files that an earlier call has restored.
+// one. It then downloads the whole export, makes this phone the owner of the backup, and calls [Data.Import]. A
+// repeated call keeps the files that an earlier call has restored.
 //
-// The error is [ErrNoBackup] if no backup was finished, or none before o.Before. It is [ErrDamaged] if data is damaged or
-// missing, or if the account knows a newer backup than the drive. A drive that lists late causes this for up to an hour
-// after a backup. If the export is damaged, set o.Before to restore an earlier backup.
+// The error is [ErrNoBackup] if no backup was finished, or none before o.Before. It is [ErrDamaged] if data is damaged
+// or missing, or if the account knows a newer backup than the drive. A drive that lists late causes this for up to an
+// hour after a backup. If the export is damaged, set o.Before to restore an earlier backup.
 func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 	return b.do(ctx, Restoring, func(c *call, ctx context.Context) error {
 		if err := c.openRepo(); err != nil {
@@ -174,8 +174,8 @@ func (c *call) restoreExport(ctx context.Context, s *backup.Snapshot) error {
 	return err
 }
 
-// restoreArea restores one folder of a snapshot. It returns [ErrDamaged] only if damage is the reason for each file that
-// is missing.
+// restoreArea restores one folder of a snapshot. It returns [ErrDamaged] only if damage is the reason for each file
+// that is missing.
 func (c *call) restoreArea(ctx context.Context, s *backup.Snapshot, o backup.RestoreOptions) error {
 	var once sync.Once
 	var failure error
@@ -200,7 +200,8 @@ func (c *call) restoreArea(ctx context.Context, s *backup.Snapshot, o backup.Res
 		return err
 	case len(report.Failed) > 0:
 		first := report.Failed[0]
-		return fmt.Errorf("%w: %d files cannot be restored, such as %s: %s", ErrDamaged, len(report.Failed), first.Path, first.Err)
+		const text = "%w: %d files cannot be restored, such as %s: %s"
+		return fmt.Errorf(text, ErrDamaged, len(report.Failed), first.Path, first.Err)
 	}
 	return nil
 }

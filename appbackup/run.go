@@ -19,16 +19,17 @@ import (
 // shorten it.
 var checkpointEvery = 30 * time.Second
 
-// Run makes a backup. It needs the state [On]. Call it each night, or more often. A killed Run keeps what it has stored
-// until about 30 seconds before, and the next Run continues.
+// Run makes a backup. It needs the state [On]. Call it each night, or more often. Every 30 seconds, Run finishes the
+// uploads that it has begun, and stores a checkpoint. After a kill or an error, the next Run continues from there.
 //
-// Once in 20 hours, Run then does the upkeep. It checks the password, reads 1/26 of the stored data, and repairs damage.
-// It keeps the last backup of 7 days and of 4 weeks, and for 30 days the last backup before many files were deleted. It
-// deletes the backups of earlier phones 30 days after the first backup of this phone.
+// Once in 20 hours, Run then does the upkeep. It checks the password, reads 1/26 of the stored data, and repairs
+// damage. It keeps the last backup of 7 days and of 4 weeks, and for 30 days the last backup before many files were
+// deleted. It deletes the backups of earlier phones 30 days after the first backup of this phone.
 //
 // [ErrMoved] means that another phone owns the backup. [ErrNoBackup] means that the backup was deleted, or that this is
 // another drive. [ErrInput] means that Export has written nothing, or that Files is missing or contains a database. If
-// Files contains a database or an unreadable file, Run stores all other data, but the backup does not count as complete.
+// Files contains a database or an unreadable file, Run stores all other data, but the backup does not count as
+// complete.
 //
 // After an error of the account or the upkeep, [Backup.Status] shows the new backup. In this case, [ErrDamaged] means
 // that the drive has lost older backups. [ErrFailed] may mean that too few servers of the vault can return the key.
@@ -68,7 +69,7 @@ func (c *call) afterBackup(ctx context.Context, s *backup.Snapshot, lacking erro
 	// The drive and the password do not depend on each other, so an error in one does not end the care for the other.
 	var driveErr, vaultErr error
 	if isDue(c.Maintained) {
-		driveErr = c.maintain(ctx, lacking == nil)
+		driveErr = c.maintain(ctx)
 	}
 	if isDue(c.VaultChecked) && c.hasPassword() {
 		vaultErr = c.checkVault(ctx)

@@ -25,8 +25,8 @@ var keep = backup.Keep{Daily: 7, Weekly: 4}
 // isDue reports whether the upkeep should run again. A time in the future comes from a wrong clock.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= upkeepEvery }
 
-// maintain checks and repairs the repository, and deletes old backups. whole says that this run has saved all files.
-func (c *call) maintain(ctx context.Context, whole bool) error {
+// maintain checks and repairs the repository, and deletes old backups.
+func (c *call) maintain(ctx context.Context) error {
 	// The backup may have taken hours.
 	if err := c.checkOwner(ctx); err != nil {
 		return err
@@ -55,11 +55,8 @@ func (c *call) maintain(ctx context.Context, whole bool) error {
 		c.repo.Accept()
 	}
 
-	// Backups that lack files must not displace the last ones that have all files.
-	if whole {
-		if err := c.clean(ctx); err != nil {
-			return err
-		}
+	if err := c.clean(ctx); err != nil {
+		return err
 	}
 
 	c.Maintained = time.Now()
@@ -73,8 +70,8 @@ func (c *call) maintain(ctx context.Context, whole bool) error {
 	return nil
 }
 
-// repair replaces damaged data by copies, and by the data that the phone still has. It reports whether it had to give up
-// parts of older backups.
+// repair replaces damaged data by copies, and by the data that the phone still has. It reports whether it had to give
+// up parts of older backups.
 func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, err error) {
 	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: true, Part: part})
 	if err != nil {
@@ -105,7 +102,8 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 // clean forgets the backups that no rule keeps, and frees their space a few days later.
 func (c *call) clean(ctx context.Context) error {
 	pins := c.lossCache().Pins(c.repo.History(), source, time.Now())
-	forgotten, err := c.repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins})
+	rules := backup.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins}
+	forgotten, err := c.repo.Forget(ctx, rules)
 	if err != nil {
 		return fmt.Errorf("forgetting old backups: %w", err)
 	}
@@ -120,8 +118,8 @@ func (c *call) clean(ctx context.Context) error {
 	return err
 }
 
-// expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones, once their time is over. They stay as long as
-// the drive has no complete backup of this phone.
+// expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones, once their time is over. They stay as long
+// as the drive has no complete backup of this phone.
 func (c *call) expiredOfEarlierPhones(all []*backup.Snapshot) (ids []string) {
 	if c.First.IsZero() || time.Since(c.First) < earlierPhonesStay {
 		return nil
