@@ -77,7 +77,7 @@ sdks: .cache/sdk/node_modules/.package-lock.json
 
 .PHONY: test-searches
 test-searches: need-test tools ## all rounds of the random tests of backups and of the vault
-	go test -tags exhaustive -count=1 -timeout 40m ./backup ./backup/maintenance ./vault/...
+	go test -tags exhaustive -count=1 -timeout 40m ./appbackup ./backup ./backup/maintenance ./vault/...
 
 .PHONY: test-bindings
 test-bindings: ## the library for phones from Java, and its Objective-C
@@ -221,6 +221,11 @@ bench-daemon: ## the cost of cofferd with a million files, and the time until a 
 bench-memory: ## the memory of the service, a restore and recover.html with two targets of 4 TB; needs Node.js (ARGS="-terabytes 0.5 -parts restore" for a short look)
 	go run ./bench/memory $(ARGS)
 
+.PHONY: bench-phone
+bench-phone: ## the memory of an app's backup of 2 GB, and the upload for 100 new messages (ARGS="-phone.scale 0.1")
+	@.ci/need sqlite3
+	go test -timeout 0 -run '^$$' -bench Phone -benchtime 1x ./appbackup -args $(ARGS)
+
 FUZZTIME ?= 60s
 
 .PHONY: fuzz
@@ -244,6 +249,17 @@ stories: SEED ?= 101
 stories: DURATION ?= 1h
 stories: ## random life stories against the commands and the service; prints each failure as one line (SEED=n DURATION=1h)
 	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer -args -story.seed=$(SEED) -story.time=$(DURATION)
+
+.PHONY: phone-stories
+phone-stories: SEED ?= 101
+phone-stories: DURATION ?= 1h
+phone-stories: ## random stories of two phones with a poor drive; prints each failure as one line (SEED=n DURATION=1h)
+	go test -count=1 -timeout 0 -v -run '^TestPhoneStories$$' ./appbackup \
+	  -args -story.seed=$(SEED) -story.time=$(DURATION)
+
+.PHONY: phone-story
+phone-story: ## replays one story of two phones, and shows each call (STORY='chat 0, rollback 0, restore 1')
+	go test -count=1 -v -run '^TestPhoneStories$$' ./appbackup -args -story='$(or $(STORY),chat 0)'
 
 .PHONY: test-watch
 test-watch: SEED ?= 3

@@ -1,0 +1,482 @@
+//go:build linux
+
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/backup"
+	"coffer/backup/osfs"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+)
+
+func TestBadExportMakesNoBackup(t *testing.T) {
+	drive := newCloud()
+	p, _ := firstPhone(t, drive, nil)
+	before := p.status()
+
+	for _, c := range []struct {
+		export func(dir string) error
+		code   Code
+	}{
+		{func(string) error { return fmt.Errorf("%w: of the app", ErrFull) }, ErrFailed},
+		{func(string) error { return nil }, ErrInput},
+		{func(dir string) error { return os.Mkdir(filepath.Join(dir, "empty"), 0o700) }, ErrInput},
+		{func(dir string) error { return os.Symlink("/data/chat.db", filepath.Join(dir, "chat")) }, ErrInput},
+	} {
+		p.onExport = c.export
+		wantCode(t, p.Run(t.Context()), c.code, "Export")
+	}
+	p.onExport = nil
+
+	must(t, os.RemoveAll(p.config.Files))
+	wantCode(t, p.Run(t.Context()), ErrInput, "Files")
+	must(t, os.Symlink(p.config.StateDir, p.config.Files))
+	wantCode(t, p.Run(t.Context()), ErrInput, "Files")
+
+	if p.status() != before || len(drive.named(store.SnapshotDir)) != 1 {
+		t.Error("there is a new backup")
+	}
+}
+
+// makeUnreadable takes a lease on a file, so that even root cannot open it without blocking.
+func makeUnreadable(t *testing.T, path string) {
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	must(t, err)
+	t.Cleanup(func() { file.Close() })
+	_, err = unix.FcntlInt(file.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
+	must(t, err)
+}
+
+// The engine would take the unreadable file from the last backup, where it does not fit the other files.
+func TestUnreadableExportMakesNoBackup(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	p.onExport = func(dir string) error {
+		must(t, os.WriteFile(filepath.Join(dir, "chat"), []byte("tuesday"), 0o600))
+		makeUnreadable(t, filepath.Join(dir, "chat"))
+		return nil
+	}
+	wantCode(t, p.Run(t.Context()), ErrFailed, "export")
+	if len(drive.named(store.SnapshotDir)) != 1 {
+		t.Error("there is a new backup")
+	}
+	nextPhone(t, drive, nil, key, "monday")
+}
+
+func TestBadFileLeavesRestStored(t *testing.T) {
+	for name, c := range map[string]struct {
+		spoil func(*testing.T, *phone)
+		code  Code
+	}{
+		"unreadable": {func(t *testing.T, p *phone) { makeUnreadable(t, p.config.Files+"/bad.db") }, ErrFailed},
+		"-wal":       {func(_ *testing.T, p *phone) { p.addFile("bad.db-wal", "log") }, ErrInput},
+		"-shm":       {func(_ *testing.T, p *phone) { p.addFile("bad.db-shm", "") }, ErrInput},
+		"-journal":   {func(_ *testing.T, p *phone) { p.addFile("bad.db-journal", "log") }, ErrInput},
+	} {
+		t.Run(name, func(t *testing.T) {
+			drive := newCloud()
+			p, key := firstPhone(t, drive, nil)
+			before := p.status()
+			p.addFile("bad.db", "SQLite format 3\x00"+strings.Repeat("x", 4080))
+			p.addFile("second", "hill")
+			c.spoil(t, p)
+
+			opened := watchOpens(t, p.config.Files)
+			wantCode(t, p.say("tuesday"), c.code, "bad.db")
+			if c.code == ErrInput && strings.Contains(opened(), "bad.db") {
+				t.Error("Run has opened the database, which ends the locks of the app")
+			}
+			if p.status() != before {
+				t.Error("Status has advanced")
+			}
+
+			next := unlockedPhone(t, drive, nil, key)
+			wantCode(t, next.Restore(t.Context(), RestoreOptions{}), ErrDamaged, "bad.db")
+			must(t, next.Restore(t.Context(), RestoreOptions{AcceptDamage: true}))
+			want := map[string]string{"photo": "beach", "second": "hill"}
+			if next.chat != "tuesday" || !maps.Equal(next.files(), want) {
+				t.Errorf("restored %q and %q", next.chat, next.files())
+			}
+		})
+	}
+}
+
+// watchOpens returns a function whose result contains the names of the files in dir that were opened.
+func watchOpens(t *testing.T, dir string) func() string {
+	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	must(t, err)
+	t.Cleanup(func() { unix.Close(fd) })
+	_, err = unix.InotifyAddWatch(fd, dir, unix.IN_OPEN)
+	must(t, err)
+
+	return func() string {
+		events := make([]byte, 1<<16)
+		n, err := unix.Read(fd, events)
+		must(t, err)
+		return string(events[:n])
+	}
+}
+
+func TestSnapshotHasNothingOfThisPhone(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	photo := filepath.Join(p.config.Files, "photo")
+	must(t, os.Link(photo, filepath.Join(p.config.Files, "second")))
+	must(t, os.Symlink("photo", filepath.Join(p.config.Files, "link")))
+	must(t, p.say("tuesday"))
+
+	must(t, p.do(t.Context(), On, func(c *call, ctx context.Context) error {
+		must(t, c.openRepo())
+		all, err := c.repo.Snapshots(ctx)
+		must(t, err)
+		s := all[len(all)-1]
+		if s.Path != "/app" || claimOf(s) != c.Claim {
+			t.Errorf("the snapshot has the path %q and the host %q", s.Path, s.Host)
+		}
+
+		files, err := c.repo.Store.Child(ctx, s.Root.Subtree, filesName)
+		must(t, err)
+		entries, err := c.repo.Store.Dir(ctx, files.Subtree)
+		for _, e := range append(entries, files, s.Root) {
+			if e.UID != osfs.UnknownID || e.GID != osfs.UnknownID || e.Flags&(tree.Linked|tree.Mounted) != 0 {
+				t.Errorf("%q has an owner, a hard link or a mount", e.Name)
+			}
+		}
+		return err
+	}))
+
+	next := nextPhone(t, drive, nil, key, "tuesday")
+	if target, _ := os.Readlink(filepath.Join(next.config.Files, "link")); target != "photo" {
+		t.Errorf("the link leads to %q", target)
+	}
+}
+
+// iOS moves the folders of an app at each update.
+func TestMovedFoldersUploadNothingAgain(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	p.addFile("video", randomText(1<<20))
+	must(t, p.say("tuesday"))
+
+	moved := fastTempDir(t)
+	for _, dir := range []*string{&p.config.StateDir, &p.config.Files} {
+		to := filepath.Join(moved, filepath.Base(*dir))
+		must(t, os.Rename(*dir, to))
+		*dir = to
+	}
+	var total int64
+	p.config.Progress = func(_, all int64) { total = all }
+	p.restart()
+
+	before := drive.uploaded
+	must(t, p.say("wednesday"))
+	must(t, nextPhone(t, drive, nil, key, "wednesday").say("thursday"))
+	if sent := drive.uploaded - before; sent > 1<<16 || total < 1<<20 {
+		t.Errorf("%d bytes were sent, and Progress has got a total of %d", sent, total)
+	}
+}
+
+// snapshots returns the snapshots that count, the oldest first.
+func (p *phone) snapshots() (all []*backup.Snapshot) {
+	must(p.t, p.do(p.t.Context(), anyState, func(c *call, ctx context.Context) (err error) {
+		must(p.t, c.openRepo())
+		all, err = c.repo.Snapshots(ctx)
+		return err
+	}))
+	return all
+}
+
+// restoredBefore returns a phone that has restored from a copy of the drive, so that the owner stays the same.
+func restoredBefore(t *testing.T, drive *cloud, key string, before time.Time) (*phone, error) {
+	p := unlockedPhone(t, drive.copy(), nil, key)
+	return p, p.Restore(t.Context(), RestoreOptions{Before: before})
+}
+
+// TestSixtyDays changes the phone after 20 days. On the next day, the user deletes a large video.
+func TestSixtyDays(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		const videoSize = 3 << 20
+		drive := newCloud()
+		drive.late = lateBy(50 * time.Minute)
+		account := new(userAccount)
+		p, key := firstPhone(t, drive, account)
+		p.addFile("video", randomText(videoSize))
+
+		var changed time.Time
+		for today := 1; today <= 60; today++ {
+			time.Sleep(day)
+			if today == 20 {
+				changed = time.Now()
+				p = nextPhone(t, drive, account, key, p.chat)
+				must(t, os.Remove(filepath.Join(p.config.Files, "video")))
+			}
+			must(t, p.say(fmt.Sprint("day ", today, randomText(2000))))
+
+			switch today {
+			case 49:
+				old, err := restoredBefore(t, drive, key, changed)
+				if err != nil || len(old.files()["video"]) != videoSize {
+					t.Fatalf("day %d: the last backup of the old phone: %v", today, err)
+				}
+			case 51:
+				_, err := restoredBefore(t, drive, key, changed)
+				wantCode(t, err, ErrNoBackup)
+			}
+		}
+
+		if size := drive.size(); size > videoSize/10 {
+			t.Errorf("the drive still has %d bytes", size)
+		}
+		if kept := len(p.snapshots()); kept < 9 || kept > 11 {
+			t.Errorf("%d backups are kept for 7 days and 4 weeks", kept)
+		}
+		t.Logf("the drive has %d bytes in %d objects", drive.size(), len(drive.named("")))
+		time.Sleep(time.Hour)
+		nextPhone(t, drive, account, key, p.chat)
+	})
+}
+
+func TestLargeLossIsPinnedFor30Days(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		for i := range 20 {
+			p.addFile(fmt.Sprintf("album/%d.jpg", i), fmt.Sprint("photo ", i))
+		}
+		must(t, p.say("all photos"))
+
+		// The rules alone would keep only the last backup of this day.
+		time.Sleep(time.Hour)
+		lost := time.Now()
+		must(t, os.RemoveAll(filepath.Join(p.config.Files, "album")))
+		for today := range 33 {
+			must(t, p.say("no photos"))
+			if today == 29 {
+				old, err := restoredBefore(t, drive, key, lost)
+				if err != nil || len(old.files()) != 21 {
+					t.Fatalf("restored %d files: %v", len(old.files()), err)
+				}
+			}
+			time.Sleep(day)
+		}
+
+		_, err := restoredBefore(t, drive, key, lost)
+		wantCode(t, err, ErrNoBackup)
+		nextPhone(t, drive, nil, key, "no photos")
+	})
+}
+
+func TestUpkeepRepairsDamage(t *testing.T) {
+	for name, c := range map[string]struct {
+		folder string
+		spoil  func(*cloud, cloudObject)
+		days   int
+	}{
+		"damaged pack":     {store.PackDir, (*cloud).damage, 26},
+		"lost pack":        {store.PackDir, (*cloud).lose, 1},
+		"damaged index":    {store.IndexDir, (*cloud).damage, 1},
+		"damaged snapshot": {store.SnapshotDir, (*cloud).damage, 1},
+		"lost snapshot":    {store.SnapshotDir, (*cloud).lose, 1},
+		"damaged profile":  {"key.json", (*cloud).damage, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFakeClock(t, func(t *testing.T) {
+				drive := newCloud()
+				p := newPhone(t, drive, nil)
+				p.addFile("photo", "beach")
+				p.addFile("video", randomText(100_000))
+				key := p.turnOn()
+				must(t, p.say("monday"))
+				c.spoil(drive, drive.named(c.folder)[0])
+
+				// Only the loss of an older backup is reported, and only once.
+				reports := 0
+				for today := range c.days {
+					time.Sleep(day)
+					if err := p.say(fmt.Sprint("day ", today)); err != nil {
+						wantCode(t, err, ErrDamaged, "older backups")
+						reports++
+					}
+				}
+				if reports > 1 || name == "lost snapshot" && reports == 0 {
+					t.Errorf("%d runs have reported the damage", reports)
+				}
+				if next := nextPhone(t, drive.copy(), nil, key, p.chat); !maps.Equal(next.files(), p.files()) {
+					t.Error("the restored files differ")
+				}
+
+				time.Sleep(day)
+				must(t, p.say("later"))
+			})
+		})
+	}
+}
+
+// fullDrive has room for quota bytes.
+type fullDrive struct {
+	*cloud
+	quota int64
+}
+
+func (d fullDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
+	if d.size()+int64(len(data)) > d.quota {
+		return "", ErrFull
+	}
+	return d.cloud.Put(ctx, name, data)
+}
+
+func TestFullDriveIsCleaned(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		p, _ := firstPhone(t, fullDrive{newCloud(), 1 << 20}, nil)
+		for range 4 {
+			must(t, p.say(randomText(200_000)))
+		}
+
+		large := randomText(400_000)
+		wantCode(t, p.say(large), ErrFull)
+		var err error
+		for range 5 {
+			time.Sleep(day)
+			err = p.say(large)
+		}
+		must(t, err)
+	})
+}
+
+func TestRollback(t *testing.T) {
+	ctx := t.Context()
+	drive := newCloud()
+	account := new(userAccount)
+	old, key := firstPhone(t, drive, account)
+	monday := drive.copy()
+	must(t, old.say("tuesday"))
+
+	// A drive that hides all backups must not look like one that never had any.
+	for _, o := range drive.named(store.SnapshotDir) {
+		drive.lose(o)
+	}
+	wantCode(t, unlockedPhone(t, drive, account, key).Restore(ctx, RestoreOptions{}), ErrDamaged)
+
+	drive.returnTo(monday)
+	p := unlockedPhone(t, drive, account, key)
+	wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged)
+	wantCode(t, p.Restore(ctx, RestoreOptions{Before: old.status().Last}), ErrDamaged)
+	must(t, p.Restore(ctx, RestoreOptions{AcceptDamage: true}))
+	if p.chat != "monday" {
+		t.Errorf("restored %q", p.chat)
+	}
+	must(t, p.say("wednesday"))
+	nextPhone(t, drive, account, key, "wednesday")
+}
+
+func TestEarlierDay(t *testing.T) {
+	ctx := t.Context()
+	drive := newCloud()
+	account := new(userAccount)
+	p, key := firstPhone(t, drive, account)
+	monday := p.status().Last
+	must(t, p.say("wiped"))
+	wiped := p.status().Last
+
+	must(t, p.TurnOff(ctx))
+	must(t, p.UnlockWithKey(ctx, key))
+	wantCode(t, p.Restore(ctx, RestoreOptions{Before: monday}), ErrNoBackup)
+	must(t, p.Restore(ctx, RestoreOptions{Before: wiped}))
+	if !p.status().Last.Equal(monday) {
+		t.Errorf("Status shows %v, want %v", p.status().Last, monday)
+	}
+	must(t, p.Run(ctx))
+	nextPhone(t, drive, account, key, "monday")
+}
+
+func TestAcceptDamage(t *testing.T) {
+	ctx := t.Context()
+	accept := RestoreOptions{AcceptDamage: true}
+	sound := newCloud()
+	old, key := firstPhone(t, sound, nil)
+	old.addFile("video", randomText(200_000))
+	must(t, old.say("tuesday"))
+	tuesday := old.snapshots()[1]
+	must(t, old.say(randomText(400_000)))
+	newest := old.snapshots()[2]
+
+	damaged := func(o cloudObject) *phone {
+		drive := sound.copy()
+		drive.damage(o)
+		return unlockedPhone(t, drive, nil, key)
+	}
+
+	t.Run("file", func(t *testing.T) {
+		p := damaged(sound.named(store.PackDir)[1])
+		wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged, "video")
+		must(t, p.Restore(ctx, accept))
+		if p.chat != old.chat || !maps.Equal(p.files(), map[string]string{"photo": "beach"}) {
+			t.Errorf("restored %d files", len(p.files()))
+		}
+	})
+	t.Run("export", func(t *testing.T) {
+		p := damaged(sound.named(store.PackDir)[0])
+		wantCode(t, p.Restore(ctx, accept), ErrDamaged, "export")
+		must(t, p.Restore(ctx, RestoreOptions{Before: newest.Time}))
+	})
+	t.Run("newest snapshot", func(t *testing.T) {
+		p := damaged(sound.named(newest.ID)[0])
+		wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged)
+		must(t, p.Restore(ctx, accept))
+		if p.chat != "tuesday" {
+			t.Errorf("restored %.20q", p.chat)
+		}
+	})
+	t.Run("older snapshot", func(t *testing.T) {
+		must(t, damaged(sound.named(tuesday.ID)[0]).Restore(ctx, RestoreOptions{}))
+	})
+	t.Run("full phone", func(t *testing.T) {
+		p := unlockedPhone(t, sound.copy(), nil, key)
+		must(t, unix.Mount("tmpfs", p.config.Files, "tmpfs", 0, "size=64k"))
+		defer func() { must(t, unix.Unmount(p.config.Files, 0)) }()
+		wantCode(t, p.Restore(ctx, accept), ErrFailed, "no space")
+	})
+	t.Run("no Files", func(t *testing.T) {
+		p := unlockedPhone(t, sound.copy(), nil, key)
+		p.config.Files = ""
+		p.restart()
+		wantCode(t, p.Restore(ctx, accept), ErrInput)
+	})
+}
+
+func TestImportComesLast(t *testing.T) {
+	drive := newCloud()
+	account := new(userAccount)
+	old, key := firstPhone(t, drive, account)
+	note := account.note
+	p := unlockedPhone(t, drive, account, key)
+	must(t, os.Remove(p.config.Files))
+
+	p.onImport = func() error {
+		if p.files()["photo"] != "beach" || len(drive.named(claimsFolder)) != 2 || account.note == note {
+			t.Error("the files, the claim or the note are missing")
+		}
+		return errors.Join(os.WriteFile(filepath.Join(p.path(exportDir), "chat"), []byte("spoiled"), 0o600), io.EOF)
+	}
+	wantCode(t, p.Restore(t.Context(), RestoreOptions{}), ErrFailed, "Import")
+	wantCode(t, old.say("drawer"), ErrMoved)
+
+	p.onImport = nil
+	must(t, p.Restore(t.Context(), RestoreOptions{}))
+	if p.chat != "monday" {
+		t.Errorf("restored %q", p.chat)
+	}
+}

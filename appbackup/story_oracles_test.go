@@ -1,0 +1,176 @@
+package appbackup
+
+import (
+	"errors"
+	"maps"
+	"strings"
+)
+
+// record is all that the oracles know. It comes from the story, and from the results of calls.
+type record struct {
+	// A term begins when a phone is turned on, and with each attempt to restore, because even a failed one may take over.
+	terms     int
+	firstTerm int // of the present backup; earlier terms belong to deleted ones
+	owner     int // the last term whose call has succeeded
+
+	exports map[string]*export // by their chat
+	saved   *export            // the newest one whose Run has succeeded
+	noted   *export            // the same, with the user's own account
+
+	rolledBack bool // the drive has returned to an older state
+	lateTerm   bool // a term has begun while the drive listed late
+	wrongTerm  bool // a term has begun with the wrong account
+}
+
+// export is the data of a phone at one call of Run.
+type export struct {
+	term, number int
+	files        map[string]string
+}
+
+// unordered reports whether a phone may have taken over without a way to know of the last owner.
+func (r *record) unordered() bool { return r.wrongTerm && (r.rolledBack || r.lateTerm) }
+
+// older reports whether the user must regard a as older than b. The backups of a replaced phone are older than those
+// of its successor, even if it has made them later.
+func (r *record) older(a, b *export) bool {
+	switch {
+	case b == nil:
+		return false
+	case a == nil:
+		return true
+	case a.term != b.term:
+		return a.term < b.term && !r.unordered()
+	}
+	return a.number < b.number
+}
+
+func codeOfResult(err error) Code {
+	code, _ := errors.AsType[Code](err)
+	return code
+}
+
+func (w *storyWorld) expectSuccess(call string, err error) {
+	if err != nil {
+		complain(call+" fails", "%v", err)
+	}
+}
+
+// expectCause demands that the story has a cause for the code of err.
+func expectCause(call string, err error, causes map[Code]bool) {
+	if code := codeOfResult(err); err != nil && !causes[code] {
+		complain(call+" says "+string(code)+" without a cause", "%v", err)
+	}
+}
+
+func (w *storyWorld) judgeUnlock(p *storyPhone, err error) {
+	wrongDrive := p.config.Drive != w.drive
+	expectCause("Unlock", err, map[Code]bool{ErrNoBackup: wrongDrive})
+	if err == nil && wrongDrive {
+		complain("Unlock succeeds with the wrong drive", "")
+	}
+}
+
+func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
+	wrongDrive := p.config.Drive != w.drive
+	wrongAccount := p.config.Account != w.account
+	deleted := p.term < w.firstTerm
+	expectCause("Run", got.err, map[Code]bool{
+		ErrCanceled: got.interrupted,
+		ErrOffline:  got.interrupted,
+		ErrNoBackup: wrongDrive || deleted || w.rolledBack,
+		ErrMoved:    p.term < w.terms || wrongAccount || w.unordered(),
+		ErrDamaged:  w.rolledBack,
+	})
+	if got.err != nil {
+		return
+	}
+
+	replaced := p.term < w.owner && !w.unordered()
+	couldKnow := !w.wrongTerm && !wrongAccount || !got.late && !w.rolledBack
+	if wrongDrive || deleted || replaced && couldKnow {
+		complain("Run succeeds on a phone that is not the owner", "term %d, owner %d", p.term, w.owner)
+	}
+
+	if !w.older(made, w.saved) {
+		w.saved = made
+	}
+	if !wrongAccount {
+		w.noted = made
+	}
+	if p.term == w.terms && !w.unordered() {
+		w.judgeStored(p, made)
+	}
+}
+
+// judgeStored demands that the drive has a backup that Run has just reported.
+func (w *storyWorld) judgeStored(p *storyPhone, made *export) {
+	probe := unlockedPhone(w.t, w.drive.copy(), nil, w.key)
+	err := probe.Restore(w.t.Context(), RestoreOptions{})
+	if err != nil || probe.chat != p.chat || !maps.Equal(probe.files(), made.files) {
+		complain("a reported backup is not stored", "got %q, want %q: %v", probe.chat, p.chat, err)
+	}
+}
+
+// judgeRestore gets the files that the phone had before.
+func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
+	wrongDrive := p.config.Drive != w.drive
+	wrongAccount := p.config.Account != w.account
+	deleted := p.term < w.firstTerm
+	dishonest := w.rolledBack || got.late
+
+	// A drive that lists late may show a backup before its data. If it has lost backups, it may list none that is whole.
+	expectCause("Restore", got.err, map[Code]bool{
+		ErrCanceled: got.interrupted,
+		ErrOffline:  got.interrupted,
+		ErrNoBackup: wrongDrive || deleted || got.late,
+		ErrDamaged:  got.late || !o.AcceptDamage && w.rolledBack || wrongDrive || deleted,
+	})
+	if got.err == nil {
+		w.judgeRestored(p, o, before)
+		restored := w.exports[p.chat]
+		if !o.AcceptDamage && !wrongAccount && w.older(restored, w.noted) {
+			complain("Restore is silent about a backup that the account knows", "got %q", p.chat)
+		}
+		if !dishonest && w.older(restored, w.saved) {
+			complain("Restore takes an old backup from an honest drive", "got %q", p.chat)
+		}
+	}
+
+	if !deleted && (got.err == nil || got.interrupted) {
+		w.terms++
+		w.lateTerm = w.lateTerm || got.late
+		w.wrongTerm = w.wrongTerm || wrongAccount
+	}
+	if got.err == nil {
+		p.term = w.terms
+		w.owner = w.terms
+	}
+}
+
+func (w *storyWorld) judgeRestored(p *storyPhone, o RestoreOptions, before map[string]string) {
+	restored := w.exports[p.chat]
+	if restored == nil || p.term < w.firstTerm {
+		complain("Restore invents a backup", "got %q", p.chat)
+	}
+
+	want := maps.Clone(restored.files)
+	maps.Copy(want, before)
+	files := p.files()
+	if o.AcceptDamage {
+		maps.DeleteFunc(want, func(name, _ string) bool { return files[name] == "" && before[name] == "" })
+	}
+	if !maps.Equal(files, want) {
+		complain("Restore gives other files", "got %d files, want %d", len(files), len(want))
+	}
+}
+
+// judgeOthers demands that no call harms the stranger, or writes to the wrong drive.
+func (w *storyWorld) judgeOthers() {
+	if !strings.Contains(w.wrongAccount.note, strangersEntry) {
+		complain("the stranger's card is lost", "%s", w.wrongAccount.note)
+	}
+	if written := w.wrongDrive.named(""); len(written) > 0 {
+		complain("the wrong drive has got an object", "%s", written[0].Name)
+	}
+}

@@ -1,0 +1,112 @@
+package appbackup
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	oneStory  = flag.String("story", "", "replay only this story, and show each call")
+	firstSeed = flag.Uint64("story.seed", 1, "the seed of the first random story")
+	searchFor = flag.Duration("story.time", 0, "tell random stories for so long")
+)
+
+// usualStories is the number of random stories without -story.time.
+const usualStories = 8
+
+// TestPhoneStories tells random stories of two phones. docs/STORIES.md explains them.
+func TestPhoneStories(t *testing.T) {
+	if *oneStory != "" {
+		if found := tell(t, strings.Split(*oneStory, ", "), true); found != nil {
+			t.Errorf("%s: %s", found.kind, found.text)
+		}
+		return
+	}
+
+	stored, err := os.ReadFile("testdata/stories.txt")
+	must(t, err)
+	for line := range strings.Lines(string(stored)) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			judge(t, strings.Split(line, ", "))
+		}
+	}
+
+	began := time.Now()
+	told := uint64(0)
+	for ; told < usualStories || time.Since(began) < *searchFor; told++ {
+		judge(t, randomStory(*firstSeed+told))
+	}
+	t.Logf("told the seeds %d to %d", *firstSeed, *firstSeed+told-1)
+}
+
+func randomStory(seed uint64) (steps []string) {
+	var weighted []string
+	for _, v := range verbs {
+		weighted = append(weighted, slices.Repeat([]string{v.name}, v.weight)...)
+	}
+
+	random := rand.New(rand.NewPCG(seed, 0))
+	for range 5 + random.IntN(20) {
+		steps = append(steps, fmt.Sprint(weighted[random.IntN(len(weighted))], " ", random.IntN(10)))
+	}
+	return steps
+}
+
+// judge tells a story. If it fails, judge reports the shortest story that it finds with the same kind of complaint.
+func judge(t *testing.T, steps []string) {
+	found := tell(t, steps, false)
+	if found == nil {
+		return
+	}
+
+	for i := len(steps) - 1; i >= 0; i-- {
+		shorter := slices.Delete(slices.Clone(steps), i, i+1)
+		if again := tell(t, shorter, false); again != nil && again.kind == found.kind {
+			steps = shorter
+			found = again
+		}
+	}
+	t.Errorf("%s: %s\nmake phone-story STORY='%s'", found.kind, found.text, strings.Join(steps, ", "))
+}
+
+// complaint ends a story. Its kind is the same for all stories with the same fault.
+type complaint struct{ kind, text string }
+
+func complain(kind, format string, args ...any) {
+	panic(&complaint{kind, fmt.Sprintf(format, args...)})
+}
+
+// tell returns the first complaint of the oracles, or nil.
+func tell(t *testing.T, steps []string, verbose bool) (found *complaint) {
+	withFakeClock(t, func(t *testing.T) {
+		defer func() {
+			stopped := recover()
+			if found, _ = stopped.(*complaint); found == nil && stopped != nil {
+				panic(stopped)
+			}
+		}()
+
+		w := newStoryWorld(t, verbose)
+		for _, step := range steps {
+			var name string
+			var variant int
+			_, err := fmt.Sscan(step, &name, &variant)
+			i := slices.IndexFunc(verbs, func(v verb) bool { return v.name == name })
+			if err != nil || i < 0 {
+				t.Fatalf("%q is not a verb with a digit", step)
+			}
+
+			w.log("%s", step)
+			verbs[i].do(w, variant)
+			time.Sleep(time.Minute)
+		}
+		w.end()
+	})
+	return found
+}

@@ -1,0 +1,296 @@
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// verb is a kind of step. If it concerns a phone, the lowest bit of the variant chooses the phone.
+type verb struct {
+	name   string
+	weight int
+	do     func(w *storyWorld, variant int)
+}
+
+var verbs = []verb{
+	{"chat", 10, (*storyWorld).chat},
+	{"restore", 6, (*storyWorld).restore},
+	{"lose", 1, (*storyWorld).lose},
+	{"begin", 1, (*storyWorld).begin},
+	{"kill", 3, func(w *storyWorld, variant int) { w.next = interruption{at: 1 + 2*variant, kill: true} }},
+	{"outage", 1, func(w *storyWorld, variant int) { w.next = interruption{at: 1 + 2*variant} }},
+	{"late", 2, (*storyWorld).late},
+	{"rollback", 2, (*storyWorld).rollback},
+	{"account", 2, (*storyWorld).switchAccount},
+	{"drive", 1, (*storyWorld).switchDrive},
+	{"wait", 5, (*storyWorld).wait},
+}
+
+// storyWorld has one user with two phones. Each story begins with a backup of phone 0.
+type storyWorld struct {
+	record
+
+	t       *testing.T
+	verbose bool
+
+	drive, wrongDrive     *cloud
+	account, wrongAccount *userAccount
+	phones                [2]*storyPhone
+	key                   string
+
+	states []*cloud     // of the drive, before each call of this backup
+	next   interruption // of the next Run or Restore
+}
+
+type storyPhone struct {
+	*phone
+	term int // see record.terms; 0 before the phone is on
+}
+
+type interruption struct {
+	at   int // number of the request; 0: none
+	kill bool
+}
+
+// strangersEntry is the card of another user, whose account is the wrong one.
+const strangersEntry = `{"repository":"0123456789abcdef0123456789abcdef","claim":"00000001-0123456789abcdef",` +
+	`"card":"the stranger's card"}`
+
+func newStoryWorld(t *testing.T, verbose bool) *storyWorld {
+	w := &storyWorld{t: t, verbose: verbose, drive: newCloud(), wrongDrive: newCloud(), account: new(userAccount)}
+	w.wrongAccount = &userAccount{note: `{"coffer":1,"backups":[` + strangersEntry + `]}`}
+	w.lose(0)
+	w.lose(1)
+	w.begin(0)
+	return w
+}
+
+func (w *storyWorld) log(format string, args ...any) {
+	if w.verbose {
+		w.t.Logf(time.Now().Format("Jan 2 15:04 ")+format, args...)
+	}
+}
+
+func (w *storyWorld) lose(variant int) {
+	w.phones[variant%2] = &storyPhone{phone: newPhone(w.t, w.drive, w.account)}
+}
+
+// begin deletes the backup, and turns a new one on. The user does this with care, while the drive is quiet.
+func (w *storyWorld) begin(variant int) {
+	w.heal()
+	w.lose(variant)
+	p := w.phones[variant%2]
+	if w.key != "" {
+		w.expectSuccess("Delete", p.Delete(w.t.Context(), p.find().ID))
+	}
+	if left := w.drive.named("repo/"); len(left) > 0 {
+		complain("not deleted", "%s is left", left[0].Name)
+	}
+
+	w.key = p.turnOn()
+	w.states = nil
+	w.record = record{terms: w.terms + 1, firstTerm: w.terms + 1, exports: make(map[string]*export)}
+	w.owner = w.terms
+	p.term = w.terms
+	w.chat(variant % 2)
+}
+
+// heal ends all faults, and waits until the drive lists everything.
+func (w *storyWorld) heal() {
+	w.next = interruption{}
+	w.drive.late = nil
+	time.Sleep(time.Hour)
+}
+
+func (w *storyWorld) late(variant int) {
+	parts := [][]string{nil, nil, {"snapshots/"}, {"packs/"}, {"index/"}, {"phones/"}, {"phones/", "snapshots/"},
+		{"removals/"}, {"packs/", "phones/"}}
+	if variant >= len(parts) {
+		w.drive.late = nil
+		return
+	}
+	w.drive.late = lateBy(55*time.Minute, parts[variant]...)
+}
+
+func (w *storyWorld) rollback(variant int) {
+	if len(w.states) < 2 {
+		return
+	}
+	w.drive.returnTo(w.states[max(1, len(w.states)-1-variant/3)])
+	w.rolledBack = true
+}
+
+func (w *storyWorld) wait(variant int) {
+	waits := []time.Duration{10 * time.Minute, 30 * time.Minute, time.Hour, day, day, day, day, 2 * day, 8 * day, 31 * day}
+	time.Sleep(waits[variant])
+}
+
+// switchAccount signs a phone in to the stranger's account, or back in to the user's.
+func (w *storyWorld) switchAccount(variant int) {
+	p := w.phones[variant%2]
+	if p.config.Account == w.account {
+		p.config.Account = w.wrongAccount
+	} else {
+		p.config.Account = w.account
+	}
+	p.restart()
+}
+
+func (w *storyWorld) switchDrive(variant int) {
+	p := w.phones[variant%2]
+	if p.config.Drive == w.drive {
+		p.config.Drive = w.wrongDrive
+	} else {
+		p.config.Drive = w.drive
+	}
+	p.restart()
+}
+
+// chat writes a message, adds or deletes a photo, and makes a backup.
+func (w *storyWorld) chat(variant int) {
+	p := w.phones[variant%2]
+	if p.status().State != On {
+		return
+	}
+
+	p.chat = fmt.Sprint("message ", len(w.exports))
+	if names := slices.Sorted(maps.Keys(p.files())); variant >= 8 && len(names) > 0 {
+		must(w.t, os.Remove(filepath.Join(p.config.Files, names[0])))
+	} else if variant < 6 {
+		name := fmt.Sprint(len(w.exports), ".jpg")
+		p.addFile(name, strings.Repeat(name, 100))
+	}
+
+	made := &export{term: p.term, number: len(w.exports), files: p.files()}
+	w.exports[p.chat] = made
+	w.judgeRun(p, made, w.call(p, "Run", p.Run))
+}
+
+// restore unlocks the backup, and restores it. Variants from 6 accept damage when the app reports it.
+func (w *storyWorld) restore(variant int) {
+	p := w.phones[variant%2]
+	if p.status().State == On {
+		must(w.t, p.TurnOff(w.t.Context()))
+	}
+	if p.status().State == Off {
+		err := p.UnlockWithKey(w.t.Context(), w.key)
+		w.log("  UnlockWithKey: %v", err)
+		w.judgeUnlock(p, err)
+		if err != nil {
+			return
+		}
+		p.term = w.firstTerm
+	}
+
+	if codeOfResult(w.restoreWith(p, RestoreOptions{})) == ErrDamaged && variant >= 6 {
+		_ = w.restoreWith(p, RestoreOptions{AcceptDamage: true})
+	}
+}
+
+func (w *storyWorld) restoreWith(p *storyPhone, o RestoreOptions) error {
+	p.chat = ""
+	before := p.files()
+	got := w.call(p, fmt.Sprintf("Restore(AcceptDamage: %v)", o.AcceptDamage), func(ctx context.Context) error {
+		return p.Restore(ctx, o)
+	})
+	w.judgeRestore(p, o, before, got)
+	return got.err
+}
+
+// outcome is the result of a call, and what has happened to it.
+type outcome struct {
+	err         error
+	interrupted bool
+	late        bool // the listing lacked a change when the call began
+}
+
+// call makes a call with the next interruption. After a kill, StateDir is as it was at the time of the request.
+func (w *storyWorld) call(p *storyPhone, name string, method func(context.Context) error) outcome {
+	ctx, cancel := context.WithCancel(w.t.Context())
+	defer cancel()
+	got := outcome{late: w.drive.listsLate()}
+	w.states = append(w.states, w.drive.copy())
+
+	next := w.next
+	w.next = interruption{}
+	frozen := filepath.Join(fastTempDir(w.t), "state")
+	w.drive.setFault(func(request int) error {
+		if next.at == 0 || request < next.at {
+			return nil
+		}
+		got.interrupted = true
+		if !next.kill {
+			return errNoNetwork
+		}
+
+		copyLiveFolder(w.t, p.config.StateDir, frozen)
+		cancel()
+		return errAnswerLost
+	})
+	got.err = method(ctx)
+	w.drive.setFault(nil)
+
+	if got.interrupted && next.kill {
+		must(w.t, os.RemoveAll(p.config.StateDir))
+		must(w.t, os.Rename(frozen, p.config.StateDir))
+		p.restart()
+	}
+	p.dateCache()
+	w.log("  %s with %q: %v", name, p.chat, got.err)
+	w.judgeOthers()
+	return got
+}
+
+// copyLiveFolder keeps the times of files. It leaves out the files that vanish meanwhile.
+func copyLiveFolder(t *testing.T, from, to string) {
+	_ = filepath.Walk(from, func(path string, info os.FileInfo, err error) error {
+		copied := to + strings.TrimPrefix(path, from)
+		if err != nil {
+			return nil
+		}
+		if info.IsDir() {
+			must(t, os.Mkdir(copied, 0o700))
+		} else if content, err := os.ReadFile(path); err == nil {
+			must(t, os.WriteFile(copied, content, 0o600))
+			must(t, os.Chtimes(copied, info.ModTime(), info.ModTime()))
+		}
+		return nil
+	})
+}
+
+func (c *cloud) listsLate() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range c.objects {
+		if o.listed.After(time.Now()) || o.unlisted.After(time.Now()) {
+			return true
+		}
+	}
+	return false
+}
+
+// end restores on a new phone. Whatever has happened, its backups must work.
+func (w *storyWorld) end() {
+	w.log("the end")
+	w.heal()
+	w.lose(0)
+	w.restore(6)
+	if w.phones[0].status().State != On {
+		complain("stuck", "a new phone cannot restore")
+	}
+
+	for range 2 {
+		w.chat(0)
+		time.Sleep(day)
+	}
+	if w.phones[0].status().Last.Before(time.Now().Add(-day)) {
+		complain("stuck", "a new phone cannot make backups")
+	}
+}
