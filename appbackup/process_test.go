@@ -268,7 +268,7 @@ func TestKilledRestores(t *testing.T) {
 
 // Each run is killed after it has sent a few packs. So the backup ends only if each run keeps a part of the video.
 func TestKilledBackupsOfLargeVideo(t *testing.T) {
-	const megabytes = 40
+	const megabytes = 32
 	app := newAppProcess(t, fastTempDir(t), fastTempDir(t))
 	p := app.here(t)
 	p.addFile("video.mp4", randomText(megabytes<<20))

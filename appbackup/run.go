@@ -90,7 +90,7 @@ func (c *call) backUp(ctx context.Context) (*backup.Snapshot, error) {
 		return nil, err
 	}
 
-	files := newAppSource(c.path(exportDir), c.config.Files, c.stop)
+	files := newAppSource(ctx, c.path(exportDir), c.config.Files, c.stop)
 	s, report, err := c.repo.Backup(ctx, backup.BackupOptions{
 		Source:     source,
 		Path:       source,

@@ -164,6 +164,20 @@ func TestSnapshotHasNothingOfThisPhone(t *testing.T) {
 	}
 }
 
+// The scan leaves a folder before the readers have opened the files below it.
+func TestManyFolders(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	for i := range 300 {
+		p.addFile(fmt.Sprintf("chats/%d/photo", i), randomText(20_000))
+	}
+	must(t, p.say("tuesday"))
+
+	if next := nextPhone(t, drive, nil, key, "tuesday"); !maps.Equal(next.files(), p.files()) {
+		t.Error("the restored files differ")
+	}
+}
+
 // iOS moves the folders of an app at each update.
 func TestMovedFoldersUploadNothingAgain(t *testing.T) {
 	drive := newCloud()

@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -23,7 +24,8 @@ const (
 
 // appSource is the top directory of a snapshot. It implements [scan.Dir].
 type appSource struct {
-	export, files *area // files may be nil
+	export, files *area           // files may be nil
+	run           context.Context // when it is done, all directories are closed
 }
 
 // area is the export, or the folder Files.
@@ -40,8 +42,8 @@ type area struct {
 	database atomic.Pointer[string] // the name of a database in Files that was left out
 }
 
-func newAppSource(export, files string, exportFailed func(error)) *appSource {
-	s := &appSource{export: &area{path: export, failed: exportFailed, salt: rand.Uint64()}}
+func newAppSource(run context.Context, export, files string, exportFailed func(error)) *appSource {
+	s := &appSource{run: run, export: &area{path: export, failed: exportFailed, salt: rand.Uint64()}}
 	if files != "" {
 		s.files = &area{path: files}
 	}
@@ -55,7 +57,8 @@ func (s *appSource) Names() ([]string, error) {
 	return []string{exportName, filesName}, nil
 }
 
-func (s *appSource) Dir(name string) (scan.Dir, error) {
+// open opens the folder of an area. The top directory itself looks like the export.
+func (s *appSource) open(name string) (areaDir, error) {
 	var a *area
 	switch name {
 	case "", exportName:
@@ -64,18 +67,31 @@ func (s *appSource) Dir(name string) (scan.Dir, error) {
 		a = s.files
 	}
 	if a == nil {
-		return nil, fs.ErrNotExist
+		return areaDir{}, fs.ErrNotExist
 	}
 
 	dir, err := osfs.Open(a.path)
-	if err != nil {
-		return nil, a.report(err)
-	}
-	return areaDir{a, dir}, nil
+	return areaDir{a, dir}, a.report(err)
 }
 
+func (s *appSource) Dir(name string) (scan.Dir, error) {
+	dir, err := s.open(name)
+	if err != nil {
+		return nil, err
+	}
+
+	context.AfterFunc(s.run, func() { dir.Close() })
+	return areaTop{dir}, nil
+}
+
+// areaTop stays open until the run ends. The engine closes a directory while it still reads those below it, and this
+// would end the access to them.
+type areaTop struct{ areaDir }
+
+func (areaTop) Close() error { return nil }
+
 func (s *appSource) Stat(name string, e *tree.Entry) error {
-	dir, err := s.Dir(name)
+	dir, err := s.open(name)
 	if err != nil {
 		return err
 	}
