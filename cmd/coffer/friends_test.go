@@ -188,7 +188,29 @@ func TestOldLinesOnNewComputer(t *testing.T) {
 	}
 	f.says(recovers(exitWrongKey), "ask a friend for the addresses")
 	other.Stop()
-	f.says(recovers(exitFailed), "ask a friend for the addresses")
+	f.says(recovers(exitNoVault), "ask a friend for the addresses")
+}
+
+// The paper key does not lead to the vault, so recover says how to find it again.
+func TestPaperKeyThenVault(t *testing.T) {
+	f := newFamily(t)
+	target := t.TempDir()
+	paper := filepath.Join(t.TempDir(), "key")
+	anna := &member{computer: newComputer(t)}
+	anna.write("docs/letter", "Dear Ben")
+	anna.coffer(exitOK, "setup", "--folder", "~/docs", "--target", target, "--paper-key", paper)
+	f.pair(anna, "--password-file", anna.write("password", vaultPassword))
+	anna.coffer(exitOK, "backup")
+	card := anna.coffer(exitOK, "password", "--card", "--json")
+
+	anna.computer = newComputer(t)
+	screen := anna.coffer(exitOK, "recover", "--yes", "--target", target, "--paper-key", paper)
+	f.says(screen, "does not look after your password…\n…coffer friends join")
+
+	f.says(f.pair(anna), "✓ Your server protects your password.")
+	if got := anna.coffer(exitOK, "password", "--card", "--json"); got != card {
+		t.Errorf("got %s, want %s", got, card)
+	}
 }
 
 // three returns a vault of three friends.
