@@ -7,7 +7,7 @@ package main
 //   - The present password and card open the backups, unless the card has had ten wrong tries.
 //   - No other password or card opens anything.
 //   - The vault counts exactly the wrong tries that have reached it, and answers ten of them at most.
-//   - The status names wrong tries, and is not ✓ for long if the password does not work.
+//   - The status names wrong tries and outages, and is not ✓ for long if the tries are used up.
 
 import (
 	"context"
@@ -430,12 +430,14 @@ func (w *world) watchVault(n int) {
 	if !warns && (v.down || v.tries > 0) {
 		w.complain("status hides an outage of the vault, or wrong tries", "%s", w.coffer("status"))
 	}
-	if st.Headline.Sign() != "✓" {
+
+	// The user has a paper key, so an outage is only a warning.
+	if st.Headline.Sign() != "✓" || v.down {
 		return
 	}
 
 	w.getCard("--card")
-	if v.down || v.spent() {
+	if v.spent() {
 		w.complain("status shows ✓, but the password does not work", "%s", w.coffer("status"))
 	}
 	w.unlock(0)

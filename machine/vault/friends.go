@@ -18,14 +18,14 @@ import (
 )
 
 // Check looks after the vault, and stores the card on the disks. It returns what the user should know, the most
-// urgent first. Servers may be silent for the time of patience without a warning. Both results are nil if this machine
-// uses no vault.
+// urgent first. Servers may be silent for the time of patience without a warning. With any patience, their silence is
+// a failure only after a week, and only without a paper key. Both results are nil if this machine uses no vault.
 func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
 	v := Client(m)
 	if !v.Joined() {
 		return nil, nil
 	}
-	f := &findings{Machine: m}
+	f := &findings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
 		f.Fail("vault", err, "")
@@ -62,6 +62,7 @@ func Used(m *machine.Machine) time.Time {
 type findings struct {
 	*machine.Machine
 	machine.Findings
+	hasPaper bool // a paper key opens the backups, too
 }
 
 // SeeFriends ends the advice of a finding, for every place but "coffer friends" itself.
@@ -148,8 +149,16 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 	}
 	switch spare := p.Working - p.Needed; {
 	case p.Guesses == protocol.Budget, spare < 0 && waiting:
+	case spare < 0 && patience > 0 && f.mayBeAway(r):
+		f.Warn("vault", "If this machine is offline or away from home, that is normal. "+SeeFriends,
+			"this machine reaches too few servers to check your password")
 	case spare < 0:
-		f.Fail("vault", fmt.Errorf("your password does not work now: it needs %s, and has %d", human.Count(p.Needed, "server"), p.Working), "The paper key needs no server. "+SeeFriends)
+		advice := SeeFriends
+		if f.hasPaper {
+			advice = "The paper key needs no server. " + advice
+		}
+		const text = "your password does not work now: it needs %s, and has %d"
+		f.Fail("vault", fmt.Errorf(text, human.Count(p.Needed, "server"), p.Working), advice)
 	case p.Needed < r.Threshold:
 		f.OK("vault", "your password works. coffer renews it for all friends as soon as their servers answer")
 	case len(r.Friends) == 1:
@@ -159,6 +168,21 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 	default:
 		f.OK("vault", "%s %s server may fail.", Protection(r), numbers[spare])
 	}
+}
+
+// longestSilence is how long the only way to the backups may be in doubt. An unplugged disk has the same limit.
+const longestSilence = 7 * 24 * time.Hour
+
+// mayBeAway reports whether the password lacks only silent servers for which its owner can still wait. A laptop cannot
+// tell a dead server from a holiday without a network.
+func (f *findings) mayBeAway(r *client.Report) bool {
+	possible := r.Password.Working
+	for _, o := range r.Friends {
+		if !o.Silent.IsZero() && (f.hasPaper || time.Since(o.Silent) < longestSilence) {
+			possible++
+		}
+	}
+	return possible >= r.Password.Needed
 }
 
 // servers reports only what each server says about itself, and whether it answers.
