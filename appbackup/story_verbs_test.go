@@ -164,7 +164,7 @@ func (w *storyWorld) chat(variant int) {
 	if names := slices.Sorted(maps.Keys(p.files())); variant >= 8 && len(names) > 0 {
 		must(w.t, os.Remove(filepath.Join(p.config.Files, names[0])))
 	} else if variant < 6 {
-		name := fmt.Sprint(len(w.exports), ".jpg")
+		name := fmt.Sprintf("album %d/%d.jpg", variant/2, len(w.exports))
 		p.addFile(name, strings.Repeat(name, 100))
 	}
 
