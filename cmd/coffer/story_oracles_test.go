@@ -139,7 +139,7 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	return false
 }
 
-func (w *world) explainsLoss() bool { return w.accident || w.twin || w.lastBackupGone }
+func (w *world) explainsLoss() bool { return w.accident || w.twin || w.lastBackupGone || w.oldCopy }
 
 // hasDeleted reports whether a file that the user once had is missing at a later moment.
 func (w *world) hasDeleted() bool {

@@ -50,6 +50,7 @@ type happened struct {
 	comparedTimes   bool // the last restore has advised to take versions with later times
 	busyFileWaited  bool // a backup of the service has left out a change
 	lastBackupGone  bool // the only disk with the last backup was removed from the settings
+	oldCopy         bool // after a deletion, an older copy has replaced a disk
 	nasInSettings   bool // the newest backup with the newest key may still list the share that the user has given away
 
 	logDeleted time.Time // when a program has last deleted its busy log

@@ -622,6 +622,13 @@ func (w *world) cloneDisk(n int) {
 		d.damaged = true
 		w.abandon(d)
 		clear(w.somewhere)
+
+		// The copy may have backups that the machine has forgotten. They look like those of another machine, so the files
+		// that the user has deleted since are absent.
+		if w.hasDeleted() {
+			w.oldCopy = true
+			w.massChange = true
+		}
 	}
 	w.plug(d, true)
 }
