@@ -244,6 +244,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
 		{name: "gap/next machine lacks an unread file", path: "/h", want: "/h=3 !newer 1",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
+		{name: "gap/damaged backup may have an unread file", path: "/h", want: "/h=3 !damage",
+			backups: []string{"A /h =1 damaged", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
 		{name: "gap/next machine has deleted an unread file", path: "/h", want: "/h=4",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 f@1 g@3", "B /h =2 seen2 g@3"}},
 		{name: "gap/next machine lacks a file behind a kept one", path: "/h/card", want: "/h/card=4 !newer 2",

@@ -101,9 +101,14 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 }
 
 // neverArrived reports whether b has a file in path that last has missed, and that no backup after last has either.
-// A backup that cannot be read counts as empty, which is the safe side. The caller reports that b cannot be read.
+// If b is damaged, it may have one. If it is offline and not in the cache, noteUnseen decides about its gap.
 func (c *chooser) neverArrived(ctx context.Context, b, last Backup, path string) bool {
-	added, _ := readState(ctx, b, path)
+	added, err := readState(ctx, b, path)
+	if err != nil {
+		return b.Offline == ""
+	}
+
+	// Each other backup counts as empty if it cannot be read, which is the safe side.
 	kept, _ := readState(ctx, last, path)
 	if !added.changed.After(kept.changed) {
 		maps.DeleteFunc(added.files, func(name string, _ version) bool { return !kept.neverSaved(name) })
