@@ -119,6 +119,9 @@ func (f *File) WriteAt(b []byte, off int64) (done int, err error) {
 
 func (f *File) Truncate(size int64) error { return unix.Ftruncate(f.fd, size) }
 
+// Sync writes the content to the disk.
+func (f *File) Sync() error { return unix.Fsync(f.fd) }
+
 // Stat describes the file as [Dir.Stat] does, without its name.
 func (f *File) Stat(e *tree.Entry) error {
 	var st unix.Stat_t

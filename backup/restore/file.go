@@ -95,6 +95,12 @@ func (f *outFile) complete(file *osfs.File) {
 	if err := file.Apply(f.e, f.dir.ours); err != nil {
 		f.x.log.Warn(tree.Join(f.dir.path, f.e.Name), err)
 	}
+	if f.x.o.SyncEach {
+		if err := file.Sync(); err != nil {
+			f.giveUp(fmt.Errorf("syncing: %w", err))
+			return
+		}
+	}
 	err := errTwice
 	if file.Inode() != 0 {
 		if f.waits {

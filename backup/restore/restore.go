@@ -64,6 +64,10 @@ type Options struct {
 	// Failed gets the error of each file that is not restored. The calls may be concurrent. It may be nil.
 	Failed func(path string, err error)
 
+	// SyncEach writes each file to the disk before it gets its name. Without it, a power cut may leave files with zeros,
+	// which the next restore repairs only if Skip does not leave them out.
+	SyncEach bool
+
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
