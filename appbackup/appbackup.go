@@ -56,7 +56,8 @@ type Config struct {
 
 // Data is the part of the app's data that changes, such as its databases.
 type Data interface {
-	// Export writes a consistent copy into the empty folder dir: at least one file, and only files and folders.
+	// Export writes a consistent copy into the empty folder dir: at least one file, and only files and folders. It
+	// must close them before it returns.
 	Export(ctx context.Context, dir string) error
 
 	// Import takes over a complete copy of what Export has written. It may move the files out of dir. After an error or

@@ -99,7 +99,6 @@ func (c *call) takeOver(ctx context.Context) error {
 
 	// For an hour, the drive may list only a part of the old phone's last backup. The upkeep would take this for damage.
 	c.Maintained = time.Now()
-	c.VaultChecked = time.Now()
 	return c.saveEntry(ctx, n, position{})
 }
 

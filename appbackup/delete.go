@@ -90,7 +90,7 @@ func (c *call) objectsOf(ctx context.Context, repository seal.StoreID) (all []up
 //
 // The error is [ErrInput] for another ID, and for the backups of a computer. It is [ErrMoved] if the state is On, and
 // another phone owns the backup. In these cases, nothing is deleted. After other errors, repeat the call with the same
-// ID.
+// ID. If the drive lists late, the uploads of another phone from the last hour may stay, and Find shows them later.
 func (b *Backup) Delete(ctx context.Context, id string) error {
 	return b.do(ctx, anyState, func(c *call, ctx context.Context) error {
 		repository, err := seal.ParseStoreID(id)
@@ -119,6 +119,11 @@ func (b *Backup) Delete(ctx context.Context, id string) error {
 			if err := c.saveNote(ctx, n.without(repository)); err != nil {
 				return err
 			}
+		}
+
+		// The user may have written down the result of NewKey before she has learned of the old backup.
+		if c.State == Off && c.Key != nil && c.Profile.Created.IsZero() {
+			return nil
 		}
 		return c.erase()
 	})
@@ -160,8 +165,8 @@ func (c *call) checkNotMoved(ctx context.Context, repository seal.StoreID, n not
 	if repository != c.Profile.Store {
 		return fmt.Errorf("%w: this is the backup of another phone", ErrMoved)
 	}
-	if n.of(repository).Claim > c.Claim {
-		return errRestoredElsewhere
+	if err := c.checkEntry(n.of(repository)); err != nil {
+		return err
 	}
 	if err := c.openRepo(); err != nil {
 		return err

@@ -61,6 +61,7 @@ type driveBucket struct {
 
 	mu      sync.Mutex // protects the following fields
 	listed  time.Time
+	latest  time.Time           // of the newest object in the listing
 	objects map[string][]Object // by name, the oldest first
 	recent  recentChanges
 }
@@ -153,6 +154,23 @@ func (b *driveBucket) view(ctx context.Context, read func()) error {
 	return ctx.Err()
 }
 
+// forgetListing makes the next request list the drive again.
+func (b *driveBucket) forgetListing() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.listed = time.Time{}
+}
+
+// age returns how much older an object is than the newest listed one. Both times come from the clock of the drive.
+func (b *driveBucket) age(ctx context.Context, name string) (age time.Duration, err error) {
+	o, err := b.newest(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	err = b.view(ctx, func() { age = b.latest.Sub(o.Time) })
+	return age, err
+}
+
 // list fills b.objects from a listing, and adds the recent changes of this phone. The caller holds b.mu.
 func (b *driveBucket) list(ctx context.Context) error {
 	began := time.Now()
@@ -181,6 +199,7 @@ func (b *driveBucket) list(ctx context.Context) error {
 	b.objects = make(map[string][]Object)
 	for _, o := range all {
 		b.apply(change{Object: o})
+		b.latest = o.Time
 	}
 	for _, c := range changes {
 		b.apply(c)

@@ -26,7 +26,7 @@ const (
 	ErrInput Code = "input"
 	// ErrState means that the method does not work in the present [State].
 	ErrState Code = "state"
-	// ErrBusy means that another call with this StateDir is running.
+	// ErrBusy means that another call with this StateDir is running, or that a new backup has overtaken a restore.
 	ErrBusy Code = "busy"
 	// ErrCanceled means that the context is done. The error also matches the error of the context.
 	ErrCanceled Code = "canceled"

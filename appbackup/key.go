@@ -15,7 +15,8 @@ import (
 const profileHost = "mobile app"
 
 // NewKey returns a key for the user to write down: four lines of 16 characters in groups of four. Each line ends with a
-// newline. It needs the state [Off], and sends no request. Until the state changes, each call returns the same key.
+// newline. It needs the state [Off], and sends no request. Until the state changes or TurnOff is called, each call
+// returns the same key.
 func (b *Backup) NewKey(ctx context.Context) (key string, err error) {
 	err = b.do(ctx, Off, func(c *call, _ context.Context) error {
 		if err := c.prepareKey(); err != nil {
@@ -56,7 +57,7 @@ func (b *Backup) TurnOnWithKey(ctx context.Context, typed string) error {
 		if err := c.prepareRepository(ctx); err != nil {
 			return err
 		}
-		c.addMethod(keyring.MethodPaper)
+		c.Profile = withMethod(c.Profile, keyring.MethodPaper)
 		return c.turnOn(ctx)
 	})
 }
@@ -94,8 +95,8 @@ func (c *call) prepareRepository(ctx context.Context) error {
 	return c.save()
 }
 
-func (c *call) addMethod(kind string) {
-	c.Profile = c.Profile.With(keyring.Method{Kind: kind, Since: time.Now().UTC()})
+func withMethod(p keyring.Profile, kind string) keyring.Profile {
+	return p.With(keyring.Method{Kind: kind, Since: time.Now().UTC()})
 }
 
 func (c *call) turnOn(ctx context.Context) error {
@@ -113,6 +114,7 @@ func (c *call) turnOn(ctx context.Context) error {
 	}
 
 	c.State = On
+	c.VaultChecked = time.Now()
 	return c.save()
 }
 
@@ -153,25 +155,25 @@ func (b *Backup) UnlockWithKey(ctx context.Context, typed string) error {
 			return err
 		}
 
-		if err := c.adopt(ctx, key, key.Repository(target)); err != nil {
+		profile, err := keyring.LoadProfile(ctx, c.bucket, key.Repository(target), profileHost)
+		if err != nil {
 			return err
 		}
-		return c.save()
+		return c.adopt(key, profile)
 	})
 }
 
-// adopt prepares the state [Restoring] for the repository of keys. The caller saves the state.
-func (c *call) adopt(ctx context.Context, key seal.Key, keys *seal.Keys) error {
-	profile, err := keyring.LoadProfile(ctx, c.bucket, keys, profileHost)
-	if err != nil {
-		return err
-	}
+// adopt changes the state to [Restoring]. It sends no request, because the vault may not return the key again.
+func (c *call) adopt(key seal.Key, profile keyring.Profile) error {
 	if err := c.begin(key); err != nil {
 		return err
 	}
 
 	c.State = Restoring
 	c.Profile = profile
+	if err := c.save(); err != nil {
+		return err
+	}
 	return c.eraseCopies()
 }
 

@@ -105,10 +105,20 @@ func (c *call) ownNote(ctx context.Context) (note, error) {
 		return note{}, err
 	case len(n.Entries) > 0 && !n.has(c.Profile.Store):
 		return note{}, fmt.Errorf("%w: the account belongs to another backup", ErrMoved)
-	case n.of(c.Profile.Store).Claim > c.Claim:
-		return note{}, errRestoredElsewhere
 	}
-	return n, nil
+	return n, c.checkEntry(n.of(c.Profile.Store))
+}
+
+// checkEntry returns [ErrMoved] if an entry shows a later owner, or a backup that a copy of this state has made. Such a
+// copy has the same device key. For example, iOS keeps the Keychain when it returns a phone to an earlier day.
+func (c *call) checkEntry(e entry) error {
+	switch {
+	case e.Claim > c.Claim:
+		return errRestoredElsewhere
+	case e.Newest.Claim == c.Claim && e.Newest.Order.After(c.Noted):
+		return fmt.Errorf("%w: StateDir is a copy, and is older than the newest backup", ErrMoved)
+	}
+	return nil
 }
 
 // updateNote is like saveEntry, but only if this phone is still the owner.
@@ -116,6 +126,14 @@ func (c *call) updateNote(ctx context.Context, newest position) error {
 	n, err := c.ownNote(ctx)
 	if err != nil {
 		return err
+	}
+
+	// The state comes first. Otherwise, it would look like an old copy after a kill.
+	if newest.Order.After(c.Noted) {
+		c.Noted = newest.Order
+		if err := c.save(); err != nil {
+			return err
+		}
 	}
 	return c.saveEntry(ctx, n, newest)
 }

@@ -43,8 +43,8 @@ func parseHex(dst []byte, text string) bool {
 	return err == nil && hex.EncodeToString(dst) == text
 }
 
-// TurnOnWithPassword changes the state from [Off] to [On]. Call [Backup.Run] next. It stores a new key in the vault,
-// and needs [Config.Account].
+// TurnOnWithPassword changes the state from [Off] to [On]. Call [Backup.Run] next. It stores the key in the vault,
+// and needs [Config.Account]. If [Backup.NewKey] has returned a key, that key opens the backup, too.
 //
 // The error is [ErrInput] for an empty password, and [ErrWeakPassword] for a weak one. It is [ErrExists] if the drive
 // has a backup, or if the account knows one.
@@ -175,7 +175,7 @@ func (c *call) register(ctx context.Context, password string) error {
 	}
 
 	c.setCard(registration.Card)
-	c.addMethod(keyring.MethodPassword)
+	c.Profile = withMethod(c.Profile, keyring.MethodPassword)
 	return nil
 }
 
@@ -223,14 +223,16 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 		if err != nil {
 			return err
 		}
-		if err := c.adopt(ctx, key, key.Keys(there.Store)); err != nil {
+		if !there.Describes(key) {
+			there = keyring.NewProfile(key.Keys(there.Store), profileHost, time.Now())
+		}
+		if err := c.adopt(key, withMethod(there, keyring.MethodPassword)); err != nil {
 			return err
 		}
-		c.addMethod(keyring.MethodPassword)
 		if err := recovery.Save(c.vaultClient()); err != nil {
 			return fmt.Errorf("saving the description of the vault: %w", err)
 		}
-		return c.save()
+		return nil
 	})
 }
 

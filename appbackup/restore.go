@@ -34,13 +34,14 @@ type RestoreOptions struct {
 //
 // The error is [ErrNoBackup] if no backup was finished, or none before o.Before. It is [ErrDamaged] if data is damaged
 // or missing, or if the account knows a newer backup than the drive. A drive that lists late causes this for up to an
-// hour after a backup. If the export is damaged, set o.Before to restore an earlier backup.
+// hour after a backup. If the export is damaged, set o.Before to restore an earlier backup. The error is [ErrBusy] if
+// the old phone has made a backup during the download. The next call restores that backup.
 func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 	return b.do(ctx, Restoring, func(c *call, ctx context.Context) error {
 		if err := c.openRepo(); err != nil {
 			return err
 		}
-		chosen, newest, err := c.chooseBackup(ctx, o)
+		chosen, _, err := c.chooseBackup(ctx, o)
 		if err != nil {
 			return err
 		}
@@ -51,6 +52,16 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 		}
 		if err := c.restoreExport(ctx, chosen); err != nil {
 			return err
+		}
+
+		// The download may have taken hours, in which the old phone was still the owner.
+		c.bucket.forgetListing()
+		again, newest, err := c.chooseBackup(ctx, o)
+		if err != nil {
+			return err
+		}
+		if again.ID != chosen.ID {
+			return fmt.Errorf("%w: another phone has made a newer backup meanwhile; repeat the call", ErrBusy)
 		}
 
 		if err := snapshot.Continue(c.dir, newest, time.Time{}); err != nil {
@@ -154,7 +165,8 @@ func (c *call) restoreFiles(ctx context.Context, s *backup.Snapshot, acceptDamag
 		info, err := os.Lstat(filepath.Join(c.config.Files, strings.TrimPrefix(path, filesName+"/")))
 		return err == nil && !(dir && info.IsDir())
 	}
-	err = c.restoreArea(ctx, s, backup.RestoreOptions{To: c.config.Files, Paths: []string{filesName}, Skip: exists})
+	o := backup.RestoreOptions{To: c.config.Files, Paths: []string{filesName}, Skip: exists, SyncEach: true}
+	err = c.restoreArea(ctx, s, o)
 	if acceptDamage && errors.Is(err, ErrDamaged) {
 		return true, nil
 	}

@@ -26,10 +26,10 @@ var checkpointEvery = 30 * time.Second
 // damage. It keeps the last backup of 7 days and of 4 weeks, and for 30 days the last backup before many files were
 // deleted. It deletes the backups of earlier phones 30 days after the first backup of this phone.
 //
-// [ErrMoved] means that another phone owns the backup. [ErrNoBackup] means that the backup was deleted, or that this is
-// another drive. [ErrInput] means that Export has written nothing, or that Files is missing or contains a database. If
-// Files contains a database or an unreadable file, Run stores all other data, but the backup does not count as
-// complete.
+// [ErrMoved] means that another phone owns the backup, or that StateDir has returned to an earlier day. [ErrNoBackup]
+// means that the backup was deleted, or that this is another drive. [ErrInput] means that Export has written nothing,
+// or that Files is missing or contains a database. If Files contains a database or an unreadable file, Run stores all
+// other data, but the backup does not count as complete.
 //
 // After an error of the account or the upkeep, [Backup.Status] shows the new backup. In this case, [ErrDamaged] means
 // that the drive has lost older backups. [ErrFailed] may mean that too few servers of the vault can return the key.
@@ -67,12 +67,13 @@ func (c *call) afterBackup(ctx context.Context, s *backup.Snapshot, lacking erro
 	}
 
 	// The drive and the password do not depend on each other, so an error in one does not end the care for the other.
+	// The password comes first, because the system may end each run before the long check of the drive has finished.
 	var driveErr, vaultErr error
-	if isDue(c.Maintained) {
-		driveErr = c.maintain(ctx)
-	}
 	if isDue(c.VaultChecked) && c.hasPassword() {
 		vaultErr = c.checkVault(ctx)
+	}
+	if isDue(c.Maintained) {
+		driveErr = c.maintain(ctx)
 	}
 	return cmp.Or(driveErr, lacking, noteErr, vaultErr)
 }

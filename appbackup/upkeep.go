@@ -108,7 +108,12 @@ func (c *call) clean(ctx context.Context) error {
 		return fmt.Errorf("forgetting old backups: %w", err)
 	}
 
-	if ids := c.expiredOfEarlierPhones(forgotten.Kept); len(ids) > 0 {
+	// The clock of the phone may have jumped, so the clock of the drive must agree.
+	owned, err := c.bucket.age(ctx, c.claimsPrefix()+string(c.Claim))
+	if err != nil {
+		return err
+	}
+	if ids := c.expiredOfEarlierPhones(forgotten.Kept); len(ids) > 0 && owned >= earlierPhonesStay {
 		if _, err := c.repo.Forget(ctx, backup.ForgetOptions{IDs: ids}); err != nil {
 			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
 		}

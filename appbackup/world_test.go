@@ -189,7 +189,10 @@ type userAccount struct {
 	fault func() error // runs before each Load and Save; may be nil
 }
 
-func (a *userAccount) request(effect func()) (fault error) {
+func (a *userAccount) request(ctx context.Context, effect func()) (fault error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if a.fault != nil {
 		fault = a.fault()
 	}
@@ -199,13 +202,13 @@ func (a *userAccount) request(effect func()) (fault error) {
 	return fault
 }
 
-func (a *userAccount) Load(context.Context) (note string, err error) {
-	err = a.request(func() { note = a.note })
+func (a *userAccount) Load(ctx context.Context) (note string, err error) {
+	err = a.request(ctx, func() { note = a.note })
 	return note, err
 }
 
-func (a *userAccount) Save(_ context.Context, note string) error {
-	return a.request(func() { a.note = note })
+func (a *userAccount) Save(ctx context.Context, note string) error {
+	return a.request(ctx, func() { a.note = note })
 }
 
 // phone is an app whose data is one text.

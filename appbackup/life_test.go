@@ -1,0 +1,207 @@
+//go:build linux
+
+package appbackup
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/backup/store"
+	"coffer/internal/testuser"
+)
+
+// ticketWatcher is an account that calls asked when the vault needs a ticket.
+type ticketWatcher struct {
+	*userAccount
+	asked func()
+}
+
+func (w ticketWatcher) Ticket(ctx context.Context, vault, owner string) (string, error) {
+	w.asked()
+	return w.userAccount.Ticket(ctx, vault, owner)
+}
+
+// The user remembers her password at the last try, and the drive fails at this moment. There is no eleventh try.
+func TestLastTryIsNotLost(t *testing.T) {
+	ctx := t.Context()
+	_, drive, account := passwordPhone(t, newAppServer(t, 1))
+	signOut := func() { drive.setFault(func(int) error { return ErrDenied }) }
+	p := newPhone(t, drive, ticketWatcher{account, signOut})
+	for left := 9; left > 0; left-- {
+		wantTriesLeft(t, p, left)
+	}
+	must(t, p.UnlockWithPassword(ctx, password))
+
+	drive.setFault(nil)
+	p.config.Account = account
+	p.restart()
+	must(t, p.Restore(ctx, RestoreOptions{}))
+
+	// After a backup that has succeeded, the password must work again.
+	must(t, p.say("tuesday"))
+	must(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password))
+}
+
+// The system returns the app and StateDir to an earlier day, and the device key stays.
+func TestOldCopyOfStateHidesNoBackup(t *testing.T) {
+	drive := newCloud()
+	account := new(userAccount)
+	p, key := firstPhone(t, drive, account)
+	monday := filepath.Join(t.TempDir(), "state")
+	copyLiveFolder(t, p.config.StateDir, monday)
+	must(t, p.say("tuesday"))
+
+	p.config.StateDir = monday
+	p.restart()
+	wantCode(t, p.say("monday"), ErrMoved, "copy")
+	wantCode(t, p.Delete(t.Context(), p.find().ID), ErrMoved, "copy")
+	nextPhone(t, drive, account, key, "tuesday")
+}
+
+// watchedDrive calls reading before each Get of a pack.
+type watchedDrive struct {
+	*cloud
+	reading func()
+}
+
+func (d watchedDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
+	for _, o := range d.named(store.PackDir) {
+		if o.ID == id {
+			d.reading()
+		}
+	}
+	return d.cloud.Get(ctx, id, offset, length)
+}
+
+func TestBackupDuringRestore(t *testing.T) {
+	drive := newCloud()
+	old, key := firstPhone(t, drive, nil)
+	var once sync.Once
+	var oldErr error
+	backUp := func() { once.Do(func() { oldErr = old.say("tuesday") }) }
+
+	p := unlockedPhone(t, watchedDrive{drive, backUp}, nil, key)
+	wantCode(t, p.Restore(t.Context(), RestoreOptions{}), ErrBusy)
+	must(t, oldErr)
+	must(t, p.Restore(t.Context(), RestoreOptions{}))
+	if p.chat != "tuesday" {
+		t.Errorf("restored %q", p.chat)
+	}
+}
+
+func TestWrittenKeyOutlastsDeleteOfOldBackup(t *testing.T) {
+	ctx := t.Context()
+	drive := newCloud()
+	firstPhone(t, drive, nil)
+	p := newPhone(t, drive, nil)
+	key, err := p.NewKey(ctx)
+	must(t, err)
+
+	wantCode(t, p.TurnOnWithKey(ctx, key), ErrExists)
+	must(t, p.Delete(ctx, p.find().ID))
+	must(t, p.TurnOnWithKey(ctx, key))
+}
+
+// The user sets the clock a year ahead, for a game. For the phone, its first backup is now a year old.
+func TestWrongClockKeepsBackupsOfEarlierPhone(t *testing.T) {
+	drive := newCloud()
+	_, key := firstPhone(t, drive, nil)
+	p := nextPhone(t, drive, nil, key, "monday")
+	must(t, p.say("tuesday"))
+	must(t, p.do(t.Context(), On, func(c *call, _ context.Context) error {
+		c.First = c.First.Add(-365 * day)
+		c.Maintained = time.Time{}
+		return c.save()
+	}))
+
+	must(t, p.say("wednesday"))
+	if oldest := p.snapshots()[0]; !strings.HasPrefix(oldest.Host, "00000001-") {
+		t.Error("the backup of the earlier phone is gone")
+	}
+}
+
+// The upkeep has given up a file of an older export. The other files alone are no consistent copy.
+func TestPartOfExportIsNeverImported(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		p.onExport = func(dir string) error {
+			must(t, os.WriteFile(filepath.Join(dir, "chat"), []byte("monday"), 0o600))
+			return os.WriteFile(filepath.Join(dir, "contacts"), randomBytes(200_000), 0o600)
+		}
+		must(t, p.Run(t.Context()))
+		drive.lose(drive.named(store.PackDir)[0])
+
+		time.Sleep(day)
+		before := time.Now()
+		wantCode(t, p.Run(t.Context()), ErrDamaged, "older backups")
+		next := unlockedPhone(t, drive, nil, key)
+		wantCode(t, next.Restore(t.Context(), RestoreOptions{Before: before, AcceptDamage: true}), ErrDamaged)
+		nextPhone(t, drive, nil, key, "monday")
+	})
+}
+
+// dyingDrive calls die instead of returning a large range.
+type dyingDrive struct {
+	*cloud
+	die func()
+}
+
+func (d dyingDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
+	if length < 100_000 {
+		return d.cloud.Get(ctx, id, offset, length)
+	}
+	d.die()
+	return nil, ErrDenied
+}
+
+// A restore never replaces a file. So a file that has lost its content in a power cut would stay empty for ever.
+func TestPowerCutDuringRestore(t *testing.T) {
+	drive := newCloud()
+	old, key := firstPhone(t, drive, nil)
+	old.addFile("video", randomText(1<<20))
+	must(t, old.say("tuesday"))
+
+	dir := t.TempDir()
+	disk := filepath.Join(dir, "disk")
+	testuser.Shell(t, dir, "mkdir disk; truncate -s 16M image; mkfs.ext4 -q image; mount -o loop image disk")
+	defer testuser.Shell(t, dir, "umount -l disk")
+	p := unlockedPhone(t, drive, nil, key)
+	p.config.Files = filepath.Join(disk, "media")
+	p.config.Drive = dyingDrive{drive, sync.OnceFunc(func() {
+		for unix.Access(filepath.Join(p.config.Files, "photo"), unix.F_OK) != nil {
+			time.Sleep(time.Millisecond)
+		}
+		cutPower(t, disk)
+	})}
+	p.restart()
+	wantCode(t, p.Restore(t.Context(), RestoreOptions{}), ErrDenied)
+
+	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
+	p.config.Drive = drive
+	p.restart()
+	must(t, p.Restore(t.Context(), RestoreOptions{}))
+	if photo := p.files()["photo"]; photo != "beach" {
+		t.Errorf("the photo contains %q", photo)
+	}
+}
+
+// cutPower stops an ext4 file system. Its journal reaches the disk, but the content of files does not.
+func cutPower(t *testing.T, disk string) {
+	const shutdown, flushJournal = 0x8004587d, 1
+	top, err := os.Open(disk)
+	if err == nil {
+		defer top.Close()
+		err = unix.IoctlSetPointerInt(int(top.Fd()), shutdown, flushJournal)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
