@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,9 +23,12 @@ import (
 type cloud struct {
 	objects sync.Map // *cloudObject by name
 
-	// beforePut may block, or return an error.
-	beforePut func() error
+	// hook is atomic, because a request may outlive the call that has sent it.
+	hook atomic.Pointer[func() error]
 }
+
+// beforePut sets a function that may block each Put, or return its error.
+func (c *cloud) beforePut(hook func() error) { c.hook.Store(&hook) }
 
 type cloudObject struct {
 	data   []byte
@@ -32,8 +36,8 @@ type cloudObject struct {
 }
 
 func (c *cloud) Put(name string, data []byte) (string, error) {
-	if c.beforePut != nil {
-		if err := c.beforePut(); err != nil {
+	if hook := c.hook.Load(); hook != nil {
+		if err := (*hook)(); err != nil {
 			return "", err
 		}
 	}
@@ -183,7 +187,7 @@ func TestExceptionsOfTheApp(t *testing.T) {
 	drive := new(cloud)
 	p, _ := firstPhone(t, drive)
 	for _, code := range []string{"full", "denied"} {
-		drive.beforePut = func() error { return errors.New(code + ": says the provider") }
+		drive.beforePut(func() error { return errors.New(code + ": says the provider") })
 		err := p.Run(nil)
 		wantCode(t, err, code)
 		if err != nil && !strings.Contains(err.Error(), "says the provider") {
@@ -192,7 +196,7 @@ func TestExceptionsOfTheApp(t *testing.T) {
 	}
 
 	// A NullPointerException may have no message.
-	drive.beforePut = nil
+	drive.hook.Store(nil)
 	p.exportError = errors.New("")
 	wantCode(t, p.Run(nil), "failed")
 }
@@ -200,10 +204,10 @@ func TestExceptionsOfTheApp(t *testing.T) {
 func TestCancelBeforeTheCall(t *testing.T) {
 	drive := new(cloud)
 	p, _ := firstPhone(t, drive)
-	drive.beforePut = func() error {
+	drive.beforePut(func() error {
 		t.Error("a canceled call has sent a request")
 		return nil
-	}
+	})
 
 	task := mobile.NewTask()
 	task.Cancel()
@@ -215,7 +219,7 @@ func TestCancelDoesNotWaitForTheDrive(t *testing.T) {
 	p, key := firstPhone(t, drive)
 	task := mobile.NewTask()
 	var hangOnce sync.Once
-	drive.beforePut = func() (err error) {
+	drive.beforePut(func() error {
 		first := false
 		hangOnce.Do(func() { first = true })
 		if !first {
@@ -224,7 +228,7 @@ func TestCancelDoesNotWaitForTheDrive(t *testing.T) {
 		task.Cancel()
 		<-t.Context().Done()
 		return errors.New("timeout")
-	}
+	})
 
 	p.text = "Tuesday"
 	wantCode(t, p.Run(task), "canceled")

@@ -8,8 +8,9 @@ rm -rf "$OUT/java" "$OUT/src"
 cp tools/gobind/go.mod "$OUT/go.mod"
 sort -u go.sum tools/gobind/go.sum >"$OUT/go.sum"
 
-# gobind asks for newer versions of these modules. With them, all of coffer would be compiled again.
-replacements=$(go list -m -f '-replace={{.Path}}={{.Path}}@{{.Version}}' golang.org/x/sys golang.org/x/sync)
+# gobind asks for newer versions of these modules. No go.sum has their checksums, and with them, all of coffer would be
+# compiled again.
+replacements=$(go list -m -f '-replace={{.Path}}={{.Path}}@{{.Version}}' golang.org/x/{crypto,net,sync,sys,text})
 
 cd "$OUT"
 export GOFLAGS=-mod=mod

@@ -1,4 +1,5 @@
 #include <jni.h>
+#include <signal.h>
 #include <stdlib.h>
 
 // With this function, System.loadLibrary("gojni") finds the library in the program itself.
@@ -20,6 +21,9 @@ void launch(char *classpath, char *dir, char *url) {
 	if (JNI_CreateJavaVM(&vm, (void **)&env, &init) != JNI_OK) {
 		exit(2);
 	}
+
+	// If Go wrote to a closed connection, the JVM's handler would run on the small stack of a goroutine.
+	signal(SIGPIPE, SIG_IGN);
 
 	jobjectArray args = (*env)->NewObjectArray(env, 2, (*env)->FindClass(env, "java/lang/String"), NULL);
 	(*env)->SetObjectArrayElement(env, args, 0, (*env)->NewStringUTF(env, dir));
