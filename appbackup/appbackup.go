@@ -42,7 +42,7 @@ type Config struct {
 	Data Data
 
 	// Files is optional. It is the absolute path of a folder with files that do not change, such as photos. It must not
-	// contain StateDir or be inside it, and must not contain a database.
+	// contain StateDir or be inside it, and must not contain a database. Create it before the first Run.
 	Files string
 
 	// Account is optional, but a password needs it. Without it, a restore cannot notice that the drive has returned to

@@ -35,7 +35,7 @@ type Drive interface {
 	Get(ctx context.Context, id string, offset, length int64) ([]byte, error)
 
 	// List returns all objects, in any order. It may lack the changes of the last hour. If it cannot return all objects,
-	// it must fail.
+	// it must fail. If your folder does not exist yet, it returns no objects and no error.
 	List(ctx context.Context) ([]Object, error)
 
 	// Delete deletes an object. If the object does not exist, it returns nil, or an error that matches [fs.ErrNotExist].

@@ -91,6 +91,10 @@ func coded(ctx context.Context, err error) error {
 	if wrong, ok := errors.AsType[*client.WrongPassword](err); ok {
 		return fmt.Errorf("%w: %d tries left", ErrWrongPassword, wrong.Left)
 	}
+	if errors.Is(err, client.ErrSpent) {
+		// The text of the vault's client mentions machines and cards, which an app does not have.
+		return fmt.Errorf("%w: all ten tries are used up; the old phone can still set a new password", ErrNoTries)
+	}
 
 	code := codeOf(err)
 	return fmt.Errorf("%w: %s", code, strings.TrimPrefix(err.Error(), string(code)+": "))

@@ -29,7 +29,7 @@ func TestExampleTellsTheStory(t *testing.T) {
 		`On the screen: Anna: "Look where I am!"`,
 		`On the screen: beach.jpg, 300 kB`,
 		`He tries "lemon harbour quiet nine" → wrong-password: 9 tries left`,
-		`Now even the right password fails → no-tries:`,
+		`Now even the right password fails → no-tries: all ten tries are used up; the old phone can`,
 		`Backup is off.`,
 	} {
 		if !strings.Contains(output, line) {

@@ -151,6 +151,7 @@ func (s *story) guess(ctx context.Context) error {
 		return err
 	}
 
+	say("He knows her old password, and begins with it.")
 	guesses := []string{
 		firstPassword, "123456", "anna", "anna1990", "qwerty", "iloveyou", "ben", "beach", "letmein", "sunshine",
 	}

@@ -21,7 +21,8 @@ type Drive interface {
 	Put(name string, data []byte) (string, error)
 	// Get returns exactly length bytes from offset. The range is inside the object.
 	Get(objectID string, offset, length int64) ([]byte, error)
-	// List adds all objects to listing, in any order. It may lack the changes of the last hour.
+	// List adds all objects to listing, in any order. It may lack the changes of the last hour. If it cannot add all
+	// objects, it must fail. If your folder does not exist yet, it adds nothing and succeeds.
 	List(listing *Listing) error
 	// Delete deletes an object for good.
 	Delete(objectID string) error

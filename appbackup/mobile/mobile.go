@@ -48,7 +48,8 @@ type Backup struct {
 // Open checks its arguments, and sends no request.
 //
 // Each user needs a private stateDir. The deviceKey has 32 random bytes from the Keystore or the Keychain. The folder
-// files contains files that do not change, such as photos, or is "". The account may be null, but a password needs it.
+// files contains files that do not change, such as photos, or is "". Create it before the first Run. The account may be
+// null, but a password needs it.
 func Open(
 	stateDir string, deviceKey []byte, drive Drive, data AppData, files string, account Account,
 ) (*Backup, error) {

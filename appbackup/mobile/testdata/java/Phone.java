@@ -5,17 +5,24 @@ import java.nio.file.StandardCopyOption;
 import java.security.SecureRandom;
 import java.sql.Connection;
 import java.sql.DriverManager;
-import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import mobile.Account;
 import mobile.AppData;
 import mobile.Backup;
 import mobile.Drive;
 import mobile.Mobile;
+import org.sqlite.SQLiteConnection;
+import org.sqlite.core.Codes;
+import org.sqlite.core.DB;
 
 /** Phone is the chat app on one phone. It has a SQLite database and a folder of photos. */
 final class Phone implements AppData {
     private static final String DATABASE = "chats.db";
+    private static final int BUSY_PAUSE_MILLIS = 100;
+    private static final int BUSY_TRIES = 600;
+
+    /** In smaller steps, SQLite's backup API would begin again after each new message. */
+    private static final int ALL_PAGES = -1;
 
     final Path database;
     final Path media;
@@ -36,10 +43,13 @@ final class Phone implements AppData {
 
     @Override
     public void exportTo(String dir) throws SQLException {
-        try (Connection connection = connect();
-                PreparedStatement copy = connection.prepareStatement("vacuum into ?")) {
-            copy.setString(1, Path.of(dir, DATABASE).toString());
-            copy.execute();
+        try (Connection connection = connect()) {
+            DB sqlite = connection.unwrap(SQLiteConnection.class).getDatabase();
+            String copy = Path.of(dir, DATABASE).toString();
+            int result = sqlite.backup("main", copy, null, BUSY_PAUSE_MILLIS, BUSY_TRIES, ALL_PAGES);
+            if (result != Codes.SQLITE_OK) {
+                throw new SQLException("copying the database: SQLite's error " + result);
+            }
         }
     }
 

@@ -7,8 +7,8 @@ testdata=$PWD/appbackup/mobile/testdata
 jdk=$(dirname "$(dirname "$(realpath "$(command -v javac)")")")
 
 rm -rf "$OUT/classes"
-javac -encoding UTF-8 -d "$OUT/classes" "$bindings"/java/*/*.java "$testdata"/java/*.java \
-	"$testdata"/java/android/*/*.java
+javac -encoding UTF-8 -cp /usr/share/java/sqlite-jdbc.jar -d "$OUT/classes" "$bindings"/java/*/*.java \
+	"$testdata"/java/*.java "$testdata"/java/android/*/*.java
 
 # Go compiles a file called *_android.c only for Android.
 source=$bindings/src/jvm
