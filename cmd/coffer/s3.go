@@ -17,7 +17,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -34,7 +33,7 @@ func (a *app) s3Command() *cobra.Command {
 		Long: `On lets S3 programs store encrypted objects at a target. It first stores and reads a test object
 there, so you can also use it to test the endpoint. Only one machine's endpoint can use a target.
 If another machine uses it, "on" asks whether to take over its objects. If the service is not
-running, "on" saves the settings, and ends with exit status 3.
+running, "on" saves the settings, and says how to start it.
 
 With --containers, programs in Docker or Podman on this machine can use the endpoint, too. Other
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
@@ -98,8 +97,8 @@ Buckets get no new backups, but their earlier backups stay.`,
 
 // s3TurnedOn is the output of "s3 on" with --json.
 type s3TurnedOn struct {
-	outcome
 	Endpoint  string `json:"endpoint"`
+	Pending   bool   `json:"pending"`              // the endpoint does not answer until the service is started
 	AccessKey string `json:"access_key,omitempty"` // only if the command has created the first access key
 }
 
@@ -117,12 +116,9 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		}
 	}
 
-	var gaps []backup.Gap
-	switch err := a.testEndpoint(ctx, m); {
-	case errors.Is(err, service.ErrNotRunning):
-		text := "The S3 endpoint does not answer yet, because the service is not running."
-		gaps = append(gaps, backup.Gap{Kind: "not running", Text: text, Hint: startService()})
-	case err != nil:
+	err := a.testEndpoint(ctx, m)
+	stopped := errors.Is(err, service.ErrNotRunning)
+	if err != nil && !stopped {
 		return err
 	}
 
@@ -130,8 +126,13 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	if first.AccessKey != "" {
 		details += fmt.Sprintf("\n  Give its new access key to S3 programs: %s", a.evalLine(first.AccessKey))
 	}
-	err := a.conclude("The S3 endpoint is on, at "+details, "The S3 endpoint is set up, at "+details, gaps)
-	return errors.Join(err, a.answer(s3TurnedOn{outcome: outcomeOf(gaps), Endpoint: g.URL(), AccessKey: first.AccessKey}))
+	if stopped {
+		a.printText("○ The S3 endpoint is set up, but the service is not running. %s", startService())
+		a.printText("  Then it answers at %s", details)
+	} else {
+		a.done("The S3 endpoint is on, at %s", details)
+	}
+	return a.answer(s3TurnedOn{Endpoint: g.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
 
 // describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.

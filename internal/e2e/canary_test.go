@@ -75,7 +75,7 @@ func canaryTour(t *testing.T, up storage) {
 		t.Fatalf("setup: exit status %d\n%s%s", code, setup, errOut)
 	}
 	card, _, _ = strings.Cut(strings.TrimSpace(card), "\n")
-	m.prepareS3()
+	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	metrics := testuser.FreeAddress(t)
 	m.Append("coffer.toml", fmt.Sprintf("\n[log]\nlevel = %q\n\n[metrics]\nlisten = %q\n", level, metrics))
 	d, s3 := m.serveS3(name)

@@ -34,7 +34,7 @@ func TestDemo(t *testing.T) {
 	must(t, os.CopyFS(laptop.Path("files", "go"), os.DirFS(filepath.Join(goroot, "src"))))
 	laptop.Write("files/photos.raw", photos)
 	card := laptop.protect(v, "anna", target, "correct-horse-and-a-stapler")
-	laptop.prepareS3()
+	laptop.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	service, s3 := laptop.serveS3("letters")
 	type version struct {
 		ID                 string

@@ -73,7 +73,7 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 func TestContainerUsesEndpoint(t *testing.T) {
 	m := newMachine(t)
 	m.SetUp(t.TempDir())
-	m.Shows(3, "http://host.docker.internal:9421", "coffer", "s3", "on", "--containers")
+	m.Shows(0, "http://host.docker.internal:9421", "coffer", "s3", "on", "--containers")
 	// The namespaces keep Docker's networks and files away from this machine, and end all processes.
 	m.Must("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "timeout", "300", "bash", "-ec", `
 ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker; mount -t tmpfs etc /etc/docker

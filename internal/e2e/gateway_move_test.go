@@ -46,7 +46,7 @@ func takeOver(t *testing.T, target, key string) *machine {
 	t.Helper()
 	m := newMachine(t)
 	m.Must("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", key)
-	m.prepareS3("--yes")
+	m.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	return m
 }
 
@@ -153,7 +153,7 @@ func TestMoveToNewKey(t *testing.T) {
 
 	thief := newMachine(t)
 	thief.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
-	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 || code == 3 {
+	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 {
 		t.Errorf("the old key is enough for the endpoint: %s%s", out, errs)
 	}
 
@@ -252,7 +252,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	expectObject(t, c, "dog", second)
 	service.Kill()
 
-	heir.prepareS3("--yes")
+	heir.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	heir.Start("cofferd")
 	expectObject(t, heir.s3Client(), "dog", second)
 }
@@ -275,7 +275,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 	m.Must("coffer", "s3", "off", "--yes")
 	m.Must("coffer", "target", "remove", "second")
 	m.says(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
-	m.prepareS3("--here")
+	m.Must("coffer", "s3", "on", "--here", "--listen", testuser.FreeAddress(t))
 	_, c = m.serveS3("photos")
 	m.Must("coffer", "s3", "add", "photos")
 	m.Must("coffer", "restore", "/s3/photos")

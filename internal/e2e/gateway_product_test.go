@@ -85,10 +85,12 @@ func TestEndpointOnEarnsItsTick(t *testing.T) {
 	}
 
 	m.Sh("rm disk/coffer-test")
-	refuses("the service is not running")
-	if out, _, status := m.Run("coffer", "s3", "on", "--json"); status != 3 || !strings.Contains(out, "not running") {
-		t.Errorf("s3 on --json exits with %d, and prints\n%s", status, out)
+	out, said, status := m.Run("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	pending := strings.HasPrefix(out, "○") && strings.Contains(out, "Start the service")
+	if status != 0 || !pending || strings.Contains(out+said, "✓") {
+		t.Errorf("without the service, s3 on exits with %d, and prints\n%s%s", status, out, said)
 	}
+	m.says(0, []string{`"pending": true`}, "s3", "on", "--json")
 
 	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) {
 		u.Gateway.TLSCert = "missing.crt"
@@ -171,7 +173,7 @@ func TestEndpointAfterOldSettings(t *testing.T) {
 	m := newMachine(t)
 	m.Must("coffer", "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
 
-	old.prepareS3()
+	old.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	service, c := old.serveS3("photos")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	service.Kill()

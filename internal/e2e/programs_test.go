@@ -39,14 +39,7 @@ func (m *machine) answers() {
 func (m *machine) setUpS3(target string) {
 	m.T.Helper()
 	m.SetUp(target)
-	m.prepareS3()
-}
-
-// prepareS3 runs "s3 on" while the service is stopped, which is the only gap.
-func (m *machine) prepareS3(flags ...string) {
-	m.T.Helper()
-	args := append([]string{"s3", "on", "--listen", testuser.FreeAddress(m.T)}, flags...)
-	m.says(3, []string{"the service is not running"}, args...)
+	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
 }
 
 // s3Client returns a client of the S3 endpoint that does not repeat requests. args are for "coffer s3 env".
