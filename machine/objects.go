@@ -172,35 +172,30 @@ func (c *claims) refuseCopy(ctx context.Context) error {
 			"If that target is lost, use the copies: coffer s3 on --here")
 }
 
-// GiveUpMove forgets the plan to move the objects at t, and lets the service delete what moves of these objects have
-// left at the target other. It reports whether there are such files. Call it before a takeover, because only the state
-// of the machine that has begun a move knows them.
-func (t *Target) GiveUpMove(ctx context.Context, other *Target) (found bool, err error) {
-	if err := t.Update(func(s *State) { s.MoveTo = ObjectPlace{} }); err != nil {
-		return false, err
-	}
-	if _, err := other.id(ctx); err != nil {
-		return false, err
+// LeftAt returns the repository at the target t in which a move of the objects of e has left files, or the zero ID.
+func (e *Endpoint) LeftAt(ctx context.Context, t *Target) (seal.StoreID, error) {
+	if _, err := t.id(ctx); err != nil {
+		return none, err
 	}
 
-	for _, repository := range other.OwnRepositories() {
-		role, err := t.Endpoint("").RoleOf(ctx, other, repository)
+	for _, repository := range t.OwnRepositories() {
+		role, err := e.RoleOf(ctx, t, repository)
 		if err != nil {
-			return false, err
+			return none, err
 		}
 		if role == ObjectsInUse {
 			continue
 		}
 
-		found, err := other.HasObjects(ctx, repository)
+		found, err := t.HasObjects(ctx, repository)
 		if err != nil {
-			return false, err
+			return none, err
 		}
 		if found {
-			return true, other.Update(func(s *State) { s.Leftover = repository })
+			return repository, nil
 		}
 	}
-	return false, nil
+	return none, nil
 }
 
 // BeginMove claims the objects with keys at the target t for a copy of the objects of e. The caller has made sure that

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -226,7 +227,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 		return upstream.WithHint(machine.ErrMoved, "Finish the move: coffer s3 move")
 	}
 	if planned == (machine.ObjectPlace{}) {
-		return errors.New("no move of the S3 objects is unfinished")
+		return v.findLeftovers(ctx, e)
 	}
 
 	// The user may have removed the target.
@@ -239,6 +240,35 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 		}
 	}
 	return e.target.Update(func(s *machine.State) { s.MoveTo = machine.ObjectPlace{} })
+}
+
+// findLeftovers makes the files leftovers that moves without a plan have left, such as those of a lost machine.
+func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
+	// The machine that has the endpoint may be in the middle of a move.
+	if _, _, err := e.claim.Term(ctx); err != nil {
+		return err
+	}
+
+	var found bool
+	var failures []error
+	for _, t := range v.service.Machine().Targets() {
+		left, err := e.claim.LeftAt(ctx, t)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("looking for S3 objects at %q: %w", t.Name, t.Explain(err)))
+		}
+		if left == (seal.StoreID{}) {
+			continue
+		}
+
+		found = true
+		if err := t.Update(func(s *machine.State) { s.Leftover = left }); err != nil {
+			return err
+		}
+	}
+	if found {
+		return nil
+	}
+	return cmp.Or(errors.Join(failures...), errors.New("no move of the S3 objects is unfinished"))
 }
 
 // rekeyEmpty gives an endpoint without buckets the newest key, before programs can store anything with the old one. It

@@ -292,7 +292,9 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
-	a.giveUpMoves(ctx, t)
+	if err := a.giveUpMoves(ctx, t); err != nil {
+		return err
+	}
 	a.note("The endpoint waits 20 seconds for the other one to stop.")
 	return t.UseEndpoint(ctx, true)
 }

@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup"
 	"coffer/machine"
+	"coffer/seal"
 	"coffer/service"
 )
 
@@ -155,20 +156,28 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 	return nil
 }
 
-// giveUpMoves ends the moves that another machine has begun with the objects at t, and says what they have left.
-func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) {
+// giveUpMoves forgets the plan to move the objects at t, and says what moves have left at the targets.
+//
+// It deletes nothing. After a takeover, the index knows only the files that t lists. So if t has lost some, or is an
+// old copy, it seems to be sound although the move has left the only copies.
+func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) error {
+	if err := t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectPlace{} }); err != nil {
+		return err
+	}
+
 	for _, other := range t.Machine.Targets() {
 		soon, cancel := context.WithTimeout(ctx, searchTimeout)
-		found, err := t.GiveUpMove(soon, other)
+		left, err := t.Endpoint("").LeftAt(soon, other)
 		cancel()
 		switch {
 		case err != nil:
 			a.note("! coffer cannot look for S3 objects that a move has left at %q: %v", other.Name, other.Explain(err))
-		case found:
-			a.note("! An unfinished move has left S3 objects at %q.", other.Name)
-			a.note("  The service deletes them if the objects at %q are sound.", t.Name)
+		case left != seal.StoreID{}:
+			a.note("! An unfinished move has left S3 objects at %q. The endpoint does not use them.", other.Name)
+			a.note("  If your programs miss no objects, delete these: coffer s3 move --cancel")
 		}
 	}
+	return nil
 }
 
 // forgetMove keeps the S3 endpoint at the target of the settings, even if objects have moved away or not arrived.

@@ -297,7 +297,8 @@ func TestMoveWithoutRoom(t *testing.T) {
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 }
 
-// A machine is lost during a move. A new machine does not serve the copies. It reports them, and deletes them.
+// A machine is lost during a move. A new machine does not serve the copies. It reports them, and deletes them
+// only on request, because it cannot know that the old target has lost a file.
 func TestMachineLostDuringMove(t *testing.T) {
 	t.Parallel()
 	first, second := t.TempDir(), t.TempDir()
@@ -334,7 +335,14 @@ func TestMachineLostDuringMove(t *testing.T) {
 	heir.answers()
 	heir.says(0, []string{`has left S3 objects at "second"`}, "s3", "on", "--yes")
 	expectObject(t, heir.s3Client(), "cat", "a cat")
-	testuser.Eventually(t, "the copies are deleted", func() bool { return len(objectFiles(second)) == 0 })
+	heir.Must("coffer", "s3", "move") // waits for all work of the mover
+	if len(objectFiles(second)) == 0 {
+		t.Fatal("the takeover has deleted the copies")
+	}
+	heir.says(0, []string{"given up"}, "s3", "move", "--cancel")
+	if left := objectFiles(second); len(left) > 0 {
+		t.Errorf("these copies are left: %v", left)
+	}
 
 	// The lost machine comes back. Its move fails, but this is no problem of its own.
 	service = m.Start("cofferd")
