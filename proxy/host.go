@@ -38,7 +38,8 @@ func bucketInHost(host, domain string) string {
 // may mean that bucket. Then the path is only the key, and the gateway would use another object or operation.
 func (p *Proxy) checkHost(rq *request) error {
 	host := rq.hostname()
-	if host == p.config.Domain || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
+	own := host == p.config.Domain || strings.EqualFold(host, p.config.Host)
+	if own || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
 		return nil
 	}
 

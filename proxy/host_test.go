@@ -70,6 +70,16 @@ func TestUnknownHost(t *testing.T) {
 
 }
 
+// The name on which the gateway listens always works. Unlike a domain, it does not make buckets of the names below it.
+func TestOwnHost(t *testing.T) {
+	w := newBucket(t, func(c *Config) { c.Host = "Bucket.home" })
+	for _, host := range []string{"bucket.home", "s3.bucket.home"} {
+		if a := w.at(host, call{method: "PUT", path: "/bucket/key", body: []byte(host)}); a.status != 200 {
+			t.Errorf("%s: %d %s", host, a.status, a.body)
+		}
+	}
+}
+
 // A host name that begins with a bucket has two meanings, so no request succeeds until the domain is set.
 func TestAmbiguousHost(t *testing.T) {
 	for domain, want := range map[string]int{"": 400, "bucket.home": 200} {

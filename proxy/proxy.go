@@ -43,6 +43,7 @@ type Config struct {
 
 	Region string // region that the gateway reports; "" means us-east-1. Clients may sign for any region
 	Domain string // host name of the gateway; if it is set, the host name BUCKET.DOMAIN selects a bucket
+	Host   string // another host name of the gateway; names below it select no bucket
 
 	Report func(Result) // called after each request that has used the storage, or has failed; may be nil
 

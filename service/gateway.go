@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -189,16 +188,16 @@ func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, key
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Proxy, err = proxy.New(proxy.Config{
 		Bucket: target.ObjectStore(), Keys: e.claim, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
-		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: domainOf(e.settings),
+		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: g.log, Metrics: &g.metrics,
 	})
 	return err
 }
 
-// domainOf returns the host name of the endpoint itself. By default, it is the name at which coffer looks for it.
-func domainOf(c config.Gateway) string {
+// hostOf returns the host name at which coffer looks for the endpoint.
+func hostOf(c config.Gateway) string {
 	host, _, _ := net.SplitHostPort(c.Listen) // the settings are checked
-	return cmp.Or(c.Domain, host)
+	return host
 }
 
 // gatewayDir returns the state folder of the endpoint.
