@@ -185,9 +185,9 @@ func TestBucketOnMinIO(t *testing.T) {
 
 // denyObjects refuses each request for a range, and passes all other requests to the server.
 func denyObjects(server *testminio.Server) http.Handler {
-	proxy := &httputil.ReverseProxy{Director: func(r *http.Request) {
-		r.URL.Scheme = "http"
-		r.URL.Host = strings.TrimPrefix(server.Endpoint, "http://")
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.Out.URL.Scheme = "http"
+		r.Out.URL.Host = strings.TrimPrefix(server.Endpoint, "http://")
 	}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Range") != "" {
