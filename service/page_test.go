@@ -28,13 +28,15 @@ type visitor struct {
 
 func (p *process) visit(want string) visitor {
 	p.m.t.Helper()
-	link, err := p.LoginURL(p.m.t.Context())
+	links, err := p.Links(p.m.t.Context())
 	must(p.m.t, err)
-	u, err := url.Parse(link)
+	u, err := url.Parse(links.Secret)
 	must(p.m.t, err)
 	jar, _ := cookiejar.New(nil)
 	v := visitor{p.m.t, &http.Client{Jar: jar}, "http://127.0.0.1:" + u.Port()}
-	v.post("/login", "token="+u.Fragment, want)
+	resp, err := v.c.PostForm(v.base+"/login", url.Values{"token": {u.Fragment}})
+	v.check("/login", resp, err, want)
+	v.base = strings.TrimSuffix(resp.Request.URL.String(), "/")
 	return v
 }
 

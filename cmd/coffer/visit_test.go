@@ -219,14 +219,15 @@ func TestVisitPage(t *testing.T) {
 	old.saves("dear")
 	s := p.types("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
 	s.Answers("press Enter: ", "")
-	link := s.Reads(`http://coffer\.localhost:(\d+)/login#(\w+)\r\n`)
+	link := s.Reads(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
 
 	jar, err := cookiejar.New(nil)
 	testfiles.Must(t, err)
 	browser := &http.Client{Jar: jar}
+	base := "http://127.0.0.1:" + link[1]
 	request := func(method, path string, status int) string {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://127.0.0.1:"+link[1]+path, nil)
+		r, err := http.NewRequestWithContext(t.Context(), method, base+path, nil)
 		testfiles.Must(t, err)
 		answer, err := browser.Do(r)
 		testfiles.Must(t, err)
@@ -239,9 +240,10 @@ func TestVisitPage(t *testing.T) {
 	}
 
 	request("GET", "/restore", http.StatusUnauthorized)
-	answer, err := browser.PostForm("http://127.0.0.1:"+link[1]+"/login", url.Values{"token": {link[2]}})
+	answer, err := browser.PostForm(base+"/login", url.Values{"token": {link[2]}})
 	testfiles.Must(t, err)
 	testfiles.Must(t, answer.Body.Close())
+	base = strings.TrimSuffix(answer.Request.URL.String(), "/")
 	if got := request("GET", "/", http.StatusOK); !strings.Contains(got, "All folders") || strings.Contains(got, "/settings") {
 		t.Errorf("the first view is %s", got)
 	}

@@ -22,7 +22,7 @@ var views = map[string]string{
 func (b *tab) signIn(s *site) {
 	b.t.Helper()
 	b.do(chromedp.Navigate(s.NewLoginURL()))
-	b.wait(`location.pathname === "/" && document.querySelector("h1")`)
+	b.wait(fmt.Sprintf(`location.pathname === %q && document.readyState === "complete"`, s.access.root+"/"))
 }
 
 func (b *tab) size(width, height int64) {
@@ -35,7 +35,7 @@ func (b *tab) size(width, height int64) {
 // open shows a view.
 func (b *tab) open(path string) {
 	b.t.Helper()
-	b.do(chromedp.Navigate("http://" + eval[string](b, "location.host") + path))
+	b.do(chromedp.Navigate(eval[string](b, "location.origin + document.body.dataset.root") + path))
 	b.wait(`document.readyState === "complete" && document.querySelector("#main h1, #main h2")`)
 }
 

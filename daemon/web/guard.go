@@ -20,8 +20,25 @@ const sandboxCSP = "sandbox; default-src 'none'; frame-ancestors 'none'"
 // maxForm is the largest body of a request, in bytes. A user may choose thousands of files.
 const maxForm = 4 << 20
 
+// fixedHosts are the host names that work besides that of the links, for browsers that do not resolve it.
+var fixedHosts = []string{"coffer.localhost", "localhost", "127.0.0.1", "::1"}
+
+// processHeader contains [access.process] in each answer for the session. The script of the page checks it.
+const processHeader = "Coffer-Process"
+
+// protect returns the handler for the port of the page. Everybody gets the login page and the assets. Only the session
+// reaches views, which sees its requests without the root.
+func (a *access) protect(views http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /login", func(rw http.ResponseWriter, _ *http.Request) { showLogin(rw, http.StatusOK, nil) })
+	mux.HandleFunc("POST /login", a.signIn)
+	mux.Handle("GET /assets/", http.FileServerFS(files))
+	mux.Handle("/", a.inSession(views))
+	return a.guard(mux)
+}
+
 // guard refuses requests that come from other sites, and sets headers in every response.
-func (w *Web) guard(next http.Handler) http.Handler {
+func (a *access) guard(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		h := rw.Header()
@@ -33,19 +50,25 @@ func (w *Web) guard(next http.Handler) http.Handler {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Permissions-Policy", "camera=(), geolocation=(), microphone=(), payment=(), usb=()")
 		h.Set("Cache-Control", "no-store")
-		if host, port, err := net.SplitHostPort(strings.ToLower(r.Host)); err != nil || port != w.port || !slices.Contains(hostNames, host) {
+		if !a.ownHost(r.Host) {
 			http.Error(rw, "coffer answers on this machine only, by the name and port that \"coffer web\" prints; "+
 				"through a tunnel, use the same port on both sides", http.StatusMisdirectedRequest)
 			return
 		}
 		if !ownRequest(r) || cross.Check(r) != nil {
-			w.log.Warn("web: request of another site refused")
+			a.log.Warn("web: request of another site refused")
 			http.Error(rw, "this request came from another site", http.StatusForbidden)
 			return
 		}
 		r.Body = http.MaxBytesReader(rw, r.Body, maxForm)
 		next.ServeHTTP(rw, r)
 	})
+}
+
+// ownHost reports whether the header Host of a request names this page.
+func (a *access) ownHost(header string) bool {
+	host, port, err := net.SplitHostPort(strings.ToLower(header))
+	return err == nil && port == a.port && (host == a.host || slices.Contains(fixedHosts, host))
 }
 
 // ownRequest reports whether a GET request comes from this page or from the user. Other sites may link
@@ -59,18 +82,20 @@ func ownRequest(r *http.Request) bool {
 	return true
 }
 
-// signedIn refuses requests without a session.
-func (w *Web) signedIn(next http.Handler) http.Handler {
+// inSession passes the requests of the session on, without the root. All other requests get the same answer, whether
+// they name the root or not.
+func (a *access) inSession(next http.Handler) http.Handler {
+	next = http.StripPrefix(a.root, next)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		if w.access.signedIn(r) {
+		switch {
+		case a.signedIn(r) && strings.HasPrefix(r.URL.Path, a.root+"/"):
 			serve.Trust(r)
+			rw.Header().Set(processHeader, a.process)
 			next.ServeHTTP(rw, r)
-			return
-		}
-		if r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Method != http.MethodGet {
+		case r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Method != http.MethodGet:
 			http.Error(rw, "not signed in", http.StatusUnauthorized)
-			return
+		default:
+			showLogin(rw, http.StatusUnauthorized, nil)
 		}
-		w.render(rw, r, http.StatusUnauthorized, loginPage)
 	})
 }

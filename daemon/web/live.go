@@ -13,7 +13,7 @@ const (
 	liveRefresh = 30 * time.Second // longest time between them, because texts such as "5 minutes ago" change
 )
 
-// events tells an open page when to reload.
+// events tells an open page when to reload. While the stream is open, the page also knows that this process runs.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.c.Service.Subscribe(r.Context())
 	rw.Header().Set("Content-Type", "text/event-stream")

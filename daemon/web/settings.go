@@ -169,7 +169,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 	if len(notes) > 0 {
 		w.render(rw, r, http.StatusOK, page{Name: "added", Title: "Folder added", Body: notes})
 	} else {
-		http.Redirect(rw, r, "/?done=folder", http.StatusSeeOther)
+		w.redirect(rw, r, "/?done=folder")
 	}
 	return nil
 }

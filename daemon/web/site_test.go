@@ -36,9 +36,12 @@ type site struct {
 	t   *testing.T
 	dir string
 	key seal.Key
-	url string
+
+	origin string // such as "http://127.0.0.1:9921"
+	url    string // with the root
 
 	stop func() // ends the event streams
+	end  func() // also closes the port
 }
 
 // newSite makes a machine with backups of today, yesterday and 17 days ago.
@@ -97,13 +100,18 @@ func emptySite(t *testing.T) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.url = "http://" + l.Addr().String()
+	s.origin = "http://" + l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.Web = New(Config{Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop()})
+	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
-	t.Cleanup(func() { stop(); server.Close() })
+	s.end = func() {
+		server.Close()
+		stop()
+	}
+	t.Cleanup(s.end)
 	return s
 }
 
@@ -142,13 +150,13 @@ func (s *site) backUp(at time.Time) {
 	}
 }
 
-// client returns an HTTP client that is signed in.
+// client returns an HTTP client that is signed in. All earlier clients are signed out.
 func (s *site) client(t *testing.T) *http.Client {
 	t.Helper()
 	jar, _ := cookiejar.New(nil)
 	c := &http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	_, token, _ := strings.Cut(s.NewLoginURL(), "#")
-	resp, err := c.PostForm(s.url+"/login", url.Values{"token": {token}})
+	resp, err := c.PostForm(s.origin+"/login", url.Values{"token": {token}})
 	if err != nil || resp.StatusCode != http.StatusSeeOther {
 		t.Fatalf("signing in: %v, %v", resp, err)
 	}

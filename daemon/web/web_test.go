@@ -4,18 +4,15 @@ import (
 	"archive/zip"
 	"bufio"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"html"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -44,8 +41,16 @@ var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "
 func TestHeaders(t *testing.T) {
 	s := newSite(t)
 	c := s.client(t)
-	for _, path := range append(readable(), "/login", "/nothing", "/assets/none", "/restore/file?path=~/none") {
-		resp, body := s.get(t, c, path)
+	addresses := []string{s.origin + "/login", s.origin + "/assets/none", s.origin + "/nothing"}
+	for _, path := range append(readable(), "/nothing", "/restore/file?path=~/none") {
+		addresses = append(addresses, s.url+path)
+	}
+	for _, path := range addresses {
+		resp, err := c.Get(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body := text(t, resp)
 		h := resp.Header
 		policy := h.Get("Content-Security-Policy")
 		if h.Get("X-Content-Type-Options") != "nosniff" || h.Get("X-Frame-Options") != "DENY" || h.Get("Referrer-Policy") != "no-referrer" || !strings.Contains(policy, "default-src 'none'") {
@@ -119,27 +124,6 @@ func TestStrangers(t *testing.T) {
 	}
 	if code := ask(mine, "GET", "/", other("cross-site", "navigate", "document")); code != http.StatusOK {
 		t.Errorf("a link on another site: %d", code)
-	}
-}
-
-// TestStolenCookie: another user of the machine has received the cookie on a port of his own, but cannot use it. The
-// test must run as root.
-func TestStolenCookie(t *testing.T) {
-	s := newSite(t)
-	thief := *s.client(t)
-	for user, want := range map[int]int{0: http.StatusOK, 12345: http.StatusUnauthorized} {
-		thief.Transport = &http.Transport{DialContext: (&net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
-			var err error
-			return errors.Join(c.Control(func(fd uintptr) { err = syscall.Fchown(int(fd), user, -1) }), err)
-		}}).DialContext}
-		resp, err := thief.Get(s.url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp.Body.Close()
-		if resp.StatusCode != want {
-			t.Errorf("user %d: %s", user, resp.Status)
-		}
 	}
 }
 
@@ -360,7 +344,7 @@ func TestSingleFile(t *testing.T) {
 	}
 	c := s.client(t)
 	_, page := s.get(t, c, "/restore")
-	link := regexp.MustCompile(`href="(/restore/file\?[^"]*)">.*>Home/Recipes/cake.md<`).FindStringSubmatch(page)
+	link := regexp.MustCompile(`href="/\w+(/restore/file\?[^"]*)">.*>Home/Recipes/cake.md<`).FindStringSubmatch(page)
 	if link == nil {
 		t.Fatalf("no link to the file: %s", page)
 	}
@@ -384,7 +368,7 @@ func TestWayUp(t *testing.T) {
 	c := s.client(t)
 	_, page := s.get(t, c, "/restore?path="+url.QueryEscape(dir+"/old"))
 	nav := regexp.MustCompile(`(?s)<nav class="crumbs".*?</nav>`).FindString(page)
-	links := regexp.MustCompile(`href="([^"]*)"`).FindAllStringSubmatch(nav, -1)
+	links := regexp.MustCompile(`href="/\w+([^"]*)"`).FindAllStringSubmatch(nav, -1)
 	if len(links) != 3 {
 		t.Errorf("got %s", nav)
 	}

@@ -23,23 +23,27 @@ func visit(t *testing.T, link, name string) {
 	jar, err := cookiejar.New(nil)
 	must(t, err)
 	c := &http.Client{Jar: jar, Timeout: time.Minute, Transport: &http.Transport{
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) { // some resolvers do not know coffer.localhost
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) { // some resolvers do not know the host
 			return new(net.Dialer).DialContext(ctx, network, "127.0.0.1:"+u.Port())
 		},
 	}}
 	defer c.CloseIdleConnections()
+	base := "http://" + u.Host
 	ask := func(path string, form url.Values, words ...string) {
 		t.Helper()
 		method, body := http.MethodGet, io.Reader(nil)
 		if form != nil {
 			method, body = http.MethodPost, strings.NewReader(form.Encode())
 		}
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+u.Host+path, body)
+		r, err := http.NewRequestWithContext(t.Context(), method, base+path, body)
 		must(t, err)
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		resp, err := c.Do(r)
 		must(t, err)
 		defer resp.Body.Close()
+		if path == "/login" {
+			base = strings.TrimSuffix(resp.Request.URL.String(), "/")
+		}
 		page, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode >= 400 {
 			t.Errorf("%s: %s, %v\n%s", path, resp.Status, err, page)

@@ -55,9 +55,10 @@ func usbBackups(b *booted, alice *machine, device string) {
 	alice.status("✓ Everything is backed up")
 	alice.status("safe to remove")
 
-	if page := alice.desktop(`link=$(coffer web --print | sed s/coffer.localhost/127.0.0.1/)
-		curl -sS -c cookies -o /dev/null --data-urlencode token="${link#*#}" "${link%#*}"
-		curl -sS -b cookies -L --data-urlencode target=Backup "${link%/login*}/eject"`); !strings.Contains(page, "You can unplug the disk.") {
+	page := alice.desktop(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
+		root=$(curl -sS -c cookies -o /dev/null -w '%{redirect_url}' --data-urlencode token="${link#*#}" "${link%#*}")
+		curl -sS -b cookies -L --data-urlencode target=Backup "${root}eject"`)
+	if !strings.Contains(page, "You can unplug the disk.") {
 		b.T.Errorf("after Eject, the page says\n%s", page)
 	}
 	alice.status("not plugged in")

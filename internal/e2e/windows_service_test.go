@@ -94,7 +94,7 @@ func TestWindowsService(t *testing.T) {
 	go http.Serve(stranger, nil)
 	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
 	w.shows(1, "Earlier backups are safe.\n  Start it: coffer service start", "status")
-	w.doubleClick().Reads(`(?s)runs by itself.*http://coffer.localhost.*Ended:.*<nil>`)
+	w.doubleClick().Reads(`(?s)runs by itself.*http://coffer-\w+.localhost.*Ended:.*<nil>`)
 
 	// A newer program replaces the copy, although it runs.
 	newer := *w
@@ -129,12 +129,13 @@ func TestWindowsService(t *testing.T) {
 // openPage signs in with Chromium. The result waits until a view shows one text and not another one.
 func (w *onWindows) openPage() func(path, want, not string) {
 	link := strings.TrimSpace(w.must("web", "--print"))
-	base, _, _ := strings.Cut(link, "/login")
 	ctx := browse(w.t.(*testing.T))
 	_ = chromedp.Do(ctx, chromedp.Navigate(link)) // the script of the page may interrupt this
+	var base string
 	testuser.Eventually(w.t, "the login", func() bool {
-		done, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](`location.pathname === "/" && document.readyState === "complete"`))
-		return done
+		const root = `document.readyState === "complete" && document.body.dataset.root ? location.href.slice(0, -1) : ""`
+		base, _ = chromedp.Run(ctx, chromedp.Evaluate[string](root))
+		return base != ""
 	})
 	return func(path, want, not string) {
 		w.t.Helper()

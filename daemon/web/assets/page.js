@@ -1,64 +1,141 @@
-// The only script of the page. It signs in with the token of a link, keeps an open view up to date,
+// The script of all views. It makes sure that an open view talks only to its own process, keeps the view up to date,
 // sharpens photos, and handles the keyboard. Everything else works without it.
 "use strict";
 
-function signIn(box) {
-  const token = location.hash.slice(1);
-  if (!token) return;
-  history.replaceState(null, "", "/login"); // remove the token from the history
-  const form = box.querySelector("form");
-  form.elements.token.value = token;
-  form.submit();
+const { root, process } = document.body.dataset;
+
+// ended is set for good when another program has the port, or when the session has ended.
+let ended = false;
+
+// proven is set while the process is known to have the port. It has just sent this page.
+let proven = true;
+
+// held is the link or button that the user has clicked while proven was not set.
+let held = null;
+
+// ask is fetch for all requests of the page. If the answer is not from the process, it empties the page and throws.
+async function ask(address, options) {
+  if (ended) throw new Error("coffer was closed");
+  const reply = await fetch(address, options);
+  if (reply.headers.get("Coffer-Process") === process && !ended) return reply;
+
+  closePage();
+  throw new Error("coffer was closed");
 }
+
+function closePage() {
+  if (ended) return;
+  ended = true;
+  window.stop();
+  document.title = "coffer was closed";
+  document.body.replaceChildren(document.getElementById("closed").content);
+}
+
+// hold keeps a click from leading to a stranger who has taken the port. The Enter key in a form is a click, too.
+function hold(e) {
+  const control = e.target.closest("a, button");
+  if (proven || !control) return;
+  e.preventDefault();
+  e.stopImmediatePropagation();
+  if (e.type === "click") held = control;
+}
+addEventListener("click", hold, true);
+addEventListener("auxclick", hold, true);
 
 // The HTML of the server is safe: all names are escaped, and the security policy forbids inline scripts.
 const policy = window.trustedTypes ? trustedTypes.createPolicy("coffer", { createHTML: (html) => html }) : { createHTML: (html) => html };
 
-// refresh loads the view again, unless the user has opened a menu or is typing.
+// doneLife is how many milliseconds a live view keeps the message about the last action.
+const doneLife = 30000;
+
+// refresh loads a live view again, unless the user has opened a menu or is typing.
 async function refresh() {
   const main = document.getElementById("main");
-  if (main.querySelector("details[open]") || (main.contains(document.activeElement) && document.activeElement.matches("input, textarea, select"))) return;
+  if (!("live" in document.body.dataset)) return;
+  if (main.querySelector("details[open], input:focus, textarea:focus, select:focus")) return;
+
   const address = new URL(location);
-  address.searchParams.delete("done");
-  const reply = await fetch(address, { headers: { Accept: "text/html" } });
-  if (reply.status === 401) return location.reload();
+  if (performance.now() > doneLife) address.searchParams.delete("done");
+  const reply = await ask(address, { headers: { Accept: "text/html" } });
   const page = new DOMParser().parseFromString(policy.createHTML(await reply.text()), "text/html");
+  if (ended) return;
   if (!("live" in page.body.dataset)) return location.reload(); // what the view has waited for has happened
   if (main.querySelector(".choose")) return; // a folder does not change while it waits
-  const next = page.getElementById("main");
-  if (!next || next.innerHTML === main.innerHTML) return;
-  const focused = main.contains(document.activeElement) ? [...main.querySelectorAll("a, button, summary")].indexOf(document.activeElement) : -1;
-  main.replaceChildren(...next.childNodes);
-  const again = main.querySelectorAll("a, button, summary")[focused];
-  if (again) again.focus();
+  replaceView(main, page.getElementById("main"));
 }
 
-// live listens for changes while the view is visible. Hidden views close their connection, because a browser opens only
-// six connections to one site.
-function live() {
+// shown is the HTML of the view as the server has sent it.
+let shown = document.getElementById("main").innerHTML;
+
+// replaceView shows the content of next in main. The focus stays on its control, or goes to the start if that is gone.
+function replaceView(main, next) {
+  if (next.innerHTML === shown) return;
+  shown = next.innerHTML;
+
+  const focused = main.querySelector(":focus");
+  main.replaceChildren(...next.childNodes);
+  if (!focused) return;
+  const same = [...main.querySelectorAll("a, button, summary")].find((e) => e.isEqualNode(focused));
+  if (same) same.focus({ preventScroll: true });
+  else focusStart();
+}
+
+// focusStart puts the focus on the result of the last action, on the field that the view asks for, or on its heading.
+// A screen reader reads it, and the Tab key continues from there.
+function focusStart() {
+  const main = document.getElementById("main");
+  const start = main.querySelector("#problem, #done") ?? main.querySelector("[autofocus]") ?? main.querySelector("h1");
+  if (!start) return;
+  if (start.tabIndex < 0) start.tabIndex = -1;
+  start.focus({ preventScroll: true });
+}
+
+// listen reads the events of the process until signal is aborted. An open stream proves that the process has the port.
+async function listen(signal) {
   const lost = document.getElementById("lost");
+  let failures = 0;
+  while (!ended && !signal.aborted) {
+    try {
+      const events = (await ask(`${root}/events`, { signal })).body.getReader();
+      failures = 0;
+      lost.hidden = true;
+      proven = true;
+      held?.click();
+      held = null;
+
+      // The first event comes at once, because something may have changed since the view was made.
+      while (!(await events.read()).done) refresh().catch(() => {});
+    } catch {
+      // A tunnel may come back. Firefox also ends all requests when a download begins.
+    }
+    if (signal.aborted) return;
+
+    proven = false;
+    failures++;
+    const lasts = failures > 2;
+    if (lasts) held = null;
+    lost.hidden = !lasts;
+    await new Promise((wake) => setTimeout(wake, lasts ? 2000 : 200));
+  }
+}
+
+// watch listens while the view is visible. Hidden views close their connection, because a browser opens only six
+// connections to one site.
+function watch() {
   let stream = null;
   const close = () => {
-    if (stream) stream.close();
+    stream?.abort();
     stream = null;
+    proven = false;
+    held = null;
   };
   const open = () => {
-    if (stream || document.hidden) return;
-    stream = new EventSource("/events");
-    stream.addEventListener("hello", () => {
-      lost.hidden = true;
-      refresh().catch(() => {}); // something may have changed since the view was made
-    });
-    stream.addEventListener("change", () => refresh().catch(() => {}));
-    stream.addEventListener("error", () => {
-      lost.hidden = false;
-      if (stream && stream.readyState === EventSource.CLOSED) {
-        close();
-        setTimeout(open, 5000);
-      }
-    });
+    if (document.hidden) return close();
+    if (stream) return;
+    stream = new AbortController();
+    listen(stream.signal);
   };
-  document.addEventListener("visibilitychange", () => (document.hidden ? close() : open()));
+  document.addEventListener("visibilitychange", open);
   addEventListener("pagehide", close);
   addEventListener("pageshow", open);
   open();
@@ -70,7 +147,7 @@ function sharpen() {
   const waiting = new Set();
   const loading = new Map(); // the new picture for each old one
   const next = () => {
-    while (loading.size < 3 && waiting.size > 0) {
+    while (!ended && loading.size < 3 && waiting.size > 0) {
       const old = [...waiting].reduce((a, b) => (a.compareDocumentPosition(b) & Node.DOCUMENT_POSITION_FOLLOWING ? a : b));
       const sharp = new Image();
       waiting.delete(old);
@@ -127,6 +204,11 @@ function choosing(form) {
     e.preventDefault(); // once a file is chosen, a click on a photo chooses it, too
     set(box, !box.checked, e.shiftKey);
   });
+  form.addEventListener("reset", () => {
+    // The buttons for the chosen files disappear, and the focus must not disappear with them.
+    if (!form.querySelector(".chosen :focus")) return;
+    form.querySelector("li:has(:checked) a")?.focus();
+  });
   for (const button of form.querySelectorAll("[data-all]")) {
     button.hidden = false;
     button.addEventListener("click", () => {
@@ -180,9 +262,5 @@ if (chooser) {
   choosing(chooser);
   addEventListener("load", sharpen); // otherwise, the browser waits for all sharp pictures before it calls the view loaded
 }
-const box = document.querySelector("[data-login]");
-if (box) {
-  signIn(box);
-  addEventListener("hashchange", () => signIn(box));
-}
-if ("live" in document.body.dataset) live();
+if (!location.hash) focusStart();
+watch();

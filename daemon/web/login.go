@@ -1,0 +1,51 @@
+package web
+
+import (
+	"html/template"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// loginPage is shown to everybody. It does not use the frame of the views, because the frame contains secrets of the
+// session. Its script sends the token from the link.
+var loginPage = template.Must(template.ParseFS(files, "templates/login.html"))
+
+// showLogin sends the login page. refused may be nil.
+func showLogin(rw http.ResponseWriter, status int, refused *problem) {
+	rw.Header().Set("Content-Type", "text/html; charset=utf-8")
+	rw.WriteHeader(status)
+
+	// Only writing can fail, and a browser that left needs no page.
+	_ = loginPage.Execute(rw, refused)
+}
+
+// maxLogin is the largest body of a login, in bytes. Everybody can send this request.
+const maxLogin = 4 << 10
+
+// signIn opens the session for a token, and redirects to the root.
+func (a *access) signIn(rw http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(rw, r.Body, maxLogin)
+	text := strings.TrimSpace(r.PostFormValue("token"))
+
+	// The user may have pasted the whole link.
+	text = text[strings.LastIndexByte(text, '#')+1:]
+	cookie, refused := a.login(text, userOf(r), time.Now())
+	if refused != nil {
+		a.log.Warn("web: login with a wrong, used or old link, or with that of another user")
+		showLogin(rw, refused.status, refused)
+		return
+	}
+
+	a.log.Info("web: signed in")
+	a.setCookie(rw, cookie)
+	http.Redirect(rw, r, a.root+"/", http.StatusSeeOther)
+}
+
+// signOut ends the session of r.
+func (a *access) signOut(rw http.ResponseWriter, r *http.Request) error {
+	a.logout()
+	a.setCookie(rw, "")
+	http.Redirect(rw, r, "/login", http.StatusSeeOther)
+	return nil
+}
