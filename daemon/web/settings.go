@@ -228,26 +228,56 @@ func (w *Web) targetForm(r *http.Request) (page, error) {
 	return page{Name: "target", Title: "Add a target", Body: map[string]any{"Disks": disks, "Smallest": smallDisk, "Form": r.Form}}, err
 }
 
-func addTarget(r *http.Request, m *machine.Machine) (err error) {
-	var t config.Target
-	address := typed(r, "address")
-	if uuid := typed(r, "disk"); uuid != "" {
-		t, err = setup.NewDiskTarget(r.Context(), uuid)
-	} else if where := address + typed(r, "folder"); where != "" {
-		t, err = setup.NewTarget(where)
-	} else {
-		err = &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
-	}
+var errRcloneOptions = &problem{
+	status: http.StatusBadRequest,
+	Text:   "The page accepts only the name of an rclone remote, without options: rclone:NAME:PATH.",
+	Hint:   "Give the remote a name first: rclone config",
+}
+
+// addTarget adds the target that a form names. Its checks depend on the kind of the target, because each field of the
+// form can contain any address.
+func addTarget(r *http.Request, m *machine.Machine) error {
+	t, err := chosenTarget(r)
 	if err != nil {
 		return err
 	}
+	at, err := t.Location()
+	if err != nil {
+		return err
+	}
+	if at.HasOptions() {
+		return errRcloneOptions
+	}
+
 	m.UniqueName(&t)
-	if address != "" {
-		if err := machine.UseAccessKeys(r.Context(), m.File, &t, typed(r, "access"), typed(r, "secret")); err != nil {
+	if at.Kind == config.KindS3 {
+		err = useTypedKeys(r, m, &t)
+		if err != nil {
 			return err
 		}
 	}
 	return m.AddTarget(r.Context(), t)
+}
+
+// chosenTarget returns the settings for the disk, address or folder in a form. It connects to no server.
+func chosenTarget(r *http.Request) (config.Target, error) {
+	if uuid := typed(r, "disk"); uuid != "" {
+		return setup.NewDiskTarget(r.Context(), uuid)
+	}
+	if where := cmp.Or(typed(r, "address"), typed(r, "folder")); where != "" {
+		return setup.NewTarget(where)
+	}
+	return config.Target{}, &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
+}
+
+// useTypedKeys tries the access key in a form at the bucket t, and saves it. The key is required. Otherwise, the
+// service would sign requests to this address with the keys in its own environment or in ~/.aws/credentials.
+func useTypedKeys(r *http.Request, m *machine.Machine, t *config.Target) error {
+	access, secret := typed(r, "access"), typed(r, "secret")
+	if access == "" || secret == "" {
+		return &problem{http.StatusBadRequest, "A bucket needs an access key and a secret key.", "Type both."}
+	}
+	return machine.UseAccessKeys(r.Context(), m.File, t, access, secret)
 }
 
 func typed(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }
@@ -264,7 +294,7 @@ func changeAccess(r *http.Request, m *machine.Machine) error {
 		return err
 	}
 	c := t.Target
-	if err := machine.UseAccessKeys(r.Context(), m.File, &c, typed(r, "access"), typed(r, "secret")); err != nil {
+	if err := useTypedKeys(r, m, &c); err != nil {
 		return err
 	}
 	return config.SetAccessKey(m.File, c)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"coffer/internal/disk"
@@ -55,6 +56,13 @@ type Location struct {
 	Bucket   string // s3
 	Prefix   string // s3: "" or ends with "/"
 }
+
+// plainRemote matches an address of rclone that begins with the name of a remote in rclone's settings.
+var plainRemote = regexp.MustCompile(`^[\pL\pN_.+@][\pL\pN_.+@ -]*:`)
+
+// HasOptions reports whether the address passes more to rclone than the name of a remote and a path. Such an address
+// can start any program and read any file, as in rclone::sftp,ssh=PROGRAM:PATH.
+func (l Location) HasOptions() bool { return l.Kind == KindRclone && !plainRemote.MatchString(l.Path) }
 
 // Location parses the address of t.
 func (t *Target) Location() (Location, error) {
