@@ -65,8 +65,18 @@ func (i item) Pick() string {
 	return i.Then(i.Saved).Link("")
 }
 
-// listing contains items in the order of the view: folders and documents in rows, then photos and films in a grid.
-type listing struct{ Folders, Files, Tiles []item }
+// systemFolders are the folders that Windows and macOS hide, although their names do not begin with a dot.
+var systemFolders = []string{"~/AppData", "~/Library"}
+
+// hidden reports whether file managers hide the item. A folder that the user has chosen for backups is never hidden.
+func (i item) hidden() bool {
+	inFolder := i.Entry.Name != ""
+	return inFolder && (strings.HasPrefix(i.Entry.Name, ".") || slices.Contains(systemFolders, i.Path))
+}
+
+// listing contains items in the order of the view: folders and documents in rows, then photos and films in a grid, and
+// at last the hidden items in rows.
+type listing struct{ Folders, Files, Tiles, HiddenFolders, HiddenFiles []item }
 
 func (l *listing) add(i item) {
 	group := l.group(i)
@@ -74,17 +84,23 @@ func (l *listing) add(i item) {
 }
 
 func (l *listing) group(i item) *[]item {
-	switch i.Kind() {
-	case "folder":
+	switch {
+	case i.hidden() && i.Entry.Dir():
+		return &l.HiddenFolders
+	case i.hidden():
+		return &l.HiddenFiles
+	case i.Entry.Dir():
 		return &l.Folders
-	case "file":
+	case i.Kind() == "file":
 		return &l.Files
 	}
 	return &l.Tiles
 }
 
 // Len returns the number of items.
-func (l listing) Len() int { return len(l.Folders) + len(l.Files) + len(l.Tiles) }
+func (l listing) Len() int {
+	return len(l.Folders) + len(l.Files) + len(l.Tiles) + len(l.HiddenFolders) + len(l.HiddenFiles)
+}
 
 // restoreView is the search, and a folder to browse.
 type restoreView struct {
@@ -100,6 +116,7 @@ type restoreView struct {
 	Crumbs         []place
 	Time           time.Time // of the backup
 	Earlier, Later time.Time // of the previous and the next backup; zero: none
+	Gone           time.Time // of the first backup without the folder; zero: it is not deleted
 	Away           *problem  // why the contents of the files are not available
 	Items, Deleted listing
 	MoreDeleted    bool // older backups may contain more deleted files
@@ -162,6 +179,7 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 		return err
 	}
 	b.Crumbs, b.Time, b.Away = b.Way(v.In.Top(v.Backup)), v.Time, away(v.In)
+	b.Gone = b.deletedAt(ctx, h)
 	all, err := children(ctx, v.In, v.Backup, v.Inside)
 	if err != nil && b.Away != nil { // this machine has never seen the folder
 		return b.Away
@@ -185,6 +203,37 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 		b.listDeleted(ctx, v, older, known)
 	}
 	return err
+}
+
+// deletedAt returns the time of the first backup after the deletion of p. It returns the zero time if p is not known to
+// be deleted now, whatever time p names.
+func (p place) deletedAt(ctx context.Context, h *history.History) time.Time {
+	last, err := h.At(ctx, p.whole(), time.Time{})
+	if err != nil || !last.Deleted {
+		return time.Time{}
+	}
+
+	// The user may have put it back since the last backup, or may only leave it out of backups. A share may hang.
+	if p.Machine == "" && !config.OnShare(p.whole()) {
+		_, err = os.Lstat(p.whole())
+		if err == nil {
+			return time.Time{}
+		}
+	}
+
+	for _, s := range last.In.Backups {
+		if s.Source == last.Backup.Source && s.Time.After(last.Time) && !s.Incomplete {
+			return s.Time
+		}
+	}
+
+	// Only another target may have a later backup.
+	for _, s := range h.Present(time.Time{}) {
+		if s.Source == last.Backup.Source && s.Time.After(last.Time) && !s.Incomplete {
+			return s.Time
+		}
+	}
+	return time.Time{}
 }
 
 // children returns the entries of a folder in a backup, sorted by name regardless of case.

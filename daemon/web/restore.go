@@ -33,7 +33,8 @@ import (
 
 // restoredView is the result of a restore.
 type restoredView struct {
-	Folder place // to return to
+	Folder place  // to return to
+	Item   string // the name in Folder that gets the focus then
 	Text   string
 	Kept   string // the folder with the files that were replaced
 	Gaps   []backup.Gap
@@ -62,7 +63,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 			return page{}, err
 		}
 	}
-	b := restoredView{Folder: all[0].Up().Then(time.Time{})}
+	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name()}
 	failed := 0
 	noUndo := ""
 	for i, v := range all {
