@@ -46,6 +46,7 @@ type (
 	FileError  = report.FileError
 	Report     = report.Report
 	Rename     = report.Rename
+	NewOwner   = report.NewOwner
 	Move       = report.Move
 	Busy       = report.Busy
 	Gap        = report.Gap

@@ -270,8 +270,8 @@ func TestOrdinaryUser(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(out, "foreign")); err != nil || info.Mode() != 0o755 {
 		t.Errorf("a restored file of root has mode %v, want no setuid bit (%v)", info.Mode(), err)
 	}
-	if !slices.ContainsFunc(got.Warnings, func(w FileError) bool { return strings.Contains(w.Err, "setting the owner") }) {
-		t.Errorf("no warning that owners were not restored: %v", got.Warnings)
+	if len(got.NewOwners) != 1 || got.NewOwners[0].Was != "root" || !got.NewOwners[0].You || len(got.Warnings) > 0 {
+		t.Errorf("new owners %+v, warnings %v", got.NewOwners, got.Warnings)
 	}
 }
 

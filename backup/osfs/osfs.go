@@ -52,6 +52,15 @@ func IsZFSControl(name string, children []string) bool {
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)
 
+// OwnerError means that this process may not give a file to its owner, or that the disk cannot store the owner.
+type OwnerError struct {
+	UID, GID uint32 // that the file has instead
+	Err      error
+}
+
+func (e *OwnerError) Error() string { return e.Err.Error() }
+func (e *OwnerError) Unwrap() error { return e.Err }
+
 // IsDir reports whether a path is a directory, or a link to one.
 func IsDir(path string) (bool, error) {
 	info, err := os.Stat(path)

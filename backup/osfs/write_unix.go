@@ -168,7 +168,7 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 	var errs []error
 	mode := modeOf(e)
 	if err := chown(e, isNew, func(uid, gid int) error { return unix.Fchown(fd, uid, gid) }); err != nil {
-		errs = append(errs, err)
+		errs = append(errs, withOwner(err, func(now *unix.Stat_t) error { return unix.Fstat(fd, now) }))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
 	if !isNew {
@@ -203,7 +203,8 @@ func applyAt(dirfd int, name string, e *tree.Entry) error {
 	if err := chown(e, false, func(uid, gid int) error {
 		return unix.Fchownat(dirfd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW)
 	}); err != nil {
-		errs = append(errs, err)
+		stat := func(now *unix.Stat_t) error { return unix.Fstatat(dirfd, name, now, unix.AT_SYMLINK_NOFOLLOW) }
+		errs = append(errs, withOwner(err, stat))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
 	if e.Type != tree.Symlink { // symlinks have no mode
@@ -262,4 +263,15 @@ func chown(e *tree.Entry, isNew bool, call func(uid, gid int) error) error {
 		return fmt.Errorf("setting the owner %d:%d: %w", e.UID, e.GID, err)
 	}
 	return nil
+}
+
+// withOwner turns an error of chown into an [OwnerError], unless it is a fault of the disk.
+func withOwner(err error, stat func(*unix.Stat_t) error) error {
+	// In a user namespace, an ID without a mapping is invalid.
+	refused := errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL)
+	var now unix.Stat_t
+	if !refused || stat(&now) != nil {
+		return err
+	}
+	return &OwnerError{UID: now.Uid, GID: now.Gid, Err: err}
 }

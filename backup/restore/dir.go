@@ -144,7 +144,7 @@ func (x *restorer) describe(d *outDir) {
 	}
 	d.was = 0
 	if err := d.Apply("", d.e); err != nil {
-		x.log.Warn(d.path, err)
+		x.notApplied(d.path, d.e, err)
 	}
 	var now tree.Entry
 	if before != nil && (d.Stat("", &now) != nil || d.Details("", &now) != nil || !alike(before, &now)) {
@@ -254,7 +254,7 @@ func (x *restorer) mayStay(old *tree.Entry, equal bool) bool {
 // describeFile sets the attributes of an existing file to those in the snapshot.
 func (x *restorer) describeFile(d *outDir, e, old *tree.Entry) {
 	if err := d.Apply(e.Name, e); err != nil {
-		x.log.Warn(tree.Join(d.path, e.Name), err)
+		x.notApplied(tree.Join(d.path, e.Name), e, err)
 	}
 	var now tree.Entry
 	if d.Stat(e.Name, &now) == nil && d.Details(e.Name, &now) == nil && !alike(old, &now) {
@@ -298,7 +298,7 @@ func (x *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 				return fmt.Errorf("making it: %w", err)
 			}
 			if err := d.Apply(name, e); err != nil {
-				x.log.Warn(path, err)
+				x.notApplied(path, e, err)
 			}
 			return nil
 		})

@@ -93,7 +93,7 @@ func (f *outFile) complete(file *osfs.File) {
 		}
 	}
 	if err := file.Apply(f.e, f.dir.ours); err != nil {
-		f.x.log.Warn(tree.Join(f.dir.path, f.e.Name), err)
+		f.x.notApplied(tree.Join(f.dir.path, f.e.Name), f.e, err)
 	}
 	if f.x.o.SyncEach {
 		if err := file.Sync(); err != nil {

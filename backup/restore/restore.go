@@ -82,7 +82,7 @@ type restorer struct {
 	saved  *Snapshot
 	o      *Options
 	rules  ignore.Rules
-	owners owners
+	owners *owners
 	own    map[linkKey]int // by inode: ownItself or ownInside
 	record *record
 	top    *outDir
@@ -143,6 +143,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	rep := x.log.Report(report.Statistics{Files: x.doneFiles.Load(), Bytes: x.doneBytes.Load(), Dirs: x.nDirs.Load(),
 		Others: x.others.Load(), Unchanged: x.kept.Load(), Read: x.received.Load()})
 	rep.Took, rep.Unowned = time.Since(x.started), !osfs.HasOwners && len(s.Users) > 0
+	rep.NewOwners = x.owners.changes()
 
 	// The disk with the record may be full or read-only, although all files have arrived on another disk.
 	if recordErr != nil {

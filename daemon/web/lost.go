@@ -58,6 +58,7 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 	for _, dir := range got.ReplacedIn() {
 		b.Kept = dir
 	}
+	b.noteOwners(got.NewOwners)
 	b.withoutUndo(got.NoUndo)
 	for _, others := range got.Others {
 		b.Notes = append(b.Notes, others.String())

@@ -50,6 +50,15 @@ func (b *restoredView) withoutUndo(reason string) {
 	}
 }
 
+// noteOwners adds a sentence for each new owner that the view does not name yet.
+func (b *restoredView) noteOwners(all []backup.NewOwner) {
+	for _, o := range all {
+		if !slices.Contains(b.Notes, o.String()) {
+			b.Notes = append(b.Notes, o.String())
+		}
+	}
+}
+
 // putBack restores files and folders. One undo reverses all of them.
 func (w *Web) putBack(r *http.Request) (page, error) {
 	all, err := w.picked(r)
@@ -78,6 +87,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 		if len(got.Replaced) > 0 {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
 		}
+		b.noteOwners(got.NewOwners)
 		failed += len(got.Failed)
 		noUndo = cmp.Or(noUndo, got.NoUndo)
 		b.Gaps = append(b.Gaps, got.Gaps...)

@@ -70,15 +70,16 @@ func TestDiskRestoresItself(t *testing.T) {
 	m.Shows(0, "#!", "cat", "disk/restore.sh")
 }
 
-// A restore says what it could not set. In its own user namespace, it cannot give files to other users.
-func TestRestoreWarns(t *testing.T) {
+// A restore says who owns the files now. In its own user namespace, it cannot give files to other users.
+func TestRestoreNamesNewOwner(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	m.Sh(`mkdir docs up; touch docs/a docs/b docs/c; chown 12345:12345 docs/*`)
 	m.Must("coffer", "setup", "--yes", "--folder", m.Path("docs"), "--target", m.Path("up"), "--paper-key", m.Path("paper.key"))
 	m.Must("coffer", "backup")
 	out, errOut, code := m.Run("unshare", "-r", "coffer", "restore", m.Path("docs"), "--to", m.Path("out"))
-	if code != 0 || !strings.Contains(errOut, " and 2 more: setting the owner 12345:12345") {
+	const want = "The restored files of the user 12345 now belong to you (root)."
+	if code != 0 || !strings.Contains(out, "✓") || strings.Count(out, want) != 1 || strings.Contains(errOut, "!") {
 		t.Errorf("exit status %d\n%s%s", code, out, errOut)
 	}
 }
