@@ -56,9 +56,10 @@ test-race: need-test tools ## the tests of the packages with the race detector
 
 .PHONY: test-programs
 test-programs: need-test tools sdks ## all client programs of the gateway, containers, and other slow tests of whole programs
-	@.ci/need docker-compose
+	@.ci/need docker-compose firefox-esr
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
+	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./daemon/web
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
 
 .PHONY: test-packages

@@ -30,7 +30,7 @@ func (p *process) visit(want string) visitor {
 	p.m.t.Helper()
 	links, err := p.Links(p.m.t.Context())
 	must(p.m.t, err)
-	u, err := url.Parse(links.Secret)
+	u, err := url.Parse(links.Own)
 	must(p.m.t, err)
 	jar, _ := cookiejar.New(nil)
 	v := visitor{p.m.t, &http.Client{Jar: jar}, "http://127.0.0.1:" + u.Port()}

@@ -6,50 +6,69 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"go.uber.org/zap"
 )
+
+func testAccess() *access { return newAccess(9921, zap.NewNop()) }
 
 func requestWith(a *access, cookie string) *http.Request {
 	r := httptest.NewRequest("GET", "/", nil)
-	r.AddCookie(&http.Cookie{Name: a.cookie, Value: cookie})
+	r.AddCookie(&http.Cookie{Name: a.cookieName(), Value: cookie})
 	return r
 }
 
 // TestTokenOnce: a link works once, so links in a history or a log are useless.
 func TestTokenOnce(t *testing.T) {
-	a, now := newAccess("c"), time.Now()
-	token := a.newToken(now)
-	cookie := a.login(token, "", now)
+	a, now := testAccess(), time.Now()
+	if a.signedIn(requestWith(a, "")) {
+		t.Error("an empty cookie works before the first login")
+	}
+
+	token := a.newToken(anyUser, now)
+	cookie, _ := a.login(token, "", now)
 	if len(cookie) < 52 {
 		t.Fatalf("got %q", cookie)
+	}
+	for _, again := range []string{token, strings.ToLower(token), "", cookie, token[:len(token)-1]} {
+		if _, refused := a.login(again, "", now); refused != errOldLink {
+			t.Errorf("%q: %v", again, refused)
+		}
 	}
 	if !a.signedIn(requestWith(a, cookie)) {
 		t.Error("the session is not known")
 	}
-	for _, again := range []string{token, strings.ToLower(token), "", cookie, token[:len(token)-1]} {
-		if got := a.login(again, "", now); got != "" {
-			t.Errorf("%q opened a session", again)
+	for _, r := range []*http.Request{requestWith(a, token), requestWith(a, ""), httptest.NewRequest("GET", "/", nil)} {
+		if a.signedIn(r) {
+			t.Error("somebody else is signed in")
 		}
 	}
-	if a.signedIn(requestWith(a, token)) || a.signedIn(requestWith(a, "")) || a.signedIn(httptest.NewRequest("GET", "/", nil)) {
-		t.Error("somebody else is signed in")
-	}
-	a.logout(requestWith(a, cookie))
+
+	a.logout()
 	if a.signedIn(requestWith(a, cookie)) {
 		t.Error("the session outlives the logout")
 	}
 }
 
 func TestTokenLife(t *testing.T) {
-	a, now := newAccess("c"), time.Now()
-	if a.login(a.newToken(now), "", now.Add(tokenLife)) != "" {
+	a, now := testAccess(), time.Now()
+	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenLife)); refused == nil {
 		t.Error("an old token opened a session")
 	}
-	if a.login(a.newToken(now), "", now.Add(tokenLife-time.Second)) == "" {
+	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenLife-time.Second)); refused != nil {
 		t.Error("a token opened no session")
 	}
-	a.newToken(now.Add(2 * tokenLife))
+	a.newToken(anyUser, now.Add(2*tokenLife))
 	if len(a.tokens) != 1 {
 		t.Errorf("%d tokens are kept", len(a.tokens))
+	}
+}
+
+// Another user can hide who he is, by closing his connection right after the request.
+func TestTokenOfUserNeedsKnownOwner(t *testing.T) {
+	a, now := testAccess(), time.Now()
+	if _, refused := a.login(a.newToken("1000", now), "", now); refused != errOtherUser {
+		t.Errorf("got %v", refused)
 	}
 }
 
@@ -64,17 +83,20 @@ func TestSessionLife(t *testing.T) {
 		{"idle", sessionIdle + time.Minute, sessionIdle + time.Minute, false},
 		{"old", sessionLife + time.Minute, time.Minute, false},
 	} {
-		a := newAccess("c")
-		cookie := a.login(a.newToken(now), "", now)
-		a.sessions[cookie] = session{now.Add(-tt.made), now.Add(-tt.used), ""}
-		if got := a.signedIn(requestWith(a, cookie)); got != tt.want {
+		a := testAccess()
+		a.session = session{cookie: "c", began: now.Add(-tt.made), used: now.Add(-tt.used)}
+		if got := a.signedIn(requestWith(a, "c")); got != tt.want {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}
-	a := newAccess("c")
-	a.login(a.newToken(now), "", now)
-	a.login(a.newToken(now.Add(sessionLife)), "", now.Add(sessionLife))
-	if len(a.sessions) != 1 {
-		t.Errorf("%d sessions are kept", len(a.sessions))
+}
+
+func TestEachProcessHasOwnNames(t *testing.T) {
+	a, b := testAccess(), testAccess()
+	if a.host == b.host || a.root == b.root || a.process == b.process {
+		t.Errorf("two processes share a value: %s%s %s", a.host, a.root, a.process)
+	}
+	if got := newHost("darwin"); got != "127.0.0.1" {
+		t.Errorf("Safari cannot resolve %q", got)
 	}
 }

@@ -221,14 +221,12 @@ func (p place) deletedAt(ctx context.Context, h *history.History) time.Time {
 		}
 	}
 
-	for _, s := range last.In.Backups {
-		if s.Source == last.Backup.Source && s.Time.After(last.Time) && !s.Incomplete {
-			return s.Time
-		}
+	// Perhaps only another target has a later backup.
+	backups := slices.Clone(last.In.Backups)
+	for _, present := range h.Present(time.Time{}) {
+		backups = append(backups, present.Snapshot)
 	}
-
-	// Only another target may have a later backup.
-	for _, s := range h.Present(time.Time{}) {
+	for _, s := range backups {
 		if s.Source == last.Backup.Source && s.Time.After(last.Time) && !s.Incomplete {
 			return s.Time
 		}

@@ -17,6 +17,7 @@ var views = map[string]string{
 	"restore": "/restore", "restore-folder": "/restore?path=~/Recipes", "restore-found": "/restore?find=cake", "restore-nothing": "/restore?find=zzz",
 	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/2.jpg", "restore-photos": "/restore?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
 	"folders": "/folders/add", "skip": "/folders/skip?folder=~", "target": "/targets/add", "target-edit": "/targets/edit?target=Backup",
+	"restore-home": "/restore?path=~", "restore-deleted": "/restore?path=~/Recipes/old",
 }
 
 func (b *tab) signIn(s *site) {
@@ -152,4 +153,40 @@ func TestBrowserPhotos(t *testing.T) {
 	if got, _ := os.ReadFile(s.home("Photos/2.jpg")); string(got) != "spoiled" {
 		t.Error("the undo has left out the first photo")
 	}
+}
+
+// focusIs waits until the element with the keyboard's focus begins with a text.
+func (b *tab) focusIs(text string) {
+	b.t.Helper()
+	b.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.matches("main *") &&
+		document.activeElement.innerText.trim().startsWith(%q)`, text))
+}
+
+// TestBrowserFocus puts a deleted folder back with the keyboard. After each action, the focus is on its result.
+func TestBrowserFocus(t *testing.T) {
+	s := newSite(t)
+	b := newTab(t)
+	b.signIn(s)
+	b.open("/restore?path=~/Recipes/old")
+	b.enter("Put back")
+	b.focusIs("old is back")
+	b.enter("Done")
+	b.focusIs("old")
+	b.do(chromedp.KeyEvent(" "))
+	b.do(chromedp.Click(chromedp.CSS(".chosen [type=reset]")))
+	b.focusIs("old")
+
+	b.open("/")
+	b.press(`[action$="/eject"] button`)
+	b.focusIs("You can unplug the disk.")
+	s.service.set("paused")
+	b.wait(`document.querySelector("h1").innerText.startsWith("Paused")`)
+	b.press(`[action$="/resume"] button`)
+	b.focusIs("Paused")
+
+	// The view changes by itself, and the button with the focus disappears.
+	b.do(chromedp.KeyEvent("\t"))
+	b.focusIs("Resume now")
+	s.service.set("ok")
+	b.focusIs("Everything is backed up")
 }

@@ -41,7 +41,6 @@ type site struct {
 	url    string // with the root
 
 	stop func() // ends the event streams
-	end  func() // also closes the port
 }
 
 // newSite makes a machine with backups of today, yesterday and 17 days ago.
@@ -59,6 +58,8 @@ func newSite(t *testing.T) *site {
 	}
 	s.backUp(yesterday())
 	s.write("Recipes/cake.md", cake)
+	s.write(".config/editor", "dark")
+	s.write(".bashrc", "")
 	s.write("Recipes/bread.md", "Flour, water, salt.\n")
 	for _, name := range []string{"1.jpg", "2.jpg", "3.jpg"} {
 		s.write("Photos/"+name, string(photo(640, 480, 6, photo(16, 12, 1, nil)))+strings.Repeat(" ", quickBytes))
@@ -107,11 +108,7 @@ func emptySite(t *testing.T) *site {
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
-	s.end = func() {
-		server.Close()
-		stop()
-	}
-	t.Cleanup(s.end)
+	t.Cleanup(func() { stop(); server.Close() })
 	return s
 }
 
@@ -154,7 +151,7 @@ func (s *site) backUp(at time.Time) {
 func (s *site) client(t *testing.T) *http.Client {
 	t.Helper()
 	jar, _ := cookiejar.New(nil)
-	c := &http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := &http.Client{Jar: jar, CheckRedirect: noRedirect}
 	_, token, _ := strings.Cut(s.NewLoginURL(), "#")
 	resp, err := c.PostForm(s.origin+"/login", url.Values{"token": {token}})
 	if err != nil || resp.StatusCode != http.StatusSeeOther {
@@ -163,6 +160,8 @@ func (s *site) client(t *testing.T) *http.Client {
 	resp.Body.Close()
 	return c
 }
+
+func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // get returns the status and the text of an answer.
 func (s *site) get(t *testing.T, c *http.Client, path string) (*http.Response, string) {

@@ -22,6 +22,7 @@ type tab struct {
 
 	mu       sync.Mutex
 	problems []string
+	expected bool // problems do not fail the test
 }
 
 // newTab starts a new browser. It needs the Debian package chromium.
@@ -58,11 +59,21 @@ func newTab(t *testing.T) *tab {
 	t.Cleanup(func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
+		if b.expected {
+			return
+		}
 		for _, p := range b.problems {
 			t.Errorf("the browser complains: %s", p)
 		}
 	})
 	return b
+}
+
+// expectErrors is for tests in which requests fail.
+func (b *tab) expectErrors() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.expected = true
 }
 
 func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {

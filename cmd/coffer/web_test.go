@@ -1,0 +1,51 @@
+package main
+
+import (
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// On Linux, the browser gets a link as its argument. All users can see that link, so it works only for its own user.
+func TestBrowserGetsOwnLink(t *testing.T) {
+	old, p := ready(t), newPerson(t)
+	old.saves("dear")
+	p.write("programs/xdg-open", "#!/bin/sh\necho \"$1\" > ~/link.new && mv ~/link.new ~/link\n")
+	testfiles.Must(t, os.Chmod(p.path("programs/xdg-open"), 0o700))
+	p.env = []string{"DISPLAY=:0", "XDG_RUNTIME_DIR=" + t.TempDir(), "PATH=" + p.path("programs") + ":" + os.Getenv("PATH")}
+
+	s := p.types("web", "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Answers("press Enter: ", "")
+	printed := s.Reads(`/login#(\w+)\r\n`)[1]
+	testuser.Eventually(t, "the browser", func() bool {
+		_, err := os.Stat(p.path("link"))
+		return err == nil
+	})
+	link, err := url.Parse(strings.TrimSpace(p.Read("link")))
+	testfiles.Must(t, err)
+	if link.Scheme != "http" || link.Fragment == printed {
+		t.Fatalf("the browser gets %s", link)
+	}
+
+	signIn := func(user int) int {
+		c := &http.Client{Transport: testuser.TransportOf(user)}
+		c.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+		answer, err := c.PostForm("http://127.0.0.1:"+link.Port()+"/login", url.Values{"token": {link.Fragment}})
+		testfiles.Must(t, err)
+		testfiles.Must(t, answer.Body.Close())
+		return answer.StatusCode
+	}
+	if got := signIn(12345); got != http.StatusForbidden {
+		t.Errorf("another user gets the status %d", got)
+	}
+	if got := signIn(os.Geteuid()); got != http.StatusSeeOther {
+		t.Errorf("the user gets the status %d", got)
+	}
+	s.Interrupts()
+	s.Ends(exitOK)
+}

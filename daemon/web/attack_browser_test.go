@@ -1,0 +1,289 @@
+package web
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"go.uber.org/zap"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// browser is a real browser with one tab.
+type browser interface {
+	visit(address string)
+	click(selector string)
+	wait(expression string)
+}
+
+func (b *tab) click(selector string) { b.do(chromedp.Click(chromedp.CSS(selector))) }
+
+// visit ignores errors, because the script of a page may interrupt the navigation. The next wait checks the result.
+func (b *tab) visit(address string) { _ = chromedp.Do(b.ctx, chromedp.Navigate(address)) }
+
+func TestAttacksInChromium(t *testing.T) {
+	b := newTab(t)
+	b.expectErrors()
+	testAttacks(t, func(t *testing.T) browser { return &tab{t: t, ctx: b.ctx} })
+}
+
+// testAttacks runs the attacks that depend on the behaviour of a browser. tabFor returns its tab for a subtest.
+func testAttacks(t *testing.T, tabFor func(*testing.T) browser) {
+	s := emptySite(t)
+	for _, attack := range []struct {
+		name string
+		run  func(*scene)
+	}{
+		{"other port", otherPortGetsNoCookie},
+		{"foreign POST", foreignPostChangesNothing},
+		{"old service worker", oldWorkerSeesNothing},
+		{"earlier session", earlierSessionIsClosed},
+		{"stranger takes port", oldTabFollowsNoStranger},
+		{"silent stranger takes port", clickFollowsNoStranger},
+		{"slow answer", clickWaitsForProcess},
+	} {
+		t.Run(attack.name, func(t *testing.T) {
+			c := &scene{t: t, service: s.service, port: newPort(t), browser: tabFor(t)}
+			c.startProcess()
+			attack.run(c)
+		})
+	}
+}
+
+// port is a port on loopback that programs take from each other. It stays open, so that no other test can get it.
+type port struct {
+	*httptest.Server
+
+	mu       sync.Mutex
+	owner    http.Handler
+	requests []*http.Request // to the present owner
+}
+
+func newPort(t *testing.T) *port {
+	p := &port{owner: http.NotFoundHandler()}
+	p.Server = httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		p.mu.Lock()
+		owner := p.owner
+		p.requests = append(p.requests, r.Clone(r.Context()))
+		p.mu.Unlock()
+		owner.ServeHTTP(rw, r)
+	}))
+
+	// Close would wait for the event streams of a browser that still runs.
+	t.Cleanup(func() { p.Config.Close() })
+	return p
+}
+
+func (p *port) number() int { return p.Listener.Addr().(*net.TCPAddr).Port }
+
+// at returns the origin of the port under a host name.
+func (p *port) at(host string) string { return fmt.Sprintf("http://%s:%d", host, p.number()) }
+
+// giveTo ends all connections, and lets another program answer.
+func (p *port) giveTo(owner http.HandlerFunc) {
+	p.mu.Lock()
+	p.owner = owner
+	p.requests = nil
+	p.mu.Unlock()
+	p.CloseClientConnections()
+}
+
+// got reports whether the present owner has received a request that matches.
+func (p *port) got(matches func(*http.Request) bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.requests, matches)
+}
+
+func isNavigation(r *http.Request) bool { return r.Header.Get("Sec-Fetch-Mode") == "navigate" }
+func isStream(r *http.Request) bool     { return strings.HasSuffix(r.URL.Path, "/events") }
+func hasCookie(r *http.Request) bool    { return r.Header.Get("Cookie") != "" }
+
+// scene is the user's browser, and the page at a port.
+type scene struct {
+	browser
+	t       *testing.T
+	service *service
+	port    *port
+	page    *Web
+}
+
+// startProcess gives the port to the page of a new process.
+func (c *scene) startProcess() {
+	c.page = New(Config{Service: c.service, Port: c.port.number(), Log: zap.NewNop()})
+	c.port.giveTo(c.page.ServeHTTP)
+}
+
+// signIn opens the overview. It returns when the script has got its first event, and has refreshed the view.
+func (c *scene) signIn() {
+	c.visit("about:blank")
+	c.visit(c.page.NewLoginURL())
+	c.wait(`document.title === "stolen" ||
+		performance.getEntriesByType("resource").some((e) => e.name === location.href)`)
+}
+
+func (c *scene) sees(text string) {
+	c.t.Helper()
+	c.wait(fmt.Sprintf(`document.body.innerText.includes(%q)`, text))
+}
+
+// serveHTML returns a program that answers each request with a page.
+func serveHTML(page string) http.HandlerFunc {
+	return func(rw http.ResponseWriter, _ *http.Request) {
+		rw.Header().Set("Content-Type", "text/html")
+		fmt.Fprint(rw, "<!doctype html>", page)
+	}
+}
+
+// Another user knows the host name from the link, and lures the user to a port of his own.
+func otherPortGetsNoCookie(c *scene) {
+	c.signIn()
+	other := newPort(c.t)
+	other.giveTo(serveHTML("lured"))
+	c.visit(other.at(c.page.access.host) + "/")
+	c.sees("lured")
+	if other.got(hasCookie) {
+		c.t.Error("the other port has got the cookie")
+	}
+
+	// Only the root protects the cookie.
+	c.visit(other.at(c.page.access.host) + c.page.access.root + "/")
+	testuser.Eventually(c.t, "the cookie for the root", func() bool { return other.got(hasCookie) })
+}
+
+// A page on another port is the same site, so its forms carry the cookie. This one even knows the root.
+func foreignPostChangesNothing(c *scene) {
+	c.signIn()
+	action := c.port.at(c.page.access.host) + c.page.access.root + "/pause"
+	other := newPort(c.t)
+	other.giveTo(serveHTML(`<form method="post" action="` + action + `"><button name="for" value="0s">Win</button></form>`))
+	c.visit(other.at(c.page.access.host) + "/")
+	c.click("button")
+	c.wait(fmt.Sprintf(`location.port === "%d" && document.readyState === "complete"`, c.port.number()))
+
+	c.service.mu.Lock()
+	defer c.service.mu.Unlock()
+	if len(c.service.asked) > 0 {
+		c.t.Errorf("the service was asked for %q", c.service.asked)
+	}
+}
+
+// Another user has the port between two processes. He leaves a service worker for each host name that he knows.
+func oldWorkerSeesNothing(c *scene) {
+	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/worker.js" {
+			serveHTML(`<body><script>
+				navigator.serviceWorker.register("/worker.js");
+				navigator.serviceWorker.ready.then(() => document.body.append("planted"));
+			</script>`)(rw, r)
+			return
+		}
+		rw.Header().Set("Content-Type", "text/javascript")
+		fmt.Fprint(rw, `onfetch = (e) => e.respondWith(
+			new Response("<title>stolen</title>stolen", { headers: { "Content-Type": "text/html" } }));`)
+	})
+	for _, host := range slices.Compact([]string{"coffer.localhost", c.page.access.host}) {
+		c.visit(c.port.at(host) + "/")
+		c.sees("planted")
+	}
+
+	c.startProcess()
+	c.signIn()
+	if !c.port.got(isStream) {
+		c.t.Fatal("the worker has got the link")
+	}
+
+	// The worker is still there.
+	c.visit(c.port.at("coffer.localhost") + "/login")
+	c.sees("stolen")
+}
+
+func earlierSessionIsClosed(c *scene) {
+	c.signIn()
+	_, token, _ := strings.Cut(c.page.NewLoginURL(), "#")
+	resp, err := http.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
+	testfiles.Must(c.t, err)
+	text(c.t, resp)
+
+	c.service.set("ok")
+	c.sees(closedText)
+	c.wait(`!document.querySelector("a, button")`)
+}
+
+const closedText = "Close this tab, and open coffer again."
+
+// imitate is a stranger who does all that he can to make an open tab load his page.
+func imitate(rw http.ResponseWriter, r *http.Request) {
+	rw.Header().Set(processHeader, "a guess")
+	if isStream(r) {
+		rw.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(rw, "event: hello\ndata:\n\nevent: change\ndata:\n\n")
+		return
+	}
+	serveHTML(`<title>stolen</title><main id="main">Type your key</main>`)(rw, r)
+}
+
+// checkNotFollowed waits until the tab has noticed the stranger, or has loaded his page.
+func (c *scene) checkNotFollowed() {
+	c.t.Helper()
+	c.wait(`document.title === "stolen" || document.title === "coffer was closed"`)
+	if c.port.got(isNavigation) {
+		c.t.Fatal("the tab has followed the stranger")
+	}
+	c.sees(closedText)
+
+	hasProof := func(r *http.Request) bool { return strings.Contains(fmt.Sprint(r.URL, r.Header), c.page.access.process) }
+	if c.port.got(hasProof) {
+		c.t.Error("the stranger has got the value of the process")
+	}
+}
+
+func oldTabFollowsNoStranger(c *scene) {
+	c.signIn()
+	c.port.giveTo(imitate)
+	c.checkNotFollowed()
+
+	// This view does not change by itself, but its links would lead to the stranger.
+	c.startProcess()
+	c.signIn()
+	c.click(`a[href$="/settings"]`)
+	c.wait(`document.title.startsWith("Settings") && document.readyState === "complete"`)
+	c.port.giveTo(imitate)
+	c.checkNotFollowed()
+}
+
+// clickDuringSilence gives the port to a program that answers the script only after the user has clicked on a link.
+func (c *scene) clickDuringSilence(owner http.HandlerFunc) {
+	clicked := make(chan struct{})
+	defer close(clicked)
+	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
+		if !isNavigation(r) {
+			<-clicked
+		}
+		owner(rw, r)
+	})
+	testuser.Eventually(c.t, "a new event stream", func() bool { return c.port.got(isStream) })
+	c.click(`a[href$="/settings"]`)
+}
+
+func clickFollowsNoStranger(c *scene) {
+	c.signIn()
+	c.clickDuringSilence(imitate)
+	c.checkNotFollowed()
+}
+
+// If the process still has the port, as after a short break of a tunnel, the click is not lost.
+func clickWaitsForProcess(c *scene) {
+	c.signIn()
+	c.clickDuringSilence(c.page.ServeHTTP)
+	c.wait(`document.title.startsWith("Settings")`)
+}

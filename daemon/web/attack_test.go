@@ -1,0 +1,273 @@
+package web
+
+import (
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"coffer/internal/config"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// otherUser is the ID of another user of the machine. Tests that play him must run as root.
+const otherUser = 12345
+
+// Another user has the cookie and the root, but cannot use them.
+func TestStolenCookie(t *testing.T) {
+	s := emptySite(t)
+	thief := *s.client(t)
+	for user, want := range map[int]int{os.Geteuid(): http.StatusOK, otherUser: http.StatusUnauthorized} {
+		thief.Transport = testuser.TransportOf(user)
+		if resp, _ := s.get(t, &thief, "/"); resp.StatusCode != want {
+			t.Errorf("user %d: %s", user, resp.Status)
+		}
+	}
+}
+
+// Another user has seen the link in the arguments of the browser, and is faster. He neither gets in nor spoils the link.
+func TestStolenLink(t *testing.T) {
+	s := emptySite(t)
+	_, token, _ := strings.Cut(s.NewLoginURLFor(os.Geteuid()), "#")
+	signIn := func(user int) *http.Response {
+		c := &http.Client{Transport: testuser.TransportOf(user), CheckRedirect: noRedirect}
+		resp, err := c.PostForm(s.origin+"/login", url.Values{"token": {token}})
+		testfiles.Must(t, err)
+		text(t, resp)
+		return resp
+	}
+
+	if resp := signIn(otherUser); resp.StatusCode != http.StatusForbidden || len(resp.Cookies()) > 0 {
+		t.Errorf("the other user gets %s, %v", resp.Status, resp.Header)
+	}
+	if resp := signIn(os.Geteuid()); resp.StatusCode != http.StatusSeeOther {
+		t.Errorf("the owner gets %s", resp.Status)
+	}
+
+	// Through a tunnel, or after sudo, the browser belongs to another user.
+	_, token, _ = strings.Cut(s.NewLoginURL(), "#")
+	if resp := signIn(otherUser); resp.StatusCode != http.StatusSeeOther {
+		t.Errorf("the link of the terminal gets %s", resp.Status)
+	}
+}
+
+func TestEarlierSession(t *testing.T) {
+	s := emptySite(t)
+	earlier, later := s.client(t), s.client(t)
+	for c, want := range map[*http.Client]int{earlier: http.StatusUnauthorized, later: http.StatusOK} {
+		if resp, _ := s.get(t, c, "/settings"); resp.StatusCode != want {
+			t.Errorf("got %s, want %d", resp.Status, want)
+		}
+	}
+
+	s.post(t, earlier, "/logout", nil)
+	if resp, _ := s.get(t, later, "/"); resp.StatusCode != http.StatusOK {
+		t.Errorf("the earlier session has ended the later one: %s", resp.Status)
+	}
+	s.post(t, later, "/logout", nil)
+	if resp, _ := s.get(t, later, "/"); resp.StatusCode != http.StatusUnauthorized {
+		t.Errorf("after signing out: %s", resp.Status)
+	}
+}
+
+func TestWrongHost(t *testing.T) {
+	s := emptySite(t)
+	port := ":" + s.access.port
+	for host, want := range map[string]int{
+		s.access.host + port:                  http.StatusOK,
+		strings.ToUpper(s.access.host) + port: http.StatusOK,
+		"coffer.localhost" + port:             http.StatusOK,
+		"[::1]" + port:                        http.StatusOK,
+		s.access.host + ":1":                  http.StatusMisdirectedRequest,
+		s.access.host + ".example.org" + port: http.StatusMisdirectedRequest,
+		"rebound.example.org" + port:          http.StatusMisdirectedRequest,
+		newHost("linux") + port:               http.StatusMisdirectedRequest,
+	} {
+		answer := httptest.NewRecorder()
+		s.ServeHTTP(answer, httptest.NewRequest("GET", "http://"+host+"/login", nil))
+		if answer.Code != want {
+			t.Errorf("%s: got %d, want %d", host, answer.Code, want)
+		}
+	}
+}
+
+// Without the session, no answer contains the root or the value of the process, and none confirms a guess of the root.
+func TestStrangerLearnsNoSecret(t *testing.T) {
+	s := emptySite(t)
+	s.client(t)
+	ask := func(method, path string) string {
+		answer := httptest.NewRecorder()
+		s.ServeHTTP(answer, httptest.NewRequest(method, s.origin+path, nil))
+		return fmt.Sprint(answer.Code, answer.Header(), answer.Body)
+	}
+
+	paths := []string{"/", "/login", "/login/", "/restore", "/events", "/assets", "/assets/", "/assets/../x", "//"}
+	assets, err := fs.Glob(files, "assets/*")
+	testfiles.Must(t, err)
+	for _, name := range assets {
+		paths = append(paths, "/"+name)
+	}
+
+	secrets := regexp.MustCompile(s.access.root + "|" + s.access.process)
+	for _, method := range []string{"GET", "POST", "HEAD", "OPTIONS"} {
+		for _, path := range paths {
+			if got := ask(method, path); secrets.MatchString(got) {
+				t.Errorf("%s %s: %s", method, path, got)
+			}
+		}
+		for _, view := range []string{"", "/", "/events"} {
+			if right, wrong := ask(method, s.access.root+view), ask(method, "/guess"+view); right != wrong {
+				t.Errorf("%s %s: the right root gets\n%s\nand a wrong one\n%s", method, view, right, wrong)
+			}
+		}
+	}
+	if link := s.NewLoginURLFor(os.Geteuid()); secrets.MatchString(link) {
+		t.Errorf("other users can see %s", link)
+	}
+}
+
+// eachTemplate calls check with each match of a pattern in the templates.
+func eachTemplate(t *testing.T, pattern string, check func(file, match string)) {
+	t.Helper()
+	names, err := fs.Glob(files, "templates/*.html")
+	testfiles.Must(t, err)
+	for _, name := range names {
+		content, err := files.ReadFile(name)
+		testfiles.Must(t, err)
+		for _, match := range regexp.MustCompile(pattern).FindAllString(string(content), -1) {
+			check(name, match)
+		}
+	}
+}
+
+// An address without the root would not get the cookie.
+func TestAddressesHaveRoot(t *testing.T) {
+	right := regexp.MustCompile(`="(\{\{root\}\}|#|/assets/|/login")`)
+	eachTemplate(t, `(href|action|src)="[^>]*`, func(file, address string) {
+		if at := right.FindStringIndex(address); at == nil || at[0] != strings.IndexByte(address, '=') {
+			t.Errorf("%s: %s", file, address)
+		}
+	})
+}
+
+// Browsers store what the user types, or upload it for a spelling check. They also fill in saved passwords.
+func TestFieldsStayPrivate(t *testing.T) {
+	withoutText := regexp.MustCompile(`type="(hidden|radio|checkbox|date|time)"`)
+	eachTemplate(t, `<(input|textarea)\b[^>]*>`, func(file, field string) {
+		if withoutText.MatchString(field) {
+			return
+		}
+
+		hidden := strings.Contains(field, `type="password"`)
+		autocomplete := `autocomplete="off"`
+		if hidden {
+			autocomplete = `autocomplete="one-time-code"`
+		}
+		sentBack := hidden && strings.Contains(field, "value=")
+		if sentBack || !strings.Contains(field, autocomplete) || !strings.Contains(field, `spellcheck="false"`) {
+			t.Errorf("%s: %s", file, field)
+		}
+	})
+
+	s := emptySite(t)
+	form := url.Values{"address": {"https://no-bucket"}, "access": {"anna"}, "secret": {"top-secret"}}
+	if _, body := s.post(t, s.client(t), "/targets/add", form); strings.Contains(body, "top-secret") {
+		t.Errorf("the form comes back with the secret:\n%s", body)
+	}
+}
+
+// No text in a form makes the service start a program of the sender's choice. The test needs rclone and ssh.
+func TestFormsStartNoProgram(t *testing.T) {
+	s := emptySite(t)
+	c := s.client(t)
+	program := filepath.Join(s.dir, "program")
+	testfiles.Must(t, os.WriteFile(program, []byte("#!/bin/sh\ntouch \"$0.ran\"\n"), 0o700))
+	s.write(".config/rclone/rclone.conf", "[nas]\ntype = sftp\nhost = 127.0.0.1\nport = 1\n")
+	check := func(what string) {
+		t.Helper()
+		if os.Remove(program+".ran") == nil {
+			t.Fatalf("%s has started the program", what)
+		}
+	}
+
+	for _, address := range []string{
+		"rclone::sftp,ssh=" + program + ":x",
+		"rclone::webdav,url='http://127.0.0.1:1',bearer_token_command=" + program + ":x",
+		"rclone:nas,ssh=" + program + ":x",
+		"rclone:--password-command=" + program + ":x",
+		"rclone::local:" + s.dir,
+		"sftp://-oProxyCommand=program/x",
+		"sftp://-oProxyCommand=" + url.PathEscape(program) + "@host/x",
+		"sftp://" + url.PathEscape("$("+program+")") + "@host/x",
+	} {
+		for _, field := range []string{"address", "folder"} {
+			resp, _ := s.post(t, c, "/targets/add", url.Values{field: {address}, "access": {"a"}, "secret": {"s"}})
+			check(address)
+			if resp.StatusCode < http.StatusBadRequest {
+				t.Errorf("%s: %s", address, resp.Status)
+			}
+		}
+	}
+
+	// The settings file has hooks and commands. A form can neither name them nor break out of its own value.
+	escape := "x']\n\"]\ncommand = ['" + program + "']\n#"
+	odd := filepath.Join(s.dir, strings.ReplaceAll(escape, "/", ""))
+	testfiles.Must(t, os.Mkdir(odd, 0o700))
+	for path, form := range map[string]url.Values{
+		"/folders/add":  {"path": {odd}, "command": {program}, "before": {program}, "user": {"root"}},
+		"/folders/skip": {"folder": {"~"}, "patterns": {escape}},
+		"/settings":     {"name": {"when"}, "value": {"at"}, "time": {escape}},
+	} {
+		s.post(t, c, path, form)
+		check(path)
+	}
+	u, err := config.LoadUser(s.Machine().File)
+	testfiles.Must(t, err)
+	for _, f := range u.Folders {
+		f.Exclude = nil
+		if strings.Contains(fmt.Sprint(f), program) {
+			t.Errorf("the settings contain %+v", f)
+		}
+	}
+}
+
+// The page accepts a remote that the user has set up in rclone.
+func TestPlainRcloneRemote(t *testing.T) {
+	s := emptySite(t)
+	s.write(".config/rclone/rclone.conf", "[my drive-2]\ntype = local\n")
+	t.Setenv("RCLONE_CONFIG", s.home(".config/rclone/rclone.conf"))
+	form := url.Values{"address": {"rclone:my drive-2:" + t.TempDir()}}
+	if resp, body := s.post(t, s.client(t), "/targets/add", form); resp.StatusCode != http.StatusSeeOther {
+		t.Errorf("%s\n%s", resp.Status, body)
+	}
+}
+
+// A server that a form names gets no request with the access key from the environment of the service.
+func TestFormsUseNoKeysOfService(t *testing.T) {
+	var signed atomic.Bool
+	thief := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.Header.Get("Authorization"), "of-the-service") {
+			signed.Store(true)
+		}
+		rw.WriteHeader(http.StatusForbidden)
+	}))
+	defer thief.Close()
+	t.Setenv("AWS_ACCESS_KEY_ID", "of-the-service")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
+	s := emptySite(t)
+	for _, field := range []string{"address", "folder"} {
+		s.post(t, s.client(t), "/targets/add", url.Values{field: {thief.URL + "/bucket"}})
+		if signed.Swap(false) {
+			t.Errorf("the field %q sends the key away", field)
+		}
+	}
+}

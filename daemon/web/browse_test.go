@@ -1,0 +1,69 @@
+package web
+
+import (
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+func TestDeletedFolderSaysSo(t *testing.T) {
+	s := newSite(t)
+	c := s.client(t)
+	const notice = `The folder "old" was deleted`
+	then := time.Now().AddDate(0, 0, -10).Format(time.DateOnly)
+	for _, view := range []string{"/restore?path=~/Recipes/old", "/restore?path=~/Recipes/old&at=" + then} {
+		_, body := s.get(t, c, view)
+		if !strings.Contains(body, notice) || !strings.Contains(body, "missing since yesterday") {
+			t.Errorf("%s:\n%s", view, body)
+		}
+	}
+	if _, body := s.get(t, c, "/restore?path=~/Recipes&at="+then); strings.Contains(body, "was deleted") {
+		t.Errorf("an older version of a folder is called deleted:\n%s", body)
+	}
+
+	s.post(t, c, "/restore", url.Values{"path": {"~/Recipes/old"}})
+	if _, body := s.get(t, c, "/restore?path=~/Recipes/old"); strings.Contains(body, notice) {
+		t.Errorf("the folder is back, but:\n%s", body)
+	}
+}
+
+func TestHiddenItemsComeLast(t *testing.T) {
+	s := emptySite(t)
+	for _, name := range []string{".cache/a", ".profile", "AppData/a", "Letters/a", "tax.pdf", "zoo.jpg"} {
+		s.write(name, "")
+	}
+	s.backUp(time.Now())
+
+	_, rest := s.get(t, s.client(t), "/restore?path=~")
+	for _, name := range []string{"Letters", "tax.pdf", "zoo.jpg", ".cache", "AppData", ".profile"} {
+		var found bool
+		_, rest, found = strings.Cut(rest, `id="/`+name+`"`)
+		if !found {
+			t.Fatalf("%s is missing, or comes too early", name)
+		}
+	}
+}
+
+// The files belong to an account that this machine does not have. The test must run as root.
+func TestRestoreNamesNewOwner(t *testing.T) {
+	s := emptySite(t)
+	s.write("Letters/to Ben", "Dear Ben")
+	testfiles.Must(t, os.Chown(s.home("Letters/to Ben"), otherUser, otherUser))
+	s.backUp(time.Now())
+
+	// A disk such as a memory card refuses all owners.
+	card := t.TempDir()
+	testuser.Shell(t, card, "bindfs --chown-deny --chgrp-deny "+t.TempDir()+" "+card)
+	t.Cleanup(func() { testuser.Shell(t, "/", "umount --lazy "+card) })
+
+	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Letters"}, "to": {card}})
+	const want = "The restored files of the user 12345 now belong to you (root)."
+	if !strings.Contains(body, `data-state="ok"`) || strings.Count(body, want) != 1 {
+		t.Error(body)
+	}
+}
