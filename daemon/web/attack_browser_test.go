@@ -241,7 +241,9 @@ func (c *scene) checkNotFollowed() {
 	}
 	c.sees(closedText)
 
-	hasProof := func(r *http.Request) bool { return strings.Contains(fmt.Sprint(r.URL, r.Header), c.page.access.process) }
+	hasProof := func(r *http.Request) bool {
+		return strings.Contains(fmt.Sprint(r.URL, r.Header), c.page.access.process)
+	}
 	if c.port.got(hasProof) {
 		c.t.Error("the stranger has got the value of the process")
 	}

@@ -1,0 +1,54 @@
+//go:build exhaustive
+
+package web
+
+import (
+	"fmt"
+	"testing"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testfirefox"
+	"coffer/internal/testuser"
+)
+
+func TestAttacksInFirefox(t *testing.T) {
+	tab := testfirefox.Start(t)
+	testfiles.Must(t, tab.Resize(1280, 900))
+	testAttacks(t, func(t *testing.T) browser { return firefox{t, tab} })
+}
+
+// firefox is a [browser].
+type firefox struct {
+	t   *testing.T
+	tab *testfirefox.Tab
+}
+
+func (f firefox) visit(address string) { _ = f.tab.Visit(address) }
+
+func (f firefox) wait(expression string) {
+	f.t.Helper()
+	testuser.Retry(f.t, expression, func() error {
+		got, err := f.tab.Evaluate("String(!!(" + expression + "))")
+		if got == "true" {
+			return nil
+		}
+		text, _ := f.tab.Evaluate("document.body.innerText")
+		return fmt.Errorf("%v; the page says:\n%s", err, text)
+	})
+}
+
+func (f firefox) click(selector string) {
+	f.t.Helper()
+	element := fmt.Sprintf("document.querySelector(%q)", selector)
+	f.wait(element)
+	middle, err := f.tab.Evaluate(`{
+		const at = ` + element + `.getBoundingClientRect();
+		[at.x + at.width / 2, at.y + at.height / 2].map(Math.round).join(" ");
+	}`)
+	testfiles.Must(f.t, err)
+
+	var x, y int
+	_, err = fmt.Sscan(middle, &x, &y)
+	testfiles.Must(f.t, err)
+	testfiles.Must(f.t, f.tab.Click(x, y))
+}
