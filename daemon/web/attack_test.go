@@ -33,7 +33,7 @@ func TestStolenCookie(t *testing.T) {
 	}
 }
 
-// Another user has seen the link in the arguments of the browser, and is faster. He neither gets in nor spoils the link.
+// Another user has seen the link in the arguments of the browser. He neither gets in nor spoils the link.
 func TestStolenLink(t *testing.T) {
 	s := emptySite(t)
 	_, token, _ := strings.Cut(s.NewLoginURLFor(os.Geteuid()), "#")

@@ -22,6 +22,9 @@ func TestDeletedFolderSaysSo(t *testing.T) {
 			t.Errorf("%s:\n%s", view, body)
 		}
 	}
+	if _, body := s.get(t, c, "/restore?path=~/Recipes/old"); strings.Contains(body, "Later backup") {
+		t.Error("an arrow leads to a backup without the folder")
+	}
 	if _, body := s.get(t, c, "/restore?path=~/Recipes&at="+then); strings.Contains(body, "was deleted") {
 		t.Errorf("an older version of a folder is called deleted:\n%s", body)
 	}
