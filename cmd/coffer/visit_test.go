@@ -243,7 +243,7 @@ func TestVisitPage(t *testing.T) {
 	answer, err := browser.PostForm(base+"/login", url.Values{"token": {link[2]}})
 	testfiles.Must(t, err)
 	testfiles.Must(t, answer.Body.Close())
-	base = strings.TrimSuffix(answer.Request.URL.String(), "/")
+	base = strings.TrimSuffix(answer.Request.URL.String(), "/restore")
 	if got := request("GET", "/", http.StatusOK); !strings.Contains(got, "All folders") || strings.Contains(got, "/settings") {
 		t.Errorf("the first view is %s", got)
 	}
