@@ -348,16 +348,9 @@ func TestOwnersByName(t *testing.T) {
 			return ""
 		},
 		id: func(name string) (uint32, bool) { id, ok := here[name]; return id, ok }}
-	for id, want := range map[uint32]struct {
-		id   uint32
-		told bool
-	}{4001: {4002, false}, 4002: {^uint32(0), true}, 4003: {4003, false}, 4004: {4004, false}} {
-		got, err := m.find(id)
-		if got != want.id || (err != nil) != want.told {
-			t.Errorf("%d (%s) becomes %d, %v; want %+v", id, m.names[id], got, err, want)
-		}
-		if _, err := m.find(id); err != nil {
-			t.Errorf("the missing owner %d is reported twice", id)
+	for id, want := range map[uint32]uint32{4001: 4002, 4002: ^uint32(0), 4003: 4003, 4004: 4004} {
+		if got := m.find(id); got != want {
+			t.Errorf("%d (%s) becomes %d, want %d", id, m.names[id], got, want)
 		}
 	}
 }
