@@ -27,9 +27,9 @@ const (
 	sheetWidth  = 210 - 2*sheetMargin
 )
 
-// newPage begins a document of A4.
+// newPage begins a document. Its page has the width of A4 and the height of US Letter, so it fits both kinds of paper.
 func newPage(title string, made time.Time) *fpdf.Fpdf {
-	f := fpdf.New("P", "mm", "A4", "")
+	f := fpdf.NewCustom(&fpdf.InitType{OrientationStr: "P", UnitStr: "mm", Size: fpdf.SizeType{Wd: 210, Ht: 279}})
 	f.SetCompression(false)
 	f.SetCatalogSort(true) // makes the result reproducible
 	f.SetCreationDate(made)
@@ -41,7 +41,7 @@ func newPage(title string, made time.Time) *fpdf.Fpdf {
 	return f
 }
 
-// PDF returns one page of A4. It contains the backup key.
+// PDF returns one page. It contains the backup key.
 func (s Sheet) PDF(key seal.Key) ([]byte, error) {
 	f := newPage("coffer paper key", s.Made)
 	f.SetFont(sheetFont, "B", 20)

@@ -2,6 +2,7 @@ package keyring
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -81,6 +82,36 @@ func TestForget(t *testing.T) {
 		}
 		if all, err := os.ReadDir(dir); err != nil || len(all) != 1 || all[0].Name() != "keys.lock" {
 			t.Errorf("left: %v, %v", all, err)
+		}
+	}
+}
+
+// Each sheet fits A4 and US Letter without scaling.
+func TestSheetsFitBothPapers(t *testing.T) {
+	const widthOfA4, heightOfLetter = 595.28, 792 // points
+
+	key, err := Sheet{Host: "laptop"}.PDF(seal.NewKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	heir, err := HeirPage{Owner: "Anna", People: []string{"Ben", "Clara", "Emma"}}.PDF(HeirSheet{3 << 14})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for name, pdf := range map[string][]byte{"paper key": key, "heir": heir} {
+		file := filepath.Join(t.TempDir(), "sheet.pdf")
+		if err := os.WriteFile(file, pdf, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		_, size, _ := strings.Cut(output(t, "pdfinfo", file), "Page size:")
+		var width, height float64
+		if _, err := fmt.Sscanf(size, "%f x %f", &width, &height); err != nil {
+			t.Fatal(err)
+		}
+		if width > widthOfA4 || height > heightOfLetter {
+			t.Errorf("%s: %v x %v points", name, width, height)
 		}
 	}
 }
