@@ -26,7 +26,7 @@ import (
 type saved struct {
 	*backup.Snapshot
 	repo    *backup.Repo
-	machine string // Host; perhaps with a number, see separate
+	machine string // the newest Host of its machine; perhaps with a number, see separate
 
 	all  []choose.Backup // of its machine in repo
 	part choose.Part
@@ -82,10 +82,16 @@ func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (cont
 }
 
 // present returns the present backup of each folder of each machine in repo. all is sorted, oldest first.
+//
+// A machine that was replaced counts as a part of its successor, whatever their names are. So its backups appear only
+// for the folders that the successor has never saved.
 func present(repo *backup.Repo, all []*backup.Snapshot) []saved {
 	var machines [][]choose.Backup
 	for _, s := range slices.Backward(all) {
 		i := slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Host == s.Host && own[0].Continues(s) })
+		if i < 0 {
+			i = slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Continues(s) })
+		}
 		if i < 0 {
 			i = len(machines)
 			machines = append(machines, nil)
@@ -96,7 +102,7 @@ func present(repo *backup.Repo, all []*backup.Snapshot) []saved {
 	var list []saved
 	for _, own := range slices.Backward(machines) {
 		for _, b := range slices.Backward(choose.Present(own, time.Time{})) {
-			list = append(list, saved{Snapshot: b.Snapshot, repo: repo, machine: b.Host, all: own})
+			list = append(list, saved{Snapshot: b.Snapshot, repo: repo, machine: own[0].Host, all: own})
 		}
 	}
 	return list
@@ -116,7 +122,8 @@ func plan(ctx context.Context, list []saved) contents {
 	var c contents
 	hosts := make(map[string][]choose.Backup)
 	for _, s := range list {
-		hosts[s.Host] = append(hosts[s.Host], choose.Backup{Snapshot: s.Snapshot})
+		host := s.all[0].Host
+		hosts[host] = append(hosts[host], choose.Backup{Snapshot: s.Snapshot})
 
 		// A backup with a newer key may have replaced some sources in this repository.
 		own := slices.DeleteFunc(slices.Clone(s.all), func(b choose.Backup) bool {
@@ -166,7 +173,9 @@ func separate(list []saved) {
 	below := func(a, b saved) bool { return strings.HasPrefix(folder(a), folder(b)) }
 	for i := range list {
 		s := &list[i]
-		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.Host, "/", "_"), "."), "_") // one name, whatever was forged
+
+		// The result is one name in a path, whatever was forged.
+		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.machine, "/", "_"), "."), "_")
 		s.machine = host
 		collides := func(o saved) bool {
 			return strings.EqualFold(osfs.FitPath(o.machine), osfs.FitPath(s.machine)) &&
@@ -185,7 +194,7 @@ func separate(list []saved) {
 func addOlderKey(list, older []saved) []saved {
 	for _, s := range older {
 		sameFolder := func(o saved) bool {
-			sameMachine := o.Host == s.Host && (s.Continues(o.Snapshot) || o.Continues(s.Snapshot))
+			sameMachine := s.Continues(o.Snapshot) || o.Continues(s.Snapshot)
 			return sameMachine && o.Source == s.Source && o.repo != s.repo
 		}
 		replaced := slices.ContainsFunc(list, func(o saved) bool {

@@ -279,3 +279,58 @@ func TestLostFiles(t *testing.T) {
 		t.Errorf("got %q, %v after\n%s", got, err, out)
 	}
 }
+
+// A laptop was replaced by one with another name. The heirs get one machine, and no file of the old one is out of reach.
+func TestReplacedMachine(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk, home, music, to := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
+	bucket, err := folder.Create(disk)
+	must(err)
+	defer bucket.Close()
+
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	save := func(state, host, path string) *backup.Snapshot {
+		t.Helper()
+		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys, StateDir: state})
+		must(err)
+		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: host, Sources: []string{home, music}})
+		must(err)
+		return s
+	}
+
+	oldState, newState := t.TempDir(), t.TempDir()
+	testfiles.Write(t, music, "song", "la")
+	testfiles.Write(t, home, "notes", "old")
+	for i := range 12 {
+		testfiles.Write(t, home, fmt.Sprintf("album/%d.jpg", i), fmt.Sprint("photo ", i))
+	}
+	save(oldState, "old-laptop", music)
+	must(snapshot.Continue(newState, save(oldState, "old-laptop", home), time.Time{}))
+
+	// The new laptop has never got the album, and has never saved the music.
+	testfiles.Write(t, home, "notes", "newer")
+	must(os.RemoveAll(filepath.Join(home, "album")))
+	save(newState, "new-laptop", home)
+
+	all, err := openBackups(t.Context(), bucket, key)
+	must(err)
+	must(new(restorer).restore(t.Context(), all, to))
+	for file, want := range map[string]string{
+		filepath.Join("new-laptop", home, "notes"):                     "newer",
+		filepath.Join("new-laptop", music, "song"):                     "la",
+		filepath.Join("Lost files", "new-laptop", home, "album/3.jpg"): "photo 3",
+	} {
+		if got, err := os.ReadFile(filepath.Join(to, file)); string(got) != want {
+			t.Errorf("%s: got %q, %v, want %q", file, got, err, want)
+		}
+	}
+	if _, err := os.Stat(filepath.Join(to, "old-laptop")); err == nil {
+		t.Error("the replaced laptop was restored, too")
+	}
+}
