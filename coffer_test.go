@@ -121,7 +121,6 @@ var homes = map[string][]string{
 	"github.com/trustelem/zxcvbn":     {"internal/zxcvbn"},
 	"github.com/dustin/go-humanize":   {"internal/human", "internal/config"},
 	"codeberg.org/go-pdf/fpdf":        {"keyring"},
-	"golang.org/x/image":              {"daemon/web"},
 	"github.com/bep/imagemeta":        {"daemon/web"},
 	"rsc.io/qr":                       {"keyring"},
 	"github.com/coreos/go-systemd":    {"internal/telemetry"},

@@ -36,25 +36,28 @@ type item struct {
 	Offline bool      // its target does not answer
 }
 
-// kinds contains the endings of the files that the grid shows. Only a "photo" has a picture there.
-var kinds = map[string]string{
-	"photo": ".jpg .jpeg .png .gif .webp .arw .cr2 .cr3 .dng .nef .orf .pef .raf .rw2",
-	"image": ".heic .heif .avif .tif .tiff",
-	"film":  ".mp4 .mov .m4v .avi .mkv .mts",
-}
-
-// Kind returns the name of the item's icon: "folder", "file" or one of kinds.
+// Kind returns "folder", "photo", "raw" for a RAW photo, "film" or "file". It is also the name of the item's icon.
 func (i item) Kind() string {
-	if i.Entry.Dir() {
+	switch {
+	case i.Entry.Dir():
 		return "folder"
-	}
-	for kind, endings := range kinds {
-		if slices.Contains(strings.Fields(endings), strings.ToLower(path.Ext(i.Path))) && !i.Entry.Missing {
-			return kind
-		}
+	case i.Entry.Missing:
+		return "file"
+	case hasEnding(i.Path, photoEndings):
+		return "photo"
+	case hasEnding(i.Path, rawEndings):
+		return "raw"
+	case hasEnding(i.Path, filmEndings):
+		return "film"
 	}
 	return "file"
 }
+
+// HasThumbnail reports whether cameras put a small JPEG into this kind of file.
+func (i item) HasThumbnail() bool { return hasEnding(i.Path, ".jpg .jpeg "+rawEndings) }
+
+// Content returns the address of the bytes of a photo or film. more contains further names and values.
+func (i item) Content(more ...any) string { return i.Then(i.Saved).Link("/restore/image", more...) }
 
 // Pick returns the value that chooses the item for a restore. For a file, it names the version that the view shows.
 // For a folder, it keeps the time of the view, because the folders inside it may have later backups of their own.
@@ -284,7 +287,7 @@ type fileView struct {
 	Number, Of     int      // position in the folder
 	Away           *problem
 	Unread         error // why Versions may lack those at one target
-	Image          bool
+	Media          bool  // the file is a photo or a film
 	Text           string
 }
 
@@ -324,7 +327,9 @@ func (w *Web) file(r *http.Request) (page, error) {
 		return page{}, err
 	}
 	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
-	if b.Image, b.Text = showable(kind) || b.Kind() == "photo", plainText(head); b.Text != "" && f.Size() > maxPreview {
+	b.Media = f.Size() > 0 && (showable(kind) || b.Kind() != "file")
+	b.Text = plainText(head)
+	if b.Text != "" && f.Size() > maxPreview {
 		b.Text += "\n…"
 	}
 	return view, err

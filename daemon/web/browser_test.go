@@ -137,8 +137,13 @@ func TestBrowserPhotos(t *testing.T) {
 	b.signIn(s)
 	s.write("Photos/2.jpg", "spoiled")
 	b.open("/restore?path=~/Photos")
-	b.wait(`document.getElementById("/3.jpg").querySelector("img").naturalHeight === 480`) // sharp and upright
+
+	// The thumbnail and the sharp picture are upright.
+	b.wait(`document.getElementById("/3.jpg").querySelector("img").naturalHeight === 16`)
+	b.wait(`document.getElementById("/3.jpg").querySelector("canvas").height === 320`)
 	b.wait(`document.getElementById("/4.jpg").querySelector("img").hidden`)
+	b.wait(`document.getElementById("/4.jpg").querySelector(".why")`)
+
 	b.press(`[id="/1.jpg"] a`)
 	b.do(chromedp.KeyEvent(kb.ArrowRight))
 	b.wait(`document.readyState === "complete" && document.body.innerText.includes("2 of 5")`)

@@ -9,8 +9,9 @@ import (
 	"coffer/internal/serve"
 )
 
-// csp allows the page to load its own style sheet, script and pictures, and nothing else.
-const csp = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+// csp allows the page to load its own style sheet, scripts, pictures and films, and nothing else.
+const csp = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
+	"img-src 'self' blob:; media-src 'self' blob:; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types coffer"
 
 // sandboxCSP is for files from backups. Even if a browser shows such a file as a page, the file cannot

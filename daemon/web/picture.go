@@ -2,75 +2,77 @@ package web
 
 import (
 	"bytes"
-	"context"
+	"encoding/binary"
 	"errors"
-	"image"
-	"image/color"
-	_ "image/gif" // for image.Decode
+	"fmt"
 	"image/jpeg"
-	_ "image/png" // for image.Decode
 	"io"
-	"math"
+	"io/fs"
 	"net/http"
-	"sync"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/bep/imagemeta"
-	"golang.org/x/image/draw"
-	"golang.org/x/image/math/f64"
-	"golang.org/x/sync/semaphore"
+
+	"coffer/machine"
 )
+
+// The service decodes no picture, because a photo may be hostile, and the key is in this process. It sends bytes, and
+// assets/media.js shows them.
 
 const (
-	tilePixels  = 480 * 360
-	largePixels = 1800 * 1200
-
-	quickBytes    = 128 << 10 // the thumbnail of a camera is in this first part of a photo
-	searchBytes   = 8 << 20   // the preview of a RAW photo begins in this first part
-	originalBytes = 64 << 20  // the largest picture that the browser gets as it is
-	decodeBytes   = 400 << 20 // memory for all pictures that are decoded at the same time
-	maxScans      = 64        // of a JPEG; real ones have about 10
-
-	keptTiles = 1000 // of about 30 kB
-	tileLife  = 10 * time.Minute
+	thumbnailBytes  = 128 << 10 // the thumbnail of a camera is in this first part of a photo
+	thumbnailPixels = 1 << 20
+	previewBytes    = 8 << 20 // the preview of a RAW photo begins in this first part
+	previewPixels   = 128 << 20
 )
 
-var (
-	errNoPicture = errors.New("the file has no picture that the page can show")
-	decoding     = semaphore.NewWeighted(decodeBytes)
-)
-
-// image sends a picture of a file. If there is none, the answer is empty, and the view shows an icon. The sizes are:
+// image sends a photo or a film, or one range of it. The field "part" chooses a JPEG that the camera has put into the
+// file. If the file has no such JPEG, the answer is empty.
 //
-//	quick  the thumbnail that the camera has put into the file; it is blurred, but needs only one chunk
-//	tile   a sharp picture for the grid
-//	large  the file itself, or the preview in a RAW photo
+//	thumbnail  the first JPEG; it is blurred, but needs only one chunk
+//	preview    the largest JPEG; browsers cannot show the rest of a RAW photo
 func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
 	all, err := w.picked(r)
 	if err != nil {
 		return err
 	}
-	v, size := all[0], r.FormValue("size")
-	key := tileKey{v.Backup.ID, v.Inside}
-	picture := w.tiles.get(key)
-	if picture == nil || size == "large" {
-		f, kind, err := v.open(r.Context())
-		if err != nil {
-			return err
-		}
-		// The service does not decode WebP, because the header of such a file does not limit the memory.
-		if (size == "large" && showable(kind) || size == "tile" && kind == "image/webp") && f.Size() <= originalBytes {
-			return w.sendFile(rw, v.Name(), kind, f)
-		}
-		if picture, err = shrink(r.Context(), f, size); err != nil {
-			rw.WriteHeader(http.StatusNoContent)
-			return nil
-		}
-		if size == "tile" {
-			w.tiles.put(key, picture)
-		}
+	v := all[0]
+	defer v.In.Target.Hold()()
+
+	f, sniffed, err := v.open(r.Context())
+	if err != nil {
+		return err
 	}
-	return w.sendFile(rw, v.Name(), "image/jpeg", io.NewSectionReader(bytes.NewReader(picture), 0, int64(len(picture))))
+	if part := r.FormValue("part"); part != "" {
+		return w.sendEmbedded(rw, v.Name(), f, part == "thumbnail")
+	}
+
+	// Each range may cost a chunk, so a request with several ranges gets the whole file.
+	if strings.Contains(r.Header.Get("Range"), ",") {
+		r.Header.Del("Range")
+	}
+	return w.send(rw, v.Name(), mediaType(v.Name(), sniffed), func() error {
+		// After an error, the answer is shorter than its Content-Length, so the browser notices the error.
+		http.ServeContent(rw, r, "", time.Time{}, f)
+		return nil
+	})
+}
+
+// mediaType returns a type of photo or film, or application/octet-stream. It never returns a type that can contain
+// scripts, such as SVG.
+func mediaType(name, sniffed string) string {
+	switch {
+	case showable(sniffed), sniffed == "video/webm":
+		return sniffed
+	case hasEnding(name, filmEndings):
+		return "video/mp4"
+	}
+	return "application/octet-stream"
 }
 
 // showable reports whether browsers show files of a media type as pictures, without running anything in them.
@@ -78,162 +80,190 @@ func showable(kind string) bool {
 	return kind == "image/jpeg" || kind == "image/png" || kind == "image/gif" || kind == "image/webp"
 }
 
-// shrink returns an upright JPEG of the picture in a file, in one of the sizes of [Web.image].
-func shrink(ctx context.Context, f *io.SectionReader, size string) ([]byte, error) {
-	pixels, first := tilePixels, int64(searchBytes)
-	switch size {
-	case "quick":
-		first = quickBytes
-	case "large":
-		pixels = largePixels
-	}
-	head := make([]byte, min(f.Size(), first))
-	if _, err := io.ReadFull(f, head); err != nil {
-		return nil, err
-	}
-	at, memory := findPicture(head, size == "quick" && f.Size() > first)
-	if memory == 0 {
-		return nil, errNoPicture
-	}
-	if err := decoding.Acquire(ctx, memory); err != nil {
-		return nil, err
-	}
-	defer decoding.Release(memory)
-	whole, _, err := image.Decode(&impatient{ctx: ctx, r: io.MultiReader(bytes.NewReader(head[at:]), f)})
-	if err != nil {
-		return nil, err
-	}
-	var b bytes.Buffer
-	err = jpeg.Encode(&b, scale(whole, orientation(head), pixels), &jpeg.Options{Quality: 82})
-	return b.Bytes(), err
+// These endings belong to the files that the grid shows.
+const (
+	photoEndings = ".jpg .jpeg .png .gif .webp .heic .heif .avif .tif .tiff"
+	rawEndings   = ".arw .cr2 .cr3 .dng .nef .orf .pef .raf .rw2"
+	filmEndings  = ".mp4 .m4v .mov .avi .mts .mpg .mpeg .3gp .mkv .webm .wmv"
+)
+
+func hasEnding(name, endings string) bool {
+	return slices.Contains(strings.Fields(endings), strings.ToLower(path.Ext(name)))
 }
 
-// findPicture looks at the beginning of a file. It chooses the file itself, or otherwise the largest JPEG inside it. If
-// thumbnail is set, it chooses the first JPEG inside it. It returns the offset of the picture, and the bytes of memory
-// that decoding needs. If no picture fits into decodeBytes, memory is 0.
-func findPicture(head []byte, thumbnail bool) (best int, memory int64) {
-	const most = 16 // a hostile file may have millions of headers
-	for at, n := 0, 0; n < most; n++ {
-		if need := memoryFor(head[at:]); need > memory && (at > 0 || !thumbnail) {
-			if best, memory = at, need; at == 0 || thumbnail {
-				break
-			}
-		}
-		next := bytes.Index(head[min(at+1, len(head)):], []byte("\xff\xd8\xff"))
+// sendEmbedded sends the thumbnail or the preview of a photo, or an empty answer.
+func (w *Web) sendEmbedded(rw http.ResponseWriter, name string, f *io.SectionReader, thumbnail bool) error {
+	picture, err := embedded(f, thumbnail)
+	if err != nil {
+		return err
+	}
+	if picture == nil {
+		rw.WriteHeader(http.StatusNoContent)
+		return nil
+	}
+
+	return w.send(rw, name, "image/jpeg", func() error {
+		_, err := io.Copy(rw, picture)
+		return err
+	})
+}
+
+// embedded returns the thumbnail or the preview of a photo as a JPEG file with the orientation of the photo. It returns
+// nil if there is none.
+func embedded(f *io.SectionReader, thumbnail bool) (io.Reader, error) {
+	limit := int64(previewBytes)
+	if thumbnail {
+		limit = thumbnailBytes
+	}
+	head := make([]byte, min(f.Size(), limit))
+	if _, err := io.ReadFull(f, head); err != nil {
+		return nil, fmt.Errorf("reading the beginning of a photo: %w", err)
+	}
+
+	start := findJPEG(head, thumbnail)
+	if start == 0 {
+		return nil, nil
+	}
+	header := bytes.NewReader(jpegHeader(orientation(head)))
+	segments := head[start+len(jpegStart):]
+	if n := jpegEnd(segments); n > 0 {
+		return io.MultiReader(header, bytes.NewReader(segments[:n])), nil
+	}
+	if thumbnail {
+		return nil, nil
+	}
+
+	// The preview ends somewhere after head. Browsers ignore the bytes that follow a JPEG.
+	return io.MultiReader(header, bytes.NewReader(segments), f), nil
+}
+
+// jpegStart is the marker with which each JPEG file begins.
+const jpegStart = "\xff\xd8"
+
+// findJPEG returns the offset of the first small JPEG, or of the largest JPEG, inside the beginning of a file. It
+// returns 0 if there is none. It reads only headers.
+func findJPEG(head []byte, thumbnail bool) (best int) {
+	const maxHeaders = 16 // a hostile file may have millions
+
+	at := 0
+	var most int64
+	for range maxHeaders {
+		next := bytes.Index(head[min(at+1, len(head)):], []byte(jpegStart+"\xff"))
 		if next < 0 {
 			break
 		}
 		at += 1 + next
-	}
-	return best, memory
-}
 
-// memoryFor estimates the bytes that decoding the picture at the beginning of b needs. It returns 0 if there is no
-// picture, or if it needs more than decodeBytes.
-func memoryFor(b []byte) int64 {
-	r := bytes.NewReader(b)
-	c, format, err := image.DecodeConfig(r)
-	perPixel := int64(16) // for a progressive JPEG, and for an interlaced PNG with 16 bits
-	progressive := bytes.Contains(b[:len(b)-r.Len()], []byte("\xff\xc2\x00"))
-	if format == "jpeg" && c.ColorModel == color.YCbCrModel && !progressive {
-		perPixel = 4
-	}
-	pixels := int64(c.Width) * int64(c.Height)
-	if err != nil || pixels > decodeBytes/perPixel {
-		return 0
-	}
-	return pixels * perPixel
-}
-
-// impatient is a reader that fails when ctx is done, so that decoding stops when the user scrolls on. It also
-// fails after maxScans: a scan of 50 bytes can make the decoder visit all pixels, so a small file could take minutes.
-type impatient struct {
-	ctx   context.Context
-	r     io.Reader
-	last  uint32 // the last four bytes
-	scans int
-}
-
-func (r *impatient) Read(p []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
-		return 0, err
-	}
-	n, err := r.r.Read(p)
-	for _, b := range p[:n] {
-		if r.last = r.last<<8 | uint32(b); r.last&^7 == 0xffda0008 { // the marker, and a length from 8 to 15
-			r.scans++
+		size, err := jpeg.DecodeConfig(bytes.NewReader(head[at:]))
+		if err != nil {
+			continue
+		}
+		pixels := int64(size.Width) * int64(size.Height)
+		if thumbnail && pixels <= thumbnailPixels {
+			return at
+		}
+		if !thumbnail && pixels > most && pixels <= previewPixels {
+			best = at
+			most = pixels
 		}
 	}
-	if r.scans > maxScans {
-		return 0, errNoPicture
-	}
-	return n, err
+	return best
 }
 
-// turns contains the matrix that makes a picture upright, for each EXIF orientation.
-var turns = [][4]float64{
-	1: {1, 0, 0, 1}, 2: {-1, 0, 0, 1}, 3: {-1, 0, 0, -1}, 4: {1, 0, 0, -1},
-	5: {0, 1, 1, 0}, 6: {0, -1, 1, 0}, 7: {0, -1, -1, 0}, 8: {0, 1, -1, 0},
-}
-
-// orientation returns the one of turns that the EXIF data of a JPEG or RAW photo asks for.
-func orientation(head []byte) [4]float64 {
-	turn := turns[1]
-	o := imagemeta.Options{R: bytes.NewReader(head), ImageFormat: imagemeta.TIFF, Sources: imagemeta.EXIF}
-	if head[0] == 0xff {
-		o.ImageFormat = imagemeta.JPEG
-	}
-	o.HandleTag = func(tag imagemeta.TagInfo) error {
-		if n, _ := tag.Value.(uint16); tag.Tag == "Orientation" && n >= 1 && n <= 8 {
-			turn = turns[n]
-			return imagemeta.ErrStopWalking
+// jpegEnd returns the offset after the last marker of a JPEG, or 0 if segments does not contain this marker. segments
+// begins after jpegStart. The markers are those of ITU-T T.81, table B.1.
+func jpegEnd(segments []byte) int {
+	for at := 0; at+1 < len(segments); {
+		marker := segments[at+1]
+		restart := marker >= 0xd0 && marker <= 0xd7
+		switch {
+		case segments[at] != 0xff, marker == 0x00, marker == 0xff, restart:
+			at++
+		case marker == 0xd9:
+			return at + 2
+		case at+4 > len(segments):
+			return 0
+		default:
+			at += 2 + int(binary.BigEndian.Uint16(segments[at+2:]))
 		}
+	}
+	return 0
+}
+
+// jpegHeader returns jpegStart, and a segment of EXIF data that contains only an orientation. Browsers obey the first
+// such segment.
+func jpegHeader(orientation byte) []byte {
+	const (
+		segment = "\xff\xe1\x00\x22Exif\x00\x00"
+		tiff    = "MM\x00*\x00\x00\x00\x08\x00\x01"  // one entry follows
+		entry   = "\x01\x12\x00\x03\x00\x00\x00\x01" // Orientation, one number of 16 bits
+	)
+	return append([]byte(jpegStart+segment+tiff+entry), 0, orientation, 0, 0, 0, 0, 0, 0)
+}
+
+// orientation returns the EXIF orientation of a JPEG or RAW photo, from 1 to 8.
+func orientation(head []byte) byte {
+	options := imagemeta.Options{R: bytes.NewReader(head), ImageFormat: imagemeta.TIFF, Sources: imagemeta.EXIF}
+	if bytes.HasPrefix(head, []byte(jpegStart)) {
+		options.ImageFormat = imagemeta.JPEG
+	}
+
+	found := byte(1)
+	options.HandleTag = func(tag imagemeta.TagInfo) error {
+		n, _ := tag.Value.(uint16)
+		if tag.Tag != "Orientation" || n < 1 || n > 8 {
+			return nil
+		}
+		found = byte(n)
+		return imagemeta.ErrStopWalking
+	}
+
+	// A photo without readable EXIF data counts as upright.
+	_, _ = imagemeta.Decode(options)
+	return found
+}
+
+// workerCSP is the policy of the worker that decodes HEIC photos. The worker can neither load nor send anything.
+const workerCSP = "default-src 'none'; script-src 'wasm-unsafe-eval'"
+
+// heicScript sends the script of the worker that decodes HEIC photos.
+func (*Web) heicScript(rw http.ResponseWriter, _ *http.Request) error {
+	own, err := files.ReadFile("assets/heic.js")
+	if err != nil {
+		return fmt.Errorf("reading the script of the HEIC decoder: %w", err)
+	}
+	return sendLibheif(rw, "libheif.js", "text/javascript; charset=utf-8", append([]byte("\n"), own...))
+}
+
+// heicCode sends the WebAssembly code of libheif.
+func (*Web) heicCode(rw http.ResponseWriter, _ *http.Request) error {
+	return sendLibheif(rw, "libheif.wasm", "application/wasm", nil)
+}
+
+// sendLibheif sends a file of libheif, followed by suffix. If this installation lacks libheif, the answer is empty.
+func sendLibheif(rw http.ResponseWriter, name, kind string, suffix []byte) error {
+	content, err := readLibheif(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		rw.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	_, _ = imagemeta.Decode(o) // a picture without EXIF data is upright
-	return turn
-}
-
-// scale turns a picture, and reduces it to a number of pixels. It goes through twice the size, because one cheap step
-// would leave jagged lines, and a good filter takes as long as decoding.
-func scale(src image.Image, turn [4]float64, pixels int) image.Image {
-	w, h := float64(src.Bounds().Max.X), float64(src.Bounds().Max.Y)
-	k := 2 * min(1, math.Sqrt(float64(pixels)/(w*h)))
-	x, y := k*(turn[0]*w+turn[1]*h), k*(turn[2]*w+turn[3]*h) // where the far corner goes
-	small := image.NewRGBA(image.Rect(0, 0, max(1, int(math.Abs(x)/2)), max(1, int(math.Abs(y)/2))))
-	twice := image.NewRGBA(image.Rectangle{Max: small.Rect.Max.Mul(2)})
-	draw.Draw(twice, twice.Rect, image.White, image.Point{}, draw.Src) // JPEG has no transparency
-	matrix := f64.Aff3{k * turn[0], k * turn[1], max(0, -x), k * turn[2], k * turn[3], max(0, -y)}
-	draw.ApproxBiLinear.Transform(twice, matrix, src, src.Bounds(), draw.Over, nil)
-	draw.ApproxBiLinear.Scale(small, small.Rect, twice, twice.Rect, draw.Src, nil)
-	return small
-}
-
-// tiles keeps the sharp pictures of the grid in memory, because the browser must not cache them on its disk.
-type tiles struct {
-	mu  sync.Mutex
-	all map[tileKey][]byte
-}
-
-// tileKey identifies a version of a file. Its size and time would not do, because a spoiled file may keep them.
-type tileKey struct{ backup, path string }
-
-func (t *tiles) get(k tileKey) []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.all[k]
-}
-
-func (t *tiles) put(k tileKey, picture []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.all == nil || len(t.all) >= keptTiles {
-		t.all = make(map[tileKey][]byte)
+	if err != nil {
+		return fmt.Errorf("reading the HEIC decoder: %w", err)
 	}
-	t.all[k] = picture
-	time.AfterFunc(tileLife, func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		delete(t.all, k)
-	})
+
+	rw.Header().Set("Content-Security-Policy", workerCSP)
+	rw.Header().Set("Content-Type", kind)
+
+	// A browser that has left needs no answer.
+	_, _ = rw.Write(append(content, suffix...))
+	return nil
+}
+
+// readLibheif reads a file of libheif, which is installed next to the restore programs.
+func readLibheif(name string) ([]byte, error) {
+	programs := machine.Programs()
+	if programs == "" {
+		return nil, fs.ErrNotExist
+	}
+	return os.ReadFile(filepath.Join(programs, "libheif", name))
 }

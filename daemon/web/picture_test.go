@@ -7,9 +7,8 @@ import (
 	"image/draw"
 	"image/jpeg"
 	"io"
-	"os"
+	"net/http"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -34,62 +33,83 @@ func claiming(sof, size byte) []byte {
 	return bytes.Replace(photo(8, 8, 1, nil), []byte("\xc0\x00\x11\x08\x00\x08\x00\x08"), []byte{sof, 0, 0x11, 8, size, 0, size, 0}, 1)
 }
 
-// scans returns a grey progressive JPEG with n scans that add nothing.
-func scans(n int) []byte {
-	size := "\xff\xc2\x00\x0b\x08\x00\x08\x00\x08\x01\x01\x11\x00"
-	codes := "\xff\xc4\x00\x14\x10\x01" + strings.Repeat("\x00", 16)
-	return []byte("\xff\xd8" + size + codes + strings.Repeat("\xff\xda\x00\x08\x01\x01\x00\x01\x3f\x10\x00", n) + "\xff\xd9")
-}
-
-func TestShrink(t *testing.T) {
+func TestEmbedded(t *testing.T) {
 	small := photo(160, 120, 1, nil)
-	camera := append(photo(960, 720, 6, small), make([]byte, quickBytes)...)
+	preview := photo(640, 480, 1, small)
+
+	// After this padding, the end of the preview is not among the first previewBytes.
+	padding := make([]byte, previewBytes-len(preview)+100)
+
 	for _, c := range []struct {
-		name, size string
-		file       []byte
-		want       image.Point // zero: no picture
-		white      image.Point // a pixel of the white quarter
+		name        string
+		thumbnail   bool
+		file        []byte
+		want        []byte // the JPEG inside the file; nil: none
+		orientation byte
 	}{
-		{"thumbnail", "quick", camera, image.Pt(120, 160), image.Pt(110, 10)},
-		{"turned right", "tile", camera, image.Pt(360, 480), image.Pt(350, 10)},
-		{"turned left", "tile", photo(160, 120, 8, nil), image.Pt(120, 160), image.Pt(10, 150)},
-		{"upside down", "tile", photo(160, 120, 3, nil), image.Pt(160, 120), image.Pt(150, 110)},
-		{"mirrored", "tile", photo(160, 120, 2, nil), image.Pt(160, 120), image.Pt(150, 10)},
-		{"wrong orientation", "tile", photo(160, 120, 9, nil), image.Pt(160, 120), image.Pt(10, 10)},
-		{"RAW", "large", slices.Concat(tiff(8), small, photo(640, 480, 1, nil), small), image.Pt(480, 640), image.Pt(10, 630)},
-		{name: "truncated", size: "tile", file: small[:len(small)-100]},
-		{"progressive", "tile", scans(10), image.Pt(8, 8), image.Pt(0, 0)},
-		{name: "endless scans", size: "tile", file: scans(1000)},
-		{name: "empty", size: "tile"},
-		{name: "script", size: "large", file: []byte(`<svg xmlns="http://www.w3.org/2000/svg" onload="alert(1)"/>`)},
-		{name: "only headers", size: "tile", file: bytes.Repeat([]byte("\xff\xd8\xff\xfe\x00\x02"), 100_000)},
+		{"thumbnail", true, photo(960, 720, 6, small), small, 6},
+		{"wrong orientation", true, photo(960, 720, 9, small), small, 1},
+		{"RAW", false, slices.Concat(tiff(8), small, preview, small), preview, 8},
+		{"preview that ends late", false, slices.Concat(tiff(3), padding, preview), preview, 3},
+		{name: "no thumbnail", thumbnail: true, file: small},
+		{name: "huge thumbnail", thumbnail: true, file: photo(8, 8, 1, claiming(0xc0, 0x20))},
+		{name: "huge preview", file: append(tiff(1), claiming(0xc0, 0xff)...)},
+		{name: "truncated", thumbnail: true, file: append(tiff(1), small[:len(small)-100]...)},
+		{name: "empty"},
+		{name: "only headers", file: bytes.Repeat([]byte("\xff\xd8\xff\xfe\x00\x02"), 100_000)},
 	} {
-		b, err := shrink(t.Context(), io.NewSectionReader(bytes.NewReader(c.file), 0, int64(len(c.file))), c.size)
-		if m, _ := jpeg.Decode(bytes.NewReader(b)); (err != nil) != (c.want == image.Point{}) {
-			t.Errorf("%s: %v", c.name, err)
-		} else if m != nil {
-			if red, _, _, _ := m.At(c.white.X, c.white.Y).RGBA(); m.Bounds().Max != c.want || red < 0x8000 {
-				t.Errorf("%s: size %v, red %d", c.name, m.Bounds().Max, red)
-			}
+		r, err := embedded(io.NewSectionReader(bytes.NewReader(c.file), 0, int64(len(c.file))), c.thumbnail)
+		if err != nil || (r == nil) != (c.want == nil) {
+			t.Errorf("%s: a picture: %t, %v", c.name, r != nil, err)
+		}
+		if r == nil || c.want == nil {
+			continue
+		}
+
+		got, err := io.ReadAll(r)
+		if err != nil || !bytes.Equal(got[len(jpegHeader(1)):], c.want[len(jpegStart):]) {
+			t.Errorf("%s: got %d bytes for a JPEG of %d, %v", c.name, len(got), len(c.want), err)
+		}
+		if _, err := jpeg.Decode(bytes.NewReader(got)); err != nil || orientation(got) != c.orientation {
+			t.Errorf("%s: orientation %d, %v", c.name, orientation(got), err)
 		}
 	}
-	// The service must not even try to decode a picture that needs gigabytes.
-	if memoryFor(claiming(0xc0, 0x20)) == 0 || memoryFor(claiming(0xc2, 0x20)) > 0 || memoryFor(claiming(0xc0, 0xff)) > 0 {
-		t.Error("the limit must allow 67 megapixels, but not progressive ones, and not 4,000")
-	}
 }
 
-// A photo that was spoiled without a change of its size and time does not get the tile of its good version.
-func TestTileOfOtherVersion(t *testing.T) {
+// The service sends the bytes of a file with a harmless type, and at most one range of them.
+func TestImageBytes(t *testing.T) {
+	const script = `<svg xmlns="http://www.w3.org/2000/svg" onload="alert(1)"/>`
+	const page = "<html><script>alert(1)</script>"
+	small := string(photo(64, 48, 1, nil))
+
 	s := emptySite(t)
-	c, good := s.client(t), string(photo(64, 48, 1, nil))
-	for _, content := range []string{good, strings.Repeat("x", len(good))} {
-		s.write("new", content)
-		os.Chtimes(s.home("new"), yesterday(), yesterday())
-		os.Rename(s.home("new"), s.home("1.jpg"))
-		s.backUp(time.Now())
-		if resp, tile := s.get(t, c, "/restore/image?path=~/1.jpg&size=tile"); (tile != "") != (content == good) {
-			t.Errorf("%s with %d bytes", resp.Status, len(tile))
+	s.write("a.jpg", small)
+	s.write("b.svg", script)
+	s.write("c.jpg", page)
+	s.write("d.MOV", page)
+	s.backUp(time.Now())
+	c := s.client(t)
+
+	for _, want := range []struct{ name, ranges, kind, body string }{
+		{"a.jpg", "", "image/jpeg", small},
+		{"b.svg", "", "application/octet-stream", script},
+		{"c.jpg", "", "application/octet-stream", page},
+		{"d.MOV", "bytes=1-4", "video/mp4", "html"},
+		{"d.MOV", "bytes=1-4,6-7", "video/mp4", page},
+	} {
+		r, err := http.NewRequest(http.MethodGet, s.url+"/restore/image?path=~/"+want.name, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Range", want.ranges)
+		resp, err := c.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		sandboxed := resp.Header.Get("Content-Security-Policy") == sandboxCSP
+		if body := text(t, resp); body != want.body || resp.Header.Get("Content-Type") != want.kind || !sandboxed {
+			t.Errorf("%s %s: %d bytes with %v", want.name, want.ranges, len(body), resp.Header)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func newSite(t *testing.T) *site {
 	s.write(".bashrc", "")
 	s.write("Recipes/bread.md", "Flour, water, salt.\n")
 	for _, name := range []string{"1.jpg", "2.jpg", "3.jpg"} {
-		s.write("Photos/"+name, string(photo(640, 480, 6, photo(16, 12, 1, nil)))+strings.Repeat(" ", quickBytes))
+		s.write("Photos/"+name, string(photo(640, 480, 6, photo(16, 12, 1, nil)))+strings.Repeat(" ", thumbnailBytes))
 	}
 	s.write("Photos/4.jpg", string(claiming(0xc0, 0xff)))
 	s.write("Photos/5.heic", "\x00")

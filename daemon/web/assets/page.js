@@ -1,5 +1,5 @@
 // The script of all views. It makes sure that an open view talks only to its own process, keeps the view up to date,
-// sharpens photos, and handles the keyboard. Everything else works without it.
+// and handles the keyboard. Everything else works without it.
 "use strict";
 
 const { root, process } = document.body.dataset;
@@ -43,7 +43,8 @@ addEventListener("click", hold, true);
 addEventListener("auxclick", hold, true);
 
 // The HTML of the server is safe: all names are escaped, and the security policy forbids inline scripts.
-const policy = window.trustedTypes ? trustedTypes.createPolicy("coffer", { createHTML: (html) => html }) : { createHTML: (html) => html };
+const unchanged = { createHTML: (html) => html, createScriptURL: (address) => address };
+const policy = window.trustedTypes ? trustedTypes.createPolicy("coffer", unchanged) : unchanged;
 
 // doneLife is how many milliseconds a live view keeps the message about the last action.
 const doneLife = 30000;
@@ -141,49 +142,6 @@ function watch() {
   open();
 }
 
-// sharpen replaces the thumbnails of the camera by sharp pictures, from the top of the window downwards. It leaves some
-// of the browser's six connections free, and gives up a picture that is scrolled away.
-function sharpen() {
-  const waiting = new Set();
-  const loading = new Map(); // the new picture for each old one
-  const next = () => {
-    while (!ended && loading.size < 3 && waiting.size > 0) {
-      const old = [...waiting].reduce((a, b) => (a.compareDocumentPosition(b) & Node.DOCUMENT_POSITION_FOLLOWING ? a : b));
-      const sharp = new Image();
-      waiting.delete(old);
-      loading.set(old, sharp);
-      sharp.alt = "";
-      sharp.onload = sharp.onerror = (e) => {
-        watcher.unobserve(old.parentNode);
-        loading.delete(old);
-        if (e.type === "load") old.replaceWith(sharp);
-        next();
-      };
-      sharp.src = old.src.replace("size=quick", "size=tile");
-    }
-  };
-  const watcher = new IntersectionObserver((changes) => {
-    for (const { target, isIntersecting } of changes) {
-      const old = target.querySelector("img");
-      const sharp = loading.get(old);
-      if (isIntersecting) waiting.add(old);
-      else waiting.delete(old);
-      if (sharp && !isIntersecting) {
-        sharp.onload = sharp.onerror = null;
-        sharp.removeAttribute("src");
-        loading.delete(old);
-      }
-    }
-    next();
-  }, { rootMargin: "0px 0px 50% 0px" });
-  for (const img of document.querySelectorAll(".tiles img")) watcher.observe(img.parentNode);
-}
-
-// A file without a picture shows its icon instead.
-const withoutPicture = (img) => img.closest(".tiles, .stage") && (img.hidden = true);
-addEventListener("error", (e) => e.target instanceof HTMLImageElement && withoutPicture(e.target), true);
-for (const img of document.images) if (img.complete && !img.naturalWidth && img.currentSrc) withoutPicture(img);
-
 // choosing lets the user choose files with the mouse, with Shift for a range, and with the keyboard. Each list is one
 // stop of the Tab key. Inside it, the arrow keys move, and Space chooses.
 function choosing(form) {
@@ -258,9 +216,6 @@ addEventListener("keydown", (e) => {
   }
 });
 const chooser = document.querySelector(".choose");
-if (chooser) {
-  choosing(chooser);
-  addEventListener("load", sharpen); // otherwise, the browser waits for all sharp pictures before it calls the view loaded
-}
+if (chooser) choosing(chooser);
 if (!location.hash) focusStart();
 watch();
