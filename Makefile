@@ -28,7 +28,7 @@ build: ## the programs, into bin/
 	CGO_ENABLED=1 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer-vault
 
 .PHONY: restore
-restore: ## recover.html and the restore program for this system, into bin/restore/; "coffer heirs" copies them to disks
+restore: ## the page and the restore program for disks, into bin/restore/; downloads the HEIC decoder once, unless LIBHEIF=no
 	VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
 
 .PHONY: demo
@@ -45,7 +45,7 @@ test: need-test tools check-fast ## all tests, with short searches
 
 # the tests in internal/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
-SLOW := TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
+SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: test-race test-programs test-bindings test-packages test-kernel test-searches ## test-race, test-programs, test-bindings, test-packages, test-kernel and test-searches
@@ -56,7 +56,7 @@ test-race: need-test tools ## the tests of the packages with the race detector
 
 .PHONY: test-programs
 test-programs: need-test tools sdks ## all client programs of the gateway, containers, and other slow tests of whole programs
-	@.ci/need docker-compose firefox-esr
+	@.ci/need docker-compose firefox-esr libavcodec59
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./daemon/web

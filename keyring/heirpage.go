@@ -13,39 +13,12 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// LetterFolder is at the top of a folder that is backed up. It contains LetterFile, the owner's letter to the heirs.
-const LetterFolder, LetterFile = "For my family", "Letter.txt"
-
-// Letter is the text of LetterFile until the owner answers its questions.
-const Letter = `Dear family,
-
-The PIN of my phone, and of its SIM card:
-
-The password of my computer:
-
-The password of my password manager, and of my e-mail:
-
-My banks and insurances:
-
-Contracts and subscriptions to cancel:
-
-My will and my other papers are here:
-
-Please tell these people:
-
-What else I want to say:
-
-
-(While you fill this in: any two of the three people can read this file today, if they get the disk.
-If a password must stay secret until then, write where its paper is.)
-`
-
 // HeirPage is the text on the printed sheets of the heirs.
 type HeirPage struct {
 	Owner   string   // such as "Anna"
 	People  []string // name and telephone number of each of the [Heirs]
 	Place   string   // where the disk is, in the owner's words
-	Folders []string // of the disks that contain recover.html; none if it is at the top
+	Folders []string // of the disks that contain "Open the photos.html"; none if it is at the top
 	Made    time.Time
 }
 
@@ -69,10 +42,10 @@ func latin(text string) string {
 	return strings.Join(words, " ")
 }
 
-// PDF returns one page of A4 with the numbers of s, in the largest type that fits.
+// PDF returns one page with the numbers of s, in the largest type that fits.
 func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
 	for size := 13.5; size >= 12; size -= 0.5 {
-		if f := h.draw(s, size); f.PageNo() == 1 && f.GetY() < 272 { // letter paper is 279 mm long
+		if f := h.draw(s, size); f.PageNo() == 1 {
 			var b bytes.Buffer
 			err := f.Output(&b)
 			return b.Bytes(), err
@@ -124,8 +97,8 @@ func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
 	step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
 	step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
 	write("B", size, 7, "If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
-	step(4, "Open the disk%s. Double-click the file “recover” or “recover.html”. A page appears, and guides you. If not, open “READ ME”. "+
-		"You cannot break anything, and someone you trust may help you.", folder)
+	step(4, "Open the disk%s. Double-click the file “Open the photos”. A page appears, and guides you. "+
+		"If not, open “READ ME”. You cannot break anything, and someone you trust may help you.", folder)
 	step(5, "The page asks for the nine numbers of two sheets. These are yours:")
 	for i := range SheetNumbers {
 		if i%3 == 0 {

@@ -124,9 +124,9 @@ const programsFolder = "restore"
 
 var (
 	// programName matches the names of coffer's restore programs.
-	programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|recover\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+	programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|open the photos\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
 	// lookalike matches other programs that a person would take for one of them.
-	lookalike = regexp.MustCompile(`^(?i)(restore|recover|read ?me).*\.` +
+	lookalike = regexp.MustCompile(`^(?i)(restore|recover|read ?me|open.*photo).*\.` +
 		`(app|bat|cmd|com|command|desktop|exe|hta|html?|jar|js|lnk|msi|ps1|py|scr|sh|url|vbs)$`)
 )
 

@@ -23,11 +23,12 @@ func TestProgramsKeepUsersFiles(t *testing.T) {
 func TestPlantedPrograms(t *testing.T) {
 	dir := t.TempDir()
 	testuser.Shell(t, dir, `mkdir -p own/restore; touch own/restore/Linux-x86_64 "own/READ ME.txt"; cp -r own disk
-		touch disk/{restore.bat,Recover-files.CMD,"READ ME.txt.exe",restore/run.command}`)
+		touch disk/{restore.bat,Recover-files.CMD,"READ ME.txt.exe",restore/run.command}
+		touch disk/{"Open the photos.exe","Open photos.html"}`)
 	for _, want := range []bool{true, false} {
 		if changed, err := copyPrograms(dir+"/own", dir+"/disk"); changed != want || err != nil {
 			t.Fatalf("%t, %v", changed, err)
 		}
 	}
-	testuser.Shell(t, dir, `diff -r -x '*.old' own disk && test $(find disk -name '*.old' | wc -l) = 4`)
+	testuser.Shell(t, dir, `diff -r -x '*.old' own disk && test $(find disk -name '*.old' | wc -l) = 6`)
 }

@@ -5,6 +5,7 @@
 #   GOOS, GOARCH   the system; default this one
 #   FORMATS        default "deb rpm tar.gz image"
 #   RESTORE        build coffer-restore for these systems, for example "linux/amd64 windows/amd64"
+#   LIBHEIF        "no" leaves out the decoder for HEIC photos
 #   VERSION        default the version of the last tag
 #   TOOLS          the folder with the programs nfpm, cyclonedx-gomod and image
 set -euo pipefail

@@ -10,7 +10,7 @@ description: |
   End-to-end encrypted backup
   Backs up your files to disks and buckets, and encrypts them first. It also
   encrypts what S3 programs store. To start it, run "coffer setup".
-license: Apache-2.0
+license: Apache-2.0 AND LGPL-3.0-only # the second one is for libheif
 section: utils
 priority: optional
 recommends: [openssh-client] # for sftp:// targets

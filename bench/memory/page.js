@@ -38,7 +38,8 @@ async function main() {
 	for (const folder of entries.filter(entry => entry.dir).slice(0, 3)) {
 		await program.list(folder.id);
 	}
-	const blob = await program.read(entries.find(entry => entry.name === "letter").id, () => {});
+	const wanted = entries.find(entry => entry.name === "letter");
+	const blob = await program.read(wanted.id, 0, wanted.size, () => {});
 	assert.equal(await blob.text(), letter);
 
 	console.log(instance.exports.mem.buffer.byteLength, (process.cpuUsage().user / 1e6).toFixed(1));

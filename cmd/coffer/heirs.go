@@ -113,7 +113,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	}
 
 	ready := "The sheets are ready. Give each person one sheet, and destroy any earlier ones.\n" +
-		"  Try it once: plug the disk into another computer, and open recover.html there."
+		`  Try it once: plug the disk into another computer, and double-click "Open the photos" there.`
 	if letter != "" {
 		ready += "\n  Your family needs more than photos. Answer the questions in " + config.FolderName(letter)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-var pictures = flag.String("pictures", "", "TestRecoverPage writes pictures of the sheets and of each step into this folder")
+var pictures = flag.String("pictures", "", "the tests of recover.html and of photos write pictures into this folder")
 
 // photo returns a JPEG file with a landscape.
 func photo(n int) string {
@@ -50,7 +50,7 @@ func TestRecoverPage(t *testing.T) {
 	m.Sh("head -c 3M /dev/urandom >docs/Recipes/damaged.pdf; find PHOTOS/repo/*/packs -type f >before")
 	m.coffer("backup")
 	m.Sh(`pack=$(ls -S $(find PHOTOS/repo/*/packs -type f | grep -vFf before) | head -1); printf damage | dd conv=notrunc status=none bs=1 seek=1500000 of=$pack
-		test $(stat -c %s PHOTOS/recover.html) -lt 6000000`)
+		test $(stat -c %s PHOTOS/*.html) -lt 7000000`)
 
 	ctx := browse(t)
 	do := func(steps ...chromedp.Action[chromedp.Void]) {
@@ -97,13 +97,13 @@ func TestRecoverPage(t *testing.T) {
 	var requests atomic.Int32
 	go func(all iter.Seq2[network.EventRequestWillBeSent, error]) {
 		for r, err := range all {
-			if err == nil && !regexp.MustCompile(`^blob:|^file:.*/recover.html$`).MatchString(r.Request.URL) {
+			if err == nil && !regexp.MustCompile(`^blob:|^file:.*/Open%20the%20photos.html$`).MatchString(r.Request.URL) {
 				requests.Add(1)
 			}
 		}
 	}(chromedp.Events(ctx, network.RequestWillBeSent))
 
-	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.Path("PHOTOS/recover.html")))
+	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)))
 	sees("click “PHOTOS”")
 	wait(`disk.dispatchEvent(new Event("cancel"))`)
 	sees("Nothing was chosen")
@@ -121,8 +121,11 @@ func TestRecoverPage(t *testing.T) {
 	sees("compare all")
 	types(sheets[1][0])
 	sees("SIM card: 1948")
+	wait(`document.querySelector("#view pre").innerText === "Dear family,\n\nThe PIN of my phone, and of its SIM card: 1948"`)
 
 	press("Photos and films", "")
+	sees("7 photos and 1 film.")
+	press("2021", "")
 	wait(`document.querySelectorAll(".photos canvas").length >= 4`)
 	sees("Save all of 2021")
 	press("IMG_1.jpg", "")
@@ -132,10 +135,11 @@ func TestRecoverPage(t *testing.T) {
 	saved("IMG_1.jpg", "cmp IMG_1.jpg ../docs/Pictures/IMG_1.jpg")
 	press("Close", "")
 	press("Wedding.mp4", "")
-	sees("This is a film")
+	sees("This browser cannot play this film")
 	press("Save on this computer", "")
 	saved("Wedding.mp4", "cmp Wedding.mp4 ../docs/Pictures/Wedding.mp4; rm Wedding.mp4")
 	press("Close", "")
+	press("All years", "")
 	press("Save all years", "")
 	sees("“Photos.zip” is in the folder")
 	saved("Photos.zip", "python3 -m zipfile -e Photos.zip .; test $(find 2021 -iname 'img_0*' | wc -l) = 2; cmp 2019/IMG_5.jpg ../docs/Pictures/IMG_5.jpg; ls 2021/*' (2).jpg'")
@@ -153,7 +157,7 @@ func TestRecoverPage(t *testing.T) {
 	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
 
 	// The paper key works, too. The user may also choose a folder above the backups.
-	do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS/recover.html")), chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Home}))
+	do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)), chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Home}))
 	wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.Sh("cat paper.key")))
 	press("Open", "")
 	sees("SIM card: 1948")

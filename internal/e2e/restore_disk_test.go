@@ -8,6 +8,9 @@ import (
 	"coffer/internal/testuser"
 )
 
+// pageOnDisk is the name of recover.html on a disk.
+const pageOnDisk = "Open the photos.html"
+
 // install puts coffer and the restore programs below ~/usr, as a package does.
 func (m *machine) install() {
 	m.T.Helper()
@@ -47,11 +50,11 @@ func TestDiskRestoresItself(t *testing.T) {
 	m.Sh(`cd disk/docs; test "$(cat README %72eadme 'at 12%3A00')" = "READMEreadmeat 12:00"; test -e %FF; rm -r ../docs`)
 
 	// Someone changes the programs. The next backup puts the real ones back, and keeps the user's files.
-	const same = `diff -r -x notes usr/lib/coffer/restore/restore disk/restore; for f in recover.html restore.sh "READ ME.txt"; do cmp "usr/lib/coffer/restore/$f" "disk/$f"; done
+	const same = `diff -r -x notes usr/lib/coffer/restore/restore disk/restore; for f in "Open the photos.html" restore.sh "READ ME.txt"; do cmp "usr/lib/coffer/restore/$f" "disk/$f"; done
 		test ! -e disk/restore.exe; test -e disk/restore/notes`
 	for _, change := range []string{
 		`echo mine >disk/restore/notes; echo steal >disk/restore.sh`,
-		`sed -i 's/default-src/img-src/' disk/recover.html`,
+		`sed -i 's/default-src/img-src/' disk/Open*.html`,
 		`printf X | dd conv=notrunc status=none bs=1 seek=99999 of=$(echo disk/restore/Linux-*)`,
 		`rm disk/restore.sh "disk/READ ME.txt"; echo steal | tee disk/RESTORE.EXE disk/restore/Darwin-arm64`,
 		`echo newer >>"usr/lib/coffer/restore/READ ME.txt"`,
