@@ -280,7 +280,7 @@ func TestLostFiles(t *testing.T) {
 	}
 }
 
-// A laptop was replaced by one with another name. The heirs get one machine, and no file of the old one is out of reach.
+// A laptop was replaced by one with another name. The heirs get one machine, and lose no file of the old one.
 func TestReplacedMachine(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -297,9 +297,11 @@ func TestReplacedMachine(t *testing.T) {
 	keys := key.Repository(seal.NewStoreID())
 	save := func(state, host, path string) *backup.Snapshot {
 		t.Helper()
-		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys, StateDir: state})
+		objects := keyring.Repository(bucket, keys.Store())
+		repo, err := backup.Open(backup.Config{Bucket: objects, Keys: keys, StateDir: state})
 		must(err)
-		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: host, Sources: []string{home, music}})
+		options := backup.BackupOptions{Source: path, Path: path, Host: host, Sources: []string{home, music}}
+		s, _, err := repo.Backup(t.Context(), options)
 		must(err)
 		return s
 	}

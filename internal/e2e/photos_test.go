@@ -70,7 +70,7 @@ type album struct {
 	files map[string]string // the content of each file in docs
 }
 
-// testPhotos shows the album on both pages. advice is a part of what recover.html must say about the browser's question.
+// testPhotos shows the album on both pages. recover.html must give the advice about the browser's question.
 func testPhotos(t *testing.T, w window, advice string) {
 	a := &album{parent: parent{newMachine(t)}, window: w, files: albumFiles(t)}
 	a.install()
@@ -137,8 +137,8 @@ const hostileLibheif = `Promise.allSettled([
 ].map((attempt) => attempt())).then((all) => postMessage([...new Set(all.map((a) => a.status))].join()));
 function libheif() { return { _malloc() {} }; }`
 
-// describePicture is a function that returns the size of the picture in an element and whether it is upright, or the reason
-// why there is none.
+// describePicture is a function that returns the size of the picture in an element and whether it is upright, or
+// the reason why there is none.
 const describePicture = `((element) => {
 	const picture = element.querySelector("canvas, video") ?? element.querySelector("img[aria-label]");
 	if (!picture) return element.querySelector(".why, .note, .nothing:not([hidden]) p")?.textContent ?? "nothing yet";

@@ -31,7 +31,7 @@ function fileOf(element) {
   return file;
 }
 
-// sharpen covers the thumbnails of the camera with sharp pictures. It leaves some of the browser's six connections free.
+// sharpen covers the thumbnails of the camera with sharp pictures. It leaves some connections free.
 function sharpen() {
   const grid = new media.Grid(3);
   for (const link of document.querySelectorAll(".tiles [data-url]")) grid.add(link.parentNode, fileOf(link), link);
