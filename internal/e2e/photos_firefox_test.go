@@ -13,7 +13,7 @@ func TestPhotosInFirefox(t *testing.T) {
 	t.Parallel()
 	tab := testfirefox.Start(t)
 	must(t, tab.Resize(wideWindow, tallWindow))
-	testPhotos(t, firefox{tab}, "The blue button and the Enter key mean Cancel")
+	testPhotos(t, firefox{tab}, "the blue button and the Enter key mean Cancel")
 }
 
 // firefox is a [window].

@@ -77,7 +77,7 @@ func testPhotos(t *testing.T, w window, advice string) {
 	for name, content := range a.files {
 		a.Write("docs/"+name, content)
 	}
-	a.Sh("mkdir disk; find docs -type f -exec touch -d 2024-06-01T12:00 {} +")
+	a.Sh("mkdir disk; find docs -type f -exec touch -d 2024-06-01T12:00 {} +; touch docs/Copies/renamed.heic")
 	a.coffer("setup", "--yes", "--folder", a.Path("docs"), "--target", a.Path("disk"), "--paper-key", a.Path("paper.key"))
 	a.coffer("backup")
 
