@@ -73,6 +73,8 @@ func (b *tab) fits(l look, name string) {
 // browser reports an error or a violation of the policy. COFFER_SCREENSHOTS=DIR also saves pictures, in more sizes,
 // light and dark.
 func TestBrowser(t *testing.T) {
+	// Both sites must outlive the browser, which would report that they do not answer.
+	empty := emptySite(t)
 	s := newSite(t)
 	b := newTab(t)
 	b.signIn(s)
@@ -100,7 +102,7 @@ func TestBrowser(t *testing.T) {
 	}
 	show("/restore/file?path=~/Recipes/cake.md", "away-file")
 	show("/restore?path=~/Photos", "away-folder")
-	b.signIn(emptySite(t))
+	b.signIn(empty)
 	show("/restore", "first-backup")
 }
 

@@ -47,7 +47,7 @@ const unchanged = { createHTML: (html) => html, createScriptURL: (address) => ad
 const policy = window.trustedTypes ? trustedTypes.createPolicy("coffer", unchanged) : unchanged;
 
 // doneLife is how many milliseconds a live view keeps the message about the last action.
-const doneLife = 30000;
+const doneLife = 120000;
 
 // refresh loads a live view again, unless the user has opened a menu or is typing.
 async function refresh() {
