@@ -27,7 +27,9 @@ type object = map[string]any
 func Start(t testing.TB) *Tab {
 	t.Helper()
 	const origin = "http://localhost"
-	m := testuser.New(t)
+
+	// Firefox sometimes crashes while it quits. Its crash reporter would then write files after the test.
+	m := testuser.New(t, "MOZ_CRASHREPORTER_DISABLE=1")
 	m.Write("profile/user.js", "")
 	p := m.Start("firefox-esr", "--headless", "--profile", m.Path("profile"),
 		"--remote-debugging-port", "0", "--remote-allow-origins", origin)
