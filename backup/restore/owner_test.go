@@ -4,7 +4,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
+
+	"coffer/backup/report"
 )
 
 // A restore says who owns the files of an account that this machine does not have. The test must run as root.
@@ -41,5 +44,47 @@ func TestNewOwners(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		})
+	}
+}
+
+// The folder of the backup gets its owner by name, like the files in it. The test must run as root.
+func TestOwnerOfTopFolder(t *testing.T) {
+	const daemon, free = 1, 54321
+	f := newFixture(t)
+	must(t, os.Chown(f.dir, free, 0))
+	f.backup()
+	restore := func(user string) (owner uint32, changes []report.NewOwner) {
+		to := filepath.Join(t.TempDir(), "copy")
+		f.saved.Users = map[uint32]string{free: user}
+		changes = f.restore(func(o *Options) { o.To = to }).NewOwners
+		info, err := os.Stat(to)
+		must(t, err)
+		return info.Sys().(*syscall.Stat_t).Uid, changes
+	}
+
+	if owner, changes := restore("daemon"); owner != daemon || len(changes) > 0 {
+		t.Errorf("the folder of daemon belongs to %d; new owners: %v", owner, changes)
+	}
+	if _, changes := restore("anna"); len(changes) != 1 || changes[0].Was != "anna" {
+		t.Errorf("new owners of the folder of anna: %v", changes)
+	}
+}
+
+// A copy of one file says nothing about the owner of its folder, which is not restored. The test must run as root.
+func TestOwnerOfStrippedFolder(t *testing.T) {
+	const free = 54321
+	f := newFixture(t)
+	f.write(map[string]string{"shared/diary": "dear"})
+	must(t, os.Chown(filepath.Join(f.dir, "shared"), free, 0))
+	f.backup()
+	f.saved.Users = map[uint32]string{free: "anna"}
+
+	got := f.restore(func(o *Options) {
+		o.To = t.TempDir()
+		o.Paths = []string{"shared/diary"}
+		o.Strip = true
+	})
+	if got.Files != 1 || len(got.NewOwners) > 0 {
+		t.Errorf("%d files; new owners: %v", got.Files, got.NewOwners)
 	}
 }

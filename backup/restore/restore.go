@@ -248,7 +248,10 @@ func (x *restorer) plan(ctx context.Context) error {
 	if len(x.o.Paths) == 0 {
 		inPlace := x.o.To == x.saved.Place && !x.o.Merge
 		if !x.saved.Single && (x.made || inPlace) {
-			x.top.e = x.saved.Root
+			root := *x.saved.Root
+			root.Xattrs = slices.Clone(root.Xattrs)
+			x.owners.apply(&root, &x.log, x.top.path)
+			x.top.e = &root
 		}
 		return x.children(ctx, x.top, x.saved.Root, "")
 	}
@@ -279,7 +282,9 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 			return fmt.Errorf("%q: %w", p, err)
 		}
 		child.Name = x.nameHere(ctx, &e, name)
-		x.owners.apply(&child, &x.log, tree.Join(at.path, name))
+		if last || !x.o.Strip {
+			x.owners.apply(&child, &x.log, tree.Join(at.path, name))
+		}
 		e, rel = child, tree.Join(rel, name)
 		if e.Name != name && (!x.o.Strip || last && e.Type != tree.Dir) {
 			x.log.Renamed(tree.Join(at.path, name), e.Name)
