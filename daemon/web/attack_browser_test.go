@@ -50,6 +50,7 @@ func testAttacks(t *testing.T, tabFor func(*testing.T) browser) {
 		{"stranger takes port", oldTabFollowsNoStranger},
 		{"silent stranger takes port", clickFollowsNoStranger},
 		{"slow answer", clickWaitsForProcess},
+		{"two windows", secondStreamOpens},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
 			c := &scene{t: t, service: s.service, port: newPort(t), browser: tabFor(t)}
@@ -288,4 +289,12 @@ func clickWaitsForProcess(c *scene) {
 	c.signIn()
 	c.clickDuringSilence(c.page.ServeHTTP)
 	c.wait(`document.title.startsWith("Settings")`)
+}
+
+// Each visible window needs its own stream, or its clicks wait for ever. A browser may let a request wait until its
+// cache has the whole answer to an equal request.
+func secondStreamOpens(c *scene) {
+	c.signIn()
+	c.wait(`(proven = false, listen(new AbortController().signal), true)`)
+	c.wait(`proven`)
 }

@@ -97,7 +97,8 @@ async function listen(signal) {
   let failures = 0;
   while (!ended && !signal.aborted) {
     try {
-      const events = (await ask(`${root}/events`, { signal })).body.getReader();
+      // With its cache, Firefox would wait for the end of the stream in another window.
+      const events = (await ask(`${root}/events`, { signal, cache: "no-store" })).body.getReader();
       failures = 0;
       lost.hidden = true;
       proven = true;
