@@ -28,8 +28,9 @@ build: ## the programs, into bin/
 	CGO_ENABLED=1 go build $(GOFLAGS_BUILD) -o $(BIN)/ ./cmd/coffer-vault
 
 .PHONY: restore
-restore: ## the page and the restore program for disks, into bin/restore/; downloads the HEIC decoder once, unless LIBHEIF=no
-	VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
+restore: ## the page and the restore program for disks, into bin/restore/; tries to download the HEIC decoder once
+	LIBHEIF=$(or $(LIBHEIF),optional) VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) \
+	  packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
 
 .PHONY: demo
 demo: need-demo ## the story: back up, lose the laptop, recover by password, ten wrong guesses

@@ -23,11 +23,10 @@ verified() { [[ -f $1 && $(sha256sum <"$1") == "$sha256 "* ]]; }
 # download DIR puts the package into DIR. It prefers npm, because npm knows the user's mirror of the registry.
 download() {
 	if command -v npm >/dev/null; then
-		(cd "$1" && npm pack --silent --ignore-scripts "libheif-js@$version" >/dev/null)
-		return
+		(cd "$1" && npm pack --loglevel=error --ignore-scripts "libheif-js@$version" >/dev/null) && return
 	fi
 	command -v curl >/dev/null || .ci/need curl ca-certificates || return
-	curl --fail --silent --show-error --location --retry 3 --output "$1/$name" "$address"
+	curl --fail --silent --show-error --location --connect-timeout 20 --retry 3 --output "$1/$name" "$address"
 }
 
 if ! verified "$archive"; then
