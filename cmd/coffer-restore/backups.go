@@ -26,7 +26,8 @@ import (
 type saved struct {
 	*backup.Snapshot
 	repo    *backup.Repo
-	machine string // the newest Host of its machine; perhaps with a number, see separate
+	host    string // the newest Host of its machine
+	machine string // the name that the user sees; see present and separate
 
 	all  []choose.Backup // of its machine in repo
 	part choose.Part
@@ -101,11 +102,25 @@ func present(repo *backup.Repo, all []*backup.Snapshot) []saved {
 
 	var list []saved
 	for _, own := range slices.Backward(machines) {
-		for _, b := range slices.Backward(choose.Present(own, time.Time{})) {
-			list = append(list, saved{Snapshot: b.Snapshot, repo: repo, machine: own[0].Host, all: own})
+		folders := choose.Present(own, time.Time{})
+		for _, b := range slices.Backward(folders) {
+			s := saved{Snapshot: b.Snapshot, repo: repo, host: own[0].Host, machine: own[0].Host, all: own}
+			if b.Host != s.host && hiddenBySuccessor(b, folders) {
+				s.machine = b.Host
+				s.all = slices.DeleteFunc(slices.Clone(own), func(o choose.Backup) bool { return !b.Continues(o.Snapshot) })
+			}
+			list = append(list, s)
 		}
 	}
 	return list
+}
+
+// hiddenBySuccessor reports whether a later machine saves a folder around that of b instead. No loss shows whether the
+// files of b have ever reached this machine, so b stays under the name of its own machine.
+func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
+	return slices.ContainsFunc(folders, func(outer choose.Backup) bool {
+		return !b.Continues(outer.Snapshot) && choose.Within(outer.Covers(), b.Covers()) && !outer.Lists(b.Source)
+	})
 }
 
 // top returns the path of the top directory of s. The output of a command has this path only in the name of its source.
@@ -122,8 +137,7 @@ func plan(ctx context.Context, list []saved) contents {
 	var c contents
 	hosts := make(map[string][]choose.Backup)
 	for _, s := range list {
-		host := s.all[0].Host
-		hosts[host] = append(hosts[host], choose.Backup{Snapshot: s.Snapshot})
+		hosts[s.host] = append(hosts[s.host], choose.Backup{Snapshot: s.Snapshot})
 
 		// A backup with a newer key may have replaced some sources in this repository.
 		own := slices.DeleteFunc(slices.Clone(s.all), func(b choose.Backup) bool {

@@ -336,3 +336,54 @@ func TestReplacedMachine(t *testing.T) {
 		t.Error("the replaced laptop was restored, too")
 	}
 }
+
+// The old laptop saved only its pictures. The new one saves its whole home, which has never had these pictures.
+func TestFolderInsideThatOfSuccessor(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk, home, music, to := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
+	pictures := filepath.Join(home, "Pictures")
+	bucket, err := folder.Create(disk)
+	must(err)
+	defer bucket.Close()
+
+	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	save := func(state, host, path string, sources ...string) *backup.Snapshot {
+		t.Helper()
+		repo, err := backup.Open(backup.Config{
+			Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys, StateDir: state,
+		})
+		must(err)
+		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: host, Sources: sources})
+		must(err)
+		return s
+	}
+
+	oldState, newState := t.TempDir(), t.TempDir()
+	testfiles.Write(t, music, "song", "la")
+	testfiles.Write(t, pictures, "wedding.jpg", "old photo")
+	save(oldState, "old-laptop", music, pictures, music)
+	must(snapshot.Continue(newState, save(oldState, "old-laptop", pictures, pictures, music), time.Time{}))
+
+	must(os.RemoveAll(pictures))
+	testfiles.Write(t, pictures, "cat.jpg", "new photo")
+	save(newState, "new-laptop", home, home, music)
+
+	all, err := openBackups(t.Context(), bucket, key)
+	must(err)
+	must(new(restorer).restore(t.Context(), all, to))
+	for file, want := range map[string]string{
+		filepath.Join("old-laptop", pictures, "wedding.jpg"): "old photo",
+		filepath.Join("new-laptop", pictures, "cat.jpg"):     "new photo",
+		filepath.Join("new-laptop", music, "song"):           "la",
+	} {
+		if got, err := os.ReadFile(filepath.Join(to, file)); string(got) != want {
+			t.Errorf("%s: got %q, %v, want %q", file, got, err, want)
+		}
+	}
+}
