@@ -322,7 +322,9 @@ var inherited = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
 // judgeInheritance judges the files that coffer-restore has written from a disk.
 func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 	hasDamage := d.damaged || w.copiedDamage
-	lacksFiles := w.lacksBackupOn(d) || (w.accident && w.missedVersions(d))
+
+	// A replaced machine does not know the pins of its successor, so its [keep] may delete the backups of a loss.
+	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.missedVersions(d) || w.twin))
 	w.requireCause(r, hasDamage || lacksFiles || w.interrupted || w.hasNested() || w.cardWasAway)
 	if r.status != exitOK {
 		return
