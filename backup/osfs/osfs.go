@@ -52,6 +52,9 @@ func IsZFSControl(name string, children []string) bool {
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)
 
+// Self returns the effective user and group of this process.
+func Self() (uid, gid uint32) { return uint32(os.Geteuid()), uint32(os.Getegid()) }
+
 // OwnerError means that this process may not give a file to its owner, or that the disk cannot store the owner.
 type OwnerError struct {
 	UID, GID uint32 // that the file has instead

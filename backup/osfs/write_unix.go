@@ -5,7 +5,6 @@ package osfs
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -15,7 +14,7 @@ import (
 	"coffer/backup/tree"
 )
 
-var processIDs = sync.OnceValues(func() (uint32, uint32) { return uint32(os.Geteuid()), uint32(os.Getegid()) })
+var processIDs = sync.OnceValues(Self)
 
 // Mkdir makes a directory that only its owner may use.
 func (d *Dir) Mkdir(name string) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -36,9 +35,10 @@ type idMap struct {
 }
 
 func newOwners(users, groups map[uint32]string) *owners {
+	uid, gid := osfs.Self()
 	o := &owners{
-		users:  idMap{kind: "user", self: uint32(os.Geteuid()), names: users, name: osfs.UserName, id: osfs.UserID},
-		groups: idMap{kind: "group", self: uint32(os.Getegid()), names: groups, name: osfs.GroupName, id: osfs.GroupID},
+		users:  idMap{kind: "user", self: uid, names: users, name: osfs.UserName, id: osfs.UserID},
+		groups: idMap{kind: "group", self: gid, names: groups, name: osfs.GroupName, id: osfs.GroupID},
 	}
 	for _, m := range []*idMap{&o.users, &o.groups} {
 		m.known = make(map[uint32]uint32)
