@@ -49,7 +49,7 @@ func TestTyping(t *testing.T) {
 	s.Types("correct horse")
 	s.Reads("✗ .*\r\nPress Enter to use your password")
 	s.Types("")
-	s.Reads("127.0.0.1:1 does not answer")
+	s.Reads("No server answers at 127.0.0.1:1")
 	s = start()
 	for _, line := range keyring.Paper(seal.NewKey()) {
 		s.Types(line)
