@@ -118,7 +118,8 @@ func (w *world) explainsGap(g backup.Gap) bool {
 	case "no backup":
 		return w.lacksBackup()
 	case "newer":
-		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || w.cardWasAway || w.partlyRecovered
+		lacksContent := w.cardWasAway || w.copiedDamage
+		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || lacksContent || w.partlyRecovered
 	case "offline":
 		return w.anyDrive((*drive).inDrawer) || (w.nasInSettings && strings.Contains(g.Text, nas))
 	case "never saved":
