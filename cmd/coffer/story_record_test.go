@@ -368,7 +368,9 @@ func (w *world) justReplaced(b *madeBackup) bool {
 	for _, next := range w.backups[slices.Index(w.backups, b)+1:] {
 		if next.disk == b.disk && next.folder == b.folder {
 			logChanged := !b.at.After(w.logDeleted) && isIn(busyLog, b.folder)
-			return time.Since(next.at) <= time.Hour && (logChanged || !maps.Equal(next.moment.files, b.moment.files))
+			rawLeftOut := next.moment.skipsRaw && !b.moment.skipsRaw && b.folder == docs
+			filesChanged := !maps.Equal(next.moment.files, b.moment.files)
+			return time.Since(next.at) <= time.Hour && (logChanged || rawLeftOut || filesChanged)
 		}
 	}
 	return false

@@ -368,7 +368,9 @@ func (w *world) repair(int) {
 
 // accept gives up the files of an accident. Afterwards, coffer must not mention it again.
 func (w *world) accept(int) {
-	if w.picsAway || w.cardAway {
+	// Only a backup records her answer.
+	canBackUp := w.anyDrive(func(d *drive) bool { return d.plugged && !d.full })
+	if w.picsAway || w.cardAway || !canBackUp {
 		return
 	}
 
