@@ -45,12 +45,7 @@ func CheckDrive(ctx context.Context, drive Drive) error {
 	check := &driveCheck{drive: drive, folder: checkFolder + strings.ToLower(rand.Text()) + "/"}
 	err := check.run(ctx)
 	cleanupErr := check.cleanUp(ctx)
-
-	err = cmp.Or(err, cleanupErr)
-	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("%w: %w", ErrCanceled, ctx.Err())
-	}
-	return err
+	return coded(ctx, cmp.Or(err, cleanupErr))
 }
 
 // driveCheck is one run of [CheckDrive].

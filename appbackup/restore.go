@@ -61,7 +61,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return err
 		}
 		if again.ID != chosen.ID {
-			return fmt.Errorf("%w: another phone has made a newer backup meanwhile; repeat the call", ErrBusy)
+			return fmt.Errorf("%w: the old phone has made a backup during the download; repeat the call", ErrBusy)
 		}
 
 		if err := snapshot.Continue(c.dir, newest, time.Time{}); err != nil {
