@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/human"
 )
 
@@ -16,6 +17,7 @@ import (
 type meter struct {
 	name  string
 	out   io.Writer
+	page  ask.Face // if not nil, it shows the progress instead of out
 	json  bool
 	bar   bool
 	every time.Duration
@@ -28,7 +30,7 @@ type progressLine struct {
 }
 
 func (a *app) meter(name string) *meter {
-	m := &meter{name: name, out: a.err, json: a.json, every: time.Minute, last: time.Now()}
+	m := &meter{name: name, out: a.err, page: a.page, json: a.json, every: time.Minute, last: time.Now()}
 	if !a.json && a.terminal() {
 		m.bar, m.every = true, 200*time.Millisecond
 	}
@@ -37,6 +39,10 @@ func (a *app) meter(name string) *meter {
 
 // update shows new numbers. It ignores errors, because they must not stop a backup.
 func (m *meter) update(p backup.Progress) {
+	if m.page != nil {
+		m.page.Progress(m.name+": "+progressText(p), p.Bytes, p.AllBytes)
+		return
+	}
 	if time.Since(m.last) < m.every {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 )
 
@@ -20,6 +21,9 @@ type app struct {
 	configFile string // --config
 	json       bool   // --json
 	visiting   bool   // this machine is not set up, and the command must change neither it nor a target
+
+	// page is the face of a flow that runs without a terminal. Flows use [app.question], and never look at it.
+	page ask.Face
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks, buckets and SSH servers.

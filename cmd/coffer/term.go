@@ -101,7 +101,9 @@ func isTerminal(f any) bool {
 }
 
 // interactive reports whether a person can answer questions.
-func (a *app) interactive() bool { return !a.json && isTerminal(a.in) && isTerminal(a.err) }
+func (a *app) interactive() bool {
+	return a.page != nil || (!a.json && isTerminal(a.in) && isTerminal(a.err))
+}
 
 // printJSON prints the result of a command.
 func (a *app) printJSON(v any) error {

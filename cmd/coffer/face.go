@@ -1,0 +1,79 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"sync"
+
+	"coffer/internal/ask"
+	"coffer/upstream/retry"
+)
+
+// question asks with the face of this run.
+func (a *app) question(ctx context.Context, q ask.Question) (ask.Answer, error) {
+	return ask.Ask(ctx, a.face(), q)
+}
+
+// pick asks for one of some choices, and returns its value.
+func (a *app) pick(ctx context.Context, title, text string, choices ...ask.Choice) (string, error) {
+	answer, err := a.question(ctx, ask.Question{Title: title, Text: text, Choices: ask.Among(choices...)})
+	return firstArg(answer), err
+}
+
+// working says what takes time until the next question.
+func (a *app) working(what string) { a.face().Progress(what, 0, 0) }
+
+// face returns the page that has started this run, or else the terminal.
+func (a *app) face() ask.Face {
+	if a.page != nil {
+		return a.page
+	}
+
+	t := &ask.Terminal{Out: a.err, ReadLine: a.ask, ReadHidden: a.askSecret, ShowError: a.printError}
+	if hasDesktop() {
+		t.ShowPaper = func(ctx context.Context, p ask.Paper) (func(), error) {
+			return openFile(ctx, p.Name+".pdf", p.PDF)
+		}
+	}
+	return t
+}
+
+// flowOf returns a flow that runs do like a command, with any face instead of the terminal.
+func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
+	return func(ctx context.Context, f ask.Face) error {
+		out := &lineWriter{tell: f.Tell}
+		a := &app{out: out, err: out, configFile: configFile, page: f}
+
+		nameSettings := a.watchSettings()
+		err := do(a, retry.Long(ctx))
+		nameSettings()
+
+		if _, remedy := explain(err); err != nil && remedy != "" {
+			return hint(err, remedy)
+		}
+		return err
+	}
+}
+
+// lineWriter calls tell for each complete line.
+type lineWriter struct {
+	tell func(string)
+
+	mu   sync.Mutex
+	rest []byte
+}
+
+func (w *lineWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.rest = append(w.rest, p...)
+	for {
+		line, rest, found := bytes.Cut(w.rest, []byte("\n"))
+		if !found {
+			return len(p), nil
+		}
+		w.tell(string(line))
+		w.rest = rest
+	}
+}

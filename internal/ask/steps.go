@@ -1,0 +1,85 @@
+package ask
+
+import (
+	"context"
+	"errors"
+)
+
+// Step is a part of a flow that can run again. It may only do what an interrupted flow may leave behind.
+type Step struct {
+	Name string // for the user, such as "Place"
+	Run  func(context.Context) error
+}
+
+// position is the state of [Steps].
+type position struct {
+	outer    *position // the steps around these steps, or nil
+	names    []string
+	step     int
+	answered bool  // the running step has received an answer
+	asked    []int // the earlier steps that have received an answer
+	settled  bool
+}
+
+type positionKey struct{}
+
+// positionOf returns the position in ctx. Outside [Steps], there is no way back.
+func positionOf(ctx context.Context) *position {
+	if p, ok := ctx.Value(positionKey{}).(*position); ok {
+		return p
+	}
+	return new(position)
+}
+
+func (p *position) mayGoBack() bool {
+	if p == nil || p.settled {
+		return false
+	}
+	return p.answered || len(p.asked) > 0 || p.outer.mayGoBack()
+}
+
+// Steps runs steps in order, and lets the user go back. Back begins the running step again. From the first question of
+// a step, it returns to the last step that asked. Steps never replays an answer, because that could cost a try of a
+// password.
+//
+// A step may call Steps. Back from the first of the inner questions then leads to the outer steps.
+func Steps(ctx context.Context, steps ...Step) error {
+	outer := positionOf(ctx)
+	p := &position{outer: outer, settled: outer.settled}
+	for _, s := range steps {
+		p.names = append(p.names, s.Name)
+	}
+	ctx = context.WithValue(ctx, positionKey{}, p)
+
+	for p.step < len(steps) {
+		p.answered = false
+		err := steps[p.step].Run(ctx)
+		back := errors.Is(err, ErrBack) && !p.settled
+		switch {
+		case back && p.answered:
+			// The same step begins again.
+		case back && len(p.asked) > 0:
+			last := len(p.asked) - 1
+			p.step = p.asked[last]
+			p.asked = p.asked[:last]
+		case err != nil:
+			return err
+		default:
+			if p.answered {
+				p.asked = append(p.asked, p.step)
+			}
+			p.step++
+		}
+	}
+
+	outer.answered = outer.answered || len(p.asked) > 0
+	return nil
+}
+
+// Settle ends Back for the rest of the flow. Call it with each action that cannot be repeated, such as the use of an
+// invitation.
+func Settle(ctx context.Context) {
+	for p := positionOf(ctx); p != nil; p = p.outer {
+		p.settled = true
+	}
+}

@@ -1,0 +1,238 @@
+package ask
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"coffer/internal/human"
+)
+
+// Terminal is the [Face] for a keyboard. It asks field by field. The line "b" goes back, except in a hidden field,
+// where an empty line does.
+type Terminal struct {
+	Out io.Writer
+
+	// ReadLine and ReadHidden show a prompt, and return the line that the user types, without its end.
+	ReadLine   func(ctx context.Context, prompt string) (string, error)
+	ReadHidden func(ctx context.Context, prompt string) (string, error)
+
+	// ShowError writes a mistake, and what to do about it.
+	ShowError func(error)
+
+	// ShowPaper opens a PDF file on the desktop. Terminal calls remove when the question is answered, also after an
+	// error. ShowPaper is nil if there is no desktop.
+	ShowPaper func(context.Context, Paper) (remove func(), err error)
+}
+
+// backLine is the line that goes back.
+const backLine = "b"
+
+// Tell implements [Face].
+func (t *Terminal) Tell(line string) { fmt.Fprintln(t.Out, human.Printable(line)) }
+
+// Progress implements [Face]. It shows nothing, because the commands have their own bar for long work.
+func (t *Terminal) Progress(string, int64, int64) {}
+
+// Ask implements [Face].
+func (t *Terminal) Ask(ctx context.Context, s Screen) (Answer, error) {
+	if s.Mistake != nil {
+		t.ShowError(s.Mistake)
+	} else {
+		t.introduce(s)
+	}
+
+	for _, paper := range s.Papers {
+		remove := t.show(ctx, paper)
+		defer remove()
+	}
+
+	switch {
+	case s.Choices != nil:
+		return t.choose(ctx, s)
+	case len(s.Fields) == 0:
+		return nil, t.waitForEnter(ctx, s)
+	case s.Fields[0].Kind == Folders:
+		return t.readFolders(ctx, s)
+	default:
+		return t.readFields(ctx, s)
+	}
+}
+
+// introduce writes all that comes before the first prompt.
+func (t *Terminal) introduce(s Screen) {
+	t.Tell("\n" + strings.TrimSpace(s.Title+"\n"+s.Text))
+
+	if len(s.Secret) > 0 {
+		t.Tell("")
+		for _, line := range s.Secret {
+			t.Tell(fmt.Sprintf("  %s   %s", line.Label, line.Text))
+		}
+		t.Tell("")
+	}
+
+	if s.Back && s.Choices == nil {
+		if len(s.Fields) > 0 && s.Fields[0].Kind == Hidden {
+			t.Tell("(An empty line goes back.)")
+		} else {
+			t.Tell("(The line b goes back.)")
+		}
+	}
+}
+
+// show opens a paper. If that fails, the user can still go back or stop.
+func (t *Terminal) show(ctx context.Context, paper Paper) (remove func()) {
+	if t.ShowPaper == nil {
+		t.Tell(fmt.Sprintf("! %q cannot be shown, because there is no desktop.", paper.Name))
+		return func() {}
+	}
+
+	remove, err := t.ShowPaper(ctx, paper)
+	if err != nil {
+		t.ShowError(fmt.Errorf("showing %q: %w", paper.Name, err))
+	}
+	return remove
+}
+
+func (t *Terminal) readTrimmed(ctx context.Context, prompt string) (string, error) {
+	line, err := t.ReadLine(ctx, human.Printable(prompt))
+	return strings.TrimSpace(line), err
+}
+
+func (t *Terminal) waitForEnter(ctx context.Context, s Screen) error {
+	line, err := t.readTrimmed(ctx, cmp.Or(s.Button, "Continue")+" (Enter): ")
+	if err == nil && s.Back && line == backLine {
+		return ErrBack
+	}
+	return err
+}
+
+// choose reads the number of a choice. An empty line lists the choices again, because they may have changed.
+func (t *Terminal) choose(ctx context.Context, s Screen) (Answer, error) {
+	values := t.list(s)
+	for {
+		line, err := t.readTrimmed(ctx, "> ")
+		if err != nil {
+			return nil, err
+		}
+
+		n, notNumber := strconv.Atoi(line)
+		switch {
+		case line == "":
+			values = t.list(s)
+			continue
+		case line == backLine && s.Back:
+			return nil, ErrBack
+		case notNumber == nil && n >= 1 && n <= len(values):
+			return Answer{values[n-1]}, nil
+		}
+
+		if s.Shortcut != nil {
+			if value, ok := s.Shortcut(line); ok {
+				return Answer{value}, nil
+			}
+		}
+
+		// The line is not repeated, because it may be a secret that was meant for the next question.
+		t.ShowError(fmt.Errorf("this is not in the list; type a number from 1 to %d", len(values)))
+	}
+}
+
+// list writes the choices with numbers, and returns their values in the same order.
+func (t *Terminal) list(s Screen) (values []string) {
+	for _, c := range s.Choices() {
+		if c.Prints && t.ShowPaper == nil {
+			continue
+		}
+		if c.Value == "" {
+			t.Tell(fmt.Sprintf("     %s, then press Enter.", c.Name))
+			continue
+		}
+
+		values = append(values, c.Value)
+		remarks := slices.DeleteFunc([]string{c.Detail, c.Warning}, func(text string) bool { return text == "" })
+		line := fmt.Sprintf("  %d  %s", len(values), c.Name)
+		if len(remarks) > 0 {
+			line += "  (" + strings.Join(remarks, ", ") + ")"
+		}
+		t.Tell(line)
+	}
+
+	if s.Back {
+		t.Tell("  " + backLine + "  Back")
+	}
+	return values
+}
+
+func (t *Terminal) readFields(ctx context.Context, s Screen) (Answer, error) {
+	var answer Answer
+	for _, f := range s.Fields {
+		text, err := t.readField(ctx, s, f, f.Check)
+		if err != nil {
+			return nil, err
+		}
+		answer = append(answer, text)
+	}
+	return answer, nil
+}
+
+// readFolders reads one path on each line, until a line is empty.
+func (t *Terminal) readFolders(ctx context.Context, s Screen) (Answer, error) {
+	field := s.Fields[0]
+	check := func(path string) error {
+		if path == "" || field.Check == nil {
+			return nil
+		}
+		return field.Check(path)
+	}
+
+	t.Tell("Type one folder on each line. An empty line ends the list.")
+	var paths Answer
+	for {
+		path, err := t.readField(ctx, s, field, check)
+		if err != nil {
+			return nil, err
+		}
+		if path == "" {
+			return paths, nil
+		}
+		paths = append(paths, path)
+	}
+}
+
+// readField asks for f until check, which may be nil, accepts the text.
+func (t *Terminal) readField(ctx context.Context, s Screen, f Field, check func(string) error) (string, error) {
+	prompt := f.Label + ": "
+	if f.Example != "" && f.Kind == Text {
+		prompt = fmt.Sprintf("%s (such as %s): ", f.Label, f.Example)
+	}
+
+	read := t.readTrimmed
+	back := backLine
+	if f.Kind == Hidden {
+		read = t.ReadHidden
+		back = ""
+	}
+
+	for {
+		text, err := read(ctx, prompt)
+		switch {
+		case err != nil:
+			return "", err
+		case s.Back && text == back:
+			return "", ErrBack
+		case check == nil:
+			return text, nil
+		}
+
+		mistake := check(text)
+		if mistake == nil {
+			return text, nil
+		}
+		t.ShowError(mistake)
+	}
+}
