@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/keyring"
@@ -74,33 +75,65 @@ func sheetOf(settings *config.User) keyring.Sheet {
 	return s
 }
 
-// givePaperKey opens the paper key for printing, or shows it. Then the owner must type one line from
-// the paper.
+// givePaperKey is [app.giveKeyPage] without further choices.
 func (a *app) givePaperKey(ctx context.Context, settings *config.User, key seal.Key) error {
-	answer, err := a.ask(ctx, "Press Enter to open the paper key for printing, or w to show it for writing down: ")
+	_, err := a.giveKeyPage(ctx, settings, key)
+	return err
+}
+
+// giveKeyPage lets the owner print the key's page of the recovery sheet, or write it by hand. It returns "" when the
+// paper is confirmed, or the value of one of the other choices.
+func (a *app) giveKeyPage(
+	ctx context.Context, settings *config.User, key seal.Key, other ...ask.Choice,
+) (chosen string, err error) {
+	choices := append([]ask.Choice{
+		{Value: "print", Name: "Print it", Prints: true},
+		{Value: "write", Name: "Write it by hand"},
+	}, other...)
+	const text = "If this computer is lost, only this sheet opens your backups. Nobody can replace it for you."
+	chosen, err = a.pick(ctx, "Make your recovery sheet", text, choices...)
 	if err != nil {
-		return err
+		return "", err
 	}
-	if answer == "" {
+
+	var q ask.Question
+	lines := keyring.Paper(key)
+	switch chosen {
+	case "print":
 		pdf, err := sheetOf(settings).PDF(key)
 		if err != nil {
+			return "", err
+		}
+		q = ask.Question{Title: "Print the sheet", Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}}}
+	case "write":
+		q.Title = "Write these four lines on paper"
+		q.Button = "I have written them"
+		for i, line := range lines {
+			q.Secret = append(q.Secret, ask.Line{Label: fmt.Sprint("Line ", i+1), Text: line})
+		}
+		if _, err := a.question(ctx, q); err != nil {
+			return "", err
+		}
+		q = ask.Question{Title: "Type the four lines from your paper"}
+	default:
+		return chosen, nil
+	}
+
+	for i, line := range lines {
+		if chosen == "print" && i != 2 {
+			continue
+		}
+		q.Fields = append(q.Fields, ask.Field{Label: fmt.Sprint("Line ", i+1), Kind: ask.Code, Check: func(typed string) error {
+			got, err := keyring.ParsePaperLine(i+1, typed)
+			want, _ := keyring.ParsePaperLine(i+1, line)
+			if err == nil && !bytes.Equal(got, want) {
+				err = errors.New("this line belongs to another key")
+			}
 			return err
-		}
-		remove := func() {}
-		if _, err = placeForKey(settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer")); err == nil {
-			remove, err = openFile(ctx, "paper key.pdf", pdf)
-		}
-		if err != nil {
-			a.note("The page cannot be shown here, so write the key down.")
-			answer = "w"
-		}
-		defer remove()
+		}})
 	}
-	if answer != "" {
-		l := keyring.Paper(key)
-		a.note("\n  Line 1   %s\n  Line 2   %s\n  Line 3   %s\n  Line 4   %s\n", l[0], l[1], l[2], l[3])
-	}
-	return a.tryPaperKey(ctx, key)
+	_, err = a.question(ctx, q)
+	return "", err
 }
 
 // tryPaperKey asks for one line from the paper, to be sure that the user has the paper key.
