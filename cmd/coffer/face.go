@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"strings"
 	"sync"
 
 	"coffer/internal/ask"
@@ -18,6 +19,40 @@ func (a *app) question(ctx context.Context, q ask.Question) (ask.Answer, error) 
 func (a *app) pick(ctx context.Context, title, text string, choices ...ask.Choice) (string, error) {
 	answer, err := a.question(ctx, ask.Question{Title: title, Text: text, Choices: ask.Among(choices...)})
 	return firstArg(answer), err
+}
+
+// The answers to a yes-or-no question.
+var (
+	choiceYes = ask.Choice{Value: "yes", Name: "Yes"}
+	choiceNo  = ask.Choice{Value: "no", Name: "No"}
+)
+
+// yes asks a yes-or-no question. The first line of question is the title, and further lines are the text.
+func (a *app) yes(ctx context.Context, question string) (bool, error) {
+	return a.yesOrNo(ctx, question, choiceYes, choiceNo)
+}
+
+// sure is like [app.yes] for a risky step, so No comes first.
+func (a *app) sure(ctx context.Context, question string) (bool, error) {
+	return a.yesOrNo(ctx, question, choiceNo, choiceYes)
+}
+
+func (a *app) yesOrNo(ctx context.Context, question string, choices ...ask.Choice) (bool, error) {
+	title, text, _ := strings.Cut(question, "\n")
+	q := ask.Question{Title: title, Text: text, Choices: ask.Among(choices...), Shortcut: typedYesOrNo}
+	answer, err := a.question(ctx, q)
+	return firstArg(answer) == choiceYes.Value, err
+}
+
+// typedYesOrNo is the [ask.Question.Shortcut] for choiceYes and choiceNo.
+func typedYesOrNo(line string) (value string, ok bool) {
+	switch strings.ToLower(line) {
+	case "y", "yes":
+		return choiceYes.Value, true
+	case "n", "no":
+		return choiceNo.Value, true
+	}
+	return "", false
 }
 
 // working says what takes time until the next question.

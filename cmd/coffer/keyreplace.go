@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -310,10 +309,4 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		a.printText("  To delete them, too: coffer forget ID. The IDs are in: coffer history --json")
 	}
 	return r, nil
-}
-
-// sure asks a question whose default answer is no.
-func (a *app) sure(ctx context.Context, question string) (bool, error) {
-	line, err := a.ask(ctx, question+" [y/N] ")
-	return strings.HasPrefix(strings.ToLower(line), "y"), err
 }

@@ -211,17 +211,6 @@ func (a *app) chooseOr(ctx context.Context, question string, other func(string) 
 	return chosen, err
 }
 
-// yes asks a yes-or-no question. An empty line means yes.
-func (a *app) yes(ctx context.Context, question string) (yes bool, err error) {
-	err = a.askUntil(ctx, question+" [Y/n] ", func(line string) error {
-		if yes = line == "" || strings.EqualFold(line[:1], "y"); !yes && !strings.EqualFold(line[:1], "n") {
-			return errors.New("type y for yes, or n for no")
-		}
-		return nil
-	})
-	return yes, err
-}
-
 // askSecret reads a line without showing it.
 func (a *app) askSecret(ctx context.Context, prompt string) (string, error) {
 	fd := int(a.in.Fd())

@@ -12,7 +12,7 @@ import (
 	"coffer/internal/testuser"
 )
 
-func TestMain(m *testing.M) { testuser.Main(m, "coffer", main) }
+func TestMain(m *testing.M) { testuser.Main(m, "coffer", mainOrFlow) }
 
 // person uses coffer on a computer with a home folder of its own.
 type person struct {

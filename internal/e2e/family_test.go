@@ -136,7 +136,7 @@ func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler
 func (h *home) setUp(line string, says ...string) {
 	h.t.Helper()
 	h.user.Sh("echo Dear diary >diary")
-	screen := h.types("setup", "1  Backup", "1", askLine, line, "New password: ", h.password(), "Again: ", h.password(), "[Y/n] ", "n", "Your card: ")
+	screen := h.types("setup", "1  Backup", "1", askLine, line, "New password: ", h.password(), "Again: ", h.password(), "2  No", "n", "Your card: ")
 	for _, text := range says {
 		if !strings.Contains(screen, text) {
 			h.t.Errorf("setup does not say %q", text)
@@ -150,7 +150,7 @@ func (h *home) setUp(line string, says ...string) {
 func (h *home) recovers(dialogue ...string) {
 	h.t.Helper()
 	h.newLaptop()
-	h.types("recover", append(dialogue, "(10 tries left): ", h.password(), "press Enter: ", "", "[Y/n] ", "", "✓ Your files are back.")...)
+	h.types("recover", append(dialogue, "(10 tries left): ", h.password(), "press Enter: ", "", "2  No", "y", "✓ Your files are back.")...)
 	h.user.Must("grep", "Dear diary", "diary")
 }
 

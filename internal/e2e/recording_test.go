@@ -45,7 +45,7 @@ func TestRecording(t *testing.T) {
 		return s.Text()
 	}
 	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",
-		"(Enter: paper key):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "[Y/n]", "n")
+		"(Enter: paper key):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "2  No", "n")
 	_, card, _ := strings.Cut(said, "Your card:")
 	card, _, _ = strings.Cut(card, "\n")
 	screen.WriteString("\n")
@@ -54,7 +54,7 @@ func TestRecording(t *testing.T) {
 	screen.WriteString("\nlaptop$ rm Documents/letter.txt\n")
 	run(laptop, "laptop", "coffer restore Documents/letter.txt")
 	screen.WriteString("\n# The laptop is lost. This is a new one.\n")
-	run(fresh, "new", "coffer recover", "paper key:", strings.TrimSpace(card), "tries left):", "wrong horse", "tries left:", "correct-horse-and-a-stapler", "press Enter:", "", "[Y/n]", "")
+	run(fresh, "new", "coffer recover", "paper key:", strings.TrimSpace(card), "tries left):", "wrong horse", "tries left:", "correct-horse-and-a-stapler", "press Enter:", "", "2  No", "y")
 	for _, m := range []*machine{laptop, fresh} {
 		if text, err := os.ReadFile(m.Path("Documents/letter.txt")); err != nil || string(text) != "Dear Anna,\n" {
 			t.Errorf("the letter is not back: %q, %v", text, err)

@@ -1,0 +1,462 @@
+package main
+
+// This file runs flows without a terminal, as the page does. Each flow has a process of its own, so that it has the home
+// folder of a person, and a kill is real. The process sends each screen to the test, which answers it.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"coffer/internal/ask"
+	"coffer/internal/config"
+)
+
+// shown is an [ask.Screen] without its functions.
+type shown struct {
+	Title, Text, Button string
+	Choices             []ask.Choice
+	Fields              []shownField
+	Papers              []ask.Paper
+	Secret              []ask.Line
+	Mistake, Hint       string
+	Back                bool
+	Steps               []string
+	Step                int
+}
+
+type shownField struct {
+	Label, Example string
+	Kind           ask.Kind
+}
+
+// words returns all text of the screen, except for Secret and Papers.
+func (s shown) words() string {
+	all := slices.Concat(s.Steps, []string{s.Title, s.Text, s.Mistake, s.Hint, s.Button})
+	for _, c := range s.Choices {
+		all = append(all, c.Name, c.Detail, c.Warning)
+	}
+	for _, f := range s.Fields {
+		all = append(all, f.Label, f.Example)
+	}
+	return strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "\n")
+}
+
+// reaction is what the user does at a screen. The zero value presses the button of a screen without fields.
+type reaction struct {
+	Answer             ask.Answer
+	Back, Cancel, Kill bool
+}
+
+// reacts decides what to do at a screen. It may get the same screen several times.
+type reacts func(shown) reaction
+
+// script has a function for each screen. The key is a part of the title, and the longest matching key counts.
+type script map[string]reacts
+
+// clicks selects the first choice whose name contains name.
+func clicks(name string) reacts {
+	return func(s shown) reaction {
+		for _, c := range s.Choices {
+			if c.Value != "" && strings.Contains(c.Name, name) {
+				return reaction{Answer: ask.Answer{c.Value}}
+			}
+		}
+		return reaction{}
+	}
+}
+
+// enters fills the fields, and presses the button.
+func enters(texts ...string) reacts {
+	return func(shown) reaction { return reaction{Answer: texts} }
+}
+
+// cancels presses Cancel.
+func cancels(shown) reaction { return reaction{Cancel: true} }
+
+// inTurn uses each of all once, and then repeats the last one.
+func inTurn(all ...reacts) reacts {
+	return func(s shown) reaction {
+		next := all[0]
+		if len(all) > 1 {
+			all = all[1:]
+		}
+		return next(s)
+	}
+}
+
+// find returns the function for s, or nil.
+func (sc script) find(s shown) (found reacts) {
+	longest := -1
+	for key, react := range sc {
+		if strings.Contains(s.Title, key) && len(key) > longest {
+			longest = len(key)
+			found = react
+		}
+	}
+	return found
+}
+
+// flowRun is the record of one run of a flow.
+type flowRun struct {
+	Screens []shown
+	Told    []string // the lines of Tell
+	Working []string // the texts of Progress
+	Status  int      // as the command would exit; killed after a kill
+	Error   string
+	Hint    string
+}
+
+// killed is the status of a flow that the test has killed.
+const killed = -1
+
+// told returns all lines that the flow has told, and its error.
+func (r *flowRun) told() string {
+	return strings.TrimSpace(strings.Join(slices.Concat(r.Told, []string{r.Error, r.Hint}), "\n"))
+}
+
+// words returns all text that the user has seen, except for the Secret and the Papers of open questions.
+func (r *flowRun) words() string {
+	var all []string
+	for _, s := range r.Screens {
+		all = append(all, s.words())
+	}
+	return strings.Join(slices.Concat(all, r.Working, []string{r.told()}), "\n\n")
+}
+
+// titles returns the title of each screen.
+func (r *flowRun) titles() (all []string) {
+	for _, s := range r.Screens {
+		all = append(all, s.Title)
+	}
+	return all
+}
+
+// ends stops the test unless the flow has ended with status.
+func (r *flowRun) ends(t *testing.T, status int) *flowRun {
+	t.Helper()
+	if r.Status != status {
+		t.Fatalf("the flow ends with %d, want %d:\n%s", r.Status, status, r.words())
+	}
+	return r
+}
+
+// hides fails if one of the secrets appears outside the Secret of an open question.
+func (r *flowRun) hides(t *testing.T, secrets ...string) {
+	t.Helper()
+	words := r.words()
+	for _, secret := range secrets {
+		if strings.Contains(words, secret) {
+			t.Errorf("the secret %q appears outside an open question:\n%s", secret, words)
+		}
+	}
+}
+
+// jargon matches the words and commands that a beginner must not meet.
+var jargon = regexp.MustCompile(`(?i)\b(vault|target|sudo|systemctl|cofferd)|\s--\w|(:|  ) *coffer [a-z]+`)
+
+// maxScreens ends a test whose answers the flow never accepts.
+const maxScreens = 40
+
+// flow runs the command args with a scripted face instead of the terminal.
+func (p *person) flow(sc script, args ...string) *flowRun {
+	p.t.Helper()
+	return p.flowWith(sc, -1, reaction{}, args)
+}
+
+// flowWith is like [person.flow], but reacts to the screen with the index at with instead.
+func (p *person) flowWith(sc script, at int, instead reaction, args []string) *flowRun {
+	t := p.t
+	t.Helper()
+	fromFlow, flowOut := newPipe(t)
+	flowIn, toFlow := newPipe(t)
+
+	var printed strings.Builder
+	cmd := p.command(args...)
+	cmd.Env = append(cmd.Env, flowVariable+"=1")
+	cmd.Dir = "/"
+	cmd.ExtraFiles = []*os.File{flowIn, flowOut}
+	cmd.Stdout = &printed
+	cmd.Stderr = &printed
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	flowOut.Close()
+	stop := sync.OnceFunc(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	defer stop()
+
+	run := new(flowRun)
+	events := json.NewDecoder(fromFlow)
+	for {
+		var e flowEvent
+		if err := events.Decode(&e); err != nil {
+			stop()
+			t.Fatalf("the flow has crashed: %v\n%s\n%s", err, run.words(), &printed)
+		}
+		if e.Screen == nil && run.record(e) {
+			continue
+		}
+		if e.Screen == nil {
+			break
+		}
+
+		r := instead
+		run.Screens = append(run.Screens, *e.Screen)
+		if len(run.Screens)-1 != at {
+			r = run.react(t, sc, *e.Screen)
+		}
+		if r.Kill {
+			run.Status = killed
+			break
+		}
+		if err := json.NewEncoder(toFlow).Encode(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	stop()
+	if printed.Len() > 0 {
+		t.Errorf("the flow has written to the terminal:\n%s", &printed)
+	}
+	for _, s := range run.Screens {
+		for _, line := range s.Secret {
+			// A short line, such as the name of a disk, is no secret by itself.
+			if len(line.Text) >= 16 && !strings.Contains(line.Text, "/") && !strings.Contains(line.Text, `"`) {
+				run.hides(t, line.Text)
+			}
+		}
+	}
+	return run
+}
+
+func newPipe(t *testing.T) (r, w *os.File) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		r.Close()
+		w.Close()
+	})
+	return r, w
+}
+
+// record notes an event that is not a screen, and reports whether the flow continues.
+func (r *flowRun) record(e flowEvent) bool {
+	switch {
+	case e.End != nil:
+		r.Status = e.End.Code
+		r.Error = e.End.Error
+		r.Hint = e.End.Hint
+		return false
+	case e.Working != "":
+		r.Working = append(r.Working, e.Working)
+	default:
+		r.Told = append(r.Told, e.Told)
+	}
+	return true
+}
+
+// react returns the script's reaction to s. The test stops if the page would not allow it.
+func (r *flowRun) react(t *testing.T, sc script, s shown) reaction {
+	t.Helper()
+	react := sc.find(s)
+	if react == nil || len(r.Screens) > maxScreens {
+		t.Fatalf("the script cannot answer %q:\n%s", s.Title, r.words())
+	}
+
+	got := react(s)
+	offered := func(c ask.Choice) bool { return c.Value != "" && c.Value == firstArg(got.Answer) }
+	answers := !got.Back && !got.Cancel && !got.Kill
+	if got.Back && !s.Back || answers && s.Choices != nil && !slices.ContainsFunc(s.Choices, offered) {
+		t.Fatalf("%q does not offer %+v:\n%s", s.Title, got, r.words())
+	}
+	return got
+}
+
+// trial is the world before a flow, and what the user will do.
+type trial struct {
+	person *person
+	args   []string
+	script script
+
+	// again returns the command that the user starts after Cancel or a kill. It may be nil, which means args.
+	again func() []string
+
+	// end checks and describes the result of the last run, such as the settings and the remaining tries of a password.
+	// The description must not contain random values.
+	end func(last *flowRun) string
+}
+
+// everyWay runs a flow straight, and returns that run. Then it repeats the flow three times for each question: with
+// Back, with Cancel and a new run, and with a kill and a new run. Each end must equal that of the straight run. begin
+// makes a new world for each of them.
+func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) {
+	t.Helper()
+	var want string
+	ok := t.Run("straight", func(t *testing.T) {
+		tr := begin(t)
+		straight = tr.person.flow(tr.script, tr.args...)
+		want = tr.describe(straight)
+	})
+	if !ok || straight == nil {
+		t.FailNow()
+	}
+
+	for at, s := range straight.Screens {
+		ways := map[string]reaction{"cancel": {Cancel: true}, "kill": {Kill: true}}
+		if s.Back {
+			ways["back"] = reaction{Back: true}
+		}
+		for name, way := range ways {
+			t.Run(fmt.Sprintf("%s at %d %s", name, at+1, s.Title), func(t *testing.T) {
+				tr := begin(t)
+				last := tr.runWith(t, at, way)
+				if got := tr.describe(last); got != want {
+					t.Errorf("the end is\n%s\nwant\n%s\nThe user saw:\n%s", got, want, last.words())
+				}
+			})
+		}
+	}
+	return straight
+}
+
+// runWith reacts to one screen with way, and then finishes the flow. It returns the last run.
+func (tr trial) runWith(t *testing.T, at int, way reaction) *flowRun {
+	t.Helper()
+	first := tr.person.flowWith(tr.script, at, way, tr.args)
+	if len(first.Screens) <= at {
+		t.Fatalf("the flow has not reached the question:\n%s", first.words())
+	}
+	if way.Back {
+		return first
+	}
+	if first.Status == exitOK {
+		t.Errorf("the stopped flow ends with success:\n%s", first.words())
+	}
+
+	args := tr.args
+	if tr.again != nil {
+		args = tr.again()
+	}
+	return tr.person.flow(tr.script, args...)
+}
+
+func (tr trial) describe(last *flowRun) string {
+	text := fmt.Sprintf("status %d\n%s", last.Status, tr.end(last))
+	return strings.ReplaceAll(text, tr.person.home, "~")
+}
+
+// flowVariable makes the test binary run its arguments as a flow.
+const flowVariable = "COFFER_TEST_FLOW"
+
+// flowEvent is a message from the process of a flow.
+type flowEvent struct {
+	Screen  *shown
+	End     *failure
+	Working string
+	Told    string
+}
+
+// mainOrFlow is the main function of the test binary when it plays coffer.
+func mainOrFlow() {
+	if os.Getenv(flowVariable) == "" {
+		main()
+		return
+	}
+
+	// Programs that the flow starts must not inherit the variable or the pipes.
+	os.Unsetenv(flowVariable)
+	syscall.CloseOnExec(3)
+	syscall.CloseOnExec(4)
+
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	face := &scriptedFace{
+		in:     json.NewDecoder(os.NewFile(3, "reactions")),
+		out:    json.NewEncoder(os.NewFile(4, "events")),
+		cancel: cancel,
+	}
+
+	var end failure
+	if err := flowNamed(os.Args[1:])(ctx, face); err != nil {
+		end.Error = err.Error()
+		end.Code, end.Hint = explain(err)
+	}
+	face.send(flowEvent{End: &end})
+}
+
+// flowNamed returns the flow of a command line.
+func flowNamed(args []string) ask.Flow {
+	return flowOf(config.UserFile(), func(a *app, ctx context.Context) error {
+		root := a.root()
+		root.SetArgs(args)
+		return root.ExecuteContext(ctx)
+	})
+}
+
+// scriptedFace is the [ask.Face] that the test controls.
+type scriptedFace struct {
+	in     *json.Decoder
+	cancel func()
+
+	mu  sync.Mutex
+	out *json.Encoder
+}
+
+func (f *scriptedFace) send(e flowEvent) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if err := f.out.Encode(e); err != nil {
+		panic(err)
+	}
+}
+
+func (f *scriptedFace) Tell(line string) { f.send(flowEvent{Told: line}) }
+
+func (f *scriptedFace) Progress(what string, _, _ int64) { f.send(flowEvent{Working: what}) }
+
+func (f *scriptedFace) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	out := shown{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
+		Back: s.Back, Steps: s.Steps, Step: s.Step}
+	if s.Choices != nil {
+		out.Choices = s.Choices()
+	}
+	for _, field := range s.Fields {
+		out.Fields = append(out.Fields, shownField{field.Label, field.Example, field.Kind})
+	}
+	if s.Mistake != nil {
+		out.Mistake = s.Mistake.Error()
+		_, out.Hint = explain(s.Mistake)
+	}
+	f.send(flowEvent{Screen: &out})
+
+	var r reaction
+	if err := f.in.Decode(&r); err != nil {
+		return nil, err
+	}
+	switch {
+	case r.Cancel:
+		f.cancel()
+		return nil, context.Canceled
+	case r.Back:
+		return nil, ask.ErrBack
+	}
+	return r.Answer, nil
+}
