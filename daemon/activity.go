@@ -36,7 +36,7 @@ func worth(e Event) bool {
 	switch e.Kind {
 	case Saved:
 		return e.Report == nil || e.Report.New+e.Report.Changed > 0 || len(e.Report.Failed)+len(e.Report.LeftOut) > 0
-	case Failed, PluggedIn, Unplugged, Paused, Resumed, TaskDone, TaskFailed, ProblemNews, Restored:
+	case Failed, PluggedIn, Unplugged, Paused, Resumed, TaskDone, TaskFailed, ProblemNews, Restored, Alerted:
 		return true
 	}
 	return false

@@ -22,6 +22,7 @@ const (
 	Failed      Kind = "failed"       // a backup failed; the next attempt is at Until
 	Stopped     Kind = "stopped"      // a backup was stopped: Error says why
 	Restored    Kind = "restored"     // files were restored; Result is a text about it
+	Alerted     Kind = "alert"        // the page has shown a secret, or changed a target; see Result and Hint
 	PluggedIn   Kind = "plugged-in"   // Target is available again; if it is a folder, Result is a text about it
 	Unplugged   Kind = "unplugged"    // Target is not available; Result as for PluggedIn
 	Paused      Kind = "paused"       // backups are paused until Until; zero: until resumed

@@ -299,6 +299,16 @@ func (d *Daemon) news(text string) {
 	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
 
+// Alert reports an action that is harmless only if the owner did it, as an event and in every channel. what is the
+// beginning of a sentence, such as "Your key was shown in a browser". Neither what nor hint may contain names.
+func (d *Daemon) Alert(what, hint string) {
+	now := time.Now()
+	text := fmt.Sprintf("%s %s. %s", what, human.When(now, now), hint)
+	d.log.Warn(text)
+	d.events.publish(Event{Kind: Alerted, Result: what, Hint: hint})
+	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
+}
+
 // note updates the known problems and returns what is new.
 func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (news map[notify.Change][]Problem, changed bool) {
 	news = make(map[notify.Change][]Problem)

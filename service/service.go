@@ -21,6 +21,7 @@ import (
 	"coffer/daemon/notify"
 	"coffer/daemon/power"
 	"coffer/daemon/web"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/env"
 	"coffer/internal/flock"
@@ -41,6 +42,7 @@ type service struct {
 	metrics        *prometheus.Registry
 	stop           func() // ends the process
 
+	flows      []ask.Offer // that the page offers
 	pageWanted chan struct{}
 	page       atomic.Pointer[web.Web] // nil until it has a port
 	history    atomic.Pointer[opened]

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"strings"
 	"sync"
 
@@ -77,17 +78,40 @@ func (a *app) face() ask.Face {
 func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 	return func(ctx context.Context, f ask.Face) error {
 		out := &lineWriter{tell: f.Tell}
-		a := &app{out: out, err: out, configFile: configFile, page: f}
+		a := &app{out: out, err: out, configFile: configFile, page: explainingFace{f}}
 
 		nameSettings := a.watchSettings()
 		err := do(a, retry.Long(ctx))
 		nameSettings()
 
-		if _, remedy := explain(err); err != nil && remedy != "" {
-			return hint(err, remedy)
-		}
-		return err
+		return resultFor(err)
 	}
+}
+
+// resultFor converts the error of a command to the result of a flow. conclude has already told the gaps.
+func resultFor(err error) error {
+	gaps, failures := split(err)
+	if len(gaps) > 0 && len(failures) == 0 {
+		return ask.ErrGaps
+	}
+	return withRemedy(errors.Join(failures...))
+}
+
+// withRemedy adds the hint that the terminal prints below err, which may be nil.
+func withRemedy(err error) error {
+	if _, remedy := explain(err); err != nil && remedy != "" {
+		return hint(err, remedy)
+	}
+	return err
+}
+
+// explainingFace adds the remedy to each mistake.
+type explainingFace struct{ ask.Face }
+
+// Ask implements [ask.Face].
+func (f explainingFace) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	s.Mistake = withRemedy(s.Mistake)
+	return f.Face.Ask(ctx, s)
 }
 
 // lineWriter calls tell for each complete line.

@@ -46,7 +46,7 @@ ends with .localhost, write 127.0.0.1 instead.`,
 
 func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
 	if m.Visit != nil {
-		return service.ServeVisit(ctx, m, func(links service.Links) error {
+		return service.ServeVisit(ctx, m, 0, func(links service.Links) error {
 			a.note("The page works until you press Ctrl-C here.")
 			return a.showLink(ctx, m, links, print)
 		})

@@ -21,7 +21,9 @@ import (
 // sendDesktop shows a message on the user's desktop.
 func sendDesktop(ctx context.Context, _ *config.Notify, m Message) error {
 	title, body, _ := strings.Cut(m.Text, "\n")
-	urgent := m.Event == "problem" || m.Event == "reminder" // the message stays until the user closes it
+
+	// An urgent message stays until the user closes it.
+	urgent := m.Event == string(Began) || m.Event == string(Reminder) || m.Event == string(Alert)
 	var cmd *exec.Cmd
 	switch runtime.GOOS {
 	case "windows":

@@ -59,6 +59,7 @@ const (
 	Solved   Change = "solved"
 	Reminder Change = "reminder" // the problems still last
 	News     Change = "news"     // a text that only the desktop shows
+	Alert    Change = "alert"    // a text without names about an action that the owner should check
 )
 
 // Notice is news for the user.
@@ -70,7 +71,7 @@ type Notice struct {
 
 // Message is a message in any channel. In JSON, it is the body of the webhook.
 type Message struct {
-	Event    string    `json:"event"` // "problem", "solved", "reminder" or "test"
+	Event    string    `json:"event"` // "problem", "solved", "reminder", "alert" or "test"
 	Time     time.Time `json:"time"`
 	Text     string    `json:"text"` // the whole message for people; chat programs show this field
 	Host     string    `json:"host,omitempty"`
@@ -82,6 +83,10 @@ func message(u *config.User, n Notice) Message {
 	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: []Problem{}}
 	if n.Change == News {
 		m.Text = n.Text // it stays on this desktop, so it may contain names
+		return m
+	}
+	if n.Change == Alert {
+		m.Text = m.subject() + "\n" + n.Text
 		return m
 	}
 	var lines []string
@@ -122,6 +127,8 @@ func (m *Message) subject() string {
 		return "coffer: solved: " + what
 	case string(Reminder):
 		return "coffer: still " + what
+	case string(Alert):
+		return "coffer: was this you?"
 	}
 	return "coffer: a test message"
 }

@@ -90,6 +90,9 @@ func describe(e daemon.Event, now time.Time) line {
 		l.Text = e.Target + ": " + e.Result
 	case daemon.TaskFailed:
 		l.Text, l.Detail, l.Tone = fmt.Sprintf("Upkeep of %q failed", e.Target), human.Sentence(e.Error), "bad"
+	case daemon.Alerted:
+		l.Tone = "warn"
+		l.Detail = e.Hint
 	case daemon.ProblemNews:
 		if l.Text, l.Tone = e.Error, "bad"; e.Result == string(notify.Solved) {
 			l.Text, l.Tone = "Solved: "+e.Error, "ok"

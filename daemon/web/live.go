@@ -16,6 +16,21 @@ const (
 // events tells an open page when to reload. While the stream is open, the page also knows that this process runs.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.c.Service.Subscribe(r.Context())
+	w.stream(rw, r, w.c.Stop, liveEvery, liveRefresh, func() (changed bool) {
+		for range len(events) {
+			e := <-events
+			changed = changed || e.Kind != daemon.Changed
+		}
+		return changed
+	})
+	return nil
+}
+
+// stream sends events to the script until stop is closed, or the request or the session ends. It calls changed after
+// each interval. It sends an event if the result is true, or if the last event is older than longest.
+func (a *access) stream(
+	rw http.ResponseWriter, r *http.Request, stop <-chan struct{}, interval, longest time.Duration, changed func() bool,
+) {
 	rw.Header().Set("Content-Type", "text/event-stream")
 	c := http.NewResponseController(rw)
 	send := func(name string) bool {
@@ -23,27 +38,26 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 		return err == nil && c.Flush() == nil
 	}
 	if !send("hello") {
-		return nil
+		return
 	}
-	tick := time.NewTicker(liveEvery)
+
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	changed, sent := false, time.Now()
-	for {
+	for sent := time.Now(); ; {
 		select {
 		case <-r.Context().Done():
-			return nil
-		case <-w.c.Stop:
-			return nil
-		case e := <-events:
-			changed = changed || e.Kind != daemon.Changed
+			return
+		case <-stop:
+			return
 		case <-tick.C:
-			if !changed && time.Since(sent) < liveRefresh {
-				continue
-			}
-			if !w.access.signedIn(r) || !send("change") {
-				return nil
-			}
-			changed, sent = false, time.Now()
 		}
+
+		if !changed() && time.Since(sent) < longest {
+			continue
+		}
+		if !a.signedIn(r) || !send("change") {
+			return
+		}
+		sent = time.Now()
 	}
 }

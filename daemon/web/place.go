@@ -161,3 +161,6 @@ func away(h *history.History) *problem {
 	}
 	return &problem{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name), do}
 }
+
+// typed returns a field of a form, without the spaces around it.
+func typed(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }

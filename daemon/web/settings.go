@@ -16,16 +16,13 @@ import (
 
 	"coffer/backup/ignore"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/setup"
 )
 
-const (
-	sizeTime  = 2 * time.Second // how long the page waits for the sizes of folders
-	smallDisk = int64(16 << 30) // a disk with less free space is too small for a home folder
-)
+// sizeTime is how long the page waits for the sizes of folders.
+const sizeTime = 2 * time.Second
 
 // change changes the settings file of m as a form says.
 type change func(r *http.Request, m *machine.Machine) error
@@ -218,84 +215,4 @@ func skip(r *http.Request, m *machine.Machine) error {
 			u.Folders[i].Exclude = patterns
 		}
 	})
-}
-
-func (w *Web) targetForm(r *http.Request) (page, error) {
-	disks, err := setup.Disks(r.Context())
-	disks = slices.DeleteFunc(disks, func(d disk.Disk) bool {
-		return slices.ContainsFunc(w.c.Machine().Targets(), func(t *machine.Target) bool { return strings.EqualFold(t.Disk, d.UUID) })
-	})
-	return page{Name: "target", Title: "Add a target", Body: map[string]any{"Disks": disks, "Smallest": smallDisk, "Form": r.Form}}, err
-}
-
-var errRcloneOptions = &problem{
-	status: http.StatusBadRequest,
-	Text:   "The page accepts only the name of an rclone remote, without options: rclone:NAME:PATH.",
-	Hint:   "Give the remote a name first: rclone config",
-}
-
-// addTarget adds the target that a form names. Its checks depend on the kind of the target, because each field of the
-// form can contain any address.
-func addTarget(r *http.Request, m *machine.Machine) error {
-	t, err := chosenTarget(r)
-	if err != nil {
-		return err
-	}
-	at, err := t.Location()
-	if err != nil {
-		return err
-	}
-	if at.HasOptions() {
-		return errRcloneOptions
-	}
-
-	m.UniqueName(&t)
-	if at.Kind == config.KindS3 {
-		err = useTypedKeys(r, m, &t)
-		if err != nil {
-			return err
-		}
-	}
-	return m.AddTarget(r.Context(), t)
-}
-
-// chosenTarget returns the settings for the disk, address or folder in a form. It connects to no server.
-func chosenTarget(r *http.Request) (config.Target, error) {
-	if uuid := typed(r, "disk"); uuid != "" {
-		return setup.NewDiskTarget(r.Context(), uuid)
-	}
-	if where := cmp.Or(typed(r, "address"), typed(r, "folder")); where != "" {
-		return setup.NewTarget(where)
-	}
-	return config.Target{}, &problem{http.StatusBadRequest, "No target is chosen.", "Choose a disk, a bucket or a folder."}
-}
-
-// useTypedKeys tries the access key in a form at the bucket t, and saves it. The key is required. Otherwise, the
-// service would sign requests to this address with the keys in its own environment or in ~/.aws/credentials.
-func useTypedKeys(r *http.Request, m *machine.Machine, t *config.Target) error {
-	access, secret := typed(r, "access"), typed(r, "secret")
-	if access == "" || secret == "" {
-		return &problem{http.StatusBadRequest, "A bucket needs an access key and a secret key.", "Type both."}
-	}
-	return machine.UseAccessKeys(r.Context(), m.File, t, access, secret)
-}
-
-func typed(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }
-
-func (w *Web) accessForm(r *http.Request) (page, error) {
-	t, err := w.c.Machine().Target(r.FormValue("target"))
-	return page{Name: "edittarget", Title: "Access key", Body: map[string]any{"Target": t, "Form": r.Form}}, err
-}
-
-// changeAccess replaces the access key of a bucket, after a test of the new key.
-func changeAccess(r *http.Request, m *machine.Machine) error {
-	t, err := m.Target(r.FormValue("target"))
-	if err != nil {
-		return err
-	}
-	c := t.Target
-	if err := useTypedKeys(r, m, &c); err != nil {
-		return err
-	}
-	return config.SetAccessKey(m.File, c)
 }

@@ -338,6 +338,8 @@ func (s *service) Eject(_ context.Context, name string) error { s.note("eject " 
 
 func (s *service) Note(e daemon.Event) { s.note(e.Result) }
 
+func (s *service) Alert(what, _ string) { s.note(what) }
+
 func (s *service) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
 
 func (s *service) ReloadSettings() daemon.Configured {

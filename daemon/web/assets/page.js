@@ -2,7 +2,7 @@
 // and handles the keyboard. Everything else works without it.
 "use strict";
 
-const { root, process } = document.body.dataset;
+const { root, process, events: eventsPath } = document.body.dataset;
 
 // ended is set for good when another program has the port, or when the session has ended.
 let ended = false;
@@ -65,6 +65,9 @@ async function refresh() {
   replaceView(main, page.getElementById("main"));
 }
 
+// update runs after each event. The wizard has its own function.
+let update = refresh;
+
 // shown is the HTML of the view as the server has sent it.
 let shown = document.getElementById("main").innerHTML;
 
@@ -98,7 +101,7 @@ async function listen(signal) {
   while (!ended && !signal.aborted) {
     try {
       // With its cache, Firefox would wait for the end of the stream in another window.
-      const events = (await ask(`${root}/events`, { signal, cache: "no-store" })).body.getReader();
+      const events = (await ask(root + eventsPath, { signal, cache: "no-store" })).body.getReader();
       failures = 0;
       lost.hidden = true;
       proven = true;
@@ -106,7 +109,7 @@ async function listen(signal) {
       held = null;
 
       // The first event comes at once, because something may have changed since the view was made.
-      while (!(await events.read()).done) refresh().catch(() => {});
+      while (!(await events.read()).done) update().catch(() => {});
     } catch {
       // A tunnel may come back. Firefox also ends all requests when a download begins.
     }

@@ -1,0 +1,86 @@
+// The script of the wizard. It runs after page.js, keeps the screen up to date, and helps with the fields.
+"use strict";
+
+const screenOf = (page) => page.querySelector("#main [name=id]")?.value;
+
+// sent is set while an answer is on its way. Its reply brings the next screen.
+let sent = false;
+
+// sentLife is how many milliseconds the page waits for that reply. The user may have stopped the request.
+const sentLife = 60000;
+
+addEventListener("submit", (e) => {
+  if (sent) return e.preventDefault();
+  sent = true;
+  document.body.classList.add("sent");
+  setTimeout(acceptClicks, sentLife);
+});
+addEventListener("pageshow", (e) => e.persisted && acceptClicks());
+
+function acceptClicks() {
+  sent = false;
+  document.body.classList.remove("sent");
+}
+
+// replacePart shows the content of next in part. The focus stays on its button.
+function replacePart(part, next) {
+  if (!part || part.innerHTML === next.innerHTML) return;
+
+  const focused = part.querySelector("button:focus");
+  part.replaceChildren(...next.childNodes);
+  if (!focused) return;
+  const same = [...part.querySelectorAll("button")].find((button) => button.value === focused.value);
+  if (same) same.focus({ preventScroll: true });
+  else focusStart();
+}
+
+// The event stream of page.js calls this function.
+update = async () => {
+  const reply = await ask(`${root}/flow/live`);
+  const page = new DOMParser().parseFromString(policy.createHTML(await reply.text()), "text/html");
+  if (ended || sent) return;
+
+  if (screenOf(page) !== screenOf(document)) {
+    sent = true;
+    return location.replace(`${root}/flow`);
+  }
+  for (const next of page.querySelectorAll("[data-live]")) replacePart(document.getElementById(next.id), next);
+};
+
+const fields = [...document.querySelectorAll(".field input")];
+
+// Enter moves to the next empty field, so that half an answer is not sent.
+addEventListener("keydown", (e) => {
+  if (e.key !== "Enter" || e.isComposing) return;
+
+  if (e.target.matches(".new input")) {
+    e.preventDefault();
+    document.querySelector(".new button").click();
+  } else if (fields.includes(e.target)) {
+    const empty = fields.slice(fields.indexOf(e.target) + 1).find((field) => !field.value);
+    if (!empty) return;
+    e.preventDefault();
+    empty.focus();
+  }
+});
+
+// Pasted lines of a key fill one field each. A QR scanner gives them in one line, with spaces between them.
+addEventListener("paste", (e) => {
+  const codes = fields.filter((field) => field.matches(".code"));
+  if (!codes.includes(e.target)) return;
+
+  const rest = codes.slice(codes.indexOf(e.target));
+  const text = e.clipboardData.getData("text").trim();
+  const parts = [text.split(/\s*[\r\n]\s*/), text.split(/\s+/)];
+  const lines = parts[0].length > 1 ? parts[0] : parts[1];
+  const areGroups = lines === parts[1] && (lines.length !== rest.length || lines.some((line) => line.length < 8));
+  if (lines.length < 2 || lines.length > rest.length || areGroups) return;
+
+  e.preventDefault();
+  lines.forEach((line, i) => (rest[i].value = line));
+  rest[lines.length - 1].focus();
+});
+
+// The process has just sent this page, so the click is not held in a hidden tab.
+const skipped = document.querySelector("[data-skip]");
+if (skipped) skipped.form.requestSubmit();

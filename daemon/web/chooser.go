@@ -1,0 +1,221 @@
+package web
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/upstream"
+)
+
+// maxSubfolders limits the list of the folder chooser. The user can type the path of any other folder.
+const maxSubfolders = 1000
+
+// chooser is the view of a field of the kind [ask.Folder] or [ask.Folders].
+type chooser struct {
+	Several   bool
+	Way       []localFolder // from a start down to the open folder; empty if the chooser lists the starts
+	Folders   []localFolder
+	More      int           // folders that are not listed
+	Elsewhere []localFolder // picked, but not in Folders
+	Problem   string        // why the folder cannot be listed
+}
+
+// localFolder is a folder on this machine.
+type localFolder struct {
+	Path, Name, Icon string
+	Picked           bool
+}
+
+// choosesFolders reports whether q is shown as a folder chooser.
+func choosesFolders(q ask.Question) bool {
+	return len(q.Fields) == 1 && (q.Fields[0].Kind == ask.Folder || q.Fields[0].Kind == ask.Folders)
+}
+
+// firstDraft returns the draft of a new question. The chooser for one folder begins above all folders, because its
+// open folder is the answer, and nothing is preselected.
+func firstDraft(q ask.Question) draft {
+	if !choosesFolders(q) || q.Fields[0].Kind == ask.Folder {
+		return draft{}
+	}
+
+	// Without a home folder, the chooser lists the starts.
+	home, _ := os.UserHomeDir()
+	return draft{folder: home}
+}
+
+// startFolders returns the top of the chooser: the home folder, the disks, and the whole file system.
+func startFolders() []localFolder {
+	var all []localFolder
+	if home, err := os.UserHomeDir(); err == nil {
+		all = append(all, localFolder{Path: filepath.Clean(home), Name: "Home", Icon: "home"})
+	}
+
+	// Without the list of disks, the user can still find or type their paths.
+	disks, _ := disk.List()
+	for _, d := range disks {
+		switch {
+		case runtime.GOOS == "windows" && d.Label != filepath.VolumeName(d.Path):
+			all = append(all, localFolder{Path: d.Path, Name: d.Label + " (" + filepath.VolumeName(d.Path) + ")", Icon: "disk"})
+		case runtime.GOOS == "windows" || d.External:
+			all = append(all, localFolder{Path: d.Path, Name: d.Label, Icon: "disk"})
+		}
+	}
+
+	if runtime.GOOS != "windows" {
+		all = append(all, localFolder{Path: "/", Name: "All other folders", Icon: "folder"})
+	}
+	return all
+}
+
+// wayTo returns the folders from the nearest start down to dir.
+func wayTo(dir string, starts []localFolder) []localFolder {
+	var way []localFolder
+	for {
+		if i := slices.IndexFunc(starts, func(f localFolder) bool { return f.Path == dir }); i >= 0 {
+			return slices.Insert(way, 0, starts[i])
+		}
+
+		parent := filepath.Dir(dir)
+		if parent == dir {
+			return slices.Insert(way, 0, localFolder{Path: dir, Name: dir})
+		}
+		way = slices.Insert(way, 0, localFolder{Path: dir, Name: filepath.Base(dir)})
+		dir = parent
+	}
+}
+
+// listFolder returns the chooser for a draft. The folder "" contains the [startFolders].
+func listFolder(d draft, several bool) *chooser {
+	c := &chooser{Several: several, Folders: startFolders()}
+	if d.folder != "" {
+		var err error
+		c.Way = wayTo(d.folder, c.Folders)
+		c.Folders, err = subfolders(d.folder)
+		if err != nil {
+			c.Problem = "coffer cannot look into this folder: " + withoutName(err).Error() + "."
+		}
+	}
+	c.More = max(0, len(c.Folders)-maxSubfolders)
+	c.Folders = c.Folders[:len(c.Folders)-c.More]
+
+	for _, path := range d.picked {
+		if i := slices.IndexFunc(c.Folders, func(f localFolder) bool { return f.Path == path }); i >= 0 {
+			c.Folders[i].Picked = true
+		} else {
+			c.Elsewhere = append(c.Elsewhere, localFolder{Path: path, Name: home(filepath.ToSlash(config.FolderName(path)))})
+		}
+	}
+	return c
+}
+
+// subfolders returns the visible folders in dir, and the links to folders.
+func subfolders(dir string) ([]localFolder, error) {
+	entries, err := os.ReadDir(dir)
+	var all []localFolder
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		isFolder := e.IsDir()
+		if e.Type()&fs.ModeSymlink != 0 {
+			info, err := os.Stat(path)
+			isFolder = err == nil && info.IsDir()
+		}
+		if isFolder && !strings.HasPrefix(e.Name(), ".") {
+			all = append(all, localFolder{Path: path, Name: e.Name(), Icon: "folder"})
+		}
+	}
+
+	slices.SortStableFunc(all, func(a, b localFolder) int {
+		return cmp.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
+	})
+	return all, err
+}
+
+// chooseFolder handles the form of a folder chooser. It returns the answer, or nil if the question stays open.
+func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, draft, error) {
+	d := draft{folder: before.folder, texts: []string{strings.TrimSpace(form.Get("value"))}}
+	for _, value := range form["pick"] {
+		if path := unescaped(value); filepath.IsAbs(path) && !slices.Contains(d.picked, path) {
+			d.picked = append(d.picked, path)
+		}
+	}
+
+	enter := func(dir string) {
+		d.folder = dir
+		if kind == ask.Folder {
+			d.texts = []string{dir}
+		}
+	}
+	switch dir := unescaped(form.Get("open")); {
+	case form.Has("open") && (dir == "" || filepath.IsAbs(dir)):
+		enter(dir)
+		return nil, d, nil
+	case form.Has("make"):
+		dir, err := makeFolder(d.folder, strings.TrimSpace(form.Get("name")))
+		if err == nil {
+			enter(dir)
+		}
+		return nil, d, err
+	}
+
+	answer := append(ask.Answer{}, d.picked...)
+	if kind == ask.Folder {
+		answer = nil
+	}
+	if d.texts[0] == "" && kind == ask.Folders {
+		return answer, d, nil
+	}
+	path, err := wholePath(d.texts[0])
+	if err != nil {
+		return nil, d, &ask.FieldError{Err: err}
+	}
+	if !slices.Contains(answer, path) {
+		answer = append(answer, path)
+	}
+	return answer, d, nil
+}
+
+// wholePath returns the absolute path that the user has typed. The page has no working directory.
+func wholePath(typed string) (string, error) {
+	// The Explorer of Windows copies a path with quotes.
+	typed = strings.Trim(typed, `"`)
+	switch {
+	case typed == "":
+		return "", upstream.WithHint(errors.New("no folder is chosen"), "Click on one, or type its path.")
+	case filepath.IsAbs(typed):
+		return filepath.Clean(typed), nil
+	case typed == "~" || strings.HasPrefix(filepath.ToSlash(typed), "~/"):
+		return config.Expand("/", filepath.ToSlash(typed))
+	}
+	return "", upstream.WithHint(errors.New("this is not the whole path of a folder"), "Choose the folder from the list.")
+}
+
+// makeFolder creates a folder in dir, unless it exists, and returns its path.
+func makeFolder(dir, name string) (string, error) {
+	if dir == "" || name == "." || !filepath.IsLocal(name) || filepath.Base(name) != name {
+		return "", errors.New("type a simple name for the new folder, such as Backups")
+	}
+
+	path := filepath.Join(dir, name)
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return "", fmt.Errorf("coffer cannot make a folder here: %w", withoutName(err))
+	}
+	return path, nil
+}
+
+// unescaped returns the value of a button or a tick. Templates escape these values, because a browser would change
+// line breaks, and bytes that are not UTF-8. A broken value gives "".
+func unescaped(value string) string {
+	text, _ := url.QueryUnescape(value)
+	return text
+}

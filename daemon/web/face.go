@@ -1,0 +1,275 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/ask"
+	"coffer/upstream"
+)
+
+// face is the [ask.Face] for one run of a flow. It has all state, so a reload or another tab shows the same screen.
+type face struct {
+	idle   *idleTimer
+	cancel context.CancelFunc
+	ended  chan struct{} // closed when the last screen is there
+
+	mu      sync.Mutex
+	screen  screen
+	version int           // counts the changes of screen
+	moved   chan struct{} // closed and replaced when screen gets a new ID
+	replies chan reply    // for the open question
+
+	last     answered
+	warnings transcript            // from before the last answer; the last screen repeats them
+	warned   map[string]transcript // warnings when a question was open, by its title; Back returns to them
+}
+
+// screen is what the user sees of a flow: an open question, running work, or the result.
+type screen struct {
+	ID    string // random; an answer with another ID is from a double click or an old tab
+	Steps []string
+	Step  int
+	Told  transcript
+
+	Question *ask.Screen // nil unless a question is open
+	draft    draft
+
+	Work work
+
+	Ended bool
+	err   error // the flow's result
+}
+
+// work is the argument of [ask.Face.Progress].
+type work struct {
+	What      string
+	Done, All int64
+}
+
+// draft is what the user has entered for the open question.
+type draft struct {
+	texts  []string // for each field; "" for a hidden one
+	folder string   // that the folder chooser shows; see [listFolder]
+	picked []string // in the chooser for several folders
+}
+
+// reply is the result of [face.Ask].
+type reply struct {
+	answer ask.Answer
+	err    error
+}
+
+// answered describes the last question, because it returns after a mistake.
+type answered struct {
+	title string
+	told  transcript
+	draft draft
+	back  bool
+}
+
+// startFace runs flow until it returns. The flow gets a context that ends with ctx.
+func startFace(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap.Logger) *face {
+	ctx, cancel := context.WithCancel(ctx)
+	f := &face{
+		idle:   idle,
+		cancel: cancel,
+		ended:  make(chan struct{}),
+		screen: screen{ID: rand.Text()},
+		moved:  make(chan struct{}),
+		warned: make(map[string]transcript),
+	}
+
+	idle.begin()
+	go func() {
+		defer close(f.ended)
+		defer idle.end()
+		defer cancel()
+
+		err := runGuarded(ctx, flow, f, log)
+		if err != nil && ctx.Err() != nil {
+			err = context.Canceled
+		}
+		f.finish(err)
+	}()
+	return f
+}
+
+var errPanic = upstream.WithHint(errors.New("coffer has a bug, and could not continue"), "Your backups are not affected.")
+
+// runGuarded runs flow, and turns a panic into an error, because the service must continue.
+func runGuarded(ctx context.Context, flow ask.Flow, f ask.Face, log *zap.Logger) (err error) {
+	defer func() {
+		cause := recover()
+		if cause == nil {
+			return
+		}
+
+		// Other values of a panic may contain a secret. The stack of zap has no arguments.
+		text := fmt.Sprintf("%T", cause)
+		if known, ok := cause.(runtime.Error); ok {
+			text = known.Error()
+		}
+		log.Error("web: panic in a flow", zap.String("panic", text), zap.Stack("stack"))
+		err = errPanic
+	}()
+	return flow(ctx, f)
+}
+
+// show replaces the screen, and gives it a new ID. The caller holds mu.
+func (f *face) show(s screen) {
+	s.ID = rand.Text()
+	f.screen = s
+	f.version++
+	close(f.moved)
+	f.moved = make(chan struct{})
+}
+
+func (f *face) finish(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.last = answered{}
+	f.show(screen{Ended: true, err: err, Told: f.warnings.then(f.screen.Told)})
+}
+
+// Ask implements [ask.Face].
+func (f *face) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	id, replies := f.open(s)
+
+	// Waiting for the user is no work.
+	f.idle.end()
+	defer f.idle.begin()
+
+	select {
+	case r := <-replies:
+		return r.answer, r.err
+	case <-ctx.Done():
+		f.reply(id, reply{err: ctx.Err()}, draft{})
+		return nil, ctx.Err()
+	}
+}
+
+// open shows a question.
+func (f *face) open(q ask.Screen) (id string, replies <-chan reply) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	s := screen{Question: &q, Steps: q.Steps, Step: q.Step, Told: f.screen.Told, draft: firstDraft(q.Question)}
+	if q.Mistake != nil && q.Title == f.last.title {
+		s.Told = f.last.told.then(s.Told)
+		s.draft = f.last.draft
+	}
+
+	// A warning about an answer is obsolete when the user takes the answer back.
+	if earlier, asked := f.warned[q.Title]; asked && f.last.back {
+		f.warnings = earlier
+	}
+	f.warnings = f.warnings.then(s.Told.warnings())
+	f.warned[q.Title] = f.warnings
+
+	f.last = answered{}
+	f.replies = make(chan reply, 1)
+	f.show(s)
+	return f.screen.ID, f.replies
+}
+
+// reply closes the question with an ID. If another screen is there, it does nothing.
+func (f *face) reply(id string, r reply, entered draft) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.screen
+	if s.ID != id || s.Question == nil {
+		return
+	}
+
+	f.last = answered{title: s.Question.Title, told: s.Told, draft: entered, back: errors.Is(r.err, ask.ErrBack)}
+	f.warnings = f.warnings.then(s.Told.warnings())
+	f.show(screen{Steps: s.Steps, Step: s.Step})
+	f.replies <- r
+}
+
+// revise keeps the question with an ID open, with another draft and mistake. mistake may be nil.
+func (f *face) revise(id string, entered draft, mistake error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.screen
+	if s.ID != id || s.Question == nil {
+		return
+	}
+
+	q := *s.Question
+	q.Mistake = mistake
+	s.Question = &q
+	s.draft = entered
+	f.show(s)
+}
+
+// MayStop reports whether the screen has the button Cancel. Work without a known amount cannot be stopped, because it
+// may be a try of a password.
+func (s screen) MayStop() bool { return s.Question != nil || s.Work.All > 0 }
+
+// stop acts as Ctrl-C, if the screen with an ID is there and allows it.
+func (f *face) stop(id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.screen
+	if s.ID != id || !s.MayStop() {
+		return
+	}
+
+	f.cancel()
+	f.show(screen{Steps: s.Steps, Step: s.Step, Told: s.Told.warnings(), Work: work{What: "Stopping"}})
+}
+
+// Tell implements [ask.Face].
+func (f *face) Tell(line string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.screen.Told = f.screen.Told.tell(line)
+	f.version++
+}
+
+// Progress implements [ask.Face].
+func (f *face) Progress(what string, done, all int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.screen.Ended {
+		return
+	}
+	f.screen.Work = work{What: what, Done: done, All: all}
+	f.version++
+}
+
+// now returns the screen and its version.
+func (f *face) now() (screen, int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.screen, f.version
+}
+
+// settle waits until the flow asks or has ended, or until ctx is done.
+func (f *face) settle(ctx context.Context) {
+	for {
+		f.mu.Lock()
+		s, moved := f.screen, f.moved
+		f.mu.Unlock()
+		if s.Question != nil || s.Ended {
+			return
+		}
+
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

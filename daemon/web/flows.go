@@ -1,0 +1,152 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/internal/ask"
+	"coffer/internal/config"
+)
+
+// flowWindow is how long after the sign-in a session may start a flow. Flows show the key and change targets, so a
+// browser that somebody has left open must not be enough.
+const flowWindow = 15 * time.Minute
+
+var errOldSession = &problem{http.StatusForbidden, "For your safety, open coffer again from your menu.", ""}
+
+// newWizard returns the wizard for the flows of the service, which end with ctx.
+func (w *Web) newWizard(ctx context.Context) *wizard {
+	z := &wizard{
+		access:   w.access,
+		log:      w.log,
+		ctx:      ctx,
+		leave:    func(context.Context) (string, error) { return "/", nil },
+		mayStart: w.checkSession,
+		button:   w.button,
+	}
+	z.idle = newIdleTimer(IdleLimit, z.interrupt)
+	return z
+}
+
+func (w *Web) checkSession() error {
+	if time.Since(w.access.signedInAt()) >= flowWindow {
+		return errOldSession
+	}
+	return nil
+}
+
+// flowButton starts a flow.
+type flowButton struct {
+	Command, Text string
+	Sudo          string // if not "", the page shows this command instead of a button
+}
+
+// button returns the button for a command such as "coffer target add", or nil if the page has no such flow.
+func (w *Web) button(command string) *flowButton {
+	command = strings.TrimPrefix(command, "sudo ")
+	for _, o := range w.c.Flows {
+		rest, named := strings.CutPrefix(command, "coffer "+o.Command)
+		onlyArguments := o.Arguments && strings.HasPrefix(rest, " ") && !strings.Contains(rest, " -")
+		if !named || (rest != "" && !onlyArguments) {
+			continue
+		}
+
+		b := &flowButton{Command: o.Command, Text: o.Button}
+		if w.c.User == 0 {
+			b.Sudo = "sudo " + command
+		}
+		return b
+	}
+	return nil
+}
+
+// startFlow starts the flow that a form names. If another flow runs, it shows that one.
+func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
+	i := slices.IndexFunc(w.c.Flows, func(o ask.Offer) bool { return o.Command == r.PostFormValue("flow") })
+	if i < 0 {
+		return errNoPage
+	}
+	offer := w.c.Flows[i]
+
+	// The browser belongs to an ordinary user, who must not get root's key.
+	if w.c.User == 0 {
+		hint := "Type in a terminal: sudo coffer " + offer.Command
+		return &problem{http.StatusForbidden, "These are the backups of the whole computer.", hint}
+	}
+
+	if err := w.wizard.start(w.watched(offer)); err != nil {
+		return err
+	}
+	w.wizard.showNext(rw, r)
+	return nil
+}
+
+// watched returns the flow of o, and reports when it shows a secret or changes a target. The flow itself does not
+// report, so it cannot forget to.
+func (w *Web) watched(o ask.Offer) ask.Flow {
+	return func(ctx context.Context, f ask.Face) error {
+		witness := &witness{Face: f, service: w.c.Service, offer: o, targets: targetsOf(w.c.Machine().File)}
+		defer func() {
+			witness.checkTargets()
+
+			// The overview shows a mistake in the settings.
+			w.c.ReloadSettings()
+		}()
+		return o.Flow(ctx, witness)
+	}
+}
+
+// witness is the face of a flow in the service.
+type witness struct {
+	ask.Face
+	service Service
+	offer   ask.Offer
+	targets string // see targetsOf
+	shown   bool   // a secret was reported
+}
+
+// Ask implements [ask.Face].
+func (w *witness) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	w.checkTargets()
+	if len(s.Papers)+len(s.Secret) > 0 && !w.shown {
+		w.shown = true
+		w.alert(cmp.Or(w.offer.Secret, "Your key")+" was shown", "coffer key replace")
+	}
+	return w.Face.Ask(ctx, s)
+}
+
+func (w *witness) checkTargets() {
+	now := targetsOf(w.service.Machine().File)
+	if now != w.targets {
+		w.targets = now
+		w.alert("A place for your backups was changed", "coffer target")
+	}
+}
+
+func (w *witness) alert(what, remedy string) {
+	w.service.Alert(what+" in a browser", "If that was not you: "+remedy)
+}
+
+// targetsOf returns a text that changes with the targets in a settings file, and with their access keys.
+func targetsOf(file string) string {
+	u, err := config.LoadUser(file)
+	if err != nil {
+		return err.Error()
+	}
+
+	hash := sha256.New()
+	for _, t := range u.Targets {
+		// A missing file counts as empty.
+		access, _ := os.ReadFile(t.AccessKeyFile)
+		secret, _ := os.ReadFile(t.SecretKeyFile)
+		fmt.Fprintf(hash, "%q %q %q %q %q %q\n", t.Name, t.Path, t.URL, t.Disk, access, secret)
+	}
+	return string(hash.Sum(nil))
+}

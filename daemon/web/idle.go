@@ -1,0 +1,53 @@
+package web
+
+import (
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+// IdleLimit is how long a flow waits without a click or running work.
+const IdleLimit = time.Hour
+
+// idleTimer calls a function when nothing has been active for some time.
+type idleTimer struct {
+	limit time.Duration
+
+	mu     sync.Mutex
+	active int
+	timer  *time.Timer
+}
+
+func newIdleTimer(limit time.Duration, idle func()) *idleTimer {
+	return &idleTimer{limit: limit, timer: time.AfterFunc(limit, idle)}
+}
+
+// begin holds the timer until the matching call of end.
+func (t *idleTimer) begin() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active++
+	t.timer.Stop()
+}
+
+func (t *idleTimer) end() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active--
+	if t.active == 0 {
+		t.timer.Reset(t.limit)
+	}
+}
+
+// countClicks holds the timer during each request of the user. The requests of the script do not count.
+func (t *idleTimer) countClicks(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		polls := strings.HasSuffix(r.URL.Path, "/events") || r.URL.Path == "/flow/live"
+		if !polls && r.Header.Get("Sec-Fetch-Dest") != "empty" {
+			t.begin()
+			defer t.end()
+		}
+		next.ServeHTTP(rw, r)
+	})
+}

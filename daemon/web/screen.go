@@ -1,0 +1,142 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"coffer/internal/ask"
+)
+
+// screenView is a screen for the template.
+type screenView struct {
+	screen
+	Cards, Rare []ask.Choice
+
+	// These fields belong to a question.
+	Fields  []fieldView
+	Chooser *chooser
+	Mistake *message // unless it belongs to a field
+
+	Result result
+}
+
+// fieldView is a field, and what the user has entered.
+type fieldView struct {
+	ask.Field
+	Text    string
+	Mistake *message
+	Focus   bool
+}
+
+// result is the last screen of a flow.
+type result struct {
+	Title, Text, Icon, Tone string
+	Failures                []*message
+	Leave, Again            bool // the buttons
+	Skip                    bool // the script presses "Show my backups"
+}
+
+// liveView returns the parts of s that change by themselves.
+func liveView(s screen) screenView {
+	v := screenView{screen: s}
+	if s.Question == nil || s.Question.Choices == nil {
+		return v
+	}
+
+	for _, c := range s.Question.Choices() {
+		if c.Rare && c.Value != "" {
+			v.Rare = append(v.Rare, c)
+		} else {
+			v.Cards = append(v.Cards, c)
+		}
+	}
+	return v
+}
+
+// addQuestion adds the fields and the mistake of the open question.
+func (v *screenView) addQuestion() {
+	q := v.Question
+	for i, f := range q.Fields {
+		v.Fields = append(v.Fields, fieldView{Field: f})
+		if i < len(v.draft.texts) {
+			v.Fields[i].Text = v.draft.texts[i]
+		}
+	}
+	if choosesFolders(q.Question) {
+		v.Chooser = listFolder(v.draft, q.Fields[0].Kind == ask.Folders)
+	}
+
+	// A mistake about several folders may concern a tick, and not the typed path.
+	wrong, inField := errors.AsType[*ask.FieldError](q.Mistake)
+	aboutTicks := v.Chooser != nil && v.Chooser.Several
+	if inField && !aboutTicks && wrong.Field >= 0 && wrong.Field < len(v.Fields) {
+		v.Fields[wrong.Field].Mistake = messageOf(q.Mistake)
+		v.Fields[wrong.Field].Focus = true
+		return
+	}
+
+	v.Mistake = messageOf(q.Mistake)
+	readsFirst := v.Chooser != nil || len(q.Papers)+len(q.Secret) > 0
+	if len(v.Fields) > 0 && !readsFirst {
+		v.Fields[0].Focus = true
+	}
+}
+
+// addResult adds the last screen of f, which the user has then seen.
+func (z *wizard) addResult(v *screenView, f *face) {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	if z.face == f {
+		z.seen = true
+	}
+
+	r := resultOf(v.err)
+	r.Leave = z.mayLeave(v.screen)
+	if z.stayed != nil {
+		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", Leave: true, Again: r.Skip}
+		r.Failures = []*message{messageOf(z.stayed)}
+	}
+	v.Result = r
+}
+
+// resultOf returns the last screen of a flow that has returned err.
+func resultOf(err error) result {
+	switch {
+	case err == nil:
+		return result{Title: "Done", Icon: "ok"}
+	case errors.Is(err, context.Canceled):
+		return result{Title: "Stopped", Text: "You can begin again, or close this tab.", Icon: "paused", Tone: "idle", Again: true}
+	case errors.Is(err, ask.ErrLeave):
+		return result{Title: "Opening your backups", Icon: "busy", Tone: "turning", Skip: true}
+	case errors.Is(err, ask.ErrGaps):
+		return result{Title: "Not finished", Icon: "problem", Tone: "warn", Again: true}
+	}
+	return result{Title: "This did not work", Icon: "problem", Tone: "bad", Failures: []*message{messageOf(err)}, Again: true}
+}
+
+// Title returns the heading of the screen.
+func (v screenView) Title() string {
+	switch {
+	case v.Question != nil:
+		return v.Question.Title
+	case v.Ended:
+		return v.Result.Title
+	}
+	title, _, _ := strings.Cut(v.Work.What, ": ")
+	return cmp.Or(title, "One moment, please")
+}
+
+// Detail returns the figures of the running work.
+func (v screenView) Detail() string {
+	_, detail, _ := strings.Cut(v.Work.What, ": ")
+	return detail
+}
+
+// PaperLink returns the address of a PDF file. It ends with the name, because browsers show that as the title.
+func (v screenView) PaperLink(index int) string {
+	return fmt.Sprintf("/flow/paper/%s/%d/%s.pdf", v.ID, index, url.PathEscape(v.Question.Papers[index].Name))
+}

@@ -1,0 +1,294 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"mime"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/ask"
+)
+
+const (
+	settleTime   = 700 * time.Millisecond // how long a click waits for the next question, before the page shows the work
+	progressTime = 250 * time.Millisecond // shortest time between two updates of a screen
+	choicesTime  = 2 * time.Second        // longest time between them, so that a new disk appears
+)
+
+// paperCSP is for a PDF file. Browsers show it with an embedded viewer, which a sandbox would forbid.
+const paperCSP = "default-src 'none'; object-src 'self'; frame-ancestors 'none'"
+
+// wizard shows flows below /flow, one at a time.
+type wizard struct {
+	access *access
+	log    *zap.Logger
+	ctx    context.Context // of all flows, and of the event streams
+	idle   *idleTimer
+
+	// leave returns the address of the backups, for the last screen.
+	leave func(context.Context) (link string, err error)
+
+	// left is called when a browser has got that address. It is nil in the service, where the user can always leave.
+	left func()
+
+	// mayStart returns an error if the session must not start a flow.
+	mayStart func() error
+
+	// button finds the flow that a hint names.
+	button func(command string) *flowButton
+
+	mu     sync.Mutex
+	flow   ask.Flow // the last one that was started
+	face   *face    // nil before the first flow
+	seen   bool     // a browser has shown the last screen
+	stayed error    // why leave has failed
+}
+
+// start runs flow, unless another one is running.
+func (z *wizard) start(flow ask.Flow) error {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	if z.face != nil {
+		if s, _ := z.face.now(); !s.Ended {
+			return nil
+		}
+	}
+	if err := z.ctx.Err(); err != nil {
+		return err
+	}
+	if err := z.mayStart(); err != nil {
+		return err
+	}
+
+	z.flow = flow
+	z.face = startFace(z.ctx, flow, z.idle, z.log)
+	z.seen = false
+	z.stayed = nil
+	return nil
+}
+
+// current returns the face of the last flow, or nil.
+func (z *wizard) current() *face {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	return z.face
+}
+
+// waiting reports whether a flow runs, or has a result that nobody has seen.
+func (z *wizard) waiting() bool {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	return z.face != nil && !z.seen
+}
+
+// interrupt acts as Ctrl-C, and waits for the end of the flow.
+func (z *wizard) interrupt() {
+	if f := z.current(); f != nil {
+		f.cancel()
+		<-f.ended
+	}
+}
+
+// routes returns the handlers of the wizard. Before the first flow, they lead to the first view.
+func (z *wizard) routes() map[string]handler {
+	routes := make(map[string]handler)
+	for pattern, handle := range map[string]func(http.ResponseWriter, *http.Request, *face) error{
+		"GET /flow":                           z.show,
+		"GET /flow/live":                      z.showLive,
+		"GET /flow/events":                    z.events,
+		"GET /flow/paper/{id}/{index}/{name}": z.sendPaper,
+		"POST /flow":                          z.answer,
+		"POST /flow/again":                    z.again,
+		"POST /flow/leave":                    z.sendOn,
+	} {
+		routes[pattern] = func(rw http.ResponseWriter, r *http.Request) error {
+			f := z.current()
+			if f == nil {
+				z.access.redirect(rw, r, "/")
+				return nil
+			}
+			return handle(rw, r, f)
+		}
+	}
+	return routes
+}
+
+// showNext redirects to the next screen. It waits a moment, so that short work does not flash by.
+func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), settleTime)
+	defer cancel()
+	z.current().settle(ctx)
+	z.access.redirect(rw, r, "/flow")
+}
+
+func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.now()
+	v := liveView(s)
+	switch {
+	case s.Question != nil:
+		v.addQuestion()
+	case s.Ended:
+		z.addResult(&v, f)
+	}
+
+	// No other flow can start before this one has ended.
+	view := framed{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
+	if s.Ended {
+		view.button = z.button
+	}
+	z.access.render(rw, http.StatusOK, "frame.html", view)
+	return nil
+}
+
+// showLive sends the parts of the screen that change by themselves. They contain no secret.
+func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.now()
+	p := page{Name: "wizard", Body: liveView(s)}
+	z.access.render(rw, http.StatusOK, "live", framed{Page: p, URL: r.URL})
+	return nil
+}
+
+// events tells an open screen when to look for changes.
+func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *face) error {
+	_, version := f.now()
+	z.access.stream(rw, r, z.ctx.Done(), progressTime, choicesTime, func() bool {
+		before := version
+		_, version = z.current().now()
+		return version != before
+	})
+	return nil
+}
+
+var errOldPaper = &problem{http.StatusGone, "This sheet is no longer available.", "Close this tab."}
+
+// sendPaper sends a PDF file of the open question.
+func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.now()
+	if s.Question == nil || s.ID != r.PathValue("id") {
+		return errOldPaper
+	}
+	index, err := strconv.Atoi(r.PathValue("index"))
+	if err != nil || index < 0 || index >= len(s.Question.Papers) {
+		return errNoPage
+	}
+
+	paper := s.Question.Papers[index]
+	h := rw.Header()
+	h.Set("Content-Type", "application/pdf")
+	h.Set("Content-Length", strconv.Itoa(len(paper.PDF)))
+	h.Set("Content-Disposition", mime.FormatMediaType("inline", map[string]string{"filename": paper.Name + ".pdf"}))
+	h.Set("Content-Security-Policy", paperCSP)
+
+	// A browser that left needs no file.
+	_, _ = rw.Write(paper.PDF)
+	return nil
+}
+
+// answer handles all buttons of a running flow. The face ignores them if the form has the ID of another screen.
+func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.now()
+	form := r.PostForm
+	id := form.Get("id")
+	switch {
+	case form.Has("stop"):
+		f.stop(id)
+	case s.Question == nil || s.ID != id:
+	case form.Has("back") && s.Question.Back:
+		f.reply(id, reply{err: ask.ErrBack}, draft{})
+	case form.Has("back"):
+	default:
+		answer, entered, mistake := readAnswer(form, s)
+		if answer == nil {
+			f.revise(id, entered, mistake)
+		} else {
+			f.reply(id, reply{answer: answer}, entered)
+		}
+	}
+
+	z.showNext(rw, r)
+	return nil
+}
+
+// readAnswer returns the answer in a form, or nil if the question of s stays open.
+func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mistake error) {
+	q := s.Question.Question
+	switch {
+	case q.Choices != nil:
+		// A flow trusts its own values, and a disk may be gone.
+		value := unescaped(form.Get("value"))
+		if value == "" || !slices.ContainsFunc(q.Choices(), func(c ask.Choice) bool { return c.Value == value }) {
+			return nil, draft{}, errors.New("this choice is no longer there")
+		}
+		return ask.Answer{value}, draft{}, nil
+	case choosesFolders(q):
+		return chooseFolder(form, q.Fields[0].Kind, s.draft)
+	case len(form["value"]) != len(q.Fields):
+		return nil, s.draft, errors.New("the browser has sent an incomplete answer")
+	}
+
+	answer = ask.Answer{}
+	for i, text := range form["value"] {
+		kept := ""
+		if q.Fields[i].Kind != ask.Hidden {
+			text = strings.TrimSpace(text)
+			kept = text
+		}
+		answer = append(answer, text)
+		entered.texts = append(entered.texts, kept)
+	}
+	return answer, entered, nil
+}
+
+// again starts the last flow again.
+func (z *wizard) again(rw http.ResponseWriter, r *http.Request, f *face) error {
+	if s, _ := f.now(); s.Ended && s.ID == r.PostFormValue("id") {
+		z.mu.Lock()
+		flow := z.flow
+		z.mu.Unlock()
+
+		if err := z.start(flow); err != nil {
+			return err
+		}
+	}
+
+	z.showNext(rw, r)
+	return nil
+}
+
+// sendOn sends the browser from the last screen to the backups.
+func (z *wizard) sendOn(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.now()
+	if !s.Ended || s.ID != r.PostFormValue("id") || !z.mayLeave(s) {
+		z.showNext(rw, r)
+		return nil
+	}
+
+	link, err := z.leave(r.Context())
+	z.mu.Lock()
+	z.stayed = err
+	z.mu.Unlock()
+
+	switch {
+	case err != nil || r.Context().Err() != nil:
+		z.access.redirect(rw, r, "/flow")
+	case z.left == nil:
+		z.access.redirect(rw, r, link)
+	default:
+		showOnward(rw, link)
+		z.left()
+	}
+	return nil
+}
+
+// mayLeave reports whether the last screen has the button "Show my backups". A setup that has failed has no backups.
+func (z *wizard) mayLeave(s screen) bool {
+	return z.left == nil || s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
+}
