@@ -111,6 +111,7 @@ type Answer []string
 // Screen is a question, and its position in the flow.
 type Screen struct {
 	Question
+	Again bool     // the face has just shown this screen, and a check has refused the answer
 	Back  bool     // the user may go back
 	Steps []string // the names of the flow's steps; empty outside [Steps]
 	Step  int      // index in Steps
@@ -122,7 +123,9 @@ var ErrBack = errors.New("back")
 // Ask shows q until its checks accept the answer. The answer has one value for a choice, or one for each field.
 func Ask(ctx context.Context, f Face, q Question) (Answer, error) {
 	p := positionOf(ctx)
-	s := Screen{Question: q, Steps: p.names, Step: p.step}
+	p.arriveAt(q.Title)
+	s := Screen{Question: q}
+	s.Steps, s.Step = p.named()
 	for {
 		// A check may have called Settle.
 		s.Back = p.mayGoBack()
@@ -142,6 +145,7 @@ func Ask(ctx context.Context, f Face, q Question) (Answer, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
+		s.Again = true
 	}
 }
 

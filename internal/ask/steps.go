@@ -3,11 +3,12 @@ package ask
 import (
 	"context"
 	"errors"
+	"slices"
 )
 
 // Step is a part of a flow that can run again. It may only do what an interrupted flow may leave behind.
 type Step struct {
-	Name string // for the user, such as "Place"
+	Name string // for the user, such as "Place"; steps without names are a part of the step around them
 	Run  func(context.Context) error
 }
 
@@ -16,8 +17,9 @@ type position struct {
 	outer    *position // the steps around these steps, or nil
 	names    []string
 	step     int
-	answered bool  // the running step has received an answer
-	asked    []int // the earlier steps that have received an answer
+	first    string // the title of the first question in the running step
+	answered bool   // the running step has received an answer
+	asked    []int  // the earlier steps that have received an answer
 	settled  bool
 }
 
@@ -38,20 +40,45 @@ func (p *position) mayGoBack() bool {
 	return p.answered || len(p.asked) > 0 || p.outer.mayGoBack()
 }
 
+// named returns the names of the innermost steps that have names, and the index of the running step.
+func (p *position) named() (names []string, step int) {
+	for ; p != nil; p = p.outer {
+		if slices.ContainsFunc(p.names, func(name string) bool { return name != "" }) {
+			return p.names, p.step
+		}
+	}
+	return nil, 0
+}
+
+// arriveAt records a question. If a step returns to its first question by itself, it counts as begun again. Otherwise,
+// Back would show the same screen.
+func (p *position) arriveAt(title string) {
+	for ; p != nil; p = p.outer {
+		if p.first == "" {
+			p.first = title
+		}
+		if p.first == title {
+			p.answered = false
+		}
+	}
+}
+
 // Steps runs steps in order, and lets the user go back. Back begins the running step again. From the first question of
 // a step, it returns to the last step that asked. Steps never replays an answer, because that could cost a try of a
 // password.
 //
-// A step may call Steps. Back from the first of the inner questions then leads to the outer steps.
+// A step may call Steps. Back from the first of the inner questions then leads to the outer steps. Steps that
+// begin after [Settle] have a way back among themselves, but not to an earlier question.
 func Steps(ctx context.Context, steps ...Step) error {
 	outer := positionOf(ctx)
-	p := &position{outer: outer, settled: outer.settled}
+	p := &position{outer: outer}
 	for _, s := range steps {
 		p.names = append(p.names, s.Name)
 	}
 	ctx = context.WithValue(ctx, positionKey{}, p)
 
 	for p.step < len(steps) {
+		p.first = ""
 		p.answered = false
 		err := steps[p.step].Run(ctx)
 		back := errors.Is(err, ErrBack) && !p.settled
@@ -62,7 +89,10 @@ func Steps(ctx context.Context, steps ...Step) error {
 			last := len(p.asked) - 1
 			p.step = p.asked[last]
 			p.asked = p.asked[:last]
+		case back:
+			return err
 		case err != nil:
+			outer.answered = outer.answered || p.answered || len(p.asked) > 0
 			return err
 		default:
 			if p.answered {
@@ -76,7 +106,7 @@ func Steps(ctx context.Context, steps ...Step) error {
 	return nil
 }
 
-// Settle ends Back for the rest of the flow. Call it with each action that cannot be repeated, such as the use of an
+// Settle ends Back for all steps that have begun. Call it with each action that cannot be repeated, such as the use of an
 // invitation.
 func Settle(ctx context.Context) {
 	for p := positionOf(ctx); p != nil; p = p.outer {

@@ -25,7 +25,7 @@ type Terminal struct {
 	ShowError func(error)
 
 	// ShowPaper opens a PDF file on the desktop. Terminal calls remove when the question is answered, also after an
-	// error. ShowPaper is nil if there is no desktop.
+	// error, unless it is nil. ShowPaper is nil if there is no desktop, or no safe place for the file.
 	ShowPaper func(context.Context, Paper) (remove func(), err error)
 }
 
@@ -42,7 +42,8 @@ func (t *Terminal) Progress(string, int64, int64) {}
 func (t *Terminal) Ask(ctx context.Context, s Screen) (Answer, error) {
 	if s.Mistake != nil {
 		t.ShowError(s.Mistake)
-	} else {
+	}
+	if !s.Again {
 		t.introduce(s)
 	}
 
@@ -87,13 +88,16 @@ func (t *Terminal) introduce(s Screen) {
 // show opens a paper. If that fails, the user can still go back or stop.
 func (t *Terminal) show(ctx context.Context, paper Paper) (remove func()) {
 	if t.ShowPaper == nil {
-		t.Tell(fmt.Sprintf("! %q cannot be shown, because there is no desktop.", paper.Name))
+		t.Tell(fmt.Sprintf("! %q cannot be shown here.", paper.Name))
 		return func() {}
 	}
 
 	remove, err := t.ShowPaper(ctx, paper)
 	if err != nil {
 		t.ShowError(fmt.Errorf("showing %q: %w", paper.Name, err))
+	}
+	if remove == nil {
+		return func() {}
 	}
 	return remove
 }
@@ -149,7 +153,7 @@ func (t *Terminal) list(s Screen) (values []string) {
 			continue
 		}
 		if c.Value == "" {
-			t.Tell(fmt.Sprintf("     %s, then press Enter.", c.Name))
+			t.Tell(strings.TrimRight(fmt.Sprintf("     %s, then press Enter. %s", c.Name, c.Warning), " "))
 			continue
 		}
 
