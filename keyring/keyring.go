@@ -41,6 +41,9 @@ type State struct {
 	Made    time.Time `json:"made,omitzero"`  // when Next was made
 	Newer   Newer     `json:"newer,omitzero"` // not zero if another machine has replaced the newest key
 	Profile Profile   `json:"profile"`        // describes the newest key
+
+	// Recovering means that the keys are those of a recovery that has not finished.
+	Recovering bool `json:"recovering,omitempty"`
 }
 
 // All returns the keys of this machine, and then those that are only for reading.
@@ -146,20 +149,44 @@ func (r *Ring) change(fn func(*State) error) error {
 
 // Begin gives keys to a machine that is being set up. p describes the first, which is the newest. An interrupted setup
 // may have left one of the keys. Any other key is an error, because backups may need it.
-func (r *Ring) Begin(p Profile, keys ...seal.Key) error {
+func (r *Ring) Begin(p Profile, keys ...seal.Key) error { return r.begin(p, keys, false) }
+
+// BeginRecovery is like [Ring.Begin], but the state is Recovering until [Ring.EndRecovery].
+func (r *Ring) BeginRecovery(p Profile, keys ...seal.Key) error { return r.begin(p, keys, true) }
+
+// EndRecovery records that the machine uses the keys of its recovery.
+func (r *Ring) EndRecovery() error {
+	return r.change(func(s *State) error {
+		s.Recovering = false
+		return nil
+	})
+}
+
+func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
 		if len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal) {
 			return upstream.WithHint(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
 		}
-		*s = State{Own: Union(keys, s.Own...), Profile: p}
+		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering}
 		return nil
 	})
 }
 
 // FirstKey makes a backup key for a machine that is being set up. After an interrupted setup, it returns the same
-// key, because a vault may know it already.
+// key, because a vault may know it already. It deletes the keys of an unfinished recovery instead, because a thief or
+// another person may have them. The user has entered those keys, so they are not lost.
 func FirstKey(dir string) (seal.Key, error) {
 	r := At(dir)
+	err := r.change(func(s *State) error {
+		if s.Recovering {
+			*s = State{}
+		}
+		return nil
+	})
+	if err != nil {
+		return seal.Key{}, err
+	}
+
 	if own := r.State().Own; len(own) > 0 {
 		return own[0], nil
 	}

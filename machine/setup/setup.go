@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -41,6 +43,52 @@ func Create(ctx context.Context, file string, settings *config.User, key seal.Ke
 		}
 	}
 	return m, config.WriteUser(file, settings)
+}
+
+// FirstKey returns the key for [Create], as [keyring.FirstKey] does. A new setup does not continue the history that an
+// unfinished recovery has left in the state folder.
+func FirstKey(stateDir string) (seal.Key, error) {
+	if keyring.At(stateDir).State().Recovering {
+		if err := os.RemoveAll(filepath.Join(stateDir, snapshot.HistoryFile)); err != nil {
+			return seal.Key{}, err
+		}
+	}
+	return keyring.FirstKey(stateDir)
+}
+
+// TryPlace returns an error if [Create] cannot use t, whose settings must be complete. The error is
+// [machine.ErrOthersBackups] if key does not open the backups there. TryPlace creates no folder on a disk.
+func TryPlace(ctx context.Context, t config.Target, key seal.Key) error {
+	if t.URL == "" && !machine.HasBackups(t.Dir()) {
+		return tryFolder(t.Dir())
+	}
+
+	// The test of a bucket's access key has written there already.
+	if t.URL != "" && t.AccessKeyFile == "" {
+		if err := machine.TryAccessKeys(ctx, t, "", ""); err != nil {
+			return err
+		}
+	}
+
+	_, err := Look(ctx, t, key)
+	switch {
+	case errors.Is(err, seal.ErrKey):
+		return machine.ErrOthersBackups
+	case errors.Is(err, keyring.ErrNoStore):
+		return nil
+	}
+	return err
+}
+
+// tryFolder returns an error if this user can neither write to dir nor create it.
+func tryFolder(dir string) error {
+	if !disk.Exists(dir) {
+		dir = filepath.Dir(dir)
+	}
+	if err := writable(dir); err != nil {
+		return fmt.Errorf("coffer cannot write to %s: %w", dir, err)
+	}
+	return nil
 }
 
 // prepare opens a machine that has no settings file, and may have no key yet.
