@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
 	"coffer/internal/ask"
+	"coffer/internal/config"
 	"coffer/upstream/retry"
 )
 
@@ -56,6 +59,14 @@ func typedYesOrNo(line string) (value string, ok bool) {
 	return "", false
 }
 
+// required is the check of a field that must not be empty.
+func required(text string) error {
+	if text == "" {
+		return errors.New("this field is empty")
+	}
+	return nil
+}
+
 // working says what takes time until the next question.
 func (a *app) working(what string) { a.face().Progress(what, 0, 0) }
 
@@ -66,12 +77,30 @@ func (a *app) face() ask.Face {
 	}
 
 	t := &ask.Terminal{Out: a.err, ReadLine: a.ask, ReadHidden: a.askSecret, ShowError: a.printError}
-	if hasDesktop() {
+	if a.mayOpenPapers() {
 		t.ShowPaper = func(ctx context.Context, p ask.Paper) (func(), error) {
 			return openFile(ctx, p.Name+".pdf", p.PDF)
 		}
 	}
 	return t
+}
+
+// mayOpenPapers reports whether [openFile] can show a secret without putting it into a backup. Windows and macOS have no
+// folder in memory, so there only the page prints.
+func (a *app) mayOpenPapers() bool {
+	if !hasDesktop() {
+		return false
+	}
+
+	settings := a.planned
+	if settings == nil {
+		var err error
+		if settings, err = config.LoadUser(a.configFile); err != nil {
+			return false
+		}
+	}
+	_, err := placeForKey(settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
+	return err == nil
 }
 
 // flowOf returns a flow that runs do like a command, with any face instead of the terminal.

@@ -17,6 +17,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/upstream"
 )
 
 // shown is an [ask.Screen] without its functions.
@@ -397,8 +398,18 @@ func mainOrFlow() {
 	face.send(flowEvent{End: &end})
 }
 
+// pageFlows are the flows whose beginning on the page differs from their command.
+var pageFlows = map[string]func(*app, context.Context) error{
+	"setup":         func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
+	"page password": (*app).passwordFlow,
+	"page heirs":    (*app).heirsFlow,
+}
+
 // flowNamed returns the flow of a command line.
 func flowNamed(args []string) ask.Flow {
+	if do := pageFlows[strings.Join(args, " ")]; do != nil {
+		return flowOf(config.UserFile(), do)
+	}
 	return flowOf(config.UserFile(), func(a *app, ctx context.Context) error {
 		root := a.root()
 		root.SetArgs(args)
@@ -443,7 +454,7 @@ func (f *scriptedFace) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error
 	}
 	if s.Mistake != nil {
 		out.Mistake = s.Mistake.Error()
-		_, out.Hint = explain(s.Mistake)
+		out.Hint = upstream.Hint(s.Mistake)
 	}
 	f.send(flowEvent{Screen: &out})
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/vault"
@@ -168,11 +169,20 @@ func (a *app) printFriends(found []machine.Finding) {
 	}
 }
 
+// joinFlow is "friends join" without flags.
+func (a *app) joinFlow(ctx context.Context) error {
+	m, err := a.open()
+	if err != nil {
+		return err
+	}
+	return a.join(ctx, m, new(passwordFlags))
+}
+
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
 	v := vault.Client(m)
 	switch {
 	case a.interactive():
-		f.joined, err = a.askLine(ctx, v, "", f.fresh)
+		f.joined, err = a.askLine(ctx, v, f.fresh)
 	default:
 		f.joined, err = a.readLine(ctx, v, "-", f.fresh)
 	}
@@ -187,15 +197,24 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 	return a.showFriends(ctx, m, false)
 }
 
-// askLine asks for a line until it works. If there is a remark, the line may be empty. Then the result is nil.
-func (a *app) askLine(ctx context.Context, v *client.Client, remark string, fresh bool) (j *client.Joined, err error) {
-	err = a.askUntil(ctx, "Line from a friend, or from your own server"+remark+": ", func(line string) (err error) {
-		if j = nil; line != "" || remark == "" {
-			j, err = a.useLine(ctx, v, line, fresh)
-		}
+// askLine asks for an invitation until it works. Then there is no way back, because an invitation works only once.
+func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *client.Joined, err error) {
+	q := ask.Question{
+		Title:  "Enter your invitation",
+		Text:   "It is a line with an address and a code. The servers limit the wrong tries, so that a password is safe.",
+		Fields: []ask.Field{{Label: "Line from a friend, or from your own server", Kind: ask.Code, Check: required}},
+	}
+	q.Check = func(answer ask.Answer) (err error) {
+		a.working("Calling the server")
+		j, err = a.useLine(ctx, v, answer[0], fresh)
 		return err
-	})
-	return j, err
+	}
+	if _, err := a.question(ctx, q); err != nil {
+		return nil, err
+	}
+
+	ask.Settle(ctx)
+	return j, nil
 }
 
 func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh bool) (*client.Joined, error) {

@@ -1,18 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
@@ -60,6 +63,49 @@ Without a terminal, it takes the names from [heirs] in the settings.`
 	return cmd
 }
 
+// heirsFlow makes the sheets. If they exist, it asks what to do with them, because the page has no subcommands.
+func (a *app) heirsFlow(ctx context.Context) error {
+	m, err := a.openToWrite()
+	if err != nil {
+		return err
+	}
+	way := m.Ring.Profile().Heirs()
+	if way.Kit == nil {
+		return a.heirsMake(ctx, m, "")
+	}
+	if err := a.heirsList(m); err != nil {
+		return err
+	}
+
+	var people []ask.Choice
+	for i, name := range m.Settings.Heirs.Names() {
+		people = append(people, ask.Choice{Value: fmt.Sprint(i + 1), Name: name})
+	}
+	choices := []ask.Choice{{Value: "try", Name: "Check that a person still has the sheet"}}
+	if len(people) > 0 {
+		choices = append(choices, ask.Choice{Value: "print", Name: "Print a lost sheet again"})
+	}
+	choices = append(choices, ask.Choice{Value: "replace", Name: "Make new sheets", Detail: "The old sheets stop working"})
+
+	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		chosen, err := a.pick(ctx, "Sheets for your family", "Any two of the three sheets open your backups.", choices...)
+		switch {
+		case err != nil:
+			return err
+		case chosen == "try":
+			return a.heirsTry(ctx, m, nil)
+		case chosen == "replace":
+			return a.heirsMake(ctx, m, "")
+		}
+
+		person, err := a.pick(ctx, "Whose sheet is lost?", "", people...)
+		if err != nil {
+			return err
+		}
+		return a.heirsPrint(ctx, m, person, false, "")
+	}})
+}
+
 // heirsShown is the output of "heirs" with --json.
 type heirsShown struct {
 	Since    time.Time         `json:"since"` // when the sheets were made or removed
@@ -93,16 +139,26 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	if err != nil {
 		return err
 	}
+
 	named := m.Settings.Heirs
-	if a.interactive() {
-		if named, err = a.askHeirs(ctx, named, disks[0].Name); err != nil {
-			return err
+	var way keyring.Method
+	askNames := func(ctx context.Context) error {
+		if !a.interactive() {
+			return nil
 		}
+		return a.askHeirs(ctx, &named, disks)
 	}
-	way := m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: keyring.NewKit(key)}).Heirs()
-	if err := a.giveSheets(ctx, m, named, way, []int{1, 2, 3}, output); err != nil {
+	kit := keyring.NewKit(key)
+	give := func(ctx context.Context) error {
+		way = m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}).Heirs()
+		return a.giveSheets(ctx, m, named, way, []int{1, 2, 3}, output)
+	}
+	if err := ask.Steps(ctx, ask.Step{Name: "People", Run: askNames}, ask.Step{Name: "Sheets", Run: give}); err != nil {
 		return err
 	}
+
+	ask.Settle(ctx)
+	a.working("Preparing your disks")
 	letter, err := heirs.WriteLetter(m)
 	if err != nil {
 		a.note("! The letter to your family was not written: %v", err)
@@ -142,42 +198,56 @@ func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string)
 	return errors.Join(incomplete, t.Flush())
 }
 
-// askHeirs asks for the text on the sheets. Enter keeps an answer of h.
-func (a *app) askHeirs(ctx context.Context, h config.Heirs, disk string) (config.Heirs, error) {
-	a.note(`Three people each get a sheet of paper. Any two sheets open everything on %q.
-This works now, not only after your death, and coffer cannot tell you when it happens.
-So choose three people you trust, in three homes, and keep the disk where they cannot simply take it.
-`, disk)
-	h.People = append(slices.Clone(h.People), "", "", "")[:keyring.Heirs]
-	for _, q := range []struct {
-		prompt string
+// askHeirs asks for the text on the sheets. An empty field keeps the earlier answer in h.
+func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Target) error {
+	var names []string
+	for _, t := range disks {
+		names = append(names, strconv.Quote(t.Name))
+	}
+	q := ask.Question{
+		Title: "Who gets a sheet?",
+		Text: "Three people each get a sheet of paper. Any two sheets open everything on " + human.And(names) + ".\n" +
+			"This works now, not only after your death, and coffer cannot tell you when it happens.\n" +
+			"So choose three people you trust, in three homes, and keep the disk where they cannot simply take it.",
+	}
+	if h.Owner != "" {
+		q.Text += "\nAn empty field keeps the answer in brackets."
+	}
+
+	next := *h
+	next.People = append(slices.Clone(h.People), "", "", "")[:keyring.Heirs]
+	fields := []struct {
+		label  string
 		answer *string
 		limit  int // characters that fit on the page
 	}{
-		{"What does your family call you?", &h.Owner, 20},
-		{"First person, with telephone number:", &h.People[0], 60},
-		{"Second person:", &h.People[1], 60},
-		{"Third person:", &h.People[2], 60},
-		{"Where is the disk? Describe it as you would to them:", &h.Place, 200},
-	} {
-		if *q.answer != "" {
-			q.prompt += " [" + human.Printable(*q.answer) + "]"
-		}
-		err := a.askUntil(ctx, q.prompt+" ", func(typed string) error {
-			if typed == "" {
-				typed = *q.answer
-			}
-			if n := len([]rune(typed)); n == 0 || n > q.limit {
-				return fmt.Errorf("the sheets need an answer of at most %d characters", q.limit)
-			}
-			*q.answer = typed
-			return nil
-		})
-		if err != nil {
-			return h, err
-		}
+		{"Your name, as your family calls you", &next.Owner, 20},
+		{"First person, with telephone number", &next.People[0], 60},
+		{"Second person, with telephone number", &next.People[1], 60},
+		{"Third person, with telephone number", &next.People[2], 60},
+		{"Where the disk is, as you would describe it to them", &next.Place, 200},
 	}
-	return h, nil
+	for _, f := range fields {
+		if *f.answer != "" {
+			f.label += " [" + *f.answer + "]"
+		}
+		q.Fields = append(q.Fields, ask.Field{Label: f.label, Check: func(typed string) error {
+			if n := utf8.RuneCountInString(cmp.Or(typed, *f.answer)); n == 0 || n > f.limit {
+				return fmt.Errorf("the sheets need an answer of at most %d characters", f.limit)
+			}
+			return nil
+		}})
+	}
+
+	answer, err := a.question(ctx, q)
+	if err != nil {
+		return err
+	}
+	for i, f := range fields {
+		*f.answer = cmp.Or(answer[i], *f.answer)
+	}
+	*h = next
+	return nil
 }
 
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
@@ -196,11 +266,13 @@ func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.H
 			page.Folders = append(page.Folders, t.Path)
 		}
 	}
-	files := make(map[string][]byte)
+	var files []ask.Paper
 	for _, p := range people {
-		if files[fmt.Sprintf("Sheet %d.pdf", p)], err = page.PDF(way.Kit.Sheet(key, p)); err != nil {
+		pdf, err := page.PDF(way.Kit.Sheet(key, p))
+		if err != nil {
 			return err
 		}
+		files = append(files, ask.Paper{Name: fmt.Sprint("Sheet ", p), PDF: pdf})
 	}
 	if words := page.Handwritten(); len(words) > 0 {
 		a.note("! The sheets have empty lines for these words. Write them by hand: %s", strings.Join(words, " "))
@@ -208,32 +280,52 @@ func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.H
 	if output != "" {
 		return a.writeSheets(m, output, files)
 	}
-	if _, err := a.ask(ctx, "Press Enter to open "+human.Count(len(files), "sheet")+" for printing: "); err != nil {
-		return err
-	}
-	_, err = placeForKey(m.Settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
-	for name, pdf := range files {
-		if err == nil {
-			var remove func()
-			remove, err = openFile(ctx, name, pdf)
-			defer remove()
-		}
-	}
-	if err != nil {
-		const prompt = "They cannot be shown here. Type a folder for the PDF files, for example on a USB stick: "
-		return a.askUntil(ctx, prompt, func(dir string) error { return a.writeSheets(m, absolute(dir), files) })
-	}
-	return a.askUntil(ctx, "Type number 1 from "+named.Names()[people[0]-1]+"'s sheet: ", func(typed string) error {
+
+	first := people[0]
+	number := ask.Field{Label: "Number 1 from " + named.Names()[first-1] + "'s sheet", Kind: ask.Code}
+	number.Check = func(typed string) error {
 		var s keyring.HeirSheet
-		if err := s.Set(1, typed); err != nil || s[0] == way.Kit.Sheet(key, people[0])[0] {
+		if err := s.Set(1, typed); err != nil {
 			return err
 		}
-		return errors.New("this is the number of another sheet")
-	})
+		if s[0] != way.Kit.Sheet(key, first)[0] {
+			return errors.New("this is the number of another sheet")
+		}
+		return nil
+	}
+	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error { return a.printSheets(ctx, m, files, number) }})
+}
+
+// printSheets lets the user print the sheets and type number from the paper, or save the sheets in a folder.
+func (a *app) printSheets(ctx context.Context, m *machine.Machine, files []ask.Paper, number ask.Field) error {
+	sheets := human.Count(len(files), "sheet")
+	chosen, err := a.pick(ctx, "Make "+sheets, "Each sheet needs its own piece of paper.",
+		ask.Choice{Value: "print", Name: "Print here", Prints: true},
+		ask.Choice{Value: "save", Name: "Save as PDF files", Detail: "To print on another computer", Rare: true})
+	if err != nil {
+		return err
+	}
+
+	q := ask.Question{
+		Title:  "Print " + sheets,
+		Text:   "Then type this from the paper, so that coffer knows that it is readable.",
+		Papers: files,
+		Fields: []ask.Field{number},
+	}
+	if chosen == "save" {
+		q = ask.Question{
+			Title:  "Where should the PDF files go?",
+			Text:   "Choose a folder that is not backed up, for example on a USB stick.",
+			Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
+			Check:  func(answer ask.Answer) error { return a.writeSheets(m, absolute(answer[0]), files) },
+		}
+	}
+	_, err = a.question(ctx, q)
+	return err
 }
 
 // writeSheets writes files into dir, which must be neither in the backups nor next to them.
-func (a *app) writeSheets(m *machine.Machine, dir string, files map[string][]byte) error {
+func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) error {
 	probe, err := placeForKey(m.Settings, filepath.Join(dir, "Sheet.pdf"))
 	if err != nil {
 		return err
@@ -252,8 +344,8 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files map[string][]byt
 			return hint(usagef("the sheets must not be on %q, because they open it", t.Name), "Choose another folder, for example on a USB stick.")
 		}
 	}
-	for name, pdf := range files {
-		if err := durable.WriteFile(filepath.Join(dir, name), pdf, 0o600); err != nil {
+	for _, f := range files {
+		if err := durable.WriteFile(filepath.Join(dir, f.Name+".pdf"), f.PDF, 0o600); err != nil {
 			return err
 		}
 	}
@@ -308,7 +400,12 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 	case len(args) > 0:
 		err = try(strings.Join(args, ""))
 	case a.interactive():
-		err = a.askUntil(ctx, "Ask for number 1 on the sheet. This number is not secret. Number 1: ", try)
+		_, err = a.question(ctx, ask.Question{
+			Title:  "Ask for number 1 on the sheet",
+			Text:   "Call the person. This number is not secret.",
+			Fields: []ask.Field{{Label: "Number 1", Kind: ask.Code}},
+			Check:  func(answer ask.Answer) error { return try(answer[0]) },
+		})
 	default:
 		err = usagef("missing NUMBER")
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/sethvargo/go-diceware/diceware"
 	"github.com/spf13/cobra"
 
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -76,6 +76,45 @@ disks, so a disk and the password are enough. Ten wrong tries destroy the vault'
 	return cmd
 }
 
+// passwordFlow asks what to do with the password, because the page has no flags.
+func (a *app) passwordFlow(ctx context.Context) error {
+	m, err := a.openToWrite()
+	if err != nil {
+		return err
+	}
+	if !m.Ring.Profile().Has(keyring.MethodPassword) {
+		return a.setPassword(ctx, m, new(passwordFlags))
+	}
+
+	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		chosen, err := a.pick(ctx, "Your password", "If this computer is lost, your card and your password open your backups.",
+			ask.Choice{Value: "try", Name: "Check that I remember it"},
+			ask.Choice{Value: "change", Name: "Change the password"},
+			ask.Choice{Value: "card", Name: "Print my card again"},
+			ask.Choice{Value: "new card", Name: "Make a new card", Detail: "The old card stops working", Rare: true})
+		switch {
+		case err != nil:
+			return err
+		case chosen == "try":
+			return a.tryPassword(ctx, m, "")
+		case chosen == "change":
+			return a.setPassword(ctx, m, new(passwordFlags))
+		case chosen == "card":
+			return a.printCard(ctx, m, false)
+		}
+
+		sure, err := a.sure(ctx, "Make a new card?\nDo this if somebody else has your card. The old card stops working at once.")
+		if err != nil {
+			return err
+		}
+		if !sure {
+			return ask.ErrBack
+		}
+		ask.Settle(ctx)
+		return a.printCard(ctx, m, true)
+	}})
+}
+
 // passwordSet is the output of "password" with --json.
 type passwordSet struct {
 	OK      bool     `json:"ok"`
@@ -114,16 +153,14 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	case !a.interactive():
 		err = hint(usagef("which vault?"), "coffer password --vault FILE")
 	default:
-		f.joined, err = a.askLine(ctx, v, "", f.fresh)
+		f.joined, err = a.askLine(ctx, v, f.fresh)
 	}
 	if err != nil {
 		return way, err
 	}
-	if f.joined != nil && f.joined.Threshold == 1 && f.file == "" && a.interactive() {
-		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
-		a.printText("  As your password, use these six words, which nobody can guess: %s", strings.Join(diceware.MustGenerate(6), " "))
-	}
-	password, err := a.newPassword(ctx, f.file, func(password string) error {
+
+	alone := f.joined != nil && f.joined.Threshold == 1
+	password, err := a.newPassword(ctx, f.file, alone, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
 			return hint(errors.New("this is the password of your old key"), "Choose another one. A thief of your machine can find out the old one, so change it wherever else you use it.")
 		}
@@ -132,11 +169,14 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	if err != nil {
 		return way, err
 	}
+
+	ask.Settle(ctx)
+	a.working("Protecting your key with the password")
 	f.set, err = v.Register(ctx, password, false)
 	var missing *client.Unreachable
 	if errors.As(err, &missing) && missing.Enough && a.interactive() {
 		a.note("%s", human.Sentence(err.Error()))
-		yes, e := a.yes(ctx, "Go on without them? Until they are back, no other server may fail.")
+		yes, e := a.yes(ctx, "Go on without them?\nUntil they are back, no other server may fail.")
 		if e != nil || !yes {
 			return way, errors.Join(err, e)
 		}
@@ -212,25 +252,38 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 	return a.answer(passwordSet{OK: true, Card: card.String()})
 }
 
-// newPassword gets a password from a file, or twice from the terminal.
-func (a *app) newPassword(ctx context.Context, file string, check func(string) error) (string, error) {
-	for {
-		typed, err := a.password(ctx, file, "New password: ")
+// newPassword gets a password that check accepts from a file, or asks for it twice. alone means that one server protects
+// the password, so the question proposes one.
+func (a *app) newPassword(ctx context.Context, file string, alone bool, check func(string) error) (string, error) {
+	if file != "" || !a.interactive() {
+		password, err := a.password(ctx, file, "")
 		if err != nil {
 			return "", err
 		}
-		err = check(typed)
-		if file != "" {
-			return typed, err
-		}
-		if err == nil {
-			again, err := a.askSecret(ctx, "Again: ")
-			if err != nil || again == typed {
-				return typed, err
-			}
-		}
-		a.printError(cmp.Or(err, errors.New("the two passwords differ")))
+		return password, check(password)
 	}
+
+	q := ask.Question{
+		Title: "Choose a password",
+		Text:  "If this computer is lost, you need it to get your files back. Four or more random words are a good password.",
+		Fields: []ask.Field{
+			{Label: "New password", Kind: ask.Hidden, Check: check},
+			{Label: "Again", Kind: ask.Hidden},
+		},
+		Check: func(answer ask.Answer) error {
+			if answer[0] != answer[1] {
+				return errors.New("the two passwords differ")
+			}
+			return nil
+		},
+	}
+	if alone {
+		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
+		q.Text = "As your password, use these six words, which nobody can guess."
+		q.Secret = []ask.Line{{Label: "Six words", Text: strings.Join(diceware.MustGenerate(6), " ")}}
+	}
+	answer, err := a.question(ctx, q)
+	return firstArg(answer), err
 }
 
 // password reads a password from a file. Without a file, it asks for the password.
@@ -244,13 +297,29 @@ func (a *app) password(ctx context.Context, file, prompt string) (string, error)
 	return a.askSecret(ctx, prompt)
 }
 
-func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
-	v := vault.Client(m)
-	password, err := a.password(ctx, file, "Password: ")
-	if err == nil {
-		err = v.Try(ctx, password)
+// passwordToTry reads a password from a file, or asks for it. It is never empty, because that could cost a try.
+func (a *app) passwordToTry(ctx context.Context, file string) (string, error) {
+	if file != "" || !a.interactive() {
+		return a.password(ctx, file, "")
 	}
+
+	answer, err := a.question(ctx, ask.Question{
+		Title:  "Do you remember your password?",
+		Fields: []ask.Field{{Label: "Password", Kind: ask.Hidden, Check: required}},
+	})
+	return firstArg(answer), err
+}
+
+func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
+	password, err := a.passwordToTry(ctx, file)
 	if err != nil {
+		return err
+	}
+
+	// The servers would count an interrupted try of the right password as a wrong one.
+	ask.Settle(ctx)
+	a.working("Trying the password")
+	if err := vault.Client(m).Try(context.WithoutCancel(ctx), password); err != nil {
 		return err
 	}
 	a.done("Correct.")

@@ -9,46 +9,51 @@ import (
 	"path/filepath"
 	"strings"
 
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/upstream"
 )
 
-// chooseTarget returns the target at place. If place is "", it asks for one, unless yes is set. need is the size of the
-// files to back up.
-func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int64) (config.Target, error) {
+// whereTo is the question for a new target.
+const whereTo = "Where should the backups go?"
+
+// chooseTarget calls accept with the target at place. If place is "", it asks until accept agrees, unless yes is set.
+// need is the size of the files to back up.
+func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int64, accept acceptTarget) error {
+	use := func(t config.Target) error {
+		if err := machine.RefuseCloudFolder(t); err != nil {
+			return err
+		}
+		return accept(t)
+	}
+
 	if place != "" {
 		t, err := a.newTarget(ctx, place)
 		if err != nil {
-			return t, err
+			return err
 		}
-		return t, machine.RefuseCloudFolder(t)
+		return use(t)
 	}
 	if yes || !a.interactive() {
-		return config.Target{}, hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
+		return hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
 	}
-	for {
-		t, err := a.askTarget(ctx, "Where to?", need)
-		if err != nil {
-			return t, err
-		}
-		if err := machine.RefuseCloudFolder(t); err != nil {
-			a.printError(err)
-			continue
-		}
-		if t.URL == "" || isBucket(t) {
-			return t, nil
-		}
 
-		// Try a server now, before the user writes down a paper key.
-		if err = machine.TryAccessKeys(ctx, t, "", ""); err == nil || ctx.Err() != nil {
-			return t, err
+	return a.askTargetUntil(ctx, whereTo, need, func(t config.Target) error {
+		err := use(t)
+		_, remedy := explain(err)
+		switch at, _ := t.Location(); {
+		case err == nil || upstream.Hint(err) != "":
+			return err
+		case at.Kind == config.KindRclone:
+			remedy = "Check the address. A cloud drive needs its own setup first: rclone config"
+		case t.URL != "":
+			remedy = "Check the address."
 		}
-		a.printError(hint(err, cmp.Or(upstream.Hint(err), "Check the address. For a cloud drive, first type: rclone config")))
-	}
+		return hint(err, remedy)
+	})
 }
 
 // targetAt makes the settings of a target. place is a folder or an address.
@@ -79,95 +84,215 @@ func (a *app) newTarget(ctx context.Context, place string) (config.Target, error
 	return t, err
 }
 
+// otherPlace is a kind of place that needs an address or a path.
+type otherPlace struct {
+	choice ask.Choice
+	text   string
+	fields []ask.Field // the address or path, and then keyFields for a bucket
+}
+
+// keyFields ask for the access key of a bucket. They are required, because coffer would otherwise sign requests to a
+// typed address with the keys of its environment.
+var keyFields = []ask.Field{
+	{Label: "Access key", Kind: ask.Code, Check: required},
+	{Label: "Secret key", Kind: ask.Hidden, Check: required},
+}
+
 // otherPlaces follow the disks in the list of places.
-var otherPlaces = []struct{ name, prompt, example string }{
-	{"a bucket (S3)", "Address", "https://s3.example.org/anna-backups"},
-	{"an SSH server or NAS", "Address", "sftp://anna@nas.example.org/backups"},
-	{"a cloud drive (rclone)", "Address", "rclone:drive:backups"},
-	{"a folder", "Folder", filepath.FromSlash("/mnt/backups")},
+var otherPlaces = []otherPlace{
+	{
+		choice: ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
+		text:   "Your provider shows the address and the two keys.",
+		fields: append([]ask.Field{addressField("https://s3.example.org/anna-backups")}, keyFields...),
+	},
+	{
+		choice: ask.Choice{Value: "server", Name: "A NAS or server (SSH)", Icon: "server", Rare: true},
+		text:   "This computer must be able to log in there with an SSH key.",
+		fields: []ask.Field{addressField("sftp://anna@nas.example.org/backups")},
+	},
+	{
+		choice: ask.Choice{Value: "rclone", Name: "A cloud drive (rclone)", Icon: "cloud", Rare: true},
+		text:   "The drive must be set up in the program rclone.",
+		fields: []ask.Field{addressField("rclone:drive:backups")},
+	},
+	{
+		choice: ask.Choice{Value: "folder", Name: "A folder", Icon: "folder", Rare: true},
+		fields: []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
+	},
 }
 
-// askTarget lets the user choose a place. It marks disks with less than need bytes as too small. An empty answer to a
-// later question leads back to the list.
-func (a *app) askTarget(ctx context.Context, question string, need int64) (t config.Target, err error) {
-	for t.Name == "" && err == nil {
-		if t, err = a.askPlace(ctx, question, need); err != nil || !isBucket(t) {
-			continue
+func addressField(example string) ask.Field {
+	return ask.Field{Label: "Address", Example: example, Check: func(typed string) error {
+		if _, err := config.ParseURL(typed); err != nil {
+			return hint(err, "An address looks like "+example+".")
 		}
-		if err = a.askKeys(ctx, &t); errors.Is(err, errNoKey) {
-			t, err = config.Target{}, nil
-		}
-	}
-	return t, err
+		return nil
+	}}
 }
 
-// askPlace shows the list of places once. It returns no target if the user wants to see the list again.
-func (a *app) askPlace(ctx context.Context, question string, need int64) (t config.Target, err error) {
+// The value of a disk in the list of places begins with diskPrefix, and a path or an address that is typed instead of a
+// choice begins with typedPrefix.
+const (
+	diskPrefix  = "disk:"
+	typedPrefix = "typed:"
+)
+
+// listPlaces returns the disks that are plugged in now, and then the other places.
+func listPlaces(ctx context.Context, need int64) (all []ask.Choice) {
 	disks, err := setup.Disks(ctx)
-	if err != nil {
-		return t, err
-	}
-	var choices []string
 	for _, d := range disks {
-		room := d.Room()
+		c := ask.Choice{Value: diskPrefix + d.UUID, Name: cmp.Or(d.Label, "USB disk"), Detail: d.Room(), Icon: "disk"}
+		if d.Path != "" {
+			c.Used = d.Size - d.Free
+			c.Size = d.Size
+		}
 		if d.Free < need {
-			room += ", too small"
+			c.Warning = "too small"
 		}
-		choices = append(choices, fmt.Sprintf("%-10s  disk  %s", d.Label, room))
+		all = append(all, c)
 	}
+
+	if len(disks) == 0 || err != nil {
+		c := ask.Choice{Name: "Plug in a USB disk", Detail: "It appears here by itself.", Icon: "disk"}
+		if err != nil {
+			c.Warning = human.Sentence("coffer cannot list all disks: " + err.Error())
+		}
+		all = append(all, c)
+	}
+
 	for _, p := range otherPlaces {
-		choices = append(choices, p.name)
+		all = append(all, p.choice)
 	}
-	place := func(typed string) (err error) {
-		if t = (config.Target{}); typed != "" {
-			t, err = targetAt(typed)
-		}
-		return err
-	}
-	n, err := a.chooseOr(ctx, question, place, choices...)
-	switch {
-	case err != nil || n < 0:
-		return t, err
-	case n < len(disks):
-		return setup.NewDiskTarget(ctx, disks[n].UUID)
-	}
-	other := otherPlaces[n-len(disks)]
-	a.note("For example %s. An empty line goes back.", other.example)
-	err = a.askUntil(ctx, other.prompt+": ", func(typed string) error {
-		if _, err := config.ParseURL(typed); err != nil && typed != "" && other.prompt == "Address" {
-			return hint(err, "An address looks like "+other.example+".")
-		}
-		return place(typed)
-	})
-	return t, err
+	return all
 }
 
-var errNoKey = hint(usagef("missing access key"), "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
+// acceptTarget uses a target that the user has chosen. After an error, the user can choose again. It must not ask.
+type acceptTarget func(config.Target) error
 
-// askKeys asks for the access key of the bucket t until it works. After an empty answer, it returns errNoKey.
-func (a *app) askKeys(ctx context.Context, t *config.Target) error {
-	for a.interactive() {
-		access, err := a.ask(ctx, "Access key: ")
-		secret := ""
-		if err == nil && access != "" {
-			secret, err = a.askSecret(ctx, "Secret key: ")
+// askTarget lets the user choose a place. It marks disks with less than need bytes as too small.
+func (a *app) askTarget(ctx context.Context, question string, need int64) (chosen config.Target, err error) {
+	err = a.askTargetUntil(ctx, question, need, func(t config.Target) error {
+		chosen = t
+		return nil
+	})
+	return chosen, err
+}
+
+// askTargetUntil is like [app.askTarget], but asks until accept agrees.
+func (a *app) askTargetUntil(ctx context.Context, question string, need int64, accept acceptTarget) error {
+	var typedBucket *config.Target
+	list := ask.Question{
+		Title:    question,
+		Choices:  func() []ask.Choice { return listPlaces(ctx, need) },
+		Shortcut: func(line string) (string, bool) { return typedPrefix + line, strings.ContainsAny(line, `/\:`) },
+	}
+	if need > 0 {
+		list.Text = fmt.Sprintf("Your files need %s. coffer erases nothing on the disk.", human.Size(need))
+	}
+
+	// The check completes each place that needs no further answer, so that the list returns after a mistake.
+	list.Check = func(answer ask.Answer) error {
+		if uuid, ok := strings.CutPrefix(answer[0], diskPrefix); ok {
+			t, err := setup.NewDiskTarget(ctx, uuid)
+			if err != nil {
+				return err
+			}
+			return accept(t)
 		}
+
+		place, ok := strings.CutPrefix(answer[0], typedPrefix)
+		if !ok {
+			return nil
+		}
+		t, err := answeredTarget(place)
 		if err != nil {
 			return err
 		}
-		if secret == "" {
-			break
+		if isBucket(t) {
+			typedBucket = &t
+			return nil
 		}
-		if err = a.testKeys(ctx, t, access, secret); err == nil || ctx.Err() != nil {
+		return accept(t)
+	}
+
+	// The step lets Back lead from the address to the list.
+	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		typedBucket = nil
+		answer, err := a.question(ctx, list)
+		if err != nil {
 			return err
 		}
-		a.printError(err)
-		a.note("  An empty line goes back.")
+		if typedBucket != nil {
+			return a.askKeys(ctx, *typedBucket, accept)
+		}
+
+		for _, p := range otherPlaces {
+			if p.choice.Value == answer[0] {
+				return a.askAddress(ctx, p, accept)
+			}
+		}
+		return nil
+	}})
+}
+
+// askAddress asks for the fields of p until accept agrees.
+func (a *app) askAddress(ctx context.Context, p otherPlace, accept acceptTarget) error {
+	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields}
+	q.Check = func(answer ask.Answer) error {
+		t, err := answeredTarget(answer[0])
+		if err != nil {
+			return err
+		}
+
+		keys := answer[1:]
+		switch {
+		case isBucket(t) && len(keys) == 0:
+			err := errors.New("this is the address of online storage")
+			return hint(err, fmt.Sprintf("Go back, and choose %q.", otherPlaces[0].choice.Name))
+		case isBucket(t):
+			if err := a.testKeys(ctx, &t, keys[0], keys[1]); err != nil {
+				return err
+			}
+		}
+		return accept(t)
 	}
-	return errNoKey
+	_, err := a.question(ctx, q)
+	return err
+}
+
+// answeredTarget is [targetAt] for the answer to a question. It refuses options for rclone, because they can start any
+// program, and a page must not do that.
+func answeredTarget(place string) (config.Target, error) {
+	if at, err := config.ParseURL(place); err == nil && at.HasOptions() {
+		err := errors.New("the address may only name an rclone remote, without options: rclone:NAME:PATH")
+		return config.Target{}, hint(err, "Give the remote a name first: rclone config")
+	}
+	return targetAt(place)
+}
+
+// askKeys asks for the access key of the bucket t until it works, and accept agrees.
+func (a *app) askKeys(ctx context.Context, t config.Target, accept acceptTarget) error {
+	if !a.interactive() {
+		return hint(usagef("missing access key"), "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
+	}
+
+	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: keyFields}
+	q.Check = func(answer ask.Answer) error {
+		if err := a.testKeys(ctx, &t, answer[0], answer[1]); err != nil {
+			return err
+		}
+		return accept(t)
+	}
+	_, err := a.question(ctx, q)
+	return err
 }
 
 func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret string) error {
+	a.working("Trying the access key")
+
+	// A hidden field keeps the spaces around a pasted text.
+	secret = strings.TrimSpace(secret)
+
 	var err error
 	if a.visiting {
 		t.Keys = &config.AccessKeys{Access: access, Secret: secret}
@@ -187,27 +312,24 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 	return nil
 }
 
-// welcome warns if a new target is on a risky disk, or has less than need bytes free. Then it offers to copy the
+// welcome warns if a new target has less than need bytes free. With programs, or after a dialogue, it copies the
 // restore programs there, if any computer can read its disk.
-func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) (err error) {
-	a.warn(checkup.DiskRisk(t))
-	if free, err := t.Bucket().Free(ctx); err == nil && free < need { // no error, because compression may be enough
+func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) {
+	// This is no error, because compression may be enough.
+	if free, err := t.Bucket().Free(ctx); err == nil && free < need {
 		a.note("! %q has %s free, but your files have %s, so they may not fit.", t.Name, human.Size(free), human.Size(need))
-		a.note("  Leave files out with coffer skip, or add a larger target with coffer target add.")
+		a.note("  You can leave some files out, or add a larger disk.")
 	}
-	if !t.TakesPrograms() {
-		return nil
+
+	wanted := programs || a.interactive()
+	if !wanted || !t.TakesPrograms() {
+		return
 	}
-	if !programs && a.interactive() {
-		programs, err = a.yes(ctx, fmt.Sprintf("Put restore programs on %q, so that any computer can restore your files?", t.Name))
-	}
-	if err != nil || !programs {
-		return err
-	}
+	a.working("Copying the restore programs")
 	if err := t.AddPrograms(); err != nil {
-		a.note("! The restore programs are not on %q: %v", t.Name, err) // the backups do not need them
-		return nil
+		// The backups do not need them.
+		a.note("! The restore programs are not on %q: %v", t.Name, err)
+		return
 	}
 	a.done("With the key, %q restores your files on any computer: see \"READ ME.txt\" there.", t.Name)
-	return nil
 }

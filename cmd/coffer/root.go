@@ -24,6 +24,9 @@ type app struct {
 
 	// page is the face of a flow that runs without a terminal. Flows use [app.question], and never look at it.
 	page ask.Face
+
+	// planned are the settings that a running setup will write.
+	planned *config.User
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks, buckets and SSH servers.

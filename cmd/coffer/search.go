@@ -273,6 +273,9 @@ func (a *app) placesOfNote(f *recoverFlags, known []config.Target) ([]config.Tar
 
 // findPlaces returns the place that the flags name, or otherwise the disks with backups.
 func (a *app) findPlaces(ctx context.Context, f *recoverFlags) ([]config.Target, error) {
+	if f.place != nil {
+		return []config.Target{*f.place}, nil
+	}
 	if f.target != "" {
 		t, err := a.newTarget(ctx, f.target)
 		return []config.Target{t}, err

@@ -59,7 +59,7 @@ func runsByItself() string {
 const fullDiskAccess = `! macOS hides some of your files from coffer. To back them up, too:
   1. Open System Settings, Privacy & Security, Full Disk Access.
   2. Click +, press Cmd-Shift-G, and type %s
-  3. Turn coffer on, then type: coffer service start`
+  3. Turn coffer on. Then log out, and log in again.`
 
 // doubleClick sets this machine up, and later opens the page. It returns the exit status.
 func (a *app) doubleClick() int {

@@ -4,18 +4,23 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/user"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
@@ -32,21 +37,34 @@ type setupFlags struct {
 	password passwordFlags
 }
 
+// guided reports whether a person answers all questions, because no flag answers one. This person may never have used a
+// terminal, so the setup then names no command.
+func (a *app) guided(f *setupFlags) bool {
+	answered := f.yes || f.target != "" || len(f.folders) > 0 || f.paperKey != "" || f.password.vault != ""
+	return !answered && a.interactive()
+}
+
 func (a *app) setupCommand() *cobra.Command {
 	var f setupFlags
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Start backing up this machine",
-		Long: `Setup asks where to back up to, and what should open your backups if this machine
-is lost. Then it starts the service, which backs up by itself.
-It backs up your home folder. As root, it backs up the whole machine.
+		Long: `Setup asks what to back up, and where to. It makes the recovery sheet that opens your
+backups if this machine is lost. Then it starts the service, which backs up by itself.
+With flags, it backs up your home folder. As root, it backs up the whole machine.
 
 Each question has a flag. A bucket's access key comes from AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY.`,
 		Example: `  coffer setup
   coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
   sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.setup(cmd.Context(), &f) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := a.setup(cmd.Context(), &f); err != nil {
+				return err
+			}
+			a.printText("  To see the status: coffer status")
+			return nil
+		},
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.target, "target", "", "back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
@@ -74,70 +92,209 @@ type setUp struct {
 	Card     string   `json:"card,omitempty"` // the line on the card, if there is a new one
 }
 
+// setupPlan contains the results of the steps of a setup. Each step replaces its part when it runs again.
+type setupPlan struct {
+	settings config.User
+	need     int64 // the size of the folders
+	key      seal.Key
+	ways     []keyring.Method
+}
+
+// errRecovered ends the steps of a setup that has become a recovery, and has succeeded.
+var errRecovered = errors.New("the machine is recovered")
+
 func (a *app) setup(ctx context.Context, f *setupFlags) error {
-	settings := new(config.User)
 	if _, err := os.Lstat(a.configFile); err == nil {
 		return setup.ErrSetUp
 	}
-	need, err := a.chooseFolders(ctx, settings, f)
-	if err != nil {
-		return err
-	}
-	t, err := a.chooseTarget(ctx, f.target, f.yes, need)
-	if err != nil {
-		return err
-	}
-	settings.Targets = []config.Target{t}
-	whole, err := settings.Completed(filepath.Dir(a.configFile))
-	if err != nil {
-		return err
-	}
-	a.warn(machine.SharesLeftOut(whole.Folders))
 
-	key, err := keyring.FirstKey(whole.StateDir)
+	var plan setupPlan
+	err := ask.Steps(ctx,
+		ask.Step{Name: "Files", Run: func(ctx context.Context) error { return a.chooseFolders(ctx, f, &plan) }},
+		ask.Step{Name: "Place", Run: func(ctx context.Context) error { return a.choosePlace(ctx, f, &plan) }},
+		ask.Step{Name: "Recovery sheet", Run: func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }},
+	)
+	if errors.Is(err, errRecovered) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	ways, err := a.chooseWayIn(ctx, f, whole, key)
-	if err != nil {
-		return err
-	}
-	m, err := setup.Create(ctx, a.configFile, settings, key, ways...)
+
+	ask.Settle(ctx)
+	a.working("Preparing your backups")
+	m, err := setup.Create(ctx, a.configFile, &plan.settings, plan.key, plan.ways...)
 	if err != nil {
 		return err
 	}
 	if err := a.keepPassword(ctx, &f.password, m); err != nil {
 		return err
 	}
-	if err := a.welcome(ctx, m.Targets()[0], need, f.programs || f.yes); err != nil {
-		return err
-	}
-	return a.begin(ctx, m, &f.password)
+	a.warnInSetup(f, checkup.DiskRisk(m.Targets()[0]))
+	a.welcome(ctx, m.Targets()[0], plan.need, f.programs || f.yes)
+	return a.begin(ctx, m, f)
 }
 
-// chooseFolders adds the folders to the settings, and returns their size. It asks no question, because "coffer add" can
-// add more folders later.
-func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setupFlags) (size int64, err error) {
-	paths := f.folders
-	if len(paths) == 0 && a.configFile == config.SystemFile {
-		paths = []string{"/"}
-	} else if len(paths) == 0 {
-		paths = []string{"~"}
+// warnInSetup is like [app.warn], but a guided setup leaves the commands out. The status repeats them.
+func (a *app) warnInSetup(f *setupFlags, found []machine.Finding) {
+	for i := range found {
+		if advice, _, hasCommand := strings.Cut(found[i].Fix, ": coffer "); hasCommand && a.guided(f) {
+			found[i].Fix = advice + "."
+		}
 	}
+	a.warn(found)
+}
+
+// choosePlace sets the target and the key of the plan. It tests the place, so that nobody prints a sheet in vain. If
+// the place has backups, the user may recover them instead.
+func (a *app) choosePlace(ctx context.Context, f *setupFlags, plan *setupPlan) error {
+	place := f.target
+	asks := !f.yes && a.interactive()
+	for {
+		var taken bool
+		err := a.chooseTarget(ctx, place, f.yes, plan.need, func(t config.Target) error {
+			err := a.planTarget(ctx, plan, t, asks)
+			taken = errors.Is(err, machine.ErrOthersBackups)
+			if taken {
+				return nil
+			}
+			return err
+		})
+		if err != nil || !taken {
+			return err
+		}
+
+		if err := a.offerRecovery(ctx, plan.settings.Targets[0]); err != nil {
+			return err
+		}
+		place = ""
+	}
+}
+
+// planTarget makes t the target of the plan, and gets the key. With try, it also tests the place.
+func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, try bool) error {
+	plan.settings.Targets = []config.Target{t}
+	whole, err := plan.settings.Completed(filepath.Dir(a.configFile))
+	if err != nil {
+		return err
+	}
+	plan.key, err = setup.FirstKey(whole.StateDir)
+	if err != nil || !try {
+		return err
+	}
+
+	a.working(fmt.Sprintf("Looking at %q", t.Name))
+	return setup.TryPlace(ctx, whole.Targets[0], plan.key)
+}
+
+// offerRecovery asks what to do with the backups at t. It returns nil if the user wants another place, and
+// errRecovered after a complete recovery.
+func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
+	title := "This place has backups already."
+	if t.Disk != "" {
+		title = "This disk has backups already."
+	}
+	text := fmt.Sprintf("coffer leaves the backups on %q as they are. Are they from a computer that you have lost?", t.Name)
+	chosen, err := a.pick(ctx, title, text,
+		ask.Choice{Value: "recover", Name: "Get my files back"},
+		ask.Choice{Value: "other", Name: "Choose another place"})
+	if err != nil || chosen != "recover" {
+		return err
+	}
+
+	a.planned = nil
+	return cmp.Or(a.recover(ctx, &recoverFlags{place: &t}), errRecovered)
+}
+
+// protectKey sets the ways to the key of the plan.
+func (a *app) protectKey(ctx context.Context, f *setupFlags, plan *setupPlan) error {
+	whole, err := plan.settings.Completed(filepath.Dir(a.configFile))
+	if err != nil {
+		return err
+	}
+	a.planned = whole
+
+	shares := machine.SharesLeftOut(whole.Folders)
+	if a.guided(f) {
+		for i := range shares {
+			shares[i].Fix = "You can add it as a folder later."
+		}
+	}
+	a.warn(shares)
+
+	plan.ways, err = a.chooseWayIn(ctx, f, whole, plan.key)
+	return err
+}
+
+// askFolders returns the paths that the user wants to back up. everything is the path for all files.
+func (a *app) askFolders(ctx context.Context, everything string) ([]string, error) {
+	all := ask.Choice{Value: "all", Name: "All my files", Detail: "Documents, photos, mail and settings", Icon: "home"}
+	if everything == "/" {
+		all.Detail = "The whole machine"
+	}
+	some := ask.Choice{Value: "some", Name: "Only some folders", Icon: "folder"}
+	chosen, err := a.pick(ctx, "What should coffer back up?", "You can add and remove folders later.", all, some)
+	if err != nil || chosen == all.Value {
+		return []string{everything}, err
+	}
+
+	exists := func(path string) error {
+		_, err := setup.NewFolder(absolute(path))
+		return err
+	}
+	answer, err := a.question(ctx, ask.Question{
+		Title:  "Which folders?",
+		Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders, Check: exists}},
+		Check: func(paths ask.Answer) error {
+			if len(paths) == 0 {
+				return errors.New("choose at least one folder")
+			}
+			return nil
+		},
+	})
+
+	var paths []string
+	for _, typed := range answer {
+		if path := absolute(typed); !slices.Contains(paths, path) {
+			paths = append(paths, path)
+		}
+	}
+	return paths, err
+}
+
+// chooseFolders sets the folders of the plan, and their size.
+func (a *app) chooseFolders(ctx context.Context, f *setupFlags, plan *setupPlan) (err error) {
+	everything := "~"
+	if a.configFile == config.SystemFile {
+		everything = "/"
+	}
+
+	paths := f.folders
+	if a.guided(f) {
+		if paths, err = a.askFolders(ctx, everything); err != nil {
+			return err
+		}
+	}
+	if len(paths) == 0 {
+		paths = []string{everything}
+	}
+
+	*plan = setupPlan{}
+	a.working("Measuring your files")
 	for _, p := range paths {
 		folder, err := setup.NewFolder(absolute(p))
 		if err != nil {
-			return 0, err
+			return err
 		}
-		settings.Folders = append(settings.Folders, folder)
+		plan.settings.Folders = append(plan.settings.Folders, folder)
 		if folder.Path == "/" {
 			a.note("Measuring the whole machine. This can take some minutes.")
 		}
 		bytes, err := setup.Measure(ctx, folder)
 		if err != nil {
-			return 0, err
+			return err
 		}
-		size += bytes
+		plan.need += bytes
 		shown := human.Size(bytes)
 		switch {
 		case folder.Path == "/":
@@ -148,14 +305,24 @@ func (a *app) chooseFolders(ctx context.Context, settings *config.User, f *setup
 			a.printText("%s will be backed up: %s.", folder.Path, shown)
 		}
 	}
-	return size, nil
+	return nil
 }
 
 // begin starts the service, and concludes the setup.
-func (a *app) begin(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	answer, ready, err := a.start(ctx, m, f)
+func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) error {
+	answer, ready, err := a.start(ctx, m, &f.password)
 	if _, failed := split(err); failed != nil {
 		return err
+	}
+
+	// A script starts the service in its own way. A person who has only answered questions would have no backups.
+	if ready != "" && !answer.Service && a.guided(f) {
+		ready = ""
+		err = a.conclude("", "", []backup.Gap{{
+			Kind: "no service",
+			Text: "Your choices are saved, but coffer cannot start by itself, because this computer has no systemd.",
+			Hint: "Backups happen only while this program runs: " + service.Command("start"),
+		}})
 	}
 	if ready != "" {
 		a.done("%s", ready)
@@ -171,6 +338,7 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 		return answer, "", err
 	}
 
+	a.working("Starting coffer")
 	var incomplete error
 	err = a.startService(ctx, m)
 	switch {
@@ -182,7 +350,7 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 		again := cmp.Or(upstream.Hint(err), "Try again: coffer service start")
 		incomplete = a.conclude("", "", []backup.Gap{gapOf("no service", hint(err, again))})
 	default:
-		ready = runsByItself() + "\n  The first backup begins now. To see when it is complete: coffer status"
+		ready = runsByItself() + "\n  The first backup begins now."
 	}
 
 	answer = setUp{Settings: a.configFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
@@ -218,12 +386,18 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	}
 	byPassword := f.password.vault != ""
 	f.password.fresh = true // an earlier setup may have left another vault
-	if !byPassword && f.paperKey == "" && !f.yes && a.interactive() {
-		a.note("\nIf this machine is lost, a key on paper opens your backups. So does a password, if servers count its tries.")
-		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), " (Enter: paper key)", true); err != nil {
+	asks := f.paperKey == "" && !f.yes && a.interactive()
+	paperWay := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
+	if asks && !byPassword {
+		invited := ask.Choice{Value: "invited", Name: "I have an invitation from a friend, or from my own server", Rare: true}
+		chosen, err := a.giveKeyPage(ctx, settings, key, invited)
+		if err != nil || chosen != invited.Value {
+			return []keyring.Method{paperWay}, err
+		}
+		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), true); err != nil {
 			return nil, err
 		}
-		byPassword = f.password.joined != nil
+		byPassword = true
 	}
 	if byPassword {
 		way, err := a.protect(ctx, &f.password, settings, key)
@@ -233,8 +407,10 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 		ways = append(ways, way)
 	}
 	paper := len(ways) == 0
-	if !paper && f.paperKey == "" && !f.yes && a.interactive() {
-		if paper, err = a.yes(ctx, "Print a paper key as well, for the day the vault is gone?"); err != nil {
+	if !paper && asks {
+		const question = "Do you want your key on paper, too?\n" +
+			"It opens your backups if you forget the password, or if the servers are gone."
+		if paper, err = a.yes(ctx, question); err != nil {
 			return nil, err
 		}
 	}
@@ -253,7 +429,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 			return nil, err
 		}
 	}
-	return append(ways, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), nil
+	return append(ways, paperWay), nil
 }
 
 func userName() string {

@@ -11,10 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/machine/vault"
 	"coffer/seal"
 )
@@ -38,7 +40,7 @@ A bucket's access key comes from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 	addPrograms(add, &programs)
 	cmd := group("target", "Add, list, edit or remove disks, buckets and servers", add,
 		&cobra.Command{Use: "list", Short: "List the targets", RunE: a.on(a.targetList)},
-		&cobra.Command{Use: "edit NAME", Short: "Enter a new access key for a bucket", Args: arguments(1, 1),
+		&cobra.Command{Use: "edit [NAME]", Short: "Enter a new access key for a bucket", Args: arguments(0, 1),
 			RunE: a.onToWrite(a.targetEdit)},
 		&cobra.Command{Use: "remove NAME", Short: "Stop backing up there; the backups stay", Args: arguments(1, 1),
 			RunE: a.onToWrite(a.targetRemove)})
@@ -69,22 +71,36 @@ func (a *app) targetList(_ context.Context, m *machine.Machine, _ []string) erro
 	return errors.Join(a.answer(list), w.Flush())
 }
 
-func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name string, history, programs bool) error {
-	need := sizeOfFolders(ctx, m)
-	t, err := a.chooseTarget(ctx, place, false, need)
+// targetAddFlow is "target add" without arguments.
+func (a *app) targetAddFlow(ctx context.Context) error {
+	m, err := a.openToWrite()
 	if err != nil {
 		return err
 	}
+	return a.targetAdd(ctx, m, "", "", false, false)
+}
 
-	t.Name = cmp.Or(name, t.Name)
-	m.UniqueName(&t)
-	err = m.AddTarget(ctx, t)
-	if errors.Is(err, machine.ErrOthersBackups) {
-		err = hint(err, "Choose another folder or bucket. To copy those backups: coffer import PLACE --paper-key FILE")
-	}
+func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name string, history, programs bool) error {
+	a.working("Measuring your files")
+	need := sizeOfFolders(ctx, m)
+
+	var t config.Target
+	err := a.chooseTarget(ctx, place, false, need, func(chosen config.Target) error {
+		t = chosen
+		t.Name = cmp.Or(name, t.Name)
+		m.UniqueName(&t)
+
+		a.working(fmt.Sprintf("Preparing %q", t.Name))
+		err := m.AddTarget(ctx, t)
+		if errors.Is(err, machine.ErrOthersBackups) {
+			err = hint(err, "Choose another folder or bucket. To copy those backups: coffer import PLACE --paper-key FILE")
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
+	ask.Settle(ctx)
 
 	if m, err = a.openToWrite(); err != nil {
 		return err
@@ -93,9 +109,8 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	if err != nil {
 		return err
 	}
-	if err := a.welcome(ctx, added, need, programs); err != nil {
-		return err
-	}
+	a.warn(checkup.DiskRisk(added))
+	a.welcome(ctx, added, need, programs)
 
 	var gaps []backup.Gap
 	if history {
@@ -144,27 +159,84 @@ func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Ta
 	return gaps
 }
 
+// targetEditFlow is "target edit" without arguments.
+func (a *app) targetEditFlow(ctx context.Context) error {
+	m, err := a.openToWrite()
+	if err != nil {
+		return err
+	}
+	return a.targetEdit(ctx, m, nil)
+}
+
+// targetEdit saves a new access key for a bucket. Only with the bucket's name, the key may come from the environment,
+// because a flow in the service must not use the keys of the service.
 func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string) error {
-	t, err := m.Target(args[0])
+	var edited config.Target
+	keep := func(t config.Target) error {
+		edited = t
+		return nil
+	}
+
+	err := ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		t, err := a.chooseBucket(ctx, m, firstArg(args))
+		if err != nil {
+			return err
+		}
+
+		access := os.Getenv("AWS_ACCESS_KEY_ID")
+		secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
+		if len(args) == 0 || access == "" || secret == "" {
+			return a.askKeys(ctx, t.Target, keep)
+		}
+		edited = t.Target
+		return a.testKeys(ctx, &edited, access, secret)
+	}})
 	if err != nil {
 		return err
 	}
-	if t.Kind() != "bucket" {
-		return hint(usagef("%q has no access key", t.Name), "To move it: coffer target remove, then coffer target add")
-	}
-	edited := t.Target
-	if access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); access != "" && secret != "" {
-		err = a.testKeys(ctx, &edited, access, secret)
-	} else {
-		err = a.askKeys(ctx, &edited)
-	}
-	if err != nil {
-		return err
-	}
+
 	if err := config.SetAccessKey(a.configFile, edited); err != nil {
 		return err
 	}
-	return a.applied(ctx, m.Settings)
+	if err := a.applied(ctx, m.Settings); err != nil {
+		return err
+	}
+	a.done("coffer uses the new access key for %q.", edited.Name)
+	return nil
+}
+
+// chooseBucket returns the bucket with a name. Without a name, it asks if there are several.
+func (a *app) chooseBucket(ctx context.Context, m *machine.Machine, name string) (*machine.Target, error) {
+	var buckets []ask.Choice
+	for _, t := range m.Targets() {
+		if isBucket(t.Target) {
+			buckets = append(buckets, ask.Choice{Value: t.Name, Name: t.Name, Detail: t.Address(), Icon: "cloud"})
+		}
+	}
+
+	switch {
+	case name != "":
+	case !a.interactive():
+		return nil, hint(usagef("an argument is missing"), "Usage: coffer target edit NAME")
+	case len(buckets) == 0:
+		return nil, usagef("only online storage has an access key, and your backups use none")
+	case len(buckets) == 1:
+		name = buckets[0].Value
+	default:
+		var err error
+		if name, err = a.pick(ctx, "Which storage has a new access key?", "", buckets...); err != nil {
+			return nil, err
+		}
+	}
+
+	t, err := m.Target(name)
+	if err != nil {
+		return nil, err
+	}
+	if !isBucket(t.Target) {
+		return nil, hint(usagef("%q has no access key", t.Name), "To move it: coffer target remove, then coffer target add")
+	}
+	return t, nil
 }
 
 func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []string) error {
