@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -17,7 +18,9 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/ppss"
 	"coffer/upstream"
+	"coffer/vault/client"
 )
 
 // shown is an [ask.Screen] without its functions.
@@ -382,6 +385,7 @@ func mainOrFlow() {
 	syscall.CloseOnExec(3)
 	syscall.CloseOnExec(4)
 
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	face := &scriptedFace{
@@ -394,15 +398,21 @@ func mainOrFlow() {
 	if err := flowNamed(os.Args[1:])(ctx, face); err != nil {
 		end.Error = err.Error()
 		end.Code, end.Hint = explain(err)
+		if errors.Is(err, ask.ErrGaps) {
+			end.Code = exitIncomplete
+		}
 	}
 	face.send(flowEvent{End: &end})
 }
 
 // pageFlows are the flows whose beginning on the page differs from their command.
 var pageFlows = map[string]func(*app, context.Context) error{
-	"setup":         func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
-	"page password": (*app).passwordFlow,
-	"page heirs":    (*app).heirsFlow,
+	"setup":             func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
+	"page password":     (*app).passwordFlow,
+	"page heirs":        (*app).heirsFlow,
+	"page target add":   (*app).targetAddFlow,
+	"page target edit":  (*app).targetEditFlow,
+	"page friends join": (*app).joinFlow,
 }
 
 // flowNamed returns the flow of a command line.
