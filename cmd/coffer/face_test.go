@@ -295,6 +295,9 @@ type trial struct {
 	args   []string
 	script script
 
+	// from is the title of the first question for Back, Cancel and a kill, if another test has the earlier ones.
+	from string
+
 	// again returns the command that the user starts after Cancel or a kill. It may be nil, which means args.
 	again func() []string
 
@@ -308,17 +311,22 @@ type trial struct {
 // makes a new world for each of them.
 func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) {
 	t.Helper()
-	var want string
+	var want, from string
 	ok := t.Run("straight", func(t *testing.T) {
 		tr := begin(t)
 		straight = tr.person.flow(tr.script, tr.args...)
 		want = tr.describe(straight)
+		from = tr.from
 	})
 	if !ok || straight == nil {
 		t.FailNow()
 	}
 
 	for at, s := range straight.Screens {
+		if at < slices.Index(straight.titles(), from) {
+			continue
+		}
+
 		ways := map[string]reaction{"cancel": {Cancel: true}, "kill": {Kill: true}}
 		if s.Back {
 			ways["back"] = reaction{Back: true}

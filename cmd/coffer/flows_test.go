@@ -35,10 +35,11 @@ func TestDiskAndPaperKey(t *testing.T) {
 	anna.write("Recipes/cake.md", "butter")
 
 	s := anna.types("setup")
+	s.Answers("1  All my files", "1")
 	s.Reads(`Your home folder will be backed up: \d+ B, without caches and trash\.`)
-	s.Reads(`Where to\?`)
-	number := s.Reads(`(\d)  Backup +disk +\d+ MB free`)[1]
-	s.Reads(`a bucket \(S3\)\r\n  \d  an SSH server or NAS\r\n  \d  a cloud drive \(rclone\)\r\n  \d  a folder\r\n> `)
+	s.Sees(whereTo)
+	number := s.Reads(`(\d)  Backup  \(\d+ MB free\)`)[1]
+	s.Sees("Online storage (S3 bucket)\n… A NAS or server (SSH)\n… A cloud drive (rclone)\n… A folder\nb Back\n>")
 	s.Types(number)
 	s.Reads(`Line from a friend, or from your own server \(Enter: paper key\): `)
 	s.Types("")
@@ -198,7 +199,7 @@ func TestSmallTarget(t *testing.T) {
 	s.Reads(`"Small"` + warning)
 	s.Ends(exitOK)
 	s = p.types("target", "add")
-	s.Types(s.Reads(`(\d)  Small +disk +\d+ MB free, too small`)[1])
+	s.Types(s.Reads(`(\d)  Small  \(\d+ MB free, too small\)`)[1])
 	s.Reads(`"Small 2"` + warning)
 	s.Ends(exitOK)
 	p.run(exitOK, "skip", "film")
@@ -1055,26 +1056,21 @@ func TestCheckOnTerminal(t *testing.T) {
 	}
 }
 
-// Setup accepts a typed folder instead of a number. Enter chooses nothing, and leads back from later questions.
+// Setup accepts a typed folder instead of a number. Enter lists the places again, and b leads back to the list.
 func TestChooseTarget(t *testing.T) {
 	p := newPerson(t)
 	if err := os.Mkdir(p.path("usb"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
-	number := s.Reads(`(\d)  a bucket \(S3\)\r\n[^>]+> `)[1]
-	s.Types("")
-	s.Reads(`✗ Nothing is chosen\.\r\n  Type a number from 1 to \d\.\r\n> `)
-	s.Types(number)
-	s.Reads(`Address: `)
-	s.Types("")
-	s.Reads(`a folder\r\n> `)
-	s.Types("https://s3.example.org/anna")
-	s.Reads(`Access key: `)
-	s.Types("")
-	s.Reads(`a folder\r\n> `)
-	s.Types("~/usc")
-	s.Reads(`Did you mean .*/usb\?\r\n> `)
+	s.Answers("A folder\n>", "")
+	s.Types(s.Reads(`(\d)  Online storage[^>]+> `)[1])
+	s.Answers("Address (such as …): ", "b")
+	s.Answers("A folder\n>", "https://s3.example.org/anna")
+	s.Answers("Access key: ", "b")
+	s.Answers("A folder\n>", "rclone::sftp,ssh=program:backups")
+	s.Answers("without options: rclone:NAME:PATH.", "~/usc")
+	s.Reads(`Did you mean .*/usb\?\r\n[^>]+> `)
 	s.Types("~/usb")
 	s.Ends(exitOK)
 	if made, err := filepath.Glob(p.path("usb/coffer.json*")); err != nil || len(made) == 0 {
@@ -1082,14 +1078,14 @@ func TestChooseTarget(t *testing.T) {
 	}
 }
 
-// Setup tries an SSH server at once. If it cannot log in, the user can choose again.
+// Setup tries an SSH server at once. If it cannot log in, the user can type the address again.
 func TestChooseServer(t *testing.T) {
 	p, server := newPerson(t), testssh.Start(t)
 	p.env = []string{"PATH=" + server.Path}
 	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	s.Types(s.Reads(`(\d)  A NAS or server[^>]+> `)[1])
 	for _, user := range []string{"nobody-here@", ""} {
-		s.Types(s.Reads(`(\d)  an SSH server[^>]+> `)[1])
-		s.Reads(`For example sftp://.*An empty line goes back\.\r\nAddress: `)
+		s.Sees("Address (such as sftp://…): ")
 		s.Types("sftp://" + user + server.Address + server.Dir + "/backups")
 	}
 	s.Ends(exitOK)

@@ -32,6 +32,9 @@ func (p *person) withSystemd(systemctl string) *person {
 	return p
 }
 
+// in returns the same person for a subtest.
+func (p *person) in(t *testing.T) *person { return &person{p.Machine, t, p.home, p.env} }
+
 func (p *person) ring() keyring.State { return keyring.At(p.path(".local/state/coffer")).State() }
 
 func (p *person) settings() *config.User {
@@ -362,7 +365,10 @@ func TestSetupWithInvitation(t *testing.T) {
 		sc["A folder"] = enters(emptyFolder(t, "usb"))
 
 		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
-		return trial{person: p, args: []string{"setup"}, script: sc, again: cardAgain(p, "setup"), end: end}
+		return trial{
+			person: p, args: []string{"setup"}, script: sc,
+			from: "Enter your invitation", again: cardAgain(p, "setup"), end: end,
+		}
 	}).ends(t, exitOK)
 
 	straight.hides(t, vaultPassword)
@@ -379,38 +385,36 @@ func withPassword(t *testing.T) *person {
 	return p
 }
 
+// TestJoinFlow uses the line of an own server, because TestSetupWithInvitation has the line of a friend.
 func TestJoinFlow(t *testing.T) {
-	for name, line := range map[string]func(*testing.T) string{
-		"friend":     func(t *testing.T) string { return testvault.New(t, 1).Invite() },
-		"own server": func(t *testing.T) string { return testvault.New(t, 0).NewServer().Line().String() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			everyWay(t, func(t *testing.T) trial {
-				p := ready(t)
-				args := []string{"page", "friends", "join"}
-				end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
-				sc := invitedBy(line(t), newNotepad(t))
-				return trial{person: p, args: args, script: sc, again: cardAgain(p, args...), end: end}
-			}).ends(t, exitOK)
-		})
-	}
+	everyWay(t, func(t *testing.T) trial {
+		p := ready(t)
+		args := []string{"page", "friends", "join"}
+		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
+		sc := invitedBy(testvault.New(t, 0).NewServer().Line().String(), newNotepad(t))
+		return trial{person: p, args: args, script: sc, again: cardAgain(p, args...), end: end}
+	}).ends(t, exitOK)
 }
 
 func TestPasswordFlow(t *testing.T) {
-	const another = "violet-umbrella-forty-two"
-	for choice, password := range map[string]string{"remember": vaultPassword, "Change": another} {
+	p := withPassword(t)
+	password := vaultPassword
+	for _, choice := range []string{"remember", "Change"} {
 		t.Run(choice, func(t *testing.T) {
 			everyWay(t, func(t *testing.T) trial {
-				p := withPassword(t)
+				if choice == "Change" {
+					password += "-7"
+				}
 				sc := script{
 					"Your password":     clicks(choice),
 					"Do you remember":   enters(password),
 					"Choose a password": enters(password, password),
 					"":                  newNotepad(t).answers,
 				}
-				end := func(*flowRun) string { return triesOf(p, password) }
-				return trial{person: p, args: []string{"page", "password"}, script: sc, end: end}
-			}).ends(t, exitOK).hides(t, password)
+				own := p.in(t)
+				end := func(*flowRun) string { return triesOf(own, password) }
+				return trial{person: own, args: []string{"page", "password"}, script: sc, end: end}
+			}).ends(t, exitOK).hides(t, vaultPassword)
 		})
 	}
 }
@@ -466,7 +470,8 @@ func TestTargetFlows(t *testing.T) {
 		p.flow(addBucket("second"), "page", "target", "add").ends(t, exitOK)
 		everyWay(t, func(t *testing.T) trial {
 			testuser.Shell(t, p.home, "echo expired >.config/coffer/secrets/second-*.secret-key")
-			own := &person{p.Machine, t, p.home, wrongKeys}
+			own := p.in(t)
+			own.env = wrongKeys
 			sc := script{"Which storage": clicks("second"), "Enter the access key": enters(s3.Access, s3.Secret)}
 			return trial{person: own, args: []string{"page", "target", "edit"}, script: sc, end: backsUp(own)}
 		}).ends(t, exitOK).hides(t, s3.Secret)

@@ -128,7 +128,7 @@ func (h *home) confirms(name string, person *home, next string) {
 	}
 }
 
-const askLine = "Line from a friend, or from your own server…: "
+const askLine = "Line from a friend, or from your own server: "
 
 func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
 

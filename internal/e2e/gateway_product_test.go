@@ -156,7 +156,7 @@ func TestAddBucket(t *testing.T) {
 	wantObject(t, c, "photos", "cat", "a cat")
 
 	m.Shows(2, `would delete the access keys "photos" and "films"`, "coffer", "s3", "off")
-	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "").Ends(1)
+	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "n").Ends(1)
 	wantObject(t, c, "photos", "cat", "a cat")
 	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "y").Ends(0)
 	m.Must("coffer", "backup")

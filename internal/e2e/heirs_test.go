@@ -39,12 +39,9 @@ func (m parent) makeSheets() [3][]string {
 	m.Write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
 	m.Sh("chmod +x viewer/xdg-open; mkdir -p run")
 	s := m.Types("env", "DISPLAY=:0", "PATH="+m.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
-	for _, qa := range [][2]string{{"call you", "Anna"}, {"First person", "Ben, 030 123456"}, {"Second", "Clara, 040 234567"}, {"Third", "Emma, 089 345678"},
-		{"Where is the disk", "A black disk with the label PHOTOS, in the desk in my study."}, {"open 3 sheets", ""}} {
-		s.Reads(qa[0])
-		s.Types(qa[1])
-	}
-	s.Reads("number 1 from Ben's sheet: ")
+	s.Answers("calls you", "Anna", "First person", "Ben, 030 123456", "Second", "Clara, 040 234567")
+	s.Answers("Third", "Emma, 089 345678", "Where the disk", "A black disk with the label PHOTOS, in the desk in my study.")
+	s.Answers("1  Print here", "1", "Number 1 from Ben's sheet: ")
 	sheets := m.readSheets("viewer")
 	s.Types(sheets[1][0])
 	s.Reads("number of another sheet")

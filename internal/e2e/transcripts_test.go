@@ -41,16 +41,13 @@ func TestTranscripts(t *testing.T) {
 	s := anna.Types("coffer", "setup", "--paper-key", key)
 	s.Sees(`Your home folder will be backed up: …, without caches and trash.
 
-Where to?`)
-	number := s.Reads(`(\d)  a bucket \(S3\)\r\n`)[1]
-	s.Sees("> ")
-	s.Types(number)
-	s.Sees("Address: ")
-	s.Types(s3.Endpoint + "/anna-backups")
-	s.Answers("Access key: ", s3.Access, "Secret key: ", "a mistake")
+Where should the backups go?`)
+	s.Types(s.Reads(`(\d)  Online storage \(S3 bucket\)[^>]+> `)[1])
+	address := s3.Endpoint + "/anna-backups"
+	s.Answers("Address (such as …): ", address, "Access key: ", s3.Access, "Secret key: ", "a mistake")
 	s.Sees(`✗ The access key is refused.
   Check the access key and the secret key.`)
-	s.Answers("Access key: ", s3.Access, "Secret key: ", s3.Secret)
+	s.Answers("Address (such as …): ", address, "Access key: ", s3.Access, "Secret key: ", s3.Secret)
 	s.Sees("coffer can write, read and delete there.")
 	s.Ends(0)
 

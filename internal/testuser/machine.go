@@ -2,7 +2,7 @@
 //
 //	m := testuser.New(t)                 // a home folder, and a clean environment
 //	m.Write("docs/letter", "Dear Anna,")
-//	m.Types("coffer", "setup").Answers("Where to?", "1")
+//	m.Types("coffer", "setup").Answers("All my files", "1")
 //	service := m.Start("cofferd")        // it ends with the test
 //	service.Until("the backup", func() bool { return m.Succeeds("coffer", "history") })
 //
