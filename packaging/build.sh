@@ -72,6 +72,8 @@ client() {
 	[[ $GOOS == linux ]] || return 0
 	ln -s coffer "$root/usr/bin/cofferd"
 	page man/cofferd.8
+	file packaging/coffer.desktop usr/share/applications/coffer.desktop
+	file daemon/web/assets/icon.svg usr/share/icons/hicolor/scalable/apps/coffer.svg
 	for u in systemd/system/coffer{,-notify}.service; do file "$u" "usr/lib/systemd/system/${u##*/}"; done
 	for u in systemd/user/*; do file "$u" "usr/lib/systemd/user/${u##*/}"; done
 	printf 'disable %s\n' coffer.service | text usr/lib/systemd/system-preset/90-coffer.preset
@@ -79,7 +81,7 @@ client() {
 	for f in configs/monitoring/coffer{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer/monitoring/${f##*/}"; done
 	services=coffer.service users=coffer.service
 	links="-name coffer.service"
-	next="To back up your files, type: coffer setup\\\\nTo get the files of a lost machine back, type: coffer recover"
+	next="To begin, open coffer from your menu.\\\\nTo back up your files in a terminal, type: coffer setup\\\\nTo get the files of a lost machine back, type: coffer recover"
 }
 
 vault() {
@@ -137,6 +139,17 @@ archive() {
 		gzip -9n >"$out/$1_${GOOS}_$GOARCH.tar.gz"
 }
 
+# app writes a zip with coffer.app for macOS. coffer finds the restore programs in ../lib, as on other systems.
+app() {
+	local contents=$work/coffer.app/Contents
+	install -Dm755 -t "$contents/MacOS" packaging/macos/open-page "$root/usr/bin/coffer"
+	install -Dm644 -t "$contents/Resources" packaging/macos/coffer.icns LICENSE
+	sed "s/@VERSION@/$VERSION/" packaging/macos/Info.plist >"$contents/Info.plist"
+	cp -r "$root/usr/lib" "$contents/"
+	find "$contents" -exec touch -d "@$epoch" {} +
+	(cd "$work" && find coffer.app -type f | sort | zip -qX -@ "$out/coffer_darwin_$GOARCH.zip")
+}
+
 for name in "${names[@]}"; do
 	work=$stage/$name root=$stage/$name/root
 	mkdir -p "$root"
@@ -150,6 +163,10 @@ for name in "${names[@]}"; do
 	find "$root" -exec touch -h -d "@$epoch" {} +
 	for format in $formats; do
 		case $GOOS-$format in
+		darwin-tar.gz)
+			archive "$name"
+			app
+			;;
 		*-tar.gz) archive "$name" ;;
 		linux-image) "$tools/image" "$root/usr/bin" "$out/${name}_image_$GOARCH.tar" ;;
 		linux-*) package "$name" "$format" ;;

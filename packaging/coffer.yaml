@@ -9,7 +9,8 @@ homepage: ${ADDRESS}
 description: |
   End-to-end encrypted backup
   Backs up your files to disks and buckets, and encrypts them first. It also
-  encrypts what S3 programs store. To start it, run "coffer setup".
+  encrypts what S3 programs store. To start it, open coffer from your menu,
+  or run "coffer setup".
 license: Apache-2.0 AND LGPL-3.0-only # the second one is for libheif
 section: utils
 priority: optional

@@ -25,7 +25,7 @@ const runKey = `Software\Microsoft\Windows\CurrentVersion\Run`
 // installed returns the path of the program that the service runs. It is a copy, because people empty "Downloads".
 func installed() string { return filepath.Join(os.Getenv("LocalAppData"), "coffer", "coffer.exe") }
 
-// addLogin runs the copy of this program with args, now and at each login.
+// addLogin runs the copy of this program with args, now and at each login. It also adds coffer to the Start menu.
 func addLogin(_ context.Context, args []string) error {
 	if err := install(); err != nil {
 		return fmt.Errorf("copying coffer.exe: %w", err)
@@ -45,7 +45,15 @@ func addLogin(_ context.Context, args []string) error {
 	cmd := exec.Command(installed(), args...)
 	cmd.Dir = filepath.Dir(installed()) // nobody can remove the current folder of a process, or its disk
 	inBackground(cmd)
-	return cmd.Start()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+
+	// This comes last, because the backups do not need it.
+	if err := addToMenu(); err != nil {
+		return fmt.Errorf("adding coffer to the Start menu: %w", err)
+	}
+	return nil
 }
 
 // removeLogin undoes addLogin. The copy stays, because the user may need it to restore files.
