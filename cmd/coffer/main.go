@@ -7,9 +7,11 @@ package main
 
 import (
 	"context"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/inconshreveable/mousetrap"
@@ -28,10 +30,21 @@ func main() {
 	}
 	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
 	cobra.MousetrapHelpText = "" // otherwise, cobra refuses a double-click
-	if len(os.Args) == 1 && mousetrap.StartedByExplorer() {
-		os.Exit(a.doubleClick())
+
+	args := os.Args[1:]
+	if isClick(args) {
+		closeConsole()
+		args = []string{"web"}
+		a.out = io.Discard
+		a.err = io.Discard
 	}
-	os.Exit(run(os.Args[1:], a))
+	os.Exit(run(args, a))
+}
+
+// isClick reports whether a user of Windows has double-clicked the program, or has chosen it in the Start menu.
+func isClick(args []string) bool {
+	opensPage := len(args) == 0 || slices.Equal(args, []string{"web"})
+	return opensPage && mousetrap.StartedByExplorer()
 }
 
 // run executes one command and returns the exit status.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/service"
 )
@@ -60,38 +59,3 @@ const fullDiskAccess = `! macOS hides some of your files from coffer. To back th
   1. Open System Settings, Privacy & Security, Full Disk Access.
   2. Click +, press Cmd-Shift-G, and type %s
   3. Turn coffer on. Then log out, and log in again.`
-
-// doubleClick sets this machine up, and later opens the page. It returns the exit status.
-func (a *app) doubleClick() int {
-	ctx := context.Background()
-	status, last := exitOK, "  You can close this window. "
-	if _, err := os.Lstat(config.UserFile()); err == nil {
-		if service.Outdated() || !serviceRuns(ctx) {
-			status = run([]string{"service", "start"}, a)
-		}
-		if status == exitOK {
-			status = run([]string{"web"}, a)
-		}
-		if status == exitOK {
-			return status
-		}
-	} else {
-		n, err := a.choose(ctx, "What should coffer do?", "back up this computer", "get the files of a lost computer back")
-		if err != nil {
-			return a.finish(err)
-		}
-		if status = run([][]string{{"setup"}, {"recover"}}[n], a); status == exitOK {
-			last = "  To see your backups, double-click coffer.exe again. You can close this window. "
-		}
-	}
-	_, _ = a.ask(ctx, last) // the window disappears with the process
-	return status
-}
-
-func serviceRuns(ctx context.Context) bool {
-	c, err := config.LoadUser(config.UserFile())
-	if err == nil {
-		_, err = service.NewClient(c.Control).Status(ctx)
-	}
-	return err == nil
-}

@@ -5,6 +5,8 @@ package main
 import (
 	"fmt"
 	"io"
+	"os/exec"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -28,3 +30,9 @@ func hush(fd int) error {
 
 // showsEscapes reports whether a terminal understands escape codes, for example for colours.
 func showsEscapes(io.Writer) bool { return true }
+
+// closeConsole does nothing, because only Windows opens a window for a program.
+func closeConsole() {}
+
+// ownSession gives cmd its own session, so that Ctrl-C and a closed terminal do not end it.
+func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

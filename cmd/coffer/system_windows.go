@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 
 	"golang.org/x/sys/windows"
 )
@@ -34,3 +35,11 @@ func showsEscapes(w io.Writer) bool {
 	h, mode := windows.Handle(f.Fd()), uint32(0)
 	return windows.GetConsoleMode(h, &mode) == nil && windows.SetConsoleMode(h, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) == nil
 }
+
+// closeConsole closes the black window that Windows has opened for this process. If this fails, the window only stays.
+func closeConsole() {
+	_, _, _ = windows.NewLazySystemDLL("kernel32.dll").NewProc("FreeConsole").Call()
+}
+
+// ownSession changes nothing, because the shell starts the browser outside this console.
+func ownSession(*exec.Cmd) {}

@@ -3,14 +3,17 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"html"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/service"
 )
@@ -23,47 +26,126 @@ type pageLink struct {
 func (a *app) webCommand() *cobra.Command {
 	var print bool
 	var f fromFlags
+	withMachine := a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		if f.Target != "" || f.Host != "" {
+			err := usagef("--target and --from are for a machine that is not set up")
+			return hint(err, "The page shows all targets and machines: coffer web")
+		}
+		return a.web(ctx, m, print)
+	}))
+
 	cmd := &cobra.Command{
 		Use:   "web",
 		Short: "Open the page",
-		Long: `Web prints a link to the page and opens it in a browser. The link works once, within five
-minutes, and signs all other browsers out. Through a tunnel, use the port of the link on both
-sides: ssh -L 9921:127.0.0.1:9921. If your browser does not find the link's host name, which
-ends with .localhost, write 127.0.0.1 instead.`,
-		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			if f.Target != "" || f.Host != "" {
-				return hint(usagef("--target and --from are for a machine that is not set up"), "The page shows all targets and machines: coffer web")
+		Long: `Web opens the page in a browser, as coffer's icon does. It starts the service if necessary.
+On a machine that is not set up, the page offers the setup and the recovery, except to root.
+
+In a terminal, web also prints a link. The link works once, within five minutes, and signs
+all other browsers out. Through a tunnel, use the port of the link on both sides:
+ssh -L 9921:127.0.0.1:9921. If your browser does not find the link's host name, which ends
+with .localhost, write 127.0.0.1 instead.
+
+With --target or a flag for the key, web only reads the backups, on a machine that is not set
+up. It changes no backup, and leaves no key or settings. It serves the page until Ctrl-C.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			namesBackups := f.Target != "" || f.Host != "" || f.visit.hasKey() || f.visit.rewind != ""
+
+			// The browser belongs to an ordinary user, so root runs no flow on a page.
+			if namesBackups || a.json || os.Geteuid() == 0 {
+				return withMachine(cmd, args)
 			}
-			return a.web(ctx, m, print)
-		})),
+			return a.webOrWizard(cmd.Context(), print)
+		},
 	}
 	f.addFrom(cmd)
-	f.addVisit(cmd)
-	cmd.Long += "\nWeb then serves the page itself, for browsing and restoring, until you press Ctrl-C."
+	f.visit.addKey(cmd)
 	cmd.Flags().BoolVar(&print, "print", false, "only print the link")
 	return cmd
 }
 
+// webOrWizard shows a running setup, or the page of the service, or begins the wizard.
+func (a *app) webOrWizard(ctx context.Context, print bool) error {
+	links, err := service.SetupLinks(ctx, config.UsualStateDir())
+	if err == nil {
+		return a.showLink(ctx, links, print)
+	}
+
+	if a.isSetUp() {
+		links, err := a.linksOfService(ctx)
+		if err == nil {
+			return a.showLink(ctx, links, print)
+		}
+
+		// Without a terminal, only a page can show the error.
+		if !a.fromIcon(print) {
+			return err
+		}
+	}
+
+	return a.serveWizard(ctx, func(links service.Links) error {
+		a.note("Continue in the browser. Ctrl-C here stops coffer's page.")
+		return a.showLink(ctx, links, print)
+	})
+}
+
+// web shows the page of a machine.
 func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
 	if m.Visit != nil {
 		return service.ServeVisit(ctx, m, 0, func(links service.Links) error {
 			a.note("The page works until you press Ctrl-C here.")
-			return a.showLink(ctx, m, links, print)
+			return a.showLink(ctx, links, print)
 		})
 	}
 
-	links, err := service.NewClient(m.Settings.Control).Links(ctx)
+	links, err := a.linksOfService(ctx)
 	if err != nil {
 		return err
 	}
-	return a.showLink(ctx, m, links, print)
+	return a.showLink(ctx, links, print)
+}
+
+// linksOfService returns links to the page of the service. It first starts a service that does not run, or that is
+// older than this program.
+func (a *app) linksOfService(ctx context.Context) (service.Links, error) {
+	m, err := a.open()
+	if err != nil {
+		return service.Links{}, err
+	}
+
+	client := service.NewClient(m.Settings.Control)
+	if !service.Outdated() {
+		links, err := client.Links(ctx)
+		if !errors.Is(err, service.ErrNotRunning) {
+			return links, err
+		}
+	}
+
+	// Without systemd, the next request explains how to start the service.
+	err = a.startService(ctx, m)
+	if err != nil && !errors.Is(err, service.ErrOnlyAtLogin) && !errors.Is(err, service.ErrNoSystemd) {
+		return service.Links{}, err
+	}
+	return client.Links(ctx)
+}
+
+// fromIcon reports whether the user has a browser, but sees no output. A desktop writes that output to its log.
+func (a *app) fromIcon(print bool) bool {
+	hasBrowser := service.AtLogin || hasDesktop()
+	return hasBrowser && !print && !a.json && !isTerminal(a.out)
 }
 
 // showLink prints a link to the page, and opens the page in a browser unless print is set.
-func (a *app) showLink(ctx context.Context, m *machine.Machine, links service.Links, print bool) error {
+func (a *app) showLink(ctx context.Context, links service.Links, print bool) error {
+	if a.fromIcon(print) {
+		if err := openPage(ctx, links); err != nil {
+			return hint(fmt.Errorf("opening a browser: %w", err), "To get a link instead: coffer web --print")
+		}
+		return nil
+	}
+
 	a.printText("%s", links.Secret)
 	if !print && !a.json && isTerminal(a.out) {
-		err := openPage(ctx, m.Settings.StateDir, links)
+		err := openPage(ctx, links)
 		if err != nil {
 			a.note("Open the link in a browser.")
 		}
@@ -72,20 +154,20 @@ func (a *app) showLink(ctx context.Context, m *machine.Machine, links service.Li
 }
 
 // openPage opens the page in a browser. All users can see the arguments of a program, so the secret link is never one.
-func openPage(ctx context.Context, stateDir string, links service.Links) error {
+func openPage(ctx context.Context, links service.Links) error {
 	// The browsers of Ubuntu run in a sandbox, and cannot read a file of coffer.
 	if links.Own != "" {
 		if !hasDesktop() {
 			return errNoDesktop
 		}
-		return exec.CommandContext(ctx, "xdg-open", links.Own).Run()
+		return launch(ctx, "xdg-open", links.Own)
 	}
 
 	redirect := []byte(`<!doctype html><meta charset="utf-8"><title>coffer</title>` +
 		`<meta http-equiv="refresh" content="0; url=` + html.EscapeString(links.Secret) + `">`)
 	if service.AtLogin {
 		// These systems have no folder in memory, but the link is soon worthless.
-		return showFile(ctx, filepath.Join(stateDir, "login.html"), redirect)
+		return showFile(ctx, filepath.Join(config.UsualStateDir(), "login.html"), redirect)
 	}
 	_, err := openFile(ctx, "login.html", redirect)
 	return err
@@ -120,9 +202,33 @@ func showFile(ctx context.Context, file string, content []byte) error {
 	}
 	switch runtime.GOOS {
 	case "windows":
-		return exec.CommandContext(ctx, "rundll32", "url.dll,FileProtocolHandler", file).Run()
+		return launch(ctx, "rundll32", "url.dll,FileProtocolHandler", file)
 	case "darwin":
-		return exec.CommandContext(ctx, "open", file).Run()
+		return launch(ctx, "open", file)
 	}
-	return exec.CommandContext(ctx, "xdg-open", file).Run()
+	return launch(ctx, "xdg-open", file)
+}
+
+// launchTime is how long [launch] waits for the failure of a program.
+const launchTime = 5 * time.Second
+
+// launch starts a program that opens something on the desktop. xdg-open may run as long as the browser, so the program
+// neither blocks coffer nor ends with it.
+func launch(ctx context.Context, name string, args ...string) error {
+	cmd := exec.Command(name, args...)
+	ownSession(cmd)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	select {
+	case err := <-ended:
+		return err
+	case <-time.After(launchTime):
+		return nil
+	case <-ctx.Done():
+		return nil
+	}
 }

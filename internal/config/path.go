@@ -72,5 +72,8 @@ func usualFile(uid int) string {
 	return filepath.Join(configDir(), "coffer.toml")
 }
 
+// UsualStateDir returns the state folder of a user whose settings name none.
+func UsualStateDir() string { return userStateDir() }
+
 // UserFile returns the settings file to use if no flag names one: $COFFER_CONFIG, or [UsualFile].
 func UserFile() string { return cmp.Or(os.Getenv("COFFER_CONFIG"), UsualFile()) }

@@ -1,0 +1,131 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+
+	"coffer/daemon/web"
+	"coffer/internal/ask"
+	"coffer/internal/flock"
+	"coffer/internal/serve"
+)
+
+// The files of a running setup in the state folder.
+const (
+	setupSocket = "setup.sock" // gives links, as the control socket does
+	setupLock   = "setup.lock"
+)
+
+// SetupPage describes the page of [ServeSetup]. All fields are required.
+type SetupPage struct {
+	StateDir string
+	Flow     ask.Flow
+
+	// Show gets the first links to the page.
+	Show func(Links) error
+
+	// Leave returns the links to which "Show my backups" leads. See [web.AloneConfig.Leave].
+	Leave func(context.Context) (Links, error)
+}
+
+// SetupLinks returns new links to the page of a running [ServeSetup]. Without one, the error is [ErrNotRunning].
+func SetupLinks(ctx context.Context, stateDir string) (Links, error) {
+	return NewClient(filepath.Join(stateDir, setupSocket)).Links(ctx)
+}
+
+// ServeSetup serves a flow on a free port, without settings or a service. It returns nil when the user has left for the
+// backups, and an error after [IdleLimit] or when ctx is done. If another process serves a setup already, ServeSetup
+// only shows the links of that process.
+func ServeSetup(ctx context.Context, p SetupPage) error {
+	if err := os.MkdirAll(p.StateDir, 0o700); err != nil {
+		return fmt.Errorf("making the state folder: %w", err)
+	}
+
+	// A double click on an icon can start two processes at once.
+	for ctx.Err() == nil {
+		unlock, err := flock.TryLock(filepath.Join(p.StateDir, setupLock))
+		if err == nil {
+			defer unlock()
+			return p.serve(ctx)
+		}
+		if !errors.Is(err, flock.ErrLocked) {
+			return err
+		}
+
+		links, err := SetupLinks(ctx, p.StateDir)
+		if err == nil {
+			return p.Show(links)
+		}
+		if !errors.Is(err, ErrNotRunning) {
+			return err
+		}
+
+		// The other process is starting or ending.
+		time.Sleep(100 * time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+// serve is [ServeSetup] for the process that has the lock.
+func (p SetupPage) serve(ctx context.Context) error {
+	socket := filepath.Join(p.StateDir, setupSocket)
+	control, err := listenAt(socket)
+	if err != nil {
+		return fmt.Errorf("opening %s: %w", socket, err)
+	}
+	defer os.Remove(socket)
+	defer control.Close()
+
+	all, err := onLoopback("127.0.0.1:0")(ctx)
+	if err != nil {
+		return fmt.Errorf("opening a port for the page: %w", err)
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	serving, ctx := errgroup.WithContext(ctx)
+
+	log := zap.NewNop()
+	page := web.NewAlone(ctx, web.AloneConfig{
+		Port: all[0].Addr().(*net.TCPAddr).Port,
+		Log:  log,
+		Flow: p.Flow,
+		Leave: func(ctx context.Context) (string, error) {
+			links, err := p.Leave(ctx)
+			return links.Secret, err
+		},
+	})
+
+	serving.Go(func() error { return servePageOn(ctx, page, all, log) })
+	serving.Go(func() error { return serve.Server{Handler: giveLinks(page), Drain: controlDrain}.Run(ctx, control) })
+	serving.Go(func() error { return p.Show(newLinks(page, os.Geteuid())) })
+	serving.Go(func() error {
+		defer stop()
+		return page.Wait()
+	})
+	return serving.Wait()
+}
+
+// giveLinks answers [Client.Links] for this user and root.
+func giveLinks(page linker) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		uid, err := peer(serve.Conn(r))
+		if err != nil || !trusted(uid) {
+			http.Error(w, ErrNotOwner.Error(), http.StatusForbidden)
+			return
+		}
+
+		// A client that left needs no answer.
+		_ = json.NewEncoder(w).Encode(newLinks(page, int(uid)))
+	})
+}
