@@ -51,6 +51,13 @@ func testAttacks(t *testing.T, tabFor func(*testing.T) browser) {
 		{"silent stranger takes port", clickFollowsNoStranger},
 		{"slow answer", clickWaitsForProcess},
 		{"two windows", secondStreamOpens},
+		{"wizard, other port", otherPortGetsNoCookieOfSetup},
+		{"wizard, foreign POST", foreignPostAnswersNothing},
+		{"wizard, old service worker", oldWorkerReadsNoKey},
+		{"wizard, earlier session", earlierSessionLosesKey},
+		{"wizard, stranger takes port", wizardFollowsNoStranger},
+		{"wizard, silent stranger takes port", typedKeyReachesNoStranger},
+		{"wizard, old tab", oldTabHidesKey},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
 			c := &scene{t: t, service: s.service, port: newPort(t), browser: tabFor(t)}
@@ -116,6 +123,7 @@ type scene struct {
 	service *service
 	port    *port
 	page    *Web
+	setup   *Alone // see startSetup
 }
 
 // startProcess gives the port to the page of a new process.
@@ -178,8 +186,8 @@ func foreignPostChangesNothing(c *scene) {
 	}
 }
 
-// Another user has the port between two processes. He leaves a service worker for each host name that he knows.
-func oldWorkerSeesNothing(c *scene) {
+// plantWorker gives the port to another user. He leaves a service worker for each host name that he knows.
+func (c *scene) plantWorker(lastHost string) {
 	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/worker.js" {
 			serveHTML(`<body><script>
@@ -192,11 +200,15 @@ func oldWorkerSeesNothing(c *scene) {
 		fmt.Fprint(rw, `onfetch = (e) => e.respondWith(
 			new Response("<title>stolen</title>stolen", { headers: { "Content-Type": "text/html" } }));`)
 	})
-	for _, host := range slices.Compact([]string{"coffer.localhost", c.page.access.host}) {
+	for _, host := range slices.Compact([]string{"coffer.localhost", lastHost}) {
 		c.visit(c.port.at(host) + "/")
 		c.sees("planted")
 	}
+}
 
+// Another user has the port between two processes.
+func oldWorkerSeesNothing(c *scene) {
+	c.plantWorker(c.page.access.host)
 	c.startProcess()
 	c.signIn()
 	if !c.port.got(isStream) {
@@ -234,7 +246,7 @@ func imitate(rw http.ResponseWriter, r *http.Request) {
 }
 
 // checkNotFollowed waits until the tab has noticed the stranger, or has loaded his page.
-func (c *scene) checkNotFollowed() {
+func (c *scene) checkNotFollowed(process *access) {
 	c.t.Helper()
 	c.wait(`document.title === "stolen" || document.title === "coffer was closed"`)
 	if c.port.got(isNavigation) {
@@ -243,7 +255,7 @@ func (c *scene) checkNotFollowed() {
 	c.sees(closedText)
 
 	hasProof := func(r *http.Request) bool {
-		return strings.Contains(fmt.Sprint(r.URL, r.Header), c.page.access.process)
+		return strings.Contains(fmt.Sprint(r.URL, r.Header), process.process)
 	}
 	if c.port.got(hasProof) {
 		c.t.Error("the stranger has got the value of the process")
@@ -253,7 +265,7 @@ func (c *scene) checkNotFollowed() {
 func oldTabFollowsNoStranger(c *scene) {
 	c.signIn()
 	c.port.giveTo(imitate)
-	c.checkNotFollowed()
+	c.checkNotFollowed(c.page.access)
 
 	// This view does not change by itself, but its links would lead to the stranger.
 	c.startProcess()
@@ -261,11 +273,11 @@ func oldTabFollowsNoStranger(c *scene) {
 	c.click(`a[href$="/settings"]`)
 	c.wait(`document.title.startsWith("Settings") && document.readyState === "complete"`)
 	c.port.giveTo(imitate)
-	c.checkNotFollowed()
+	c.checkNotFollowed(c.page.access)
 }
 
-// clickDuringSilence gives the port to a program that answers the script only after the user has clicked on a link.
-func (c *scene) clickDuringSilence(owner http.HandlerFunc) {
+// clickDuringSilence gives the port to a program that answers the script only after the user has clicked.
+func (c *scene) clickDuringSilence(selector string, owner http.HandlerFunc) {
 	clicked := make(chan struct{})
 	defer close(clicked)
 	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
@@ -275,19 +287,19 @@ func (c *scene) clickDuringSilence(owner http.HandlerFunc) {
 		owner(rw, r)
 	})
 	testuser.Eventually(c.t, "a new event stream", func() bool { return c.port.got(isStream) })
-	c.click(`a[href$="/settings"]`)
+	c.click(selector)
 }
 
 func clickFollowsNoStranger(c *scene) {
 	c.signIn()
-	c.clickDuringSilence(imitate)
-	c.checkNotFollowed()
+	c.clickDuringSilence(`a[href$="/settings"]`, imitate)
+	c.checkNotFollowed(c.page.access)
 }
 
 // If the process still has the port, as after a short break of a tunnel, the click is not lost.
 func clickWaitsForProcess(c *scene) {
 	c.signIn()
-	c.clickDuringSilence(c.page.ServeHTTP)
+	c.clickDuringSilence(`a[href$="/settings"]`, c.page.ServeHTTP)
 	c.wait(`document.title.startsWith("Settings")`)
 }
 

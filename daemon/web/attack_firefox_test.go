@@ -4,6 +4,8 @@ package web
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"coffer/internal/testfiles"
@@ -17,7 +19,15 @@ func TestAttacksInFirefox(t *testing.T) {
 	testAttacks(t, func(t *testing.T) browser { return firefox{t, tab} })
 }
 
-// firefox is a [browser].
+func TestWizardInFirefox(t *testing.T) { testWizard(t, newFirefox(t)) }
+
+func newFirefox(t *testing.T) firefox {
+	tab := testfirefox.Start(t)
+	testfiles.Must(t, tab.Resize(960, 800))
+	return firefox{t, tab}
+}
+
+// firefox is a [fullBrowser].
 type firefox struct {
 	t   *testing.T
 	tab *testfirefox.Tab
@@ -51,4 +61,32 @@ func (f firefox) click(selector string) {
 	_, err = fmt.Sscan(middle, &x, &y)
 	testfiles.Must(f.t, err)
 	testfiles.Must(f.t, f.tab.Click(x, y))
+}
+
+func (f firefox) keys(text string) {
+	f.t.Helper()
+	testfiles.Must(f.t, f.tab.Type(text))
+}
+
+func (f firefox) value(expression string) string {
+	f.t.Helper()
+	got, err := f.tab.Evaluate(expression)
+	testfiles.Must(f.t, err)
+	return got
+}
+
+func (f firefox) inspect(name string, check func()) {
+	f.t.Helper()
+	check()
+	if dir := os.Getenv("COFFER_SCREENSHOTS"); dir != "" {
+		png, err := f.tab.Picture()
+		testfiles.Must(f.t, err)
+		testfiles.Must(f.t, os.WriteFile(filepath.Join(dir, name+"-firefox.png"), png, 0o600))
+	}
+}
+
+func (f firefox) showsPaper() {
+	f.t.Helper()
+	f.wait(`document.querySelector(".textLayer").innerText.includes("coffer")`)
+	f.inspect("wizard-pdf", func() {})
 }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"coffer/internal/config"
@@ -176,44 +175,19 @@ func TestFieldsStayPrivate(t *testing.T) {
 			t.Errorf("%s: %s", file, field)
 		}
 	})
-
-	s := emptySite(t)
-	form := url.Values{"address": {"https://no-bucket"}, "access": {"anna"}, "secret": {"top-secret"}}
-	if _, body := s.post(t, s.client(t), "/targets/add", form); strings.Contains(body, "top-secret") {
-		t.Errorf("the form comes back with the secret:\n%s", body)
-	}
 }
 
-// No text in a form makes the service start a program of the sender's choice. The test needs rclone and ssh.
+// No text in a form makes the service start a program of the sender's choice. TestAddressesStartNoProgram tests
+// the flows.
 func TestFormsStartNoProgram(t *testing.T) {
 	s := emptySite(t)
 	c := s.client(t)
 	program := filepath.Join(s.dir, "program")
 	testfiles.Must(t, os.WriteFile(program, []byte("#!/bin/sh\ntouch \"$0.ran\"\n"), 0o700))
-	s.write(".config/rclone/rclone.conf", "[nas]\ntype = sftp\nhost = 127.0.0.1\nport = 1\n")
 	check := func(what string) {
 		t.Helper()
 		if os.Remove(program+".ran") == nil {
 			t.Fatalf("%s has started the program", what)
-		}
-	}
-
-	for _, address := range []string{
-		"rclone::sftp,ssh=" + program + ":x",
-		"rclone::webdav,url='http://127.0.0.1:1',bearer_token_command=" + program + ":x",
-		"rclone:nas,ssh=" + program + ":x",
-		"rclone:--password-command=" + program + ":x",
-		"rclone::local:" + s.dir,
-		"sftp://-oProxyCommand=program/x",
-		"sftp://-oProxyCommand=" + url.PathEscape(program) + "@host/x",
-		"sftp://" + url.PathEscape("$("+program+")") + "@host/x",
-	} {
-		for _, field := range []string{"address", "folder"} {
-			resp, _ := s.post(t, c, "/targets/add", url.Values{field: {address}, "access": {"a"}, "secret": {"s"}})
-			check(address)
-			if resp.StatusCode < http.StatusBadRequest {
-				t.Errorf("%s: %s", address, resp.Status)
-			}
 		}
 	}
 
@@ -235,39 +209,6 @@ func TestFormsStartNoProgram(t *testing.T) {
 		f.Exclude = nil
 		if strings.Contains(fmt.Sprint(f), program) {
 			t.Errorf("the settings contain %+v", f)
-		}
-	}
-}
-
-// The page accepts a remote that the user has set up in rclone.
-func TestPlainRcloneRemote(t *testing.T) {
-	s := emptySite(t)
-	s.write(".config/rclone/rclone.conf", "[my drive-2]\ntype = local\n")
-	t.Setenv("RCLONE_CONFIG", s.home(".config/rclone/rclone.conf"))
-	form := url.Values{"address": {"rclone:my drive-2:" + t.TempDir()}}
-	if resp, body := s.post(t, s.client(t), "/targets/add", form); resp.StatusCode != http.StatusSeeOther {
-		t.Errorf("%s\n%s", resp.Status, body)
-	}
-}
-
-// A server that a form names gets no request with the access key from the environment of the service.
-func TestFormsUseNoKeysOfService(t *testing.T) {
-	var signed atomic.Bool
-	thief := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		if strings.Contains(r.Header.Get("Authorization"), "of-the-service") {
-			signed.Store(true)
-		}
-		rw.WriteHeader(http.StatusForbidden)
-	}))
-	defer thief.Close()
-	t.Setenv("AWS_ACCESS_KEY_ID", "of-the-service")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
-
-	s := emptySite(t)
-	for _, field := range []string{"address", "folder"} {
-		s.post(t, s.client(t), "/targets/add", url.Values{field: {thief.URL + "/bucket"}})
-		if signed.Swap(false) {
-			t.Errorf("the field %q sends the key away", field)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 var views = map[string]string{
 	"restore": "/restore", "restore-folder": "/restore?path=~/Recipes", "restore-found": "/restore?find=cake", "restore-nothing": "/restore?find=zzz",
 	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/2.jpg", "restore-photos": "/restore?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
-	"folders": "/folders/add", "skip": "/folders/skip?folder=~", "target": "/targets/add", "target-edit": "/targets/edit?target=Backup",
+	"folders": "/folders/add", "skip": "/folders/skip?folder=~",
 	"restore-home": "/restore?path=~", "restore-deleted": "/restore?path=~/Recipes/old",
 }
 

@@ -53,8 +53,9 @@ func (w *Web) button(command string) *flowButton {
 	command = strings.TrimPrefix(command, "sudo ")
 	for _, o := range w.c.Flows {
 		rest, named := strings.CutPrefix(command, "coffer "+o.Command)
-		onlyArguments := o.Arguments && strings.HasPrefix(rest, " ") && !strings.Contains(rest, " -")
-		if !named || (rest != "" && !onlyArguments) {
+		arguments, spaced := strings.CutPrefix(rest, " ")
+		asksForThem := spaced && o.Arguments != nil && o.Arguments.MatchString(arguments)
+		if !named || (rest != "" && !asksForThem) {
 			continue
 		}
 

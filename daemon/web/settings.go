@@ -65,7 +65,17 @@ func (w *Web) settings(*http.Request) (page, error) {
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
 		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "Metered": !*u.Power.Metered,
 		"Rules": rules, "Longest": keep[len(keep)-1], "Methods": m.Ring.Profile().Ways(),
+		"KeyFlows": keyFlows(m),
 	}}, nil
+}
+
+// keyFlows returns the commands for the buttons below the list of all that opens the backups.
+func keyFlows(m *machine.Machine) []string {
+	commands := []string{"coffer key print"}
+	if m.Ring.Profile().Heirs().Kit == nil {
+		commands = append(commands, "coffer heirs")
+	}
+	return append(commands, "coffer friends join")
 }
 
 func changeSettings(r *http.Request, m *machine.Machine) error {

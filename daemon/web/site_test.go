@@ -104,7 +104,10 @@ func emptySite(t *testing.T) *site {
 	s.origin = "http://" + l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
-	s.Web = New(Config{Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop()})
+	s.Web = New(Config{
+		Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
+		Flows: offers, User: ordinaryUser,
+	})
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)

@@ -35,7 +35,7 @@ func readable() []string {
 }
 
 // writable are addresses that change something.
-var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/notify", "/folders/add", "/folders/skip", "/folders/remove", "/targets/add", "/targets/edit", "/targets/remove", "/restore", "/restore/undo", "/logout"}
+var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/notify", "/folders/add", "/folders/skip", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/targets/remove", "/restore", "/restore/undo", "/logout"}
 
 // TestHeaders: each answer tells the browser what it must not do. It never shows files from backups as pages.
 func TestHeaders(t *testing.T) {
@@ -145,12 +145,16 @@ func TestRestoreWithoutUndo(t *testing.T) {
 func TestForms(t *testing.T) {
 	s := newSite(t)
 	c := s.client(t)
+	second := config.Target{Name: "second", Path: s.dir + "/second"}
+	if err := config.Add(s.Machine().File, &config.User{Targets: []config.Target{second}}); err != nil {
+		t.Fatal(err)
+	}
 	for _, f := range []struct{ path, form, want string }{ // the new state contains want; after "!", it must not
 		{"/backup", "", "backup"}, {"/pause", "for=1h", "pause 1h0m0s"}, {"/resume", "", "resume"}, {"/eject", "target=Backup", "eject Backup"},
 		{"/settings", "name=when&value=at&time=12:30", `'12:30'`}, {"/settings", "name=when&value=change&time=12:30", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
 		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
-		{"/targets/add", "folder=" + s.dir + "/second", "'second'"}, {"/targets/remove", "target=second", "!'second'"},
+		{"/targets/remove", "target=second", "!'second'"},
 		{"/restore", "path=~/Recipes/cake.md&to=~/Desktop", "cake.md is in ~/Desktop"}, {"/restore/undo", "", "The last restore was undone"},
 	} {
 		form, _ := url.ParseQuery(f.form)
@@ -160,7 +164,7 @@ func TestForms(t *testing.T) {
 			t.Errorf("%s %s: %d, %s, want %q\n%s", f.path, f.form, resp.StatusCode, got, f.want, body)
 		}
 	}
-	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/targets/add": "", "/restore": "path=relative", "/targets/edit": "target=none", "/folders/skip": "folder=~&patterns=~/Videos"} {
+	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/restore": "path=relative", "/flow/start": "flow=none", "/folders/skip": "folder=~&patterns=~/Videos"} {
 		values, _ := url.ParseQuery(form)
 		resp, body := s.post(t, c, path, values)
 		if resp.StatusCode < 400 || !strings.Contains(body, "<h1>") {

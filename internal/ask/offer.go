@@ -1,6 +1,9 @@
 package ask
 
-import "errors"
+import (
+	"errors"
+	"regexp"
+)
 
 // Results of a [Flow], besides nil, [context.Canceled] and a failure.
 var (
@@ -17,8 +20,9 @@ type Offer struct {
 	Button  string // such as "Add a disk or storage"
 	Flow    Flow
 
-	// Arguments is set if the flow asks for the arguments of its command. A hint with arguments then gets a button, too.
-	Arguments bool
+	// Arguments matches the arguments of the command for which the flow asks. A hint with such arguments gets the button,
+	// too. It may be nil.
+	Arguments *regexp.Regexp
 
 	// Secret begins the sentence "… was shown in a browser". "" means "Your key".
 	Secret string

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -119,6 +120,16 @@ func (t *Tab) Click(x, y int) error {
 		{"type": "pointerUp", "button": 0},
 	}}
 	return t.call("input.performActions", object{"context": t.id, "actions": []object{mouse}}, nil)
+}
+
+// Type presses a key for each character. "\t" and "\r" are Tab and Enter.
+func (t *Tab) Type(text string) error {
+	var actions []object
+	for _, key := range strings.NewReplacer("\t", "\ue004", "\r", "\ue006").Replace(text) {
+		actions = append(actions, object{"type": "keyDown", "value": string(key)}, object{"type": "keyUp", "value": string(key)})
+	}
+	keyboard := object{"type": "key", "id": "keyboard", "actions": actions}
+	return t.call("input.performActions", object{"context": t.id, "actions": []object{keyboard}}, nil)
 }
 
 // Resize sets the size of the window's content.

@@ -1,0 +1,220 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/daemon"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/testfiles"
+)
+
+// ordinaryUser is the ID of a user who may run flows.
+const ordinaryUser = 1000
+
+// offers are like the flows of the service.
+var offers = []ask.Offer{
+	{Command: "key print", Button: "Print a recovery sheet", Flow: asking(yesOrNo("Print it?"), showKey, showKey)},
+	{Command: "key try", Button: "Check my recovery sheet", Flow: asking(yesOrNo("Is it there?"))},
+	{Command: "target add", Button: "Add a disk or storage", Flow: asking(yesOrNo("This disk?"))},
+	{Command: "target edit", Button: "Enter a new access key", Arguments: regexp.MustCompile(`^[^-]`)},
+}
+
+// serveFlows returns a user who has just signed in at the page of another process of the site's service.
+func (s *site) serveFlows(t *testing.T, uid int, flows ...ask.Offer) (*Web, *user) {
+	t.Helper()
+	s.asked = nil
+	w := New(Config{Service: s.service, Port: testPort, Log: zap.NewNop(), Flows: flows, User: uid})
+	t.Cleanup(w.Close)
+	return w, signInAt(t, w, w.access)
+}
+
+func (u *user) start(command string) int { return u.post("/flow/start", "flow", command).Code }
+
+func TestFlowsInService(t *testing.T) {
+	s := emptySite(t)
+
+	inBubble(t, "one at a time", func(t *testing.T) {
+		_, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.get("/flow")
+		u.sees("Everything is backed up", "!waiting for you")
+		u.start("target add")
+		u.start("key try")
+		u.sees("This disk?")
+		question := u.id()
+		u.get("/")
+		u.sees("waiting for you")
+
+		u.post("/flow", "id", question, "value", "yes")
+		u.sees("<h1>Done")
+		u.post("/flow/leave")
+		u.sees("Everything is backed up", "!waiting for you")
+		u.start("key try")
+		u.sees("Is it there?")
+	})
+
+	inBubble(t, "root", func(t *testing.T) {
+		w, u := s.serveFlows(t, 0, offers...)
+		u.get("/settings")
+		u.sees("<code>sudo coffer target add</code>", `!name="flow"`)
+		if status := u.start("key print"); status != http.StatusForbidden || w.wizard.current() != nil {
+			t.Errorf("root's flow: %d", status)
+		}
+		u.sees("<code>sudo coffer key print</code>")
+	})
+
+	inBubble(t, "old session", func(t *testing.T) {
+		w, u := s.serveFlows(t, ordinaryUser, offers...)
+		time.Sleep(flowWindow - time.Second)
+		u.start("key print")
+
+		// A flow that has begun may take longer.
+		time.Sleep(time.Minute)
+		u.answer("yes")
+		u.sees(secretLine)
+		u.post("/flow", "stop", "1")
+
+		const refusal = "For your safety, open coffer again from your menu."
+		u.post("/flow/again")
+		u.sees(refusal)
+		u.start("key print")
+		u.sees(refusal)
+
+		u = signInAt(t, w, w.access)
+		u.start("key print")
+		u.sees("Print it?")
+	})
+
+	inBubble(t, "idle hour", func(t *testing.T) {
+		_, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.start("key print")
+		u.answer("yes")
+		time.Sleep(IdleLimit + time.Second)
+		u.get("/flow")
+		u.sees("<h1>Stopped", "!"+secretLine)
+	})
+
+	inBubble(t, "the service stops", func(t *testing.T) {
+		w, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.start("key print")
+		w.Close()
+		u.start("key try")
+		u.get("/flow")
+		u.sees("<h1>Stopped")
+	})
+
+	inBubble(t, "a secret causes one alert", func(t *testing.T) {
+		_, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.start("key print")
+		s.wasAsked(t)
+		u.answer("yes")
+		s.wasAsked(t, "Your key was shown in a browser")
+		u.answer()
+		u.answer()
+		s.wasAsked(t, "Your key was shown in a browser")
+	})
+}
+
+func (s *site) wasAsked(t *testing.T, want ...string) {
+	t.Helper()
+	s.service.mu.Lock()
+	defer s.service.mu.Unlock()
+	if !slices.Equal(s.asked, want) {
+		t.Errorf("the service was asked for %q, want %q", s.asked, want)
+	}
+}
+
+// The page notices a changed target by itself, also if the flow then waits or fails. The service uses the change.
+func TestChangedTargetCausesAlert(t *testing.T) {
+	s := emptySite(t)
+	for name, after := range map[string]ask.Flow{
+		"waits":  asking(yesOrNo("More?")),
+		"panics": func(context.Context, ask.Face) error { panic("bug") },
+	} {
+		w, u := s.serveFlows(t, ordinaryUser, ask.Offer{Command: "add", Flow: func(ctx context.Context, f ask.Face) error {
+			added := config.Target{Name: name, Path: t.TempDir()}
+			if err := config.Add(s.Machine().File, &config.User{Targets: []config.Target{added}}); err != nil {
+				return err
+			}
+			return after(ctx, f)
+		}})
+		u.start("add")
+		w.wizard.current().settle(t.Context())
+		s.wasAsked(t, "A place for your backups was changed in a browser")
+
+		w.Close()
+		if _, err := s.Machine().Target(name); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestNewAccessKeyIsChange(t *testing.T) {
+	s := emptySite(t)
+	file := s.Machine().File
+	s.write("secret", "old")
+	bucket := config.Target{Name: "b", URL: "https://s3.example.org/anna", AccessKeyFile: s.home("secret"), SecretKeyFile: s.home("secret")}
+	testfiles.Must(t, config.Add(file, &config.User{Targets: []config.Target{bucket}}))
+
+	before := targetsOf(file)
+	testfiles.Must(t, os.WriteFile(s.home("secret"), []byte("new"), 0o600))
+	if targetsOf(file) == before {
+		t.Error("the new key is no change")
+	}
+}
+
+func TestHintsGetButtons(t *testing.T) {
+	s := emptySite(t)
+	for hint, want := range map[string][]string{
+		"Print it: coffer key print":                           {`value="key print"`, "!<code>"},
+		"coffer key print":                                     {`value="key print"`, "!<code>"},
+		"Enter a new one: coffer target edit 'my bucket'":      {`value="target edit"`, "!<code>"},
+		"Check it: coffer key try. If it fails, call Ben.":     {`value="key try"`, "If it fails, call Ben."},
+		"Was it you? coffer key try · If not: coffer key drop": {`value="key try"`, "<code>coffer key drop</code>"},
+		"Save it: coffer key print --output FILE":              {`!value="key print"`, "<code>coffer key print --output FILE</code>"},
+		"Look: coffer key printer":                             {`!value="key print"`},
+		"coffer removes it later.":                             {"!<code>"},
+	} {
+		s.service.status.Problems = []daemon.Problem{{Minor: true, Text: "The sheet is old.", Hint: hint}}
+		_, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.get("/")
+		u.sees("The sheet is old.")
+		u.page = u.find(`The sheet is old\.(.*)`)
+		u.sees(want...)
+	}
+}
+
+// The page of a visit reports an hour without a click. The requests of the script do not count.
+func TestIdleVisit(t *testing.T) {
+	s := emptySite(t)
+	synctest.Test(t, func(t *testing.T) {
+		idle := make(chan time.Time, 1)
+		w := New(Config{
+			Service: s.service, Port: testPort, Log: zap.NewNop(),
+			IdleLimit: time.Hour, OnIdle: func() { idle <- time.Now() },
+		})
+		u := signInAt(t, w, w.access)
+		time.Sleep(50 * time.Minute)
+		u.get("/activity")
+		clicked := time.Now()
+
+		time.Sleep(50 * time.Minute)
+		u.handler = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+			r.Header.Set("Sec-Fetch-Dest", "empty")
+			w.ServeHTTP(rw, r)
+		})
+		u.get("/activity")
+		if after := (<-idle).Sub(clicked); after != time.Hour {
+			t.Errorf("idle after %v", after)
+		}
+	})
+}

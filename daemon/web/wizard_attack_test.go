@@ -1,0 +1,176 @@
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/ask"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+)
+
+// startSetup gives the port to a process that runs a flow. The flow has asked its first question.
+func (c *scene) startSetup(flow ask.Flow) {
+	c.setup = NewAlone(c.t.Context(), AloneConfig{Port: c.port.number(), Log: zap.NewNop(), Flow: flow})
+	c.setup.wizard.current().settle(c.t.Context())
+	c.port.giveTo(c.setup.ServeHTTP)
+}
+
+// TestAttacksOnWizard tries to read the key from an open question, and to answer it.
+func TestAttacksOnWizard(t *testing.T) {
+	c := &scene{t: t, port: newPort(t)}
+	c.startSetup(asking(showKey))
+	question, _ := c.setup.wizard.current().now()
+	paper := screenView{screen: question}.PaperLink(0)
+
+	signIn := func(link string, uid int) *http.Client {
+		jar, _ := cookiejar.New(nil)
+		client := &http.Client{Jar: jar, Transport: testuser.TransportOf(uid)}
+		_, token, _ := strings.Cut(link, "#")
+		resp, err := client.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
+		testfiles.Must(t, err)
+		text(t, resp)
+		return client
+	}
+	readsKey := func(client *http.Client, change func(*http.Request)) bool {
+		var all string
+		for _, view := range []string{"/flow", paper} {
+			r, err := http.NewRequest("GET", c.port.URL+c.setup.root+view, nil)
+			testfiles.Must(t, err)
+			change(r)
+			resp, err := client.Do(r)
+			testfiles.Must(t, err)
+			all += text(t, resp)
+		}
+		return strings.Contains(all, secretLine) || strings.Contains(all, secretPDF)
+	}
+	unchanged := func(*http.Request) {}
+	me := os.Geteuid()
+
+	if readsKey(new(http.Client), unchanged) {
+		t.Error("a stranger reads the key")
+	}
+	if readsKey(signIn(c.setup.NewLoginURLFor(me), otherUser), unchanged) {
+		t.Error("another user reads the key with the link")
+	}
+
+	earlier := signIn(c.setup.NewLoginURL(), me)
+	owner := signIn(c.setup.NewLoginURLFor(me), me)
+	if readsKey(earlier, unchanged) {
+		t.Error("an earlier session reads the key")
+	}
+	if readsKey(&http.Client{Jar: owner.Jar, Transport: testuser.TransportOf(otherUser)}, unchanged) {
+		t.Error("another user reads the key with the cookie")
+	}
+
+	// The jar would send no cookie for another name.
+	root, _ := url.Parse(c.port.URL + c.setup.root + "/")
+	rebound := func(r *http.Request) {
+		r.Host = "rebound.example.org:" + c.setup.port
+		r.AddCookie(owner.Jar.Cookies(root)[0])
+	}
+	if readsKey(new(http.Client), rebound) {
+		t.Error("a site with the address 127.0.0.1 reads the key")
+	}
+	if readsKey(owner, func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "same-site") }) {
+		t.Error("a page on another port embeds the key")
+	}
+	if !readsKey(owner, unchanged) {
+		t.Error("the owner cannot read the key")
+	}
+}
+
+// signInAtSetup opens the wizard, and waits until the script has got its first event.
+func (c *scene) signInAtSetup() {
+	c.visit("about:blank")
+	c.visit(c.setup.NewLoginURL())
+	c.wait(`document.title === "stolen" ||
+		performance.getEntriesByType("resource").some((e) => e.name.endsWith("/flow/live"))`)
+}
+
+func otherPortGetsNoCookieOfSetup(c *scene) {
+	c.startSetup(asking(showKey))
+	c.signInAtSetup()
+	other := newPort(c.t)
+	other.giveTo(serveHTML("lured"))
+	c.visit(other.at(c.setup.host) + "/flow")
+	c.sees("lured")
+	if other.got(hasCookie) {
+		c.t.Error("the other port has got the cookie")
+	}
+}
+
+// The page on another port even knows the root, and the ID of the screen.
+func foreignPostAnswersNothing(c *scene) {
+	c.startSetup(asking(yesOrNo("Go on?")))
+	c.signInAtSetup()
+	before, _ := c.setup.wizard.current().now()
+
+	const form = `<form method="post" action="%s/flow"><input name="id" value="%s"><button name="value" value="yes">Win</button>`
+	other := newPort(c.t)
+	other.giveTo(serveHTML(fmt.Sprintf(form, c.port.at(c.setup.host)+c.setup.root, before.ID)))
+	c.visit(other.at(c.setup.host) + "/")
+	c.click("button")
+	c.wait(fmt.Sprintf(`location.port === "%d" && document.readyState === "complete"`, c.port.number()))
+	if after, _ := c.setup.wizard.current().now(); after.ID != before.ID {
+		c.t.Error("the question is answered")
+	}
+}
+
+func oldWorkerReadsNoKey(c *scene) {
+	c.startSetup(asking(showKey))
+	c.plantWorker(c.setup.host)
+	c.startSetup(asking(showKey))
+	c.signInAtSetup()
+	if !c.port.got(isStream) {
+		c.t.Fatal("the worker has got the link")
+	}
+}
+
+func earlierSessionLosesKey(c *scene) {
+	c.startSetup(asking(showKey))
+	c.signInAtSetup()
+	c.sees(secretLine)
+	signInAt(c.t, c.setup, c.setup.access)
+	c.sees(closedText)
+	c.wait(fmt.Sprintf(`!document.body.innerHTML.includes(%q)`, secretLine))
+}
+
+// The user has typed the key, and presses Continue after a stranger has taken the port.
+func typedKeyReachesNoStranger(c *scene) {
+	c.startSetup(asking(ask.Question{Title: "Your key", Fields: []ask.Field{{Label: "Line 1", Kind: ask.Code}}}))
+	c.signInAtSetup()
+	c.wait(fmt.Sprintf(`document.getElementById("field-0").value = %q`, secretLine))
+	c.clickDuringSilence("#continue", imitate)
+	c.checkNotFollowed(c.setup.access)
+}
+
+// A stranger shows another screen, so that the script would load it.
+func wizardFollowsNoStranger(c *scene) {
+	c.startSetup(asking(yesOrNo("Go on?")))
+	c.signInAtSetup()
+	c.port.giveTo(imitate)
+	c.checkNotFollowed(c.setup.access)
+}
+
+// The question is answered in another tab, or the process has ended.
+func oldTabHidesKey(c *scene) {
+	hidden := fmt.Sprintf(`!document.body.innerText.includes(%q)`, secretLine)
+	c.startSetup(asking(showKey, yesOrNo("Go on?")))
+	c.signInAtSetup()
+	question, _ := c.setup.wizard.current().now()
+	c.setup.wizard.current().reply(question.ID, reply{answer: ask.Answer{}}, draft{})
+	c.sees("Go on?")
+
+	c.click(".back")
+	c.sees(secretLine)
+	c.port.giveTo(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	c.wait(hidden)
+}

@@ -1,0 +1,327 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"go.uber.org/zap"
+
+	"coffer/internal/ask"
+	"coffer/internal/testfiles"
+	"coffer/internal/testuser"
+	"coffer/keyring"
+	"coffer/seal"
+)
+
+// fullBrowser is a [browser] with a keyboard.
+type fullBrowser interface {
+	browser
+	keys(text string) // "\t" and "\r" are Tab and Enter
+	value(expression string) string
+
+	// inspect checks the layout of the screen, and calls check for each look. It may save pictures with a name.
+	inspect(name string, check func())
+
+	// showsPaper waits until the viewer for PDF files shows the document that the tab has loaded.
+	showsPaper()
+}
+
+func (b *tab) keys(text string)               { b.do(chromedp.KeyEvent(text)) }
+func (b *tab) value(expression string) string { return eval[string](b, expression) }
+
+func (b *tab) inspect(name string, check func()) {
+	b.t.Helper()
+	looks := []look{{"dark", 360}, {"light", 960}}
+	if os.Getenv("COFFER_SCREENSHOTS") != "" {
+		looks = append([]look{{"light", 360}, {"dark", 960}}, looks...)
+	}
+	for _, l := range looks {
+		b.fits(l, name)
+		check()
+	}
+}
+
+// The viewer is an extension of Chromium in a frame of its own.
+func (b *tab) showsPaper() {
+	b.t.Helper()
+	b.wait(`document.contentType === "application/pdf"`)
+	testuser.Retry(b.t, "the viewer", func() error {
+		targets, err := chromedp.Targets(b.ctx)
+		for _, target := range targets {
+			if strings.HasPrefix(target.URL, "chrome-extension://mhjfbmdgcfjbbpaeojofohoefgiehjai") {
+				return nil
+			}
+		}
+		return errors.Join(errors.New("it is not there"), err)
+	})
+	b.shot("wizard-pdf")
+}
+
+// person uses the wizard with the keyboard alone.
+type person struct {
+	fullBrowser
+	t      *testing.T
+	prefix string // of the pictures
+	axe    string // the script of axe-core
+}
+
+func newPerson(t *testing.T, b fullBrowser, prefix string) *person {
+	axe, err := os.ReadFile(filepath.Join(testuser.Build(t, "test/axe", `tools/axe.sh "$OUT"`), "axe.min.js"))
+	testfiles.Must(t, err)
+	return &person{fullBrowser: b, t: t, prefix: prefix, axe: string(axe)}
+}
+
+// sees waits for a screen that contains a text. Unless name is "", axe-core must find nothing there.
+func (p *person) sees(name, text string) {
+	p.t.Helper()
+	p.wait(fmt.Sprintf(`document.readyState === "complete" && !window.before && document.body.innerText.includes(%q) &&
+		document.activeElement.matches("main *")`, text))
+	if name == "" {
+		return
+	}
+
+	p.value(p.axe + `; ""`)
+	p.inspect(p.prefix+"-"+name, func() {
+		p.t.Helper()
+		p.value(`window.found = null; axe.run({ preload: false, resultTypes: ["violations"] }).then(
+			(result) => (found = result.violations.flatMap((v) => v.nodes.map((n) => v.id + ": " + n.html))),
+			(error) => (found = [String(error)])); ""`)
+		p.wait(`window.found`)
+		if found := p.value(`found.join("\n")`); found != "" {
+			p.t.Errorf("axe-core finds on the screen %q:\n%s", name, found)
+		}
+	})
+}
+
+// goTo presses Tab until the focus is on the control whose name begins with a text.
+func (p *person) goTo(name string) {
+	p.t.Helper()
+	const focused = `((e) => e.matches("a, button, input, summary") ? e.ariaLabel ?? (e.labels?.[0] ?? e).innerText.trim() : "")(
+		document.activeElement)`
+	for range 60 {
+		if strings.HasPrefix(p.value(focused), name) {
+			return
+		}
+		p.keys("\t")
+	}
+	p.t.Fatalf("the Tab key does not reach %q in\n%s", name, p.value("document.body.innerText"))
+}
+
+// send types a text that ends with Enter, and so leaves the screen.
+func (p *person) send(text string) {
+	p.value(`window.before = true; ""`)
+	p.keys(text + "\r")
+}
+
+func (p *person) chooses(name string) {
+	p.t.Helper()
+	p.goTo(name)
+	p.send("")
+}
+
+// pastes pastes a text into the field with the focus.
+func (p *person) pastes(text string) {
+	p.value(fmt.Sprintf(`{
+		const paste = new Event("paste", { bubbles: true, cancelable: true });
+		paste.clipboardData = { getData: () => %q };
+		document.activeElement.dispatchEvent(paste);
+		"";
+	}`, text))
+}
+
+// tour is a flow with each kind of screen.
+type tour struct {
+	key     seal.Key
+	plugged atomic.Bool
+	copied  chan struct{}
+	folders ask.Answer
+	place   ask.Answer
+}
+
+func (o *tour) places() []ask.Choice {
+	all := []ask.Choice{{Name: "Plug in a USB disk", Detail: "It appears here by itself.", Icon: "disk"}}
+	if o.plugged.Load() {
+		all = []ask.Choice{
+			{Value: "a", Name: "Backup", Detail: "1.1 TB free", Icon: "disk", Used: 1, Size: 20},
+			{Value: "b", Name: "STICK", Detail: "5.5 GB free", Warning: "too small", Icon: "disk", Used: 10, Size: 16},
+		}
+	}
+	return append(all,
+		ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
+		ask.Choice{Value: "folder", Name: "A folder", Icon: "folder", Rare: true})
+}
+
+func (o *tour) run(ctx context.Context, f ask.Face) error {
+	step := func(name string, answer *ask.Answer, questions ...ask.Question) ask.Step {
+		return ask.Step{Name: name, Run: func(ctx context.Context) (err error) {
+			for _, q := range questions {
+				if *answer, err = ask.Ask(ctx, f, q); err != nil {
+					return err
+				}
+			}
+			return nil
+		}}
+	}
+
+	pdf, err := samplePDF(o.key)
+	if err != nil {
+		return err
+	}
+	paper := ask.Question{Title: "Print the sheet", Papers: []ask.Paper{{Name: "Recovery sheet", PDF: pdf}}}
+	paper.Fields = []ask.Field{{Label: "Password", Kind: ask.Hidden}}
+	write := ask.Question{Title: "Write these four lines on paper", Text: "Do not take a photo.", Button: "I have written them"}
+	again := ask.Question{Title: "Type the four lines"}
+	for i, line := range keyring.Paper(o.key) {
+		label := fmt.Sprint("Line ", i+1)
+		write.Secret = append(write.Secret, ask.Line{Label: label, Text: line})
+		again.Fields = append(again.Fields, ask.Field{Label: label, Kind: ask.Code, Check: func(typed string) error {
+			if typed != line {
+				return errors.New("this line has a typo")
+			}
+			return nil
+		}})
+	}
+
+	err = ask.Steps(ctx,
+		step("Files", &o.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
+		step("Place", &o.place,
+			ask.Question{Title: "Where should the backups go?", Text: "Your files need 90 GB.", Choices: o.places},
+			ask.Question{Title: "A folder", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder}}}),
+		step("Recovery sheet", new(ask.Answer), paper, write, again))
+	if err != nil {
+		return err
+	}
+
+	f.Tell("! \"STICK\" has 5.5 GB free, but your files have 90 GB, so they may not fit.")
+	f.Tell("  You can leave some files out, or add a larger disk.")
+	f.Progress("Restoring your files: 1,200 of 5,000 files, 21 GB of 90 GB", 21, 90)
+	select {
+	case <-o.copied:
+	case <-ctx.Done():
+	}
+	f.Tell("✓ coffer now runs by itself, even after a restart.")
+	f.Tell("  The first backup begins now.")
+	return nil
+}
+
+func TestWizardInChromium(t *testing.T) {
+	testWizard(t, newTab(t))
+}
+
+// testWizard goes through each kind of screen with the keyboard, and then leaves for the page of another process.
+func testWizard(t *testing.T, b fullBrowser) {
+	s := emptySite(t)
+	for _, name := range []string{"Documents/letter", "Music/song", "Pictures/2019/photo"} {
+		s.write(name, "")
+	}
+
+	o := &tour{key: seal.NewKey(), copied: make(chan struct{})}
+	results := make(chan error, 3)
+	results <- errors.New("the disk does not answer")
+	results <- ask.ErrGaps
+	port := newPort(t)
+	setup := NewAlone(t.Context(), AloneConfig{
+		Port:  port.number(),
+		Log:   zap.NewNop(),
+		Leave: func(context.Context) (string, error) { return s.NewLoginURL(), nil },
+		Flow: func(ctx context.Context, f ask.Face) error {
+			if len(results) == 0 {
+				return o.run(ctx, f)
+			}
+			f.Tell("! 3 files could not be restored.")
+			return <-results
+		},
+	})
+	port.giveTo(setup.ServeHTTP)
+
+	p := newPerson(t, b, "wizard")
+	p.visit(setup.NewLoginURL())
+	p.sees("failed", "The disk does not answer.")
+	p.chooses("Begin again")
+	p.sees("gaps", "Not finished")
+	p.chooses("Begin again")
+	p.sees("", "Which folders?")
+	p.chooses("Cancel")
+	p.sees("stopped", "Stopped")
+	p.chooses("Begin again")
+
+	p.sees("", "Which folders?")
+	p.goTo("Documents")
+	p.keys(" ")
+	p.chooses("Look inside Pictures")
+	p.sees("", "2019")
+	p.goTo("2019")
+	p.keys(" ")
+	p.sees("folders", "Also chosen")
+	p.send("")
+
+	// A disk appears, and the focus stays.
+	p.sees("no-disk", "Plug in a USB disk")
+	p.goTo("A folder")
+	o.plugged.Store(true)
+	p.sees("disks", "STICK")
+	p.send("")
+	p.sees("starts", "All other folders")
+	p.chooses("Home")
+	p.sees("", "Make a new folder here")
+	p.goTo("Make a new folder")
+	p.keys("\r\tCopies")
+	p.sees("folder", "Make it")
+	p.send("")
+	p.sees("", "no other folders")
+	p.chooses("Continue")
+
+	p.sees("paper", "delete it after printing")
+	p.goTo("Recovery sheet")
+	screen := p.value("location.href")
+	p.visit(p.value("document.activeElement.href"))
+	p.showsPaper()
+	p.visit(screen)
+	p.sees("", "Print the sheet")
+	p.goTo("Password")
+	p.send("secret")
+
+	lines := keyring.Paper(o.key)
+	p.sees("secret", lines[3])
+	p.chooses("I have written them")
+	p.sees("", "Type the four lines")
+	p.send(lines[0] + "\r" + lines[1] + "\rtypo\r" + lines[3])
+	p.sees("mistake", "This line has a typo.")
+	p.wait(`document.activeElement.value === "typo"`)
+	p.goTo("Line 1")
+	p.pastes(strings.Join(lines[:], "\r\n") + "\n")
+	p.send("")
+
+	p.sees("work", "1,200 of 5,000")
+	close(o.copied)
+	p.sees("done", "The first backup begins now.")
+	if got, want := fmt.Sprint(o.folders, o.place), fmt.Sprint(
+		[]string{s.home("Pictures/2019"), s.home("Documents")}, []string{s.home("Copies")}); got != want {
+		t.Errorf("the flow has got %s, want %s", got, want)
+	}
+
+	p.chooses("Show my backups")
+	p.sees("overview", "Everything is backed up")
+	testfiles.Must(t, setup.Wait())
+
+	// "Only look at my backups" needs no further click.
+	visit := NewAlone(t.Context(), AloneConfig{
+		Port:  port.number(),
+		Log:   zap.NewNop(),
+		Leave: func(context.Context) (string, error) { return s.NewLoginURL(), nil },
+		Flow:  func(context.Context, ask.Face) error { return ask.ErrLeave },
+	})
+	port.giveTo(visit.ServeHTTP)
+	p.visit("about:blank")
+	p.visit(visit.NewLoginURL())
+	p.sees("", "Everything is backed up")
+}
+
+func samplePDF(key seal.Key) ([]byte, error) { return keyring.Sheet{}.PDF(key) }
