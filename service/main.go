@@ -25,6 +25,7 @@ import (
 	"syscall"
 
 	"coffer"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 )
 
@@ -36,11 +37,12 @@ const (
 	exitConfig  = 78
 )
 
-// Main runs the service with the arguments args until the process gets a signal. It returns the exit status.
-func Main(args []string) int {
+// Main runs the service with the arguments args until the process gets a signal. It returns the exit status. The
+// page offers the flows for the settings file.
+func Main(args []string, flows func(file string) []ask.Offer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := start(ctx, args)
+	err := start(ctx, args, flows)
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
@@ -65,7 +67,7 @@ type exitError struct {
 func (e *exitError) Unwrap() error { return e.error }
 
 // start reads the command line, and does what it says.
-func start(ctx context.Context, args []string) error {
+func start(ctx context.Context, args []string, flows func(file string) []ask.Offer) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process
 	defer signal.Stop(hup)
@@ -91,6 +93,7 @@ func start(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	s.flows = flows(file)
 	switch err = s.run(ctx, hup); {
 	case errors.Is(err, errRunning):
 		return &exitError{err, exitRunning, `to ask the service that is running, use "coffer status"`}

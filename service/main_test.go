@@ -22,6 +22,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/daemon"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
@@ -32,7 +33,11 @@ import (
 	"coffer/upstream/folder"
 )
 
-func TestMain(m *testing.M) { testuser.Main(m, "cofferd", func() { os.Exit(Main(os.Args[1:])) }) }
+func TestMain(m *testing.M) {
+	// The tests run as root, so the page must refuse this flow.
+	flows := func(string) []ask.Offer { return []ask.Offer{{Command: "target add"}} }
+	testuser.Main(m, "cofferd", func() { os.Exit(Main(os.Args[1:], flows)) })
+}
 
 // computer is a machine that was set up, with a folder, a target and a key.
 type computer struct {
@@ -358,9 +363,12 @@ func TestAddedTarget(t *testing.T) {
 	p := m.start()
 	p.saved(time.Time{})
 	s3, metrics := p.address("gateway"), p.address("metrics")
-	v := p.visit("Everything is backed up")
 	m.mkdir("second")
-	v.post("/targets/add", "folder="+m.Path("second"), "The first backup to the new target starts now")
+	now, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
+	must(t, err)
+	must(t, now.AddTarget(t.Context(), config.Target{Name: "second", Path: m.Path("second")}))
+	_, err = p.ReloadSettings(t.Context())
+	must(t, err)
 	p.until("second target", func(st daemon.Status) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	if last, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); err != nil || len(last) != 2 {
 		t.Errorf("got %+v, %v", last, err)

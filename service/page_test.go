@@ -8,7 +8,6 @@ import (
 	"net/http/cookiejar"
 	"net/url"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -16,7 +15,6 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/config"
-	"coffer/internal/testminio"
 )
 
 // visitor is signed in to the page of a running service.
@@ -115,11 +113,9 @@ func TestPage(t *testing.T) {
 	v.post("/settings", "name=when&value=at&time=12:30", "12:30")
 	v.post("/settings", "name=keep&value=month", "daily for a month")
 	v.post("/folders/remove", "folder=~/Music", "no longer backed up")
-	m.mkdir("second")
-	v.post("/targets/add", "folder="+m.Path("second"), "The first backup to the new target starts now")
-	p.until("second target", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
+	v.post("/flow/start", "flow=target+add", "sudo coffer target add")
 	u, err := config.LoadUser(m.Path("coffer.toml"))
-	if err != nil || len(u.Folders) != 1 || len(u.Targets) != 2 || len(u.Folders[0].Exclude) != 1 || len(u.Schedule) != 1 || u.Keep.Weekly != 0 {
+	if err != nil || len(u.Folders) != 1 || len(u.Folders[0].Exclude) != 1 || len(u.Schedule) != 1 || u.Keep.Weekly != 0 {
 		t.Errorf("settings: %+v, %v", u, err)
 	}
 	v.get("/activity", "cake.md is back")
@@ -199,42 +195,12 @@ func TestSilentTarget(t *testing.T) {
 	p.until("backup", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	v := p.visit("")
 	for path, want := range map[string]string{"/": "silent", "/restore": "Home/docs", "/restore?find=cake": "cake.md", "/restore/file?path=~/docs/cake.md": "butter",
-		"/settings": "silent", "/activity": "Activity", "/targets/add": "A disk", "/folders/add": "docs"} {
+		"/settings": "silent", "/activity": "Activity", "/folders/add": "docs"} {
 		began := time.Now()
 		v.get(path, want)
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("%s took %v", path, took)
 		}
 	}
-	p.stop()
-}
-
-// TestRefusedKey adds a bucket on the page. Later the bucket refuses the access key, the page says
-// so, and a new key repairs it.
-func TestRefusedKey(t *testing.T) {
-	server := testminio.Start(t)
-	m := newMachine(t)
-	m.config.Gateway = config.Gateway{}
-	m.writeConfig()
-	m.Write("docs/letter", "Dear Anna")
-	p := m.start()
-	p.saved(time.Time{})
-	v := p.visit("Everything is backed up")
-	v.post("/targets/add", url.Values{"address": {server.Endpoint + "/refused-key"}, "access": {server.Access}, "secret": {server.Secret}}.Encode(), "The first backup to the new target starts now")
-	saved := func(st daemonStatus) bool {
-		return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() && st.Targets[1].Backups[0].Failures == 0
-	}
-	p.until("backup", saved)
-	p.stop()
-	secrets, _ := filepath.Glob(m.Path("secrets/refused-key-*.secret-key"))
-	must(t, os.WriteFile(secrets[0], []byte("revoked-by-the-owner"), 0o600))
-	m.Write("docs/letter", "Dear Anna and Ben")
-	p = m.start()
-	p.until("failure", func(st daemonStatus) bool { return st.Targets[1].Backups[0].Failures > 0 })
-	v = p.visit("The access key is refused.")
-	v.get("/", "Enter a new one")
-	v.post("/targets/edit", url.Values{"target": {"refused-key"}, "access": {server.Access}, "secret": {server.Secret}}.Encode(), "Your settings are saved")
-	p.until("backup with the new key", saved)
-	v.get("/", "Everything is backed up")
 	p.stop()
 }

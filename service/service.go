@@ -64,7 +64,8 @@ type Env interface {
 	SettingsInterval() time.Duration // between two checks whether the settings have changed
 }
 
-// Run runs the service with the settings in file until ctx is done. Unlike [Main], it handles no signals.
+// Run runs the service with the settings in file until ctx is done. Unlike [Main], it handles no signals, and
+// its page offers no flows.
 func Run(ctx context.Context, file string) error {
 	s, err := open(file)
 	if err != nil {

@@ -89,7 +89,7 @@ type containerSettings struct {
 
 // container applies the variables, and runs the service. It returns only after an error.
 func (a *app) container(ctx context.Context) error {
-	serve := func() { os.Exit(service.Main([]string{"--config", a.configFile})) }
+	serve := func() { os.Exit(service.Main([]string{"--config", a.configFile}, flows)) }
 	if os.Getenv(targetsVariable) == "" && disk.Exists(a.configFile) {
 		serve()
 	}

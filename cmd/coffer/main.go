@@ -26,7 +26,7 @@ func main() {
 	hideMemory()
 	collector.Limit()
 	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
-		os.Exit(service.Main(os.Args[1:]))
+		os.Exit(service.Main(os.Args[1:], flows))
 	}
 	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
 	cobra.MousetrapHelpText = "" // otherwise, cobra refuses a double-click

@@ -33,7 +33,7 @@ func (a *app) serviceCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "write service.log, and start again after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !supervise {
-			os.Exit(service.Main([]string{"--config", a.configFile}))
+			os.Exit(service.Main([]string{"--config", a.configFile}, flows))
 		}
 		return service.Supervise(cmd.Context(), a.configFile)
 	}

@@ -252,7 +252,7 @@ func TestVisitPage(t *testing.T) {
 		t.Errorf("the letter is %q", got)
 	}
 	request("GET", "/settings", http.StatusNotFound)
-	request("POST", "/targets/add", http.StatusNotFound)
+	request("POST", "/flow/start", http.StatusNotFound)
 	request("POST", "/backup", http.StatusNotFound)
 	line := keyring.Paper(old.open().Ring.Key())[0]
 	testuser.Shell(t, p.home, "! grep -r "+line+" .")

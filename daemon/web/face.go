@@ -134,8 +134,12 @@ func (f *face) show(s screen) {
 func (f *face) finish(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	told := f.warnings.then(f.screen.Told)
+	if err != nil {
+		told = told.withoutTicks()
+	}
 	f.last = answered{}
-	f.show(screen{Ended: true, err: err, Told: f.warnings.then(f.screen.Told)})
+	f.show(screen{Ended: true, err: err, Told: told})
 }
 
 // Ask implements [ask.Face].

@@ -106,3 +106,14 @@ func (t transcript) then(later transcript) transcript {
 func (t transcript) warnings() transcript {
 	return transcript{Messages: slices.DeleteFunc(slices.Clone(t.Messages), func(m message) bool { return m.Tone != "warn" })}
 }
+
+// withoutTicks is for the last screen of a flow that has not done everything. A tick there would look like a success.
+func (t transcript) withoutTicks() transcript {
+	t.Messages = slices.Clone(t.Messages)
+	for i, m := range t.Messages {
+		if m.Tone == "ok" {
+			t.Messages[i].Tone = ""
+		}
+	}
+	return t
+}

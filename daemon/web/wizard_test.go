@@ -277,6 +277,7 @@ func TestLastScreens(t *testing.T) {
 				if _, err := ask.Ask(ctx, f, yesOrNo("Go on?")); err != nil {
 					return err
 				}
+				f.Tell("✓ One part has worked.")
 				return c.end()
 			}})
 			u.sees("The disk is small.", "Measured.")
