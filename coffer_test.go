@@ -88,14 +88,15 @@ var mayImport = map[string][]string{
 	"machine/heirs":       {"keyring", "machine", "upstream"},
 	"machine/history":     {"backup", "backup/choose", "backup/ignore", "backup/loss", "backup/osfs", "backup/report", "backup/scan", "backup/tree", "machine", "machine/apps", "machine/bucket", "seal", "upstream"},
 	"machine/setup":       {"backup", "backup/choose", "backup/report", "backup/snapshot", "keyring", "machine", "machine/apps", "machine/history", "seal", "upstream", "upstream/open", "upstream/share"},
+	"machine/sheet":       {".", "keyring", "machine", "seal", "vault/client"},
 	"machine/vault":       {"keyring", "machine", "upstream", "vault/client", "vault/protocol"},
 	"appbackup":           {"backup", "keyring", "seal", "upstream", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
 	"appbackup/mobile":    {"appbackup"},
 	"appbackup/example":   {"appbackup", "ppss", "vault/client", "vault/node", "vault/protocol"},
 	"configs":             {},
-	"cmd/coffer":          {".", "backup", "backup/choose", "backup/ignore", "backup/loss", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "daemon/notify", "daemon/upkeep", "keyring", "machine", "machine/apps", "machine/bucket", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
+	"cmd/coffer":          {".", "backup", "backup/choose", "backup/ignore", "backup/loss", "backup/maintenance", "backup/report", "backup/restic", "backup/transfer", "configs", "daemon", "daemon/notify", "daemon/upkeep", "keyring", "machine", "machine/apps", "machine/bucket", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/sheet", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
 	"cmd/coffer-restore":  {"backup", "backup/choose", "backup/loss", "backup/osfs", "backup/report", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
-	"service":             {".", "backup/loss", "backup/osfs", "daemon", "daemon/notify", "daemon/power", "daemon/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/vault", "proxy", "proxy/objects", "proxy/sign", "seal", "upstream", "upstream/retry"},
+	"service":             {".", "backup/loss", "backup/osfs", "daemon", "daemon/notify", "daemon/power", "daemon/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/sheet", "machine/vault", "proxy", "proxy/objects", "proxy/sign", "seal", "upstream", "upstream/retry"},
 	"cmd/coffer-vault":    {".", "hsm", "hsm/keystore", "vault/friends", "vault/node", "vault/protocol"},
 }
 

@@ -27,6 +27,8 @@ type Dialog struct {
 
 	Recovery *client.Recovery  // set by UseCard
 	Got      *client.Recovered // set by Keys if the key came from the vault
+
+	UsedHeirs bool // set by Keys if the key came from two sheets for heirs
 }
 
 // UseCard finds the vault of a card. Then [Dialog.Keys] begins with the password.
@@ -93,6 +95,7 @@ func (d *Dialog) paper(line string) (_ []seal.Key, err error) {
 	var raw []byte
 	for n := 1; err == nil; {
 		if n == 1 && BeginsSheet(line) {
+			d.UsedHeirs = true
 			key, err := askSheets(line, d.Ask, d.Kits)
 			return []seal.Key{key}, err
 		}

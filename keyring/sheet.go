@@ -3,6 +3,7 @@ package keyring
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,17 +13,42 @@ import (
 	"coffer/seal"
 )
 
-// Sheet is the text on a printed paper key, next to the key.
+// Sheet is the text on a page of the recovery sheet, next to the key or the card's code.
 type Sheet struct {
-	Host    string   // the machine that printed it
-	Targets []string // names and addresses
-	Made    time.Time
+	Host     string // the machine that printed it
+	Made     time.Time
+	Places   []SheetPlace
+	Servers  []SheetServer // only for the card
+	Download string        // the address of coffer; may be empty
+	Number   string        // six digits
+}
+
+// SheetPlace is a place with backups.
+type SheetPlace struct {
+	Text    string // such as `The disk "Backup", folder coffer`, or an address
+	OnDisk  bool
+	Online  bool // it needs a login
+	InVault bool // the vault returns this login together with the key
+}
+
+// SheetServer is a server of the vault.
+type SheetServer struct {
+	Owner   string // may be empty
+	Address string
+}
+
+// Label returns, for example, "Anna's server".
+func (s SheetServer) Label() string {
+	if s.Owner == "" {
+		return "Server"
+	}
+	return s.Owner + "'s server"
 }
 
 const (
 	sheetFont   = "Helvetica"
 	sheetMono   = "Courier"
-	qrSide      = 46.0 // mm
+	qrSide      = 44.0 // mm
 	sheetMargin = 20.0
 	sheetWidth  = 210 - 2*sheetMargin
 )
@@ -41,85 +67,215 @@ func newPage(title string, made time.Time) *fpdf.Fpdf {
 	return f
 }
 
-// PDF returns one page. It contains the backup key.
-func (s Sheet) PDF(key seal.Key) ([]byte, error) {
-	f := newPage("coffer paper key", s.Made)
-	f.SetFont(sheetFont, "B", 20)
-	f.CellFormat(0, 10, "coffer paper key", "", 1, "", false, 0, "")
-	paragraph(f, 10, fmt.Sprintf("Opens the backups of %s. Printed on %s.", s.Host, s.Made.Format("2 January 2006")))
-	f.Ln(4)
-	if err := drawKey(f, key); err != nil {
-		return nil, err
+// KeyPDF returns the page with the backup key.
+func (s Sheet) KeyPDF(key seal.Key) ([]byte, error) {
+	code, err := qr.Encode(qrText(key), qr.M)
+	if err != nil {
+		return nil, fmt.Errorf("drawing the QR code: %w", err)
 	}
-	paragraph(f, 11, "Keep this page away from the computer. Anyone who has it can read all your backups. Never give it to anyone who asks for it.")
-	f.Ln(5)
-	facts(f, "To get your files back, install coffer on any machine and type:", "coffer recover")
-	facts(f, "Your backups are here:", s.Targets...)
+
+	return s.pdf(func(p sheetWriter) {
+		p.head("Your key")
+		p.key(key, code)
+		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
+			"Never give it to anyone who asks for it, and do not take a photo.")
+
+		s.drawPlaces(p, "The key alone", func(place SheetPlace) bool { return place.Online })
+		s.drawSteps(p, "Then choose “My recovery sheet”, and type the four lines.")
+		if slices.ContainsFunc(s.Places, func(place SheetPlace) bool { return place.OnDisk }) {
+			p.text("If the disk has a file named “Open the photos”, you can also double-click that file.")
+		}
+	})
+}
+
+// CardPDF returns the page with the card, whose code is given.
+func (s Sheet) CardPDF(code string) ([]byte, error) {
+	return s.pdf(func(p sheetWriter) {
+		p.head("Your card")
+		p.secret("Code", code)
+		p.Ln(1)
+		for _, server := range s.Servers {
+			p.labelled(server.Label(), server.Address)
+		}
+		p.Ln(1)
+		if len(s.Servers) > 1 {
+			p.text("Any one address is enough.")
+		}
+		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
+			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
+
+		s.drawPlaces(p, "Card and password", func(place SheetPlace) bool { return place.Online && !place.InVault })
+		s.drawSteps(p, "Then choose “A card and a password”.")
+	})
+}
+
+// Handwritten returns the words that the font cannot print. The page has an empty line for each of them.
+func (s Sheet) Handwritten() []string {
+	texts := []string{s.Host}
+	for _, server := range s.Servers {
+		texts = append(texts, server.Label(), server.Address)
+	}
+	for _, place := range s.Places {
+		texts = append(texts, place.Text)
+	}
+
+	words := strings.Fields(strings.Join(texts, " "))
+	return slices.DeleteFunc(words, func(word string) bool { return latin(word) != blank })
+}
+
+// The sizes of the text, in points.
+const (
+	largestText  = 13.0
+	smallestText = 8.0
+)
+
+// pdf draws a page with body, in the largest type that fits. If the smallest does not fit, there are more pages.
+func (s Sheet) pdf(body func(sheetWriter)) ([]byte, error) {
+	p := s.draw(body, largestText)
+	for p.PageNo() > 1 && p.size > smallestText {
+		p = s.draw(body, p.size-0.5)
+	}
+
 	var b bytes.Buffer
-	if err := f.Output(&b); err != nil {
-		return nil, fmt.Errorf("drawing the paper key: %w", err)
+	if err := p.Output(&b); err != nil {
+		return nil, fmt.Errorf("drawing the recovery sheet: %w", err)
 	}
 	return b.Bytes(), nil
 }
 
-// drawKey draws the four lines and a QR code.
-func drawKey(f *fpdf.Fpdf, key seal.Key) error {
-	code, err := qr.Encode(qrText(key), qr.M)
-	if err != nil {
-		return fmt.Errorf("drawing the QR code: %w", err)
+func (s Sheet) draw(body func(sheetWriter), size float64) sheetWriter {
+	const title = "coffer recovery sheet"
+	p := sheetWriter{Fpdf: newPage(title, s.Made), size: size}
+	p.SetY(15)
+	p.write(sheetFont, "B", 24, 0, title)
+	p.Ln(1)
+	p.text(fmt.Sprintf("For the computer “%s”. Printed on %s.", s.Host, s.Made.Format("2 January 2006")))
+
+	body(p)
+	p.number(s.Number)
+	return p
+}
+
+// drawPlaces lists the places. Below each one that needs a login, it says that secret is not enough.
+func (s Sheet) drawPlaces(p sheetWriter, secret string, needsLogin func(SheetPlace) bool) {
+	p.head("Your backups")
+	for _, place := range s.Places {
+		// The owner may have to type an address, so l, I and 1 must differ.
+		font := sheetFont
+		if place.Online {
+			font = sheetMono
+		}
+		p.write(font, "B", p.size, 0, place.Text)
+		if needsLogin(place) {
+			p.fillIn(secret + " cannot reach this place. My login for it is kept:")
+		}
+		p.Ln(p.size * 0.2)
 	}
-	top := f.GetY()
-	f.SetY(top + 3)
+}
+
+// drawSteps says how to begin a recovery. last is its last sentence.
+func (s Sheet) drawSteps(p sheetWriter, last string) {
+	from := ""
+	if s.Download != "" {
+		from = " from " + s.Download
+	}
+	p.head("If this computer is lost")
+	p.text("On any computer, install coffer" + from + ", open it, and choose “Get my files back”. " + last)
+}
+
+// sheetWriter draws the parts of a page. size is that of its ordinary text, in points.
+type sheetWriter struct {
+	*fpdf.Fpdf
+	size float64
+}
+
+// lineHeight is the height of a line in mm, for each point of its text.
+const lineHeight = 0.46
+
+// write draws a paragraph, indented by some mm.
+func (p sheetWriter) write(font, style string, points, indent float64, text string) {
+	p.SetFont(font, style, points)
+	p.SetX(sheetMargin + indent)
+	p.MultiCell(0, points*lineHeight, latin(text), "", "L", false)
+}
+
+func (p sheetWriter) text(text string) { p.write(sheetFont, "", p.size, 0, text) }
+
+func (p sheetWriter) head(text string) {
+	p.Ln(p.size * 0.45)
+	p.write(sheetFont, "B", p.size+3, 0, text)
+	p.Line(sheetMargin, p.GetY(), sheetMargin+sheetWidth, p.GetY())
+	p.Ln(2)
+}
+
+// fillIn draws a text, and a line for the owner's words. The line is below the text if there is little room next to it.
+func (p sheetWriter) fillIn(text string) {
+	const indent, shortest = 5, 70
+	p.write(sheetFont, "", p.size-1, indent, text)
+
+	left := sheetMargin + indent + p.GetStringWidth(text) + 3
+	right := sheetMargin + sheetWidth
+	if right-left < shortest {
+		left = sheetMargin + indent + 1
+		p.Ln(p.size * 0.6)
+	}
+	p.Line(left, p.GetY(), right, p.GetY())
+}
+
+// secret draws one line of the key, or the code.
+func (p sheetWriter) secret(label, text string) {
+	const height = 11
+	p.SetFont(sheetFont, "", 12)
+	p.CellFormat(17, height, label, "", 0, "", false, 0, "")
+	p.SetFont(sheetMono, "B", 22)
+	p.CellFormat(0, height, text, "", 1, "", false, 0, "")
+}
+
+// labelled draws a text that the owner may have to type. It begins on a new line if the label is long.
+func (p sheetWriter) labelled(label, text string) {
+	const column = 48
+	p.SetFont(sheetFont, "", p.size)
+	if p.GetStringWidth(latin(label)) < column-2 {
+		p.CellFormat(column, p.size*lineHeight, latin(label), "", 0, "", false, 0, "")
+	} else {
+		p.text(label)
+	}
+	p.write(sheetMono, "B", p.size, column, text)
+}
+
+// key draws the four lines, and their QR code.
+func (p sheetWriter) key(key seal.Key, code *qr.Code) {
+	p.Ln(2)
+	top := p.GetY()
 	for i, line := range Paper(key) {
-		f.SetFont(sheetFont, "", 9)
-		f.CellFormat(14, 10, fmt.Sprintf("Line %d", i+1), "", 0, "", false, 0, "")
-		f.SetFont(sheetMono, "B", 16)
-		f.CellFormat(sheetWidth-qrSide-20, 10, line, "", 1, "", false, 0, "")
+		p.secret(fmt.Sprint("Line ", i+1), line)
 	}
-	f.SetFillColor(0, 0, 0)
+
 	module := qrSide / float64(code.Size)
 	left := sheetMargin + sheetWidth - qrSide
 	for y := range code.Size {
 		for x := range code.Size {
 			if code.Black(x, y) {
-				f.Rect(left+float64(x)*module, top+float64(y)*module, module, module, "F")
+				p.Rect(left+float64(x)*module, top+float64(y)*module, module, module, "F")
 			}
 		}
 	}
-	f.SetY(top + qrSide + 6)
-	return nil
+	p.SetY(top + qrSide + 5)
+}
+
+// number draws the last line, at the bottom of the page.
+func (p sheetWriter) number(digits string) {
+	const bottom, height = 254, 11
+	half := len(digits) / 2
+	p.SetY(max(p.GetY()+3, bottom))
+	p.SetFont(sheetFont, "", 12)
+	p.CellFormat(55, height, "The number of this sheet", "T", 0, "", false, 0, "")
+	p.SetFont(sheetMono, "B", 22)
+	p.CellFormat(0, height, digits[:half]+" "+digits[half:], "T", 1, "", false, 0, "")
 }
 
 // qrText returns the text of the QR code, for [ParsePaper].
 func qrText(key seal.Key) string {
 	lines := Paper(key)
 	return paperMark + strings.ReplaceAll(strings.Join(lines[:], ""), "-", "")
-}
-
-// facts draws a title and lines. Without lines, it draws nothing.
-func facts(f *fpdf.Fpdf, title string, lines ...string) {
-	if len(lines) == 0 {
-		return
-	}
-	paragraph(f, 10, title)
-	f.SetFont(sheetMono, "", 10)
-	for _, l := range lines {
-		f.MultiCell(0, 5, plain("  "+l), "", "L", false)
-	}
-	f.Ln(3)
-}
-
-func paragraph(f *fpdf.Fpdf, points float64, s string) {
-	f.SetFont(sheetFont, "", points)
-	f.MultiCell(0, points*0.5, plain(s), "", "", false)
-}
-
-// plain replaces characters that the standard fonts of PDF do not have.
-func plain(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' {
-			return '?'
-		}
-		return r
-	}, s)
 }

@@ -28,6 +28,7 @@ import (
 	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -67,6 +68,7 @@ func newMachine(t *testing.T) *computer {
 	profile := keyring.NewProfile(m.key.Repository(seal.NewStoreID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
 	must(t, keyring.At(m.config.StateDir).Begin(profile, m.key))
+	must(t, sheet.RecordKeyAlone(m.config.StateDir, m.key))
 	m.putProfile()
 	return m
 }
@@ -567,7 +569,7 @@ func TestNewKey(t *testing.T) {
 	endpoint, err := m.Targets()[0].MeetEndpoint(t.Context())
 	must(t, err)
 	next, err := m.Ring.Next()
-	must(t, errors.Join(err, m.Ring.UseNext(next, "laptop")))
+	must(t, errors.Join(err, sheet.RecordKeyAlone(m.Settings.StateDir, next), m.Ring.UseNext(next, "laptop")))
 	p.until("the new key", func(st daemonStatus) bool { return m.Targets()[0].HasNewestKey() && st.Targets[0].NewKey == "" })
 	since := time.Now()
 	c.Write("docs/letter", "only for the new key")

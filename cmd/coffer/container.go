@@ -22,6 +22,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/setup"
+	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/service"
 )
@@ -251,6 +252,11 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 		if m, err = a.addContainerTarget(ctx, m, place); err != nil {
 			return nil, err
 		}
+	}
+
+	// The variables are the recovery sheet of a container.
+	if err := sheet.RecordKey(m.Settings.StateDir, sheet.KeyPage(c.key, m.Settings.Targets)); err != nil {
+		return nil, err
 	}
 	if m, err = a.openEndpointToContainers(m, c); err != nil {
 		return nil, err

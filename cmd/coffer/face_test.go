@@ -41,6 +41,22 @@ type shownField struct {
 	Kind           ask.Kind
 }
 
+func shownOf(s ask.Screen) shown {
+	out := shown{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
+		Back: s.Back, Steps: s.Steps, Step: s.Step}
+	if s.Choices != nil {
+		out.Choices = s.Choices()
+	}
+	for _, field := range s.Fields {
+		out.Fields = append(out.Fields, shownField{field.Label, field.Example, field.Kind})
+	}
+	if s.Mistake != nil {
+		out.Mistake = s.Mistake.Error()
+		out.Hint = upstream.Hint(s.Mistake)
+	}
+	return out
+}
+
 // words returns all text of the screen, except for Secret and Papers.
 func (s shown) words() string {
 	all := slices.Concat(s.Steps, []string{s.Title, s.Text, s.Mistake, s.Hint, s.Button})
@@ -462,18 +478,7 @@ func (f *scriptedFace) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error
 		return nil, err
 	}
 
-	out := shown{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
-		Back: s.Back, Steps: s.Steps, Step: s.Step}
-	if s.Choices != nil {
-		out.Choices = s.Choices()
-	}
-	for _, field := range s.Fields {
-		out.Fields = append(out.Fields, shownField{field.Label, field.Example, field.Kind})
-	}
-	if s.Mistake != nil {
-		out.Mistake = s.Mistake.Error()
-		out.Hint = upstream.Hint(s.Mistake)
-	}
+	out := shownOf(s)
 	f.send(flowEvent{Screen: &out})
 
 	var r reaction

@@ -11,7 +11,6 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -24,8 +23,6 @@ import (
 	"coffer/machine"
 	"coffer/machine/history"
 )
-
-var paperLine = regexp.MustCompile(`Line (\d)   ([0-9A-Z-]{19})`)
 
 // TestDiskAndPaperKey sets a machine up with a USB disk. Then a new machine recovers with the same disk and the paper
 // key.
@@ -41,22 +38,8 @@ func TestDiskAndPaperKey(t *testing.T) {
 	number := s.Reads(`(\d)  Backup  \(\d+ MB free\)`)[1]
 	s.Sees("Online storage (S3 bucket)\n… A NAS or server (SSH)\n… A cloud drive (rclone)\n… A folder\nb Back\n>")
 	s.Types(number)
-	s.Reads(`Line from a friend, or from your own server \(Enter: paper key\): `)
-	s.Types("")
-	s.Reads(`Press Enter to open the paper key for printing, or w to show it for writing down: `)
-	s.Types("w")
-	var lines [5]string
-	for i := 1; i <= 4; i++ {
-		lines[i] = s.Reads(paperLine.String())[2]
-	}
-	n, err := strconv.Atoi(s.Reads(`Type line (\d) from the paper: `)[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Types(lines[n%4+1])
-	s.Reads(`✗ Line \d has a typing mistake\.\r\n  Compare it with the paper\.`)
-	s.Types(strings.ToLower(lines[n]))
-	s.Reads(`✓ Correct\. Keep the paper away from this machine\.`)
+	s.Sees("Make your recovery sheet")
+	lines := append([]string{""}, s.WritesSheet()...)
 	s.Ends(exitOK)
 	anna.sees(`✓ ~ is backed up to "Backup": … files, … new or changed.`, "backup")
 	if settings, err := os.ReadFile(anna.path(".config/coffer/coffer.toml")); err != nil || !strings.Contains(string(settings), "disk = ") || strings.Contains(string(settings), disk.Path) {

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/sheet"
 	"coffer/machine/vault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
@@ -180,6 +181,7 @@ func (a *app) joinFlow(ctx context.Context) error {
 
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
 	v := vault.Client(m)
+	staleBefore := sheet.Check(m)
 	switch {
 	case a.interactive():
 		f.joined, err = a.askLine(ctx, v, f.fresh)
@@ -194,7 +196,10 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 			return err
 		}
 	}
-	return a.showFriends(ctx, m, false)
+	if err := a.showFriends(ctx, m, false); err != nil || f.file != "" {
+		return err
+	}
+	return a.offerSheet(ctx, staleBefore)
 }
 
 // askLine asks for an invitation until it works. Then there is no way back, because an invitation works only once.
@@ -318,6 +323,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
 	v := vault.Client(m)
+	staleBefore := sheet.Check(m)
 	before, err := v.Check(ctx)
 	if err != nil {
 		return err
@@ -348,7 +354,10 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
 			"coffer password --card")
 	}
-	return a.printReport(after, found, false)
+	if err := a.printReport(after, found, false); err != nil {
+		return err
+	}
+	return a.offerSheet(ctx, staleBefore)
 }
 
 // candidateName returns the name as the friends write it, if this person can show a code and get a vote. Otherwise, the
@@ -415,6 +424,7 @@ func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, 
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
 	v := vault.Client(m)
+	staleBefore := sheet.Check(m)
 	name, err := v.Remove(ctx, name)
 	var r *client.Report
 	if err == nil {
@@ -436,5 +446,8 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	default:
 		a.done("%s is removed.", name)
 	}
-	return a.showFriends(ctx, m, false)
+	if err := a.showFriends(ctx, m, false); err != nil {
+		return err
+	}
+	return a.offerSheet(ctx, staleBefore)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -84,13 +85,15 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			return m.Ring.DropNext()
 		}
 	}
+	old := m.Ring.Key()
 	err := a.newKey(ctx, m, f)
-	if _, failed := split(err); failed != nil {
+	if m.Ring.Key().Equal(old) {
 		return err
 	}
 
 	err = errors.Join(err, a.applied(ctx, m.Settings))
-	if asks {
+	err = errors.Join(err, a.showCard(ctx, &f.password, m))
+	if asks && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
 	answer := keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}
@@ -128,7 +131,8 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 	}
 }
 
-// newKey makes a key, lets the user print it or protect it with a password, and then switches to it.
+// newKey makes a key, lets the user print it or protect it with a password, and then switches to it. The caller
+// must call [app.showCard] if the key has changed, even after an error.
 func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
 	next, err := m.Ring.Next()
 	if err != nil {
@@ -138,6 +142,8 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	if err != nil {
 		return err
 	}
+
+	ask.Settle(ctx)
 	hadPaper := m.Ring.Profile().Has(keyring.MethodPaper)
 	if err := m.Ring.UseNext(next, m.Settings.Host, ways...); err != nil {
 		return err
@@ -214,7 +220,7 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 		}
 	case asks && (before.Has(keyring.MethodPaper) || len(ways) == 0):
 		a.printText("Keep no file or photo of the new paper on this machine. It could end up in a backup with the old key.")
-		err = a.givePaperKey(ctx, m.Settings, next)
+		_, err = a.giveKeyPage(ctx, m.Settings, next)
 	default:
 		return ways, nil
 	}
@@ -253,8 +259,12 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		a.done("This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
 		return a.applied(ctx, m.Settings)
 	}
+
+	unrecorded := recordUsed(m, f, nil)
 	incomplete := a.spreadKey(ctx, m, "This machine has the new key, too.")
-	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
+	err = errors.Join(unrecorded, incomplete, a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
+	f.password.yes = f.yes
+	return errors.Join(err, a.showCard(ctx, &f.password, m))
 }
 
 // forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.

@@ -9,6 +9,7 @@ import (
 
 	"coffer/machine"
 	"coffer/machine/checkup"
+	"coffer/machine/sheet"
 	"coffer/service"
 )
 
@@ -27,7 +28,7 @@ password: "coffer recover" continues with them.`,
 
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if !a.json { // the newest paper key may not open all backups yet
-		printFindings(a.err, checkup.Keys(m))
+		printFindings(a.err, append(checkup.Keys(m), sheet.Findings(m)...))
 	}
 	if !yes {
 		if !a.interactive() {

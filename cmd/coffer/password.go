@@ -15,6 +15,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/sheet"
 	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
@@ -26,12 +27,21 @@ type passwordFlags struct {
 	vault string // file with a line from a friend, or from the user's own server
 	card  string // file with the line on a card
 	fresh bool   // the line may be from another vault than the one of this machine
+	yes   bool   // the command has --yes
 
 	joined   *client.Joined
 	recovery *client.Recovery
 	got      *client.Recovered
 	set      *client.Registration
 	renewed  *client.Card // replaces a card that somebody else has used
+}
+
+// newCard returns the card that this run has made, or nil.
+func (f *passwordFlags) newCard() *client.Card {
+	if f.set != nil {
+		return &f.set.Card
+	}
+	return f.renewed
 }
 
 func (f *passwordFlags) addFile(cmd *cobra.Command) {
@@ -100,7 +110,7 @@ func (a *app) passwordFlow(ctx context.Context) error {
 		case chosen == "change":
 			return a.setPassword(ctx, m, new(passwordFlags))
 		case chosen == "card":
-			return a.printCard(ctx, m, false)
+			return a.giveCard(ctx, m, false)
 		}
 
 		sure, err := a.sure(ctx, "Make a new card?\nDo this if somebody else has your card. The old card stops working at once.")
@@ -111,7 +121,7 @@ func (a *app) passwordFlow(ctx context.Context) error {
 			return ask.ErrBack
 		}
 		ask.Settle(ctx)
-		return a.printCard(ctx, m, true)
+		return a.giveCard(ctx, m, true)
 	}})
 }
 
@@ -138,11 +148,18 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 	if err := m.AddWay(ctx, way); err != nil {
 		a.note("! %s", human.Sentence(err.Error()))
 	}
-	return a.keepPassword(ctx, f, m)
+	if err := a.keepPassword(ctx, f, m); err != nil {
+		return err
+	}
+
+	if a.asksAboutCard(f) && sheet.Check(m).Card != sheet.NewCard {
+		a.done("Your new password is ready. Your card stays the same.")
+	}
+	return a.showCard(ctx, f, m)
 }
 
 // protect asks for a new password, and protects the first key with it and a vault. The other keys are the older ones.
-// [app.keepPassword] prints the card.
+// [app.showCard] gives the card to the owner.
 func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key) (way keyring.Method, err error) {
 	v := keyring.Vault(settings.StateDir, keys...)
 	switch {
@@ -194,23 +211,21 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// keepPassword prints a new card, and stores it on disks. After a recovery, it lets this machine look after the
-// password. Call it after this machine has begun to use the key, because the card is useless before.
+// keepPassword stores a new card on the disks. After a recovery, it lets this machine look after the password. Call it
+// after this machine has begun to use the key, because the card is useless before. Then call [app.showCard].
 func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	if f.set != nil {
-		a.showCard(f.set.Card, m.Settings)
-		if err := vault.KeepCard(ctx, m, f.set.Card); err != nil { // the password works; the hourly check tries again
+		// After an error, the password works, and the hourly check tries again.
+		if err := vault.KeepCard(ctx, m, f.set.Card); err != nil {
 			a.note("! %s", human.Sentence(err.Error()))
 		}
 		a.warn(vault.OldCards(m, f.set.Card))
-		if f.joined != nil && f.joined.Listed && len(f.joined.Friends) == 1 {
-			a.printText("  With the servers of two friends, one server may fail. To invite one: coffer friends invite NAME")
-		}
 		return nil
 	}
 	if f.got == nil {
 		return nil
 	}
+
 	if err := f.recovery.Save(vault.Client(m)); err != nil || !f.got.Strangers {
 		return err
 	}
@@ -219,13 +234,43 @@ func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Mac
 		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
 	}
 	f.renewed = &card
-	a.done("Because of those tries, you have a new card. The old one no longer works:")
-	a.printText("  %s", card)
 	return nil
 }
 
-func (a *app) showCard(card client.Card, settings *config.User) {
-	a.done("Your card:   %s", card)
+// asksAboutCard reports whether the owner confirms a new card. Otherwise, the card is a line in the output.
+func (a *app) asksAboutCard(f *passwordFlags) bool {
+	return a.interactive() && f.file == "" && f.vault == "" && !f.yes
+}
+
+// showCard gives the owner the card that this run has made, if there is one, and records it. The owner may stop here, so
+// call it when all other work is done.
+func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
+	var err error
+	if a.asksAboutCard(f) {
+		if f.renewed != nil {
+			a.printText("Because of those tries, you have a new card. The old one no longer works.")
+		}
+		err = a.completeSheet(ctx, m, f.newCard())
+	} else if card := f.newCard(); card != nil {
+		a.printNewCard(f, m.Settings)
+		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
+	}
+
+	if err == nil && f.set != nil && f.joined != nil && f.joined.Listed && len(f.joined.Friends) == 1 {
+		a.printText("  With the servers of two friends, one server may fail. To invite one: coffer friends invite NAME")
+	}
+	return err
+}
+
+// printNewCard prints the card that this run has made as a line. It is not for the page.
+func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
+	if f.set == nil {
+		a.done("Because of those tries, you have a new card. The old one no longer works:")
+		a.printText("  %s", *f.renewed)
+		return
+	}
+
+	a.done("Your card:   %s", f.set.Card)
 	onDisk := func(t config.Target) bool { return t.URL == "" && !settings.Vault.CardApart }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
 		a.printText("  It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card:")
@@ -236,20 +281,48 @@ func (a *app) showCard(card client.Card, settings *config.User) {
 	}
 }
 
-func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
+// presentCard asks the vault for the card. With renew, it makes a new card.
+func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
+	a.working("Asking the servers for your card")
 	card, err := vault.Card(ctx, m, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
-		return hint(errors.New("this machine does not know the card, because it got the key from paper"), "Your card and password still work. To find your vault again: coffer friends join")
+		err = errors.New("this machine does not know the card, because it got the key from paper")
+		return card, hint(err, "Your card and password still work. To find your vault again: coffer friends join")
 	}
+	if err == nil && renew {
+		a.done("The old card no longer works.")
+	}
+	return card, err
+}
+
+// printCard prints the card as a line, and records it. With renew, it makes a new card. It is not for the page.
+func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
+	card, err := a.presentCard(ctx, m, renew)
 	if err != nil {
 		return err
 	}
-	if renew {
-		a.done("The old card no longer works.")
-	}
+
 	a.printText("Your card:   %s", card)
 	a.warn(vault.OldCards(m, card))
-	return a.answer(passwordSet{OK: true, Card: card.String()})
+	if err := a.answer(passwordSet{OK: true, Card: card.String()}); err != nil {
+		return err
+	}
+	return sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, card))
+}
+
+// giveCard is like [app.printCard], but lets the owner print and confirm the card's page.
+func (a *app) giveCard(ctx context.Context, m *machine.Machine, renew bool) error {
+	card, err := a.presentCard(ctx, m, renew)
+	if err != nil {
+		return err
+	}
+
+	a.warn(vault.OldCards(m, card))
+	if renew {
+		return a.completeSheet(ctx, m, &card)
+	}
+	_, err = a.giveCardPage(ctx, m, card, sheet.Check(m).Card)
+	return err
 }
 
 // newPassword gets a password that check accepts from a file, or asks for it twice. alone means that one server protects

@@ -400,6 +400,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Publi
 	keys, err = d.Keys(ctx)
 	f.password.recovery = d.Recovery
 	f.password.got = d.Got
+	f.usedHeirs = d.UsedHeirs
 	if d.Got != nil && d.Got.Strangers {
 		a.note("! There were tries that this machine has not made. If they were not yours, someone has your card.")
 	}

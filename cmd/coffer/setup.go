@@ -311,6 +311,10 @@ func (a *app) chooseFolders(ctx context.Context, f *setupFlags, plan *setupPlan)
 // begin starts the service, and concludes the setup.
 func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) error {
 	answer, ready, err := a.start(ctx, m, &f.password)
+
+	// The backups begin first, because the owner may stop at the card.
+	f.password.yes = f.yes
+	err = errors.Join(err, a.showCard(ctx, &f.password, m))
 	if _, failed := split(err); failed != nil {
 		return err
 	}
@@ -354,11 +358,8 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 	}
 
 	answer = setUp{Settings: a.configFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
-	switch {
-	case f.set != nil:
-		answer.Card = f.set.Card.String()
-	case f.renewed != nil:
-		answer.Card = f.renewed.String()
+	if card := f.newCard(); card != nil {
+		answer.Card = card.String()
 	}
 	for _, f := range m.Settings.Folders {
 		answer.Folders = append(answer.Folders, f.Name)
@@ -425,7 +426,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	case f.yes || !a.interactive():
 		return nil, hint(usagef("what should open the backups if this machine is lost?"), "coffer setup --paper-key FILE")
 	default:
-		if err := a.givePaperKey(ctx, settings, key); err != nil {
+		if _, err := a.giveKeyPage(ctx, settings, key); err != nil {
 			return nil, err
 		}
 	}

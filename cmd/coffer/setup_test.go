@@ -350,7 +350,7 @@ func triesOf(p *person, password string) string {
 func cardAgain(p *person, args ...string) func() []string {
 	return func() []string {
 		if p.ring().Profile.Has(keyring.MethodPassword) {
-			return []string{"password", "--card"}
+			return []string{"key", "print"}
 		}
 		return args
 	}
@@ -445,13 +445,18 @@ func TestTargetFlows(t *testing.T) {
 	addBucket := func(name string) script {
 		buckets++
 		address := fmt.Sprintf("%s/%s-%d", s3.Endpoint, name, buckets)
-		return script{whereTo: clicks("Online storage"), "Online storage": enters(address, s3.Access, s3.Secret)}
+		return script{
+			whereTo:          clicks("Online storage"),
+			"Online storage": enters(address, s3.Access, s3.Secret),
+			"":               new(printer).answers,
+		}
 	}
 	wrongKeys := []string{"AWS_ACCESS_KEY_ID=wrong", "AWS_SECRET_ACCESS_KEY=wrong"}
 	backsUp := func(p *person) func(*flowRun) string {
 		return func(*flowRun) string {
 			p.env = nil
 			p.run(exitOK, "backup")
+			p.sheetIs("")
 			return fmt.Sprint(len(p.settings().Targets))
 		}
 	}
@@ -460,7 +465,16 @@ func TestTargetFlows(t *testing.T) {
 		everyWay(t, func(t *testing.T) trial {
 			p := ready(t)
 			p.env = wrongKeys
-			return trial{person: p, args: []string{"page", "target", "add"}, script: addBucket("anna"), end: backsUp(p)}
+			args := []string{"page", "target", "add"}
+
+			// When the bucket is added, only the sheet is left to do.
+			again := func() []string {
+				if len(p.settings().Targets) == 2 {
+					return []string{"key", "print"}
+				}
+				return args
+			}
+			return trial{person: p, args: args, script: addBucket("anna"), again: again, end: backsUp(p)}
 		}).ends(t, exitOK).hides(t, s3.Secret)
 	})
 

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
+	"coffer/machine/sheet"
 	"coffer/service"
 )
 
@@ -69,6 +70,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 			s.Findings = append(s.Findings, checkup.Deleted(t)...)
 		}
 		s.Findings = append(s.Findings, checkup.Losses(ctx, m)...)
+		s.Findings = append(s.Findings, sheet.Findings(m)...)
 	}
 	s.judge()
 

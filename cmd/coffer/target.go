@@ -17,6 +17,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/checkup"
+	"coffer/machine/sheet"
 	"coffer/machine/vault"
 	"coffer/seal"
 )
@@ -83,6 +84,7 @@ func (a *app) targetAddFlow(ctx context.Context) error {
 func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name string, history, programs bool) error {
 	a.working("Measuring your files")
 	need := sizeOfFolders(ctx, m)
+	staleBefore := sheet.Check(m)
 
 	var t config.Target
 	err := a.chooseTarget(ctx, place, false, need, func(chosen config.Target) error {
@@ -121,7 +123,8 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	}
 
 	goThere := fmt.Sprintf("Backups go to %q, too, from now on", t.Name)
-	return a.conclude(goThere+".", goThere+", but:", gaps)
+	incomplete := a.conclude(goThere+".", goThere+", but:", gaps)
+	return errors.Join(incomplete, a.offerSheet(ctx, staleBefore))
 }
 
 // sizeOfFolders returns the size of the files that m backs up. For very many files, it returns only a part.
@@ -269,7 +272,10 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if err == nil {
 		a.done("Nothing is backed up to %q any more. The backups there stay.", t.Name)
 	}
-	return errors.Join(err, a.dropFromNote(ctx, t))
+	err = errors.Join(err, a.dropFromNote(ctx, t))
+
+	// m still has the old settings.
+	return errors.Join(err, a.offerSheet(ctx, sheet.Check(m)))
 }
 
 // noteTimeout is how long "target remove" waits for the vault.

@@ -174,11 +174,9 @@ func TestKeyReplaceOffersMove(t *testing.T) {
 	before, err := os.ReadFile(states[0])
 	must(t, err)
 
-	x := m.Types("coffer", "key", "replace").Answers("Make a new key?", "y", "for writing down:", "w")
-	lines := x.Reads(`Line 1 +(.+?)\s+Line 2 +(.+?)\s+Line 3 +(.+?)\s+Line 4 +(.+?)\s+Type line (\d)`)
-	lines = lines[len(lines)-5:]
-	x.Types(lines[lines[4][0]-'1'])
-	x.Answers("with the new key now?", "", "with your newest key.").Ends(0)
+	x := m.Types("coffer", "key", "replace").Answers("Make a new key?", "y")
+	x.WritesSheet()
+	x.Answers("with the new key now?", "y", "with your newest key.").Ends(0)
 	expectObject(t, c, "cat", "a cat")
 
 	service.Kill()

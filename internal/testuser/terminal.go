@@ -112,6 +112,24 @@ func (s *Terminal) Answers(dialogue ...string) *Terminal {
 	return s
 }
 
+// secretLine matches a line of the key, or the code of a card, on the screen for handwriting.
+var secretLine = regexp.MustCompile(`(Line \d|Code) +([0-9A-Z-]{19})`)
+
+// WritesSheet writes a page of the recovery sheet by hand, and types it again. It returns the four lines of the key, or
+// the code of the card.
+func (s *Terminal) WritesSheet() (lines []string) {
+	s.t.Helper()
+	s.Types(s.Reads(`(\d)  Write it by hand(?s:.*?)> `)[1])
+	screen := s.Reads(`(?s)on paper(.*?)I have written them \(Enter\): `)[1]
+	s.Types("")
+
+	for _, line := range secretLine.FindAllStringSubmatch(screen, -1) {
+		s.Answers(line[1]+": ", line[2])
+		lines = append(lines, line[2])
+	}
+	return lines
+}
+
 // erased matches a line of a progress bar that the program erased.
 var erased = regexp.MustCompile(`[^\n]*\n\x1b\[1A\x1b\[J`)
 

@@ -126,7 +126,7 @@ func (f *findings) password(r *client.Report, patience time.Duration) {
 		}
 		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
 	case p.NewCard:
-		f.Warn("vault", "Your password stays the same. Print the card: coffer password --card", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
+		f.Warn("vault", "Your password stays the same. Print the card: coffer key print", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
 	case p.Guesses > 0:
 		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}

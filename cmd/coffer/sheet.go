@@ -1,0 +1,448 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/sheet"
+	"coffer/seal"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+// The ways to get a page on paper.
+var (
+	choicePrint = ask.Choice{Value: "print", Name: "Print it", Icon: "print", Prints: true}
+	choiceWrite = ask.Choice{Value: "write", Name: "Write it by hand", Icon: "pen"}
+)
+
+// choiceLater leaves a stale page as it is.
+var choiceLater = ask.Choice{Value: "later", Name: "Not now", Rare: true}
+
+// sheetPage contains the screens of one page of the recovery sheet.
+type sheetPage struct {
+	facts sheet.Page
+	words keyring.Sheet
+	pdf   func() ([]byte, error)
+
+	title, why string // of the first screen
+
+	printed      ask.Field    // is typed from a printed page, together with its number
+	write, check ask.Question // show the secret for handwriting, and ask for all of it
+}
+
+// gaps names the words that the printed page lacks, or returns "".
+func (p sheetPage) gaps() string {
+	words := p.words.Handwritten()
+	if len(words) == 0 {
+		return ""
+	}
+	return "The sheet has gaps for words that it cannot print. Write them in by hand: " + strings.Join(words, ", ")
+}
+
+// givePage lets the owner print a page, or write it by hand. It returns "" when the owner has typed from the paper, or
+// the value of one of the other choices.
+func (a *app) givePage(ctx context.Context, page sheetPage, other []ask.Choice) (chosen string, err error) {
+	choose := func(ctx context.Context) (err error) {
+		choices := append([]ask.Choice{choicePrint, choiceWrite}, other...)
+		chosen, err = a.pick(ctx, page.title, page.why, choices...)
+		return err
+	}
+	show := func(ctx context.Context) (err error) {
+		switch chosen {
+		case choicePrint.Value:
+			err = a.printPage(ctx, page)
+		case choiceWrite.Value:
+			_, err = a.question(ctx, page.write)
+		}
+		return err
+	}
+	check := func(ctx context.Context) (err error) {
+		if chosen == choiceWrite.Value {
+			_, err = a.question(ctx, page.check)
+		}
+		return err
+	}
+
+	// The printer may fail, or a written line may be wrong. So Back works here, even at the end of a flow.
+	if err := ask.Steps(ctx, ask.Step{Run: choose}, ask.Step{Run: show}, ask.Step{Run: check}); err != nil {
+		return "", err
+	}
+	if chosen == choicePrint.Value || chosen == choiceWrite.Value {
+		return "", nil
+	}
+	return chosen, nil
+}
+
+// printPage shows the PDF file, and asks for a part of the secret and for the number.
+func (a *app) printPage(ctx context.Context, page sheetPage) error {
+	pdf, err := page.pdf()
+	if err != nil {
+		return err
+	}
+
+	const text = "Then type these from the paper, so that coffer knows that it is readable."
+	_, err = a.question(ctx, ask.Question{
+		Title:  "Print the sheet",
+		Text:   strings.TrimSpace(text + "\n" + page.gaps()),
+		Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
+		Fields: []ask.Field{page.printed, numberField(page.facts)},
+	})
+	return err
+}
+
+// numberField asks for the number of a page.
+func numberField(facts sheet.Page) ask.Field {
+	want := facts.Number()
+	check := func(typed string) error {
+		typed = strings.NewReplacer(" ", "", "-", "").Replace(typed)
+		switch {
+		case len(typed) != len(want) || strings.Trim(typed, "0123456789") != "":
+			return hint(errors.New("the number has six digits"), "It is in the last line of the sheet.")
+		case typed != want:
+			err := errors.New("this is an older sheet. Print the new one")
+			return hint(err, "If you have just printed it, compare the number again.")
+		}
+		return nil
+	}
+	return ask.Field{Label: "The number at the bottom", Check: check}
+}
+
+// handwriting says what else belongs on a handwritten page.
+func handwriting(words keyring.Sheet) string {
+	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
+	lines = append(lines, "Below them, write where your backups are:")
+	for _, place := range words.Places {
+		lines = append(lines, human.Line(place.Text))
+	}
+	if slices.ContainsFunc(words.Places, func(p keyring.SheetPlace) bool { return p.Online }) {
+		lines = append(lines, "Also note where you keep your login for the online storage.")
+	}
+	return strings.Join(lines, "\n")
+}
+
+// typedLine is the line of a printed key that the owner types.
+const typedLine = 3
+
+// keyScreens returns the screens of the page with key.
+func keyScreens(settings *config.User, key seal.Key) sheetPage {
+	facts := sheet.KeyPage(key, settings.Targets)
+	words := facts.Text(settings)
+	page := sheetPage{
+		facts:   facts,
+		words:   words,
+		pdf:     func() ([]byte, error) { return words.KeyPDF(key) },
+		title:   "Make your recovery sheet",
+		why:     "If this computer is lost, only this sheet opens your backups. Nobody can replace it for you.",
+		printed: lineField(typedLine, key),
+		write: ask.Question{
+			Title:  "Write these four lines on paper",
+			Text:   handwriting(words),
+			Button: "I have written them",
+		},
+		check: ask.Question{
+			Title: "Type the four lines from your paper",
+			Text:  "Then coffer knows that each line is right.",
+		},
+	}
+
+	for i, line := range keyring.Paper(key) {
+		field := lineField(i+1, key)
+		page.write.Secret = append(page.write.Secret, ask.Line{Label: field.Label, Text: line})
+		page.check.Fields = append(page.check.Fields, field)
+	}
+	return page
+}
+
+// lineField asks for line n of key, counted from 1.
+func lineField(n int, key seal.Key) ask.Field {
+	check := func(typed string) error {
+		got, err := keyring.ParsePaperLine(n, typed)
+		if err != nil {
+			return err
+		}
+		if !hasLine(key, n, got) {
+			return hint(errors.New("this line belongs to another key"), "Use the newest recovery sheet of this computer.")
+		}
+		return nil
+	}
+	return ask.Field{Label: fmt.Sprint("Line ", n), Kind: ask.Code, Check: check}
+}
+
+// hasLine reports whether part is the content of line n of key.
+func hasLine(key seal.Key, n int, part []byte) bool {
+	want, err := keyring.ParsePaperLine(n, keyring.Paper(key)[n-1])
+	return err == nil && bytes.Equal(part, want)
+}
+
+// cardScreens returns the screens of the page with card.
+func cardScreens(m *machine.Machine, card client.Card) sheetPage {
+	facts := sheet.CardPageOf(m, card)
+	words := facts.Text(m.Settings)
+	code := codeField(card)
+	page := sheetPage{
+		facts:   facts,
+		words:   words,
+		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
+		title:   "Put your card on paper",
+		why:     "If this computer is lost, you need this card together with your password. It opens nothing by itself.",
+		printed: code,
+		write: ask.Question{
+			Title:  "Write these lines on paper",
+			Text:   handwriting(words),
+			Secret: []ask.Line{{Label: "Code", Text: card.Code.String()}},
+			Button: "I have written them",
+		},
+		check: ask.Question{
+			Title:  "Type the code from your paper",
+			Text:   "Then coffer knows that it is right.",
+			Fields: []ask.Field{code},
+		},
+	}
+
+	for _, s := range words.Servers {
+		page.write.Secret = append(page.write.Secret, ask.Line{Label: s.Label(), Text: s.Address})
+	}
+	return page
+}
+
+// codeField asks for the code of card.
+func codeField(card client.Card) ask.Field {
+	check := func(typed string) error {
+		code, err := protocol.ParseCode(typed)
+		if err != nil {
+			return hint(err, "Compare it with the paper.")
+		}
+		if code != card.Code {
+			return hint(errors.New("this code belongs to another card"), "Use the new sheet.")
+		}
+		return nil
+	}
+	return ask.Field{Label: "Code", Kind: ask.Code, Check: check}
+}
+
+// giveKeyPage lets the owner print the page with key, or write it by hand. It returns "" when the paper is confirmed and
+// recorded, or the value of one of the other choices.
+func (a *app) giveKeyPage(
+	ctx context.Context, settings *config.User, key seal.Key, other ...ask.Choice,
+) (chosen string, err error) {
+	page := keyScreens(settings, key)
+	chosen, err = a.givePage(ctx, page, other)
+	if err != nil || chosen != "" {
+		return chosen, err
+	}
+	return "", sheet.RecordKey(settings.StateDir, page.facts)
+}
+
+// because returns the first words of a screen that offers a stale page.
+func because(reason sheet.Reason) string {
+	return fmt.Sprintf("You need a new recovery sheet, because %s.", reason)
+}
+
+// renewKeyPage is like [app.giveKeyPage] for the key that is in use, and concludes. reason may be empty.
+func (a *app) renewKeyPage(
+	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
+) (chosen string, err error) {
+	page := keyScreens(m.Settings, m.Ring.Key())
+	switch {
+	case reason != "":
+		page.why = because(reason)
+	case sheet.Now(m).Card.ID != "":
+		page.why = "This sheet opens your backups without your password. Keep it in a safe place."
+	}
+
+	chosen, err = a.givePage(ctx, page, other)
+	if err != nil || chosen != "" {
+		return chosen, err
+	}
+
+	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.facts)
+	if err := sheet.RecordKey(m.Settings.StateDir, page.facts); err != nil {
+		return "", err
+	}
+
+	// The next backup tells the targets.
+	if !m.Ring.Profile().Has(keyring.MethodPaper) {
+		if err := m.Ring.Add(keyring.Method{Kind: keyring.MethodPaper, Since: now()}); err != nil {
+			return "", err
+		}
+	}
+
+	a.done("Your recovery sheet is ready. Keep it away from this computer.")
+	if hasOldPage {
+		a.printText("  The old sheet still opens your backups. Destroy it.")
+	}
+	return "", nil
+}
+
+// giveCardPage is like [app.renewKeyPage] for the present card.
+func (a *app) giveCardPage(
+	ctx context.Context, m *machine.Machine, card client.Card, reason sheet.Reason, other ...ask.Choice,
+) (chosen string, err error) {
+	page := cardScreens(m, card)
+	if reason != "" && reason != sheet.NewCard {
+		page.why = because(reason)
+	}
+
+	chosen, err = a.givePage(ctx, page, other)
+	if err != nil || chosen != "" {
+		return chosen, err
+	}
+
+	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.facts)
+	if err := sheet.RecordCard(m.Settings.StateDir, page.facts); err != nil {
+		return "", err
+	}
+
+	a.done("Your card is ready. Keep it with your passport.")
+	a.printText("  It opens nothing by itself, but anyone who finds it can use up your ten tries.")
+	if hasOldPage {
+		a.printText("  The old card has the same code. Destroy it.")
+	}
+	return "", nil
+}
+
+// renewCardPage asks the vault for the present card, and calls [app.giveCardPage].
+func (a *app) renewCardPage(
+	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
+) (chosen string, err error) {
+	card, err := a.presentCard(ctx, m, false)
+	if err != nil {
+		return "", err
+	}
+	return a.giveCardPage(ctx, m, card, reason, other...)
+}
+
+// The pages of the sheet, as answers.
+var (
+	choiceCard = ask.Choice{Value: "card", Name: "My card", Detail: "It works only with your password", Icon: "card"}
+	choiceKey  = ask.Choice{Value: "key", Name: "My key", Detail: "It opens your backups without a password", Icon: "key"}
+)
+
+// printSheet is the flow of "key print". It offers the stale pages. If there are none, the owner chooses a page.
+func (a *app) printSheet(ctx context.Context, m *machine.Machine) error {
+	stale := sheet.Check(m)
+	if sheet.Now(m).Card.ID == "" {
+		_, err := a.renewKeyPage(ctx, m, stale.Key)
+		return err
+	}
+
+	instead := func(page ask.Choice) ask.Choice {
+		return ask.Choice{Value: page.Value, Name: page.Name + " instead", Rare: true}
+	}
+	var chosen string
+	var err error
+	switch {
+	case stale.Card != "":
+		chosen, err = a.renewCardPage(ctx, m, stale.Card, instead(choiceKey))
+
+		// The card may have mended the reason for the key.
+		if reason := sheet.Check(m).Key; err == nil && chosen == "" && reason != "" {
+			_, err = a.renewKeyPage(ctx, m, reason, choiceLater)
+		}
+	case stale.Key != "":
+		chosen, err = a.renewKeyPage(ctx, m, stale.Key, instead(choiceCard))
+	default:
+		return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error { return a.choosePage(ctx, m) }})
+	}
+	if err != nil {
+		return err
+	}
+	return a.renewPage(ctx, m, chosen)
+}
+
+// choosePage asks for one of the two pages, and gives it.
+func (a *app) choosePage(ctx context.Context, m *machine.Machine) error {
+	chosen, err := a.pick(ctx, "What do you want to print?", "Your recovery sheet is up to date.", choiceCard, choiceKey)
+	if err != nil {
+		return err
+	}
+	return a.renewPage(ctx, m, chosen)
+}
+
+// renewPage gives the page that the owner has chosen. It does nothing if chosen is "".
+func (a *app) renewPage(ctx context.Context, m *machine.Machine, chosen string) (err error) {
+	switch stale := sheet.Check(m); chosen {
+	case choiceCard.Value:
+		_, err = a.renewCardPage(ctx, m, stale.Card)
+	case choiceKey.Value:
+		_, err = a.renewKeyPage(ctx, m, stale.Key)
+	}
+	return err
+}
+
+// offerSheet offers each page that this flow has made stale. before is the result of [sheet.Check] at its beginning.
+// Without a user, only the status says it.
+func (a *app) offerSheet(ctx context.Context, before sheet.Reasons) error {
+	if !a.interactive() {
+		return nil
+	}
+	m, err := a.open()
+	if err != nil {
+		return err
+	}
+
+	// The work of the flow is done, so no question before this one may return.
+	ask.Settle(ctx)
+	if reason := sheet.Check(m).Card; reason != "" && before.Card == "" {
+		if _, err := a.renewCardPage(ctx, m, reason, choiceLater); err != nil {
+			return err
+		}
+	}
+	if reason := sheet.Check(m).Key; reason != "" && before.Key == "" {
+		if _, err := a.renewKeyPage(ctx, m, reason, choiceLater); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// completeSheet gives the owner the card that a flow has made, if it is not on paper yet. made may be nil. If no page
+// opens the backups then, it also gives the key.
+func (a *app) completeSheet(ctx context.Context, m *machine.Machine, made *client.Card) (err error) {
+	ask.Settle(ctx)
+
+	// After a theft, the flow may have replaced the key of the card that it has made.
+	isPresent := made != nil && sheet.CardPageOf(m, *made).ID == sheet.Now(m).Card.ID
+	if isPresent && sheet.Check(m).Card == sheet.NewCard {
+		_, err = a.giveCardPage(ctx, m, *made, sheet.NewCard)
+	}
+	if stale := sheet.Check(m); err == nil && stale.Missing {
+		if stale.Key != "" {
+			_, err = a.renewKeyPage(ctx, m, stale.Key)
+		} else {
+			_, err = a.renewCardPage(ctx, m, stale.Card)
+		}
+	}
+
+	if err != nil {
+		a.note("! Your recovery sheet is not complete.\n  Print it: coffer key print")
+	}
+	return err
+}
+
+// recordUsed records the page with which the owner has given m its key. found are the places that she has named or
+// plugged in. It is nil on a machine that was set up before.
+func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) error {
+	dir := m.Settings.StateDir
+	switch {
+	case f.usedHeirs:
+		// The sheets of the family do not show that the owner has a page.
+		return nil
+	case f.password.got != nil:
+		// The vault returns the places, so the card leads to all of them.
+		return sheet.RecordCard(dir, sheet.CardPageOf(m, f.password.recovery.Card))
+	case found == nil:
+		return sheet.RecordKeyAlone(dir, m.Ring.Key())
+	}
+	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), found))
+}

@@ -1,0 +1,148 @@
+package sheet
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer"
+	"coffer/internal/config"
+	"coffer/keyring"
+	"coffer/seal"
+	"coffer/vault/client"
+)
+
+// Page contains the facts on one page of the sheet. None of them opens anything.
+type Page struct {
+	ID      string   `json:"id"` // of the key or the card; "" in the zero page
+	Places  []Place  `json:"places,omitempty"`
+	Servers []Server `json:"servers,omitempty"`
+
+	// Silent says since when no server has answered at the addresses in Servers. It is zero if one does.
+	Silent time.Time `json:"silent,omitzero"`
+}
+
+// Place is a target that a page names.
+type Place struct {
+	ID     string `json:"id"`               // a hash of the address, which may contain rclone's options
+	Online bool   `json:"online,omitempty"` // a bucket, a server or a cloud drive
+}
+
+// Server is a server of the vault that a page names.
+type Server struct {
+	Owner   string `json:"owner,omitempty"` // "" if only the address is known
+	Address string `json:"address"`
+}
+
+// same reports whether s and other are one server. Its address may have changed.
+func (s Server) same(other Server) bool {
+	return s.Address == other.Address || (s.Owner != "" && s.Owner == other.Owner)
+}
+
+func (p Page) hasAddress(address string) bool {
+	return slices.ContainsFunc(p.Servers, func(s Server) bool { return s.Address == address })
+}
+
+// KeyPage returns the facts of a page with key that names targets.
+func KeyPage(key seal.Key, targets []config.Target) Page {
+	// The ID of a repository is public, and depends on the key.
+	id := key.Repository(seal.StoreID{}).Store()
+	return Page{ID: id.String(), Places: places(targets)}
+}
+
+// CardPage returns the facts of a page with card that names targets. known gives the owners of the card's addresses.
+func CardPage(card client.Card, known []client.CardServer, targets []config.Target) Page {
+	p := Page{ID: digest(string(card.Code)), Places: places(targets)}
+	for address := range strings.SplitSeq(card.Address, ",") {
+		s := Server{Address: address}
+		if i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address }); i >= 0 {
+			s.Owner = known[i].Owner
+		}
+		if address != "" {
+			p.Servers = append(p.Servers, s)
+		}
+	}
+	return p
+}
+
+func places(targets []config.Target) (all []Place) {
+	for _, t := range targets {
+		all = append(all, Place{ID: digest(t.Disk, t.Path, t.URL), Online: t.URL != ""})
+	}
+	return all
+}
+
+func digest(parts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	return hex.EncodeToString(sum[:16])
+}
+
+// Number returns the six digits at the bottom of the page. They change with each fact, but not with the date. So they
+// prove that the owner has the present page, and not an older one with the same key.
+func (p Page) Number() string {
+	var facts []string
+	for _, place := range p.Places {
+		facts = append(facts, place.ID)
+	}
+	for _, s := range p.Servers {
+		facts = append(facts, s.Address)
+	}
+	slices.Sort(facts)
+
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q", p.ID, facts))
+	return fmt.Sprintf("%06d", binary.BigEndian.Uint64(sum[:])%1_000_000)
+}
+
+// Text returns the words on the page p of the machine with these settings.
+func (p Page) Text(settings *config.User) keyring.Sheet {
+	s := keyring.Sheet{Host: settings.Host, Made: time.Now(), Number: p.Number()}
+
+	// Until the first release, the project has only an example for its address.
+	if !strings.HasSuffix(coffer.Address, ".example.org") {
+		s.Download = coffer.Address
+	}
+
+	for _, t := range settings.Targets {
+		s.Places = append(s.Places, keyring.SheetPlace{
+			Text:    Describe(t),
+			OnDisk:  t.Disk != "",
+			Online:  t.URL != "",
+			InVault: t.AccessKeyFile != "",
+		})
+	}
+	for _, server := range p.Servers {
+		s.Servers = append(s.Servers, keyring.SheetServer(server))
+	}
+	return s
+}
+
+// remoteName matches the name of a remote before rclone's options.
+var remoteName = regexp.MustCompile(`^([\pL\pN_.+@][\pL\pN_.+@ -]*),`)
+
+// Describe says where a target is, such as `The disk "Backup", folder coffer`. The result contains no password.
+func Describe(t config.Target) string {
+	at, err := t.Location()
+	switch {
+	case err != nil:
+		return "A place whose address is only in your settings"
+	case at.HasOptions():
+		// Even the name of the target may be a part of an option, because it comes from the address.
+		if name := remoteName.FindStringSubmatch(at.Path); name != nil {
+			return `The cloud drive that rclone calls "` + name[1] + `"`
+		}
+		return "A cloud drive that rclone reaches with your own options"
+	case t.URL != "":
+		return t.URL
+	case t.Disk == "":
+		return "The folder " + t.Path
+	case t.Path == ".":
+		return `The disk "` + t.Name + `"`
+	}
+	return `The disk "` + t.Name + `", folder ` + filepath.ToSlash(t.Path)
+}

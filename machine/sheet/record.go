@@ -1,0 +1,190 @@
+package sheet
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"coffer/internal/durable"
+	"coffer/internal/flock"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/seal"
+	"coffer/vault/client"
+)
+
+// recordFile is in the state folder, and contains [Printed].
+const recordFile = "sheet.json"
+
+// load reads the record in the state folder dir. After an error, the record is empty.
+func load(dir string) (Printed, error) {
+	file := filepath.Join(dir, recordFile)
+	raw, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Printed{}, nil
+	}
+	if err != nil {
+		return Printed{}, err
+	}
+
+	var printed Printed
+	if err := json.Unmarshal(raw, &printed); err != nil {
+		return Printed{}, fmt.Errorf("%s is damaged", file)
+	}
+	return printed, nil
+}
+
+// change lets edit change the record in the state folder dir. Other processes wait meanwhile.
+func change(dir string, edit func(*Printed)) error {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
+		return fmt.Errorf("recording the recovery sheet: %w", err)
+	}
+	unlock, err := flock.Lock(filepath.Join(dir, "sheet.lock"))
+	if err != nil {
+		return fmt.Errorf("recording the recovery sheet: %w", err)
+	}
+	defer unlock()
+
+	// A record that cannot be read begins again. Its pages then count as missing, until the owner confirms them.
+	printed, _ := load(dir)
+	before, err := json.Marshal(printed)
+	if err != nil {
+		return fmt.Errorf("encoding the recovery sheet: %w", err)
+	}
+	edit(&printed)
+	after, err := json.Marshal(printed)
+	if err != nil {
+		return fmt.Errorf("encoding the recovery sheet: %w", err)
+	}
+	if bytes.Equal(before, after) {
+		return nil
+	}
+
+	if err := durable.WriteFile(filepath.Join(dir, recordFile), after, 0o600); err != nil {
+		return fmt.Errorf("recording the recovery sheet: %w", err)
+	}
+	return nil
+}
+
+// RecordKey records in the state folder dir that the owner has a page with a key.
+func RecordKey(dir string, page Page) error {
+	return change(dir, func(p *Printed) {
+		p.Keys = slices.DeleteFunc(p.Keys, func(old Page) bool { return old.ID == page.ID })
+		p.Keys = append(p.Keys, page)
+	})
+}
+
+// RecordKeyAlone records that the owner has key on a paper whose places are unknown. The places of the last page still
+// count, because the owner keeps the page of an older key.
+func RecordKeyAlone(dir string, key seal.Key) error {
+	page := KeyPage(key, nil)
+	return change(dir, func(p *Printed) {
+		if p.key(page.ID).ID != "" {
+			return
+		}
+		if len(p.Keys) > 0 {
+			page.Places = p.Keys[len(p.Keys)-1].Places
+		}
+		p.Keys = append(p.Keys, page)
+	})
+}
+
+// RecordCard records in the state folder dir that the owner has a page with a card.
+func RecordCard(dir string, page Page) error {
+	return change(dir, func(p *Printed) { p.Card = page })
+}
+
+// Replaces reports whether the owner has an older page with the same key or card as page.
+func Replaces(dir string, page Page) bool {
+	printed, _ := load(dir)
+	return printed.key(page.ID).ID != "" || printed.Card.ID == page.ID
+}
+
+// knownCard returns the present card of m, and its servers. ok is false if m knows no card. If the cause is an error,
+// the check of the vault reports it.
+func knownCard(m *machine.Machine) (card client.Card, servers []client.CardServer, ok bool) {
+	card, servers, err := keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...).KnownCard()
+	return card, servers, err == nil
+}
+
+// CardPageOf returns the facts of a page with card that m prints now.
+func CardPageOf(m *machine.Machine, card client.Card) Page {
+	_, servers, _ := knownCard(m)
+	return CardPage(card, servers, m.Settings.Targets)
+}
+
+// Now returns the pages that m would print now. It sends no request.
+func Now(m *machine.Machine) Present {
+	ring := m.Ring.State()
+	now := Present{
+		Time:     time.Now(),
+		Key:      KeyPage(ring.Own[0], m.Settings.Targets),
+		HasPaper: ring.Profile.Has(keyring.MethodPaper),
+	}
+	if card, servers, ok := knownCard(m); ok {
+		now.Card = CardPage(card, servers, m.Settings.Targets)
+	}
+	return now
+}
+
+// Check says why each page of m must be printed again. It sends no request. If the record cannot be read, no page counts.
+func Check(m *machine.Machine) Reasons {
+	printed, _ := load(m.Settings.StateDir)
+	return Stale(printed, Now(m))
+}
+
+// Findings returns the most urgent reason of [Check]. It is a failure if no page has the present key or card.
+func Findings(m *machine.Machine) (f machine.Findings) {
+	const check, fix = "sheet", "Print it: coffer key print"
+
+	printed, err := load(m.Settings.StateDir)
+	if err != nil {
+		f.Fail(check, fmt.Errorf("coffer cannot tell whether your recovery sheet is still right: %w", err), fix)
+		return f
+	}
+
+	r := Stale(printed, Now(m))
+	reason := cmp.Or(r.Key, r.Card)
+	if r.Card == NewCard {
+		reason = NewCard
+	}
+
+	text := "print a new recovery sheet, because " + string(reason)
+	switch {
+	case r.Missing:
+		f.Fail(check, errors.New(text), fix)
+	case reason != "":
+		f.Warn(check, fix, "%s", text)
+	}
+	return f
+}
+
+// NoteAnswers records whether a server answers at the addresses on the card's page. Call it after a check of the vault.
+func NoteAnswers(m *machine.Machine) error {
+	_, servers, ok := knownCard(m)
+	if !ok {
+		return nil
+	}
+
+	now := time.Now().Round(0)
+	return change(m.Settings.StateDir, func(p *Printed) {
+		answers := func(s client.CardServer) bool {
+			return !s.Silent && (p.Card.hasAddress(s.Address) || p.Card.hasAddress(s.Reached))
+		}
+		switch {
+		case p.Card.ID == "":
+		case slices.ContainsFunc(servers, answers):
+			p.Card.Silent = time.Time{}
+		case p.Card.Silent.IsZero(), p.Card.Silent.After(now):
+			// A time in the future comes from a wrong clock, and would hide the silence until then.
+			p.Card.Silent = now
+		}
+	})
+}

@@ -1,0 +1,242 @@
+package sheet
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/internal/config"
+	"coffer/internal/testfiles"
+	"coffer/internal/testvault"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/ppss"
+	"coffer/seal"
+	"coffer/vault/client"
+	"coffer/vault/protocol"
+)
+
+var (
+	disk       = config.Target{Name: "Backup", Disk: "1111", Path: "coffer"}
+	secondDisk = config.Target{Name: "Drawer", Disk: "2222", Path: "coffer"}
+	bucket     = config.Target{Name: "bucket", URL: "https://s3.example.org/anna"}
+	nas        = config.Target{Name: "nas", URL: "sftp://nas/backups"}
+)
+
+// cardAt returns a page with a code. Each server has the form OWNER=ADDRESS.
+func cardAt(code protocol.Code, servers string, targets ...config.Target) Page {
+	var known []client.CardServer
+	var addresses []string
+	for server := range strings.FieldsSeq(servers) {
+		owner, address, _ := strings.Cut(server, "=")
+		known = append(known, client.CardServer{Owner: owner, Address: address})
+		addresses = append(addresses, address)
+	}
+	return CardPage(client.Card{Address: strings.Join(addresses, ","), Code: code}, known, targets)
+}
+
+func TestStale(t *testing.T) {
+	key, oldKey := seal.NewKey(), seal.NewKey()
+	code, oldCode := protocol.NewCode(), protocol.NewCode()
+	now := time.Now()
+
+	keyAt := func(targets ...config.Target) Page { return KeyPage(key, targets) }
+	keys := func(pages ...Page) Printed { return Printed{Keys: pages} }
+	withPaper := func(targets ...config.Target) Present { return Present{Key: keyAt(targets...), HasPaper: true} }
+	withPassword := func(servers string, targets ...config.Target) Present {
+		return Present{Key: keyAt(targets...), Card: cardAt(code, servers, targets...)}
+	}
+	card := func(servers string) Printed { return Printed{Card: cardAt(code, servers, disk)} }
+	silent := func(days time.Duration) Printed {
+		p := card("Anna=a")
+		p.Card.Silent = now.Add(-days * 24 * time.Hour)
+		return p
+	}
+	both := Present{Key: keyAt(disk), Card: cardAt(code, "Anna=a", disk), HasPaper: true}
+	const three = "Anna=a Ben=b Cleo=c"
+
+	for _, c := range []struct {
+		name    string
+		printed Printed
+		now     Present
+		want    Reasons
+	}{
+		{"nothing has changed", keys(keyAt(disk)), withPaper(disk), Reasons{}},
+		{"no page", Printed{}, withPaper(disk), Reasons{Key: NewKey, Missing: true}},
+		{"no page, and no way", Printed{}, Present{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
+		{"new key", keys(KeyPage(oldKey, nil)), withPaper(disk), Reasons{Key: NewKey, Missing: true}},
+		{"a later key is not in use", keys(keyAt(disk), KeyPage(oldKey, nil)), withPaper(disk), Reasons{}},
+		{"second disk", keys(keyAt(disk)), withPaper(disk, secondDisk), Reasons{}},
+		{"one of two disks is gone", keys(keyAt(disk, secondDisk)), withPaper(secondDisk), Reasons{}},
+		{"other disk", keys(keyAt(disk)), withPaper(secondDisk), Reasons{Key: Moved}},
+		{"first bucket", keys(keyAt(disk)), withPaper(disk, bucket), Reasons{Key: NotOnline}},
+		{"second online storage", keys(keyAt(bucket)), withPaper(bucket, nas), Reasons{}},
+		{"other online storage", keys(keyAt(disk, bucket)), withPaper(disk, nas), Reasons{Key: NotOnline}},
+		{"unknown places", keys(keyAt()), withPaper(disk), Reasons{}},
+		{"unknown places, and a bucket", keys(keyAt()), withPaper(bucket), Reasons{Key: NotOnline}},
+
+		{"only a password", card("Anna=a"), withPassword("Anna=a", disk), Reasons{}},
+		{"cancel at the card", Printed{}, withPassword("Anna=a", disk), Reasons{Card: NewCard, Missing: true}},
+		{"cancel at the card, with a key", keys(keyAt(disk)), both, Reasons{Card: NewCard}},
+		{"neither page", Printed{}, both, Reasons{Key: NewKey, Card: NewCard, Missing: true}},
+		{"another machine has seen the key", card("Anna=a"), both, Reasons{}},
+		{"the vault is forgotten", card("Anna=a"), Present{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
+		{
+			"new card", Printed{Card: cardAt(oldCode, "Anna=a", disk)}, withPassword("Anna=a", disk),
+			Reasons{Card: NewCard, Missing: true},
+		},
+		{"card with another disk", card("Anna=a"), withPassword("Anna=a", secondDisk), Reasons{Card: Moved}},
+		{"card without the bucket", card("Anna=a"), withPassword("Anna=a", disk, bucket), Reasons{Card: NotOnline}},
+
+		{"the founder's card", card("Anna=a"), withPassword(three, disk), Reasons{Card: FewFriends}},
+		{"a fourth friend", card(three), withPassword(three+" Dora=d", disk), Reasons{}},
+		{"two friends have left", card(three), withPassword("Anna=a Dora=d Emil=e", disk), Reasons{Card: FewFriends}},
+		{"new addresses", card(three), withPassword("Anna=x Ben=y Cleo=z", disk), Reasons{}},
+		{"typed addresses", card("=a =b"), withPassword(three, disk), Reasons{}},
+
+		{"silent for 29 days", silent(29), withPassword("Anna=x", disk), Reasons{}},
+		{"silent for 30 days", silent(30), withPassword("Anna=x", disk), Reasons{Card: NoAnswer}},
+		{"silent without a better address", silent(30), withPassword("Anna=a", disk), Reasons{}},
+	} {
+		c.now.Time = now
+		if got := Stale(c.printed, c.now); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+// The number changes with each fact on the page, but not with the order of the places.
+func TestNumber(t *testing.T) {
+	key, err := seal.KeyFromBytes(make([]byte, seal.KeySize))
+	testfiles.Must(t, err)
+	otherKey, err := seal.KeyFromBytes([]byte(strings.Repeat("k", seal.KeySize)))
+	testfiles.Must(t, err)
+	code, otherCode := protocol.CardHalf(key.Bytes()), protocol.CardHalf(otherKey.Bytes())
+
+	seen := make(map[string]bool)
+	for _, page := range []Page{
+		KeyPage(key, []config.Target{disk}),
+		KeyPage(key, []config.Target{secondDisk}),
+		KeyPage(key, []config.Target{disk, bucket}),
+		KeyPage(otherKey, []config.Target{disk}),
+		cardAt(code, "Anna=a", disk),
+		cardAt(code, "Anna=b", disk),
+		cardAt(code, "Anna=a Ben=b", disk),
+		cardAt(otherCode, "Anna=a", disk),
+	} {
+		number := page.Number()
+		if len(number) != 6 || seen[number] {
+			t.Errorf("%+v has the number %s", page, number)
+		}
+		seen[number] = true
+	}
+	if !seen[KeyPage(key, []config.Target{bucket, disk}).Number()] {
+		t.Error("the order of the places changes the number")
+	}
+}
+
+func TestDescribe(t *testing.T) {
+	for want, target := range map[string]config.Target{
+		`The disk "Backup", folder coffer`: disk,
+		`The disk "Stick"`:                 {Name: "Stick", Disk: "3333", Path: "."},
+		"The folder /mnt/nas/coffer":       {Name: "nas", Path: "/mnt/nas/coffer"},
+		"https://s3.example.org/anna":      bucket,
+		"rclone:drive:backups":             {Name: "backups", URL: "rclone:drive:backups"},
+
+		`The cloud drive that rclone calls "nas"`:                 {Name: "secret", URL: `rclone:nas,pass="a:secret":backups`},
+		"A cloud drive that rclone reaches with your own options": {Name: "secret", URL: "rclone::sftp,pass=secret:backups"},
+		"A place whose address is only in your settings":          {Name: "nas", URL: "sftp://anna:secret@nas/backups"},
+	} {
+		if got := Describe(target); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// newMachine returns a machine with key and a folder as its target.
+func newMachine(t *testing.T, key seal.Key) *machine.Machine {
+	t.Helper()
+	dir := t.TempDir()
+	settings := &config.User{StateDir: dir, CacheDir: dir, Targets: []config.Target{{Name: "folder", Path: t.TempDir()}}}
+	ring := keyring.InMemory(keyring.Profile{}, key)
+	m, err := machine.New(filepath.Join(dir, "coffer.toml"), settings, ring, machine.Options{})
+	testfiles.Must(t, err)
+	return m
+}
+
+// A damaged record is a failure that names the file. One confirmed page ends it.
+func TestDamagedRecord(t *testing.T) {
+	key := seal.NewKey()
+	m := newMachine(t, key)
+	testfiles.Must(t, os.WriteFile(filepath.Join(m.Settings.StateDir, recordFile), []byte(`{"keys": [{"id`), 0o600))
+	if f := Findings(m); len(f) != 1 || f[0].State != "failed" || !strings.Contains(f[0].Text, "sheet.json is damaged") {
+		t.Errorf("got %+v", f)
+	}
+
+	testfiles.Must(t, RecordKeyAlone(m.Settings.StateDir, key))
+	if f := Findings(m); len(f) != 0 {
+		t.Errorf("got %+v", f)
+	}
+}
+
+// A key without places keeps the places that the owner has on paper.
+func TestRecordKeyAlone(t *testing.T) {
+	dir, key, next := t.TempDir(), seal.NewKey(), seal.NewKey()
+	targets := []config.Target{bucket}
+	testfiles.Must(t, RecordKey(dir, KeyPage(key, targets)))
+
+	for _, key := range []seal.Key{key, next} {
+		testfiles.Must(t, RecordKeyAlone(dir, key))
+		printed, err := load(dir)
+		testfiles.Must(t, err)
+		if got := Stale(printed, Present{Key: KeyPage(key, targets), HasPaper: true}); got != (Reasons{}) {
+			t.Errorf("got %+v", got)
+		}
+	}
+}
+
+// The 30 days begin when no server answers at a printed address, and end when one does.
+func TestNoteAnswers(t *testing.T) {
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	ctx, key := t.Context(), seal.NewKey()
+	m := newMachine(t, key)
+	server := testvault.New(t, 0).NewServer()
+	v := keyring.Vault(m.Settings.StateDir, key)
+	_, err := v.Join(ctx, server.Line(), "Anna", false)
+	testfiles.Must(t, err)
+	set, err := v.Register(ctx, "right", false)
+	testfiles.Must(t, err)
+
+	// check looks at the vault, and returns the record as it is a month later.
+	check := func() (silent bool, reason Reason) {
+		t.Helper()
+		_, err := v.Check(ctx)
+		testfiles.Must(t, err)
+		testfiles.Must(t, NoteAnswers(m))
+		printed, err := load(m.Settings.StateDir)
+		testfiles.Must(t, err)
+
+		now := Now(m)
+		now.Time = now.Time.Add(longestSilence)
+		return !printed.Card.Silent.IsZero(), Stale(printed, now).Card
+	}
+
+	testfiles.Must(t, RecordCard(m.Settings.StateDir, CardPageOf(m, set.Card)))
+	server.Stop()
+	if silent, reason := check(); !silent || reason != "" {
+		t.Errorf("the server is off: %v, %q", silent, reason)
+	}
+	server.Start()
+	if silent, reason := check(); silent || reason != "" {
+		t.Errorf("the server is back: %v, %q", silent, reason)
+	}
+
+	moved := CardPageOf(m, set.Card)
+	moved.Servers[0].Address = "old.example.org"
+	testfiles.Must(t, RecordCard(m.Settings.StateDir, moved))
+	if _, reason := check(); reason != NoAnswer {
+		t.Errorf("the server has moved: %q", reason)
+	}
+}
