@@ -4,115 +4,176 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
-	"coffer/internal/human"
+	"coffer/internal/ask"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
 )
 
-// Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password.
+// Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password. Call its
+// methods inside [ask.Steps], so that the person can go back and choose another way.
 type Dialog struct {
-	Public // of the backups, as far as they are found; if there is a card, an empty line selects it
+	Public // of the backups, as far as they are found; if there is a card, the password is enough
 
-	Ask, AskSecret func(prompt string) (string, error) // show a prompt, and return the line that the person types
-	Password       string                              // if not empty, it is tried once, and nobody is asked for another
-	Tries          string                              // see [client.Recovery.Remember]; may be empty
+	Face ask.Face
+
+	// Typed is a line that the person has typed at an earlier question, such as line 1 of the key. If it is not empty,
+	// it answers the first question.
+	Typed string
+
+	// Opens tests a key from paper. After an error, the person can type it again, or go back. It may be nil.
+	Opens func(seal.Key) error
+
+	Password string // if not empty, it is tried once, and nobody is asked for another
+	Tries    string // see [client.Recovery.Remember]; may be empty
+	Vaults   Vaults // shared by all dialogs of one run; may be nil
 
 	// Wait tells the person that the vault allows the next try at this time, and returns then. It is needed only with
 	// Password.
 	Wait func(ctx context.Context, until time.Time) error
 
-	Recovery *client.Recovery  // set by UseCard
-	Got      *client.Recovered // set by Keys if the key came from the vault
-
-	UsedHeirs bool // set by Keys if the key came from two sheets for heirs
+	Recovery  *client.Recovery  // set by UseCard
+	Got       *client.Recovered // set if the key came from the vault
+	UsedHeirs bool              // set if the key came from two sheets for heirs
 }
 
-// UseCard finds the vault of a card. Then [Dialog.Keys] begins with the password.
-func (d *Dialog) UseCard(ctx context.Context, card client.Card) (err error) {
-	d.Recovery, err = client.Find(ctx, card)
-	if errors.Is(err, client.ErrCard) {
-		// Another server may have the address now, for example the new server of the same person.
-		return upstream.WithHint(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+// The ways to the key.
+var (
+	bySheet = ask.Choice{
+		Value:  "sheet",
+		Name:   "My recovery sheet",
+		Detail: "It has a key of four lines.",
+		Icon:   "key",
 	}
-	if err != nil || d.Tries == "" {
-		return err
+	byHeirs = ask.Choice{
+		Value:  "family",
+		Name:   "Two sheets for the family",
+		Detail: "Each has nine numbers.",
+		Icon:   "people",
 	}
-	return d.Recovery.Remember(d.Tries)
-}
+	byPassword = ask.Choice{
+		Value:  "password",
+		Name:   "My password",
+		Detail: "The disk has your card.",
+		Icon:   "locked",
+	}
+	byCard = ask.Choice{
+		Value: "card",
+		Name:  "A card and a password",
+		Icon:  "card",
+		Rare:  true,
+	}
+)
 
-// Keys returns the key. If it comes from a vault, the older keys follow.
+// typedMark begins an answer that the person has typed instead of a choice.
+const typedMark = "typed:"
+
+// compare is the hint for a typing mistake.
+const compare = "Compare it with the paper."
+
+// Keys asks how the person can open the backups, and returns the key. If it comes from a vault, the older keys follow.
 func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
-	paper := "line 1 of your paper key"
-	if len(d.Kits) > 0 {
-		paper += ", or number 1 of a sheet"
+	way, err := d.askWay(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if d.Recovery != nil {
-		return d.password(ctx, "Password, or "+paper)
-	}
-	question := "Card, or " + paper + ": "
-	if d.Card != nil {
-		question = "Press Enter to use your password. Or type " + paper + ": "
-	}
-	for prompt := question; ; {
-		line, err := d.Ask(prompt)
-		if err != nil {
+
+	line, typed := strings.CutPrefix(way, typedMark)
+	switch {
+	case typed && beginsPaper(line):
+		return d.askPaper(ctx, line)
+	case way == bySheet.Value:
+		return d.askKey(ctx, "")
+	case way == byHeirs.Value:
+		return d.askHeirs(ctx, "")
+	case way == byCard.Value:
+		if err := d.askCard(ctx); err != nil {
 			return nil, err
 		}
-		if line == "" && d.Card != nil {
-			line = d.Card.String()
+	}
+	return d.AskPassword(ctx)
+}
+
+// askWay returns the value of a choice, or a typed line after typedMark. If the answer names a card, its vault is found.
+func (d *Dialog) askWay(ctx context.Context) (string, error) {
+	choices := []ask.Choice{bySheet, byHeirs, byCard}
+	if d.Card != nil {
+		choices = slices.Insert(choices, 2, byPassword)
+	}
+
+	q := ask.Question{
+		Title:    "How can you open the backups?",
+		Choices:  ask.Among(choices...),
+		Shortcut: func(line string) (string, bool) { return typedMark + line, MayBeginKey(line) },
+		Check:    func(answer ask.Answer) error { return d.checkWay(ctx, answer[0]) },
+	}
+	if d.Typed != "" {
+		way := typedMark + d.Typed
+		d.Typed = ""
+		q.Mistake = d.checkWay(ctx, way)
+		if q.Mistake == nil {
+			return way, nil
 		}
-		card, noCard := client.ParseCard(line)
-		switch _, noPaper := ParsePaperLine(1, line); {
-		case noCard == nil:
-			if err = d.UseCard(ctx, card); err == nil {
-				return d.password(ctx, "Password")
-			}
-		case noPaper == nil, likeNumber(line):
-			return d.paper(line)
-		case strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2: // an address, and a code
-			err = upstream.WithHint(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card, and type it again.")
-		default:
-			err = upstream.WithHint(fmt.Errorf("this looks like a paper key: %w", noPaper), "Compare it with the paper, and type it again.")
+	}
+
+	answer, err := ask.Ask(ctx, d.Face, q)
+	if err != nil {
+		return "", err
+	}
+	return answer[0], nil
+}
+
+// MayBeginKey reports whether a line is long enough to be meant as [Dialog.Typed], and not as the number of a choice.
+func MayBeginKey(line string) bool { return len(line) > 3 }
+
+// checkWay returns an error if an answer of [Dialog.askWay] cannot lead to a key.
+func (d *Dialog) checkWay(ctx context.Context, way string) error {
+	line, typed := strings.CutPrefix(way, typedMark)
+	switch {
+	case way == byPassword.Value:
+		if err := d.UseCard(ctx, *d.Card); err != nil {
+			err = fmt.Errorf("the card on the disk does not work: %w", err)
+			return upstream.WithHint(err, "Use your own card, or your recovery sheet.")
 		}
-		prompt = again(err, question)
+		return nil
+	case way == byHeirs.Value, typed && BeginsSheet(line):
+		return d.checkKits()
+	case !typed, beginsPaper(line):
+		return nil
+	case likeNumber(line):
+		return upstream.WithHint(new(HeirSheet).Set(1, line), compare)
+	}
+
+	card, noCard := client.ParseCard(line)
+	likeCard := strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2
+	switch {
+	case noCard == nil:
+		return d.UseCard(ctx, card)
+	case likeCard:
+		return upstream.WithHint(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card.")
+	default:
+		_, noPaper := ParsePaperLine(1, line)
+		return upstream.WithHint(fmt.Errorf("this looks like a key: %w", noPaper), compare)
 	}
 }
 
-// again returns a prompt that explains a mistake first. The mistake may be nil.
-func again(mistake error, prompt string) string {
-	if mistake == nil {
-		return prompt
+// checkKits returns an error if no sheets for heirs can work.
+func (d *Dialog) checkKits() error {
+	if len(d.Kits) > 0 {
+		return nil
 	}
-	return human.Printable(strings.TrimSpace("✗ "+human.Sentence(mistake.Error())+" "+upstream.Hint(mistake))) + "\n" + prompt
+	err := errors.New("no backups here accept sheets for the family")
+	return upstream.WithHint(err, "Plug in the disk that the sheets describe, and begin again.")
 }
 
-// paper asks for the paper key or the sheets. line is what the person has typed first.
-func (d *Dialog) paper(line string) (_ []seal.Key, err error) {
-	var raw []byte
-	for n := 1; err == nil; {
-		if n == 1 && BeginsSheet(line) {
-			d.UsedHeirs = true
-			key, err := askSheets(line, d.Ask, d.Kits)
-			return []seal.Key{key}, err
-		}
-		part, mistake := ParsePaperLine(n, line)
-		if n == 1 && likeNumber(line) {
-			mistake = new(HeirSheet).Set(1, line)
-		}
-		if mistake != nil {
-			line, err = d.Ask(fmt.Sprintf("✗ %s Again: ", human.Sentence(mistake.Error())))
-		} else if raw, n = append(raw, part...), n+1; n <= PaperLines {
-			line, err = d.Ask(fmt.Sprintf("Line %d: ", n))
-		} else {
-			key, err := seal.KeyFromBytes(raw)
-			return []seal.Key{key}, err
-		}
-	}
-	return nil, err
+// beginsPaper reports whether line is line 1 of a paper key, or number 1 of a sheet.
+func beginsPaper(line string) bool {
+	_, err := ParsePaperLine(1, line)
+	return err == nil || BeginsSheet(line)
 }
 
 // likeNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
@@ -120,113 +181,126 @@ func likeNumber(text string) bool {
 	return text != "" && len(text) < 10 && strings.Trim(text, "0123456789 ") == ""
 }
 
-// askSheets asks for the numbers of two sheets, until they open one of the kits. line is the first number.
-func askSheets(line string, ask func(prompt string) (string, error), kits Kits) (key seal.Key, err error) {
-	if len(kits) == 0 {
-		return key, upstream.WithHint(errors.New("this is a number of a sheet, but no backups here accept sheets"), "Plug in the disk that the sheet describes.")
+// askPaper asks for the rest of the paper key or the sheets. first is the line that the person has typed already.
+func (d *Dialog) askPaper(ctx context.Context, first string) ([]seal.Key, error) {
+	if BeginsSheet(first) {
+		return d.askHeirs(ctx, first)
 	}
-	var sheets [2]HeirSheet
+	return d.askKey(ctx, first)
+}
+
+// askKey asks for the lines of the paper key, until it opens the backups. first is line 1, or "".
+func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
+	q := ask.Question{Title: "Type the key from your recovery sheet", Text: "Capital letters and dashes do not matter."}
+	for n := 1; n <= PaperLines; n++ {
+		check := func(text string) error {
+			_, err := ParsePaperLine(n, text)
+			return toCompare(err)
+		}
+		q.Fields = append(q.Fields, ask.Field{Label: fmt.Sprintf("Line %d", n), Kind: ask.Code, Check: check})
+	}
+
+	var key seal.Key
+	q.Check = func(lines ask.Answer) (err error) {
+		key, err = ParsePaper(strings.Join(lines, "\n"))
+		if err != nil || d.Opens == nil {
+			return err
+		}
+		return d.Opens(key)
+	}
+	if err := d.askFields(ctx, q, first); err != nil {
+		return nil, err
+	}
+	return []seal.Key{key}, nil
+}
+
+// toCompare adds a hint to a typing mistake, which may be nil.
+func toCompare(mistake error) error {
+	if mistake == nil {
+		return nil
+	}
+	return upstream.WithHint(mistake, compare)
+}
+
+// askFields asks q until its checks accept the answer. Unless first is empty, it is the text of the first field. After
+// a mistake in the whole answer, askFields asks for all fields.
+func (d *Dialog) askFields(ctx context.Context, q ask.Question, first string) error {
+	if first != "" {
+		q.Mistake = q.Fields[0].Check(first)
+	}
+
+	if first != "" && q.Mistake == nil {
+		rest, err := ask.Ask(ctx, d.Face, ask.Question{Title: q.Title, Text: q.Text, Fields: q.Fields[1:]})
+		if err != nil {
+			return err
+		}
+		q.Mistake = q.Check(slices.Insert(rest, 0, first))
+		if q.Mistake == nil {
+			return nil
+		}
+	}
+
+	_, err := ask.Ask(ctx, d.Face, q)
+	return err
+}
+
+// askHeirs asks for the numbers of two sheets, until they open the backups. first is number 1 of a sheet, or "".
+func (d *Dialog) askHeirs(ctx context.Context, first string) ([]seal.Key, error) {
+	if err := d.checkKits(); err != nil {
+		return nil, err
+	}
+
 	var mistake error
-	for i, n := 0, 1; ; line = "" {
-		if line == "" {
-			prompt := fmt.Sprintf("%s sheet, number %d: ", []string{"First", "Second"}[i], n)
-			if line, err = ask(again(mistake, prompt)); err != nil {
-				return key, err
-			}
-		}
-		if mistake = sheets[i].Set(n, line); mistake == nil && i == 1 && sheets[0][0] == sheets[1][0] {
-			mistake = ErrSameSheet
-		}
-		if mistake != nil {
-			continue
-		}
-		if n++; n <= SheetNumbers {
-			continue
-		}
-		if n, mistake = 1, kits.Check(sheets[i]); mistake != nil {
-			continue
-		}
-		if i = 1 - i; i == 0 {
-			if key, mistake = kits.Open(sheets[0], sheets[1]); mistake == nil {
-				return key, nil
-			}
-		}
-	}
-}
-
-// password asks for the password until the vault returns the key, or no tries are left. It also accepts the paper key.
-func (d *Dialog) password(ctx context.Context, question string) ([]seal.Key, error) {
-	prompt := fmt.Sprintf("%s (%s left): ", question, tries(d.Recovery.Left()))
 	for {
-		typed, err := d.Password, error(nil)
-		if typed == "" {
-			typed, err = d.AskSecret(prompt)
-		}
-		switch {
-		case err != nil:
-			return nil, err
-		case IsPaperLine(typed):
-			return d.paper(typed)
-		case typed == "":
-			continue
-		}
-		d.Got, err = d.try(ctx, typed)
-		var wrong *client.WrongPassword
-		var away *client.Unreachable
-		switch {
-		case err == nil:
-			return Recovered(d.Got), nil
-		case d.Password != "":
-			return nil, err
-		case errors.As(err, &away) && !away.Retry.IsZero():
-			prompt = "✗ " + human.Sentence(err.Error()) + "\n" +
-				"  Leave this program open, and enter the same password here then. A new start can cost a try.\nPassword: "
-		case errors.As(err, &away):
-			// Ask again, because the same password counts only once here. In a new recovery, it would count again.
-			prompt = fmt.Sprintf("✗ %s Password: ", human.Sentence(err.Error()))
-		case errors.As(err, &wrong) && len(wrong.Missing) > 0:
-			prompt = perhapsWrong(wrong)
-		case errors.As(err, &wrong) && wrong.Left > 0:
-			prompt = fmt.Sprintf("✗ Wrong password. %s left: ", tries(wrong.Left))
-		default:
+		var one, two HeirSheet
+		q := d.sheetQuestion("Type the numbers of the first sheet", &one, HeirSheet{})
+		q.Text = "It does not matter which sheet comes first."
+		q.Mistake = mistake
+		if err := d.askFields(ctx, q, first); err != nil {
 			return nil, err
 		}
+		first = ""
+		if err := d.askFields(ctx, d.sheetQuestion("Type the numbers of the second sheet", &two, one), ""); err != nil {
+			return nil, err
+		}
+
+		key, err := d.Kits.Open(one, two)
+		if err == nil && d.Opens != nil {
+			err = d.Opens(key)
+		}
+		if err == nil {
+			d.UsedHeirs = true
+			return []seal.Key{key}, nil
+		}
+		mistake = err
 	}
 }
 
-// try tries a password. If the vault allows the next try only later, and nobody can enter the password again, try waits
-// and repeats the guess. A new start would make a new guess, and a hostile server can have both counted.
-func (d *Dialog) try(ctx context.Context, password string) (*client.Recovered, error) {
-	left := d.Recovery.Left()
-	for waits := 0; ; waits++ {
-		got, err := d.Recovery.Try(ctx, password)
-		away, ok := errors.AsType[*client.Unreachable](err)
-		slow := ok && !away.Retry.IsZero()
-
-		// Honest servers count a guess after each wait, so more waits cannot help.
-		if !slow || d.Password == "" || waits == left {
-			return got, err
+// sheetQuestion returns a question whose check stores the answer in sheet. other is the sheet that the person has typed
+// before, or zero.
+func (d *Dialog) sheetQuestion(title string, sheet *HeirSheet, other HeirSheet) ask.Question {
+	q := ask.Question{Title: title}
+	for n := 1; n <= SheetNumbers; n++ {
+		check := func(text string) error {
+			var s HeirSheet
+			if err := s.Set(n, text); err != nil {
+				return toCompare(err)
+			}
+			if n == 1 && s[0] == other[0] {
+				return ErrSameSheet
+			}
+			return nil
 		}
-		if err := d.Wait(ctx, away.Retry); err != nil {
-			return nil, err
+		q.Fields = append(q.Fields, ask.Field{Label: fmt.Sprintf("Number %d", n), Kind: ask.Code, Check: check})
+	}
+
+	q.Check = func(numbers ask.Answer) error {
+		for i, text := range numbers {
+			if err := sheet.Set(i+1, text); err != nil {
+				return err
+			}
 		}
+		return d.Kits.Check(*sheet)
 	}
-}
-
-// perhapsWrong returns the prompt after a password that may be right, because one server may lie while others are
-// offline.
-func perhapsWrong(wrong *client.WrongPassword) string {
-	back := wrong.Missing[0] + "'s server is back"
-	if len(wrong.Missing) > 1 {
-		back = "the servers of " + human.And(wrong.Missing) + " are back"
-	}
-	return "✗ Wrong password. " + tries(wrong.Left) + " left.\n" +
-		"  Are you sure of it? Enter it here again when " + back + ". That costs no try.\nPassword: "
-}
-
-func tries(n int) string {
-	if n == 1 {
-		return "1 try"
-	}
-	return fmt.Sprintf("%d tries", n)
+	return q
 }

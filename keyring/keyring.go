@@ -164,8 +164,13 @@ func (r *Ring) EndRecovery() error {
 
 func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
-		if len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal) {
+		other := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)
+		if other && !s.Recovering {
 			return upstream.WithHint(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
+		}
+		if other {
+			// The user has entered the keys of an unfinished recovery, so they are not lost.
+			s.Own = nil
 		}
 		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering}
 		return nil

@@ -141,7 +141,7 @@ func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal
 	}
 	err = upstream.Reword(seal.ErrKey, "this key does not open these backups")
 	if days != nil {
-		err = upstream.WithHint(err, "Look for a paper key from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
+		err = upstream.WithHint(err, "Look for a recovery sheet from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
 	}
 	return target, nil, err
 }

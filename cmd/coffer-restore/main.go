@@ -23,6 +23,7 @@ import (
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
+	"coffer/internal/ask"
 	"coffer/internal/collector"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -36,7 +37,7 @@ func main() {
 	r := restorer{in: bufio.NewScanner(os.Stdin), asks: term.IsTerminal(int(os.Stdin.Fd()))}
 	err := r.run(context.Background())
 	if err != nil {
-		say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+upstream.Hint(err)))
+		sayError(err)
 	}
 	if r.asks { // otherwise, the window may close before the user has read the result
 		_, _ = r.ask("Press Enter to close. ")
@@ -77,7 +78,7 @@ func (r *restorer) run(ctx context.Context) error {
 		return err
 	}
 	say("This disk has backups%s.", public.Profile.Of())
-	keys, err := r.keys(ctx, public, *paper)
+	keys, err := r.keys(ctx, bucket, public, *paper)
 	if err != nil {
 		return err
 	}
@@ -89,9 +90,9 @@ func (r *restorer) run(ctx context.Context) error {
 }
 
 // keys reads the paper key from a file, or asks for a key.
-func (r *restorer) keys(ctx context.Context, public keyring.Public, file string) ([]seal.Key, error) {
+func (r *restorer) keys(ctx context.Context, b upstream.Bucket, public keyring.Public, file string) ([]seal.Key, error) {
 	if file == "" {
-		return (&keyring.Dialog{Public: public, Ask: r.ask, AskSecret: askSecret}).Keys(ctx)
+		return r.askKeys(ctx, b, public)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -99,6 +100,27 @@ func (r *restorer) keys(ctx context.Context, public keyring.Public, file string)
 	}
 	key, err := keyring.ParsePaper(string(text))
 	return []seal.Key{key}, err
+}
+
+// askKeys asks for a key of the backups in b.
+func (r *restorer) askKeys(ctx context.Context, b upstream.Bucket, public keyring.Public) (keys []seal.Key, err error) {
+	d := &keyring.Dialog{Public: public}
+	d.Face = &ask.Terminal{
+		Out:        os.Stdout,
+		ReadLine:   func(_ context.Context, prompt string) (string, error) { return r.ask(prompt) },
+		ReadHidden: func(_ context.Context, prompt string) (string, error) { return askSecret(prompt) },
+		ShowError:  sayError,
+	}
+	d.Opens = func(key seal.Key) error {
+		_, _, err := keyring.Open(ctx, b, key)
+		return err
+	}
+
+	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) (err error) {
+		keys, err = d.Keys(ctx)
+		return err
+	}})
+	return keys, err
 }
 
 // restore writes each backup to TO/MACHINE/PATH.
@@ -228,6 +250,11 @@ func (r *restorer) progress() func(backup.Progress) {
 
 // say writes a line. The names in it come from backups.
 func say(format string, args ...any) { fmt.Println(human.Printable(fmt.Sprintf(format, args...))) }
+
+// sayError writes an error, and what to do about it.
+func sayError(err error) {
+	say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+upstream.Hint(err)))
+}
 
 // ask reads a line.
 func (r *restorer) ask(prompt string) (string, error) {

@@ -238,20 +238,14 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	case f.rewind != "":
 		return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
+	case !f.hasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.asks:
+		return a.finishNewKey(ctx, m)
 	case !f.hasKey() && !m.Ring.State().Outdated():
 		return hint(errors.New("this machine is set up, and has its key"),
 			"To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
 	}
-	public, _ := setup.Look(ctx, m.Settings.Targets[0]) // there are other ways to the key
-	keys, err := a.getKeys(ctx, f, public)
-	if err != nil {
-		return err
-	}
-	key := keys[0]
-	if slices.ContainsFunc(m.Ring.State().Own, key.Equal) {
-		return hint(errors.New("this machine is set up, and has this key already"), "To get files back: coffer restore PATH")
-	}
-	p, err := m.EnterKey(ctx, key)
+
+	key, p, err := a.askOtherKey(ctx, f, m)
 	if err != nil {
 		return err
 	}
@@ -265,6 +259,37 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 	err = errors.Join(unrecorded, incomplete, a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
 	f.password.yes = f.yes
 	return errors.Join(err, a.showCard(ctx, &f.password, m))
+}
+
+// askOtherKey gets a key that this machine does not have, and adds it to the ring. p describes the key.
+func (a *app) askOtherKey(ctx context.Context, f *recoverFlags, m *machine.Machine) (
+	key seal.Key, p keyring.Profile, err error,
+) {
+	var entered bool
+	enter := func(typed seal.Key) (err error) {
+		if slices.ContainsFunc(m.Ring.State().Own, typed.Equal) {
+			err := errors.New("this machine is set up, and has this key already")
+			return hint(err, "To get files back: coffer restore PATH")
+		}
+		key = typed
+		p, err = m.EnterKey(ctx, key)
+		entered = err == nil
+		return err
+	}
+
+	// A target that fails is no error, because there are other ways to the key.
+	public, _ := setup.Look(ctx, m.Settings.Targets[0])
+	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		keys, err := a.getKeys(ctx, f, &keyring.Dialog{Public: public, Opens: enter})
+		if err != nil || entered {
+			return err
+		}
+		return enter(keys[0])
+	}})
+	if err == nil {
+		ask.Settle(ctx)
+	}
+	return key, p, err
 }
 
 // forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.

@@ -11,6 +11,7 @@ import (
 	"coffer"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/keyring"
 )
 
 // app is one run of coffer.
@@ -21,6 +22,9 @@ type app struct {
 	configFile string // --config
 	json       bool   // --json
 	visiting   bool   // this machine is not set up, and the command must change neither it nor a target
+
+	// vaults outlasts Back to the welcome screen, so that the same password costs only one try.
+	vaults keyring.Vaults
 
 	// page is the face of a flow that runs without a terminal. Flows use [app.question], and never look at it.
 	page ask.Face

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -25,7 +25,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// search is the result of [app.searchBackups].
+// search is the state of [app.searchBackups].
 type search struct {
 	*setup.Recovery
 	chosen *history.History // the machine whose backups the user wants
@@ -51,47 +51,75 @@ func (s *search) gaps() []backup.Gap {
 	return gaps
 }
 
-// searchBackups finds the key and all places with backups, and chooses a machine. It takes the answers from f, or asks
-// the user. It is the first part of a recovery, and of a visit.
-func (a *app) searchBackups(ctx context.Context, f *recoverFlags) (*search, error) {
+// searchBackups finds the key and all places with backups, chooses a machine, and then calls use. It takes the answers
+// from f, or asks the user. It is the first part of a recovery, and of a visit. Back ends before use begins.
+func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(context.Context, *search) error) error {
 	stolen, err := parseTheft(f.rewind)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	settings := new(config.User)
-	keys, noted, err := a.findBackups(ctx, f, settings)
-	if err != nil {
-		return nil, err
+
+	var onDisk diskAnswer
+	var found foundBackups
+	var s *search
+	waitForDisk := func(ctx context.Context) error { return a.askDisk(ctx, f, &onDisk) }
+	find := func(ctx context.Context) (err error) {
+		found, err = a.findBackups(ctx, f, onDisk)
+		onDisk.typed = ""
+		return err
 	}
-	if stolen.IsZero() && f.asks {
-		if stolen, err = a.askTheft(ctx); err != nil {
-			return nil, err
+	open := func(ctx context.Context) error {
+		s = &search{stolen: stolen}
+		return a.openBackups(ctx, f, s, found)
+	}
+	choose := func(ctx context.Context) (err error) {
+		s.chosen, err = a.chooseMachine(ctx, s, f)
+		return err
+	}
+
+	// The inner steps have a way back, also after a correct password.
+	openAndChoose := func(ctx context.Context) error { return ask.Steps(ctx, ask.Step{Run: open}, ask.Step{Run: choose}) }
+	finish := func(ctx context.Context) error {
+		ask.Settle(ctx)
+		s.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
+		s.TrustOld = func(last *backup.Snapshot) error { return a.trustOld(ctx, f, s, last) }
+		a.working("Reading your settings")
+		return use(ctx, s)
+	}
+	return ask.Steps(ctx,
+		ask.Step{Name: "Disk", Run: waitForDisk},
+		ask.Step{Name: "Key", Run: find},
+		ask.Step{Name: "Computer", Run: openAndChoose},
+		ask.Step{Name: "Files", Run: finish})
+}
+
+// openBackups asks about a theft, and sets s.Recovery.
+func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found foundBackups) (err error) {
+	if s.stolen.IsZero() && f.asks {
+		if s.stolen, err = a.askTheft(ctx); err != nil {
+			return err
 		}
 	}
 
-	s := &search{stolen: stolen}
-	announced := settings.Targets[0]
-	if !stolen.IsZero() {
-		if err := a.confirmAddresses(ctx, f, s, settings, noted); err != nil {
-			return nil, err
+	settings := &config.User{Targets: slices.Clone(found.places)}
+	if !s.stolen.IsZero() {
+		if err := a.confirmAddresses(ctx, f, s, settings, found.noted); err != nil {
+			return err
 		}
 	}
-	if err := a.openRecovery(ctx, f, s, settings, keys); err != nil {
-		return nil, err
+	if err := a.openRecovery(ctx, f, s, settings, found.keys); err != nil {
+		return err
 	}
+
 	for _, t := range s.Opened() {
-		if !t.SameAddress(announced) {
+		if !t.SameAddress(found.places[0]) {
 			a.note("Found backups on %q, too.", t.Name)
 		}
 	}
 	if !s.stolen.IsZero() {
 		a.note("Backups that were stored after %s are ignored.", shownTime(s.stolen))
 	}
-
-	s.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
-	s.TrustOld = func(last *backup.Snapshot) error { return a.trustOld(ctx, f, s, last) }
-	s.chosen, err = a.chooseMachine(ctx, s, f)
-	return s, err
+	return nil
 }
 
 // openRecovery sets s.Recovery. If no backup is older than the theft, it asks for another time, so that the user need
@@ -99,6 +127,7 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags) (*search, erro
 func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, settings *config.User, keys []seal.Key) (err error) {
 	mayAskAgain := !s.stolen.IsZero() && f.asks && f.rewind == ""
 	for {
+		a.working("Opening your backups")
 		s.Recovery, err = setup.OpenRecovery(ctx, a.configFile, settings, keys, s.stolen)
 		if err != nil && len(s.unconfirmed) > 0 {
 			return errors.Join(doubtedAddress(f, s.unconfirmed[0]), err)
@@ -107,13 +136,8 @@ func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, sett
 			return err
 		}
 
-		a.printError(err)
-		if s.stolen, err = a.askTheft(ctx); err != nil {
+		if s.stolen, err = a.askTheftTime(ctx, err); err != nil {
 			return err
-		}
-		// An empty line must not let the thief's backups in.
-		if s.stolen.IsZero() {
-			return hint(errors.New("nothing was recovered"), "To begin again: "+f.command)
 		}
 	}
 }
@@ -131,8 +155,8 @@ func (a *app) confirmAddresses(ctx context.Context, f *recoverFlags, s *search, 
 		case !f.asks:
 			s.unconfirmed = append(s.unconfirmed, t)
 		default:
-			question := fmt.Sprintf("The thief may have changed the address of your backups. Is %q yours?", cmp.Or(t.URL, t.Path))
-			yours, err := a.sure(ctx, question)
+			yours, err := a.sure(ctx, fmt.Sprintf("Is this address yours?\n"+
+				"Your backups seem to be at %q, but the thief may have changed this address.", cmp.Or(t.URL, t.Path)))
 			if err != nil {
 				return err
 			}
@@ -169,64 +193,102 @@ func parseTheft(text string) (time.Time, error) {
 	return at, nil
 }
 
-// askTheft asks when the user last had the old machine. It returns the zero time if the machine was not stolen.
-func (a *app) askTheft(ctx context.Context) (at time.Time, err error) {
-	err = a.askUntil(ctx, "Was the old machine stolen? Then type the day when you last had it. Otherwise, press Enter: ", func(day string) error {
-		if _, notDay := parseTheft(day + " 12:00"); day != "" && notDay == nil { // the thief may have used it on the same day
-			clock, err := a.ask(ctx, "Until what time? For example 18:00, or Enter for the whole day: ")
-			if err != nil {
-				return err
-			}
-			day += " " + clock
+// askTheft returns the time when the user last had the old machine, or the zero time if it was not stolen.
+func (a *app) askTheft(ctx context.Context) (time.Time, error) {
+	stolen, err := a.sure(ctx, "Was the old computer stolen?\nA thief could have changed your later backups.")
+	if err != nil || !stolen {
+		return time.Time{}, err
+	}
+	return a.askTheftTime(ctx, nil)
+}
+
+// askTheftTime asks when the user last had the old machine. mistake says why the last answer has not worked, or is nil.
+// The result is never zero, because an empty answer must not let the thief's backups in.
+func (a *app) askTheftTime(ctx context.Context, mistake error) (at time.Time, err error) {
+	checkDay := func(day string) error {
+		if day == "" {
+			return errors.New("the day is missing")
 		}
-		at, err = parseTheft(day)
+		_, err := parseTheft(day)
 		return err
+	}
+
+	_, err = a.question(ctx, ask.Question{
+		Title: "When did you last have it?",
+		Text: "coffer ignores all backups that were stored later. The thief may have used it on the same day, so add " +
+			"the time if you know it.",
+		Fields: []ask.Field{
+			{Label: "Day", Example: "yesterday or 3 December", Check: checkDay},
+			{Label: "Time, or nothing for the whole day", Example: "18:00"},
+		},
+		Mistake: mistake,
+		Check: func(answer ask.Answer) (err error) {
+			at, err = parseTheft(strings.TrimSpace(strings.Join(answer, " ")))
+			return err
+		},
 	})
 	return at, err
 }
 
-// findBackups makes all places that it finds the targets in the settings, and returns their keys. The keys open the
-// first target. noted are the places from the vault's note.
+// foundBackups is the result of [app.findBackups].
+type foundBackups struct {
+	places []config.Target
+	noted  []config.Target // the places from the vault's note
+	keys   []seal.Key      // they open the first place
+}
+
+// findBackups returns all places that it finds, and their keys.
 //
 // If the place is clear, it comes before the key, because it may have a card. Otherwise, the key comes first, because a
 // vault also returns the addresses.
-func (a *app) findBackups(ctx context.Context, f *recoverFlags, settings *config.User) (keys []seal.Key, noted []config.Target, err error) {
-	places, err := a.findPlaces(ctx, f)
+func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswer) (found foundBackups, err error) {
+	a.working("Looking for your backups")
+	named := cmp.Or(f.place, onDisk.place)
+	places, err := a.findPlaces(ctx, f, named)
 	if err != nil {
-		return nil, nil, err
+		return found, err
 	}
 
-	var public keyring.Public
-	placeFirst := f.target != "" || (len(places) == 1 && f.password.card == "")
+	d := &keyring.Dialog{Typed: onDisk.typed}
+	onlyDisk := len(places) == 1 && f.password.card == "" && !onDisk.elsewhere
+	placeFirst := f.target != "" || named != nil || onlyDisk
+	var first config.Target
 	if placeFirst {
-		if public, err = a.chooseBackups(ctx, f, settings, places); err != nil {
-			return nil, nil, err
+		if first, d.Public, err = a.chooseBackups(ctx, f, places); err != nil {
+			return found, err
 		}
-		places = settings.Targets
+		places = []config.Target{first}
+		d.Opens = func(key seal.Key) error {
+			_, err := a.lookAt(ctx, first, key)
+			return err
+		}
 	} else {
-		public = lookAtAll(ctx, places)
+		d.Public = lookAtAll(ctx, places)
 	}
 
-	if keys, err = a.getKeys(ctx, f, public); err != nil {
-		return nil, nil, err
+	if found.keys, err = a.getKeys(ctx, f, d); err != nil {
+		return found, err
 	}
-	if noted, err = a.placesOfNote(f, places); err != nil {
-		return nil, nil, err
+	if found.noted, err = a.placesOfNote(f, places); err != nil {
+		return found, err
 	}
-	places = slices.Concat(places, noted)
+	places = slices.Concat(places, found.noted)
 
-	// A wrong key must fail before the next question.
+	// A wrong key must fail before the next question. But the right password is not in vain if only the disk is wrong.
+	a.working("Looking for your backups")
 	if placeFirst {
-		if _, err := a.lookAt(ctx, settings, keys); err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", places[0].Name, err)
-		}
-	} else if _, err := a.chooseBackups(ctx, f, settings, places, keys...); err != nil {
-		return nil, nil, err
+		_, err = a.lookAt(ctx, first, found.keys...)
+	}
+	mayLookOn := d.Got != nil && f.target == "" && f.asks
+	if !placeFirst || err != nil && mayLookOn {
+		first, _, err = a.chooseBackups(ctx, f, places, found.keys...)
+	}
+	if err != nil {
+		return found, err
 	}
 
-	first := settings.Targets[0]
-	settings.Targets = append(settings.Targets, slices.DeleteFunc(places, first.SameAddress)...)
-	return keys, noted, nil
+	found.places = slices.Insert(slices.DeleteFunc(places, first.SameAddress), 0, first)
+	return found, nil
 }
 
 // lookAtAll returns the kits of all places. It also returns their card, unless they have different ones, because a try
@@ -271,88 +333,81 @@ func (a *app) placesOfNote(f *recoverFlags, known []config.Target) ([]config.Tar
 	return noted, nil
 }
 
-// findPlaces returns the place that the flags name, or otherwise the disks with backups.
-func (a *app) findPlaces(ctx context.Context, f *recoverFlags) ([]config.Target, error) {
-	if f.place != nil {
-		return []config.Target{*f.place}, nil
+// findPlaces returns the place that the user or the flags name, or otherwise the disks with backups. named may be nil.
+func (a *app) findPlaces(ctx context.Context, f *recoverFlags, named *config.Target) ([]config.Target, error) {
+	if named != nil {
+		return []config.Target{*named}, nil
 	}
 	if f.target != "" {
 		t, err := a.newTarget(ctx, f.target)
 		return []config.Target{t}, err
 	}
-	disks, closed, err := setup.FindOnDisks()
-	if err != nil || f.password.card != "" || f.paperKey != "" || !a.interactive() {
-		return disks, err
-	}
-
-	for _, folder := range closed {
-		if yours, err := a.yes(ctx, folder+" belongs to another user of this machine. Are these your backups?"); err != nil || yours {
-			return nil, cmp.Or(err, hint(fmt.Errorf("%s must belong to you first", folder), "Type this, then begin again: "+takeOver(folder)))
-		}
-	}
-	if len(disks) > 0 {
-		return disks, nil
-	}
-
-	unmounted, _ := disk.Unmounted(ctx) // without udisks, coffer finds only mounted disks
-	for _, d := range unmounted {
-		yours, err := a.yes(ctx, fmt.Sprintf("The disk %q is not mounted. Look for your backups there?", d.Label))
-		if err == nil && yours {
-			_, err = setup.Mount(ctx, d.UUID)
-		}
-		if err != nil {
-			return nil, err
-		} else if yours {
-			return a.findPlaces(ctx, f)
-		}
-	}
-	a.note("No backup disk found. If you have one, plug it in and start again, or use --target FOLDER.")
-	return nil, nil
+	disks, _, err := setup.FindOnDisks()
+	return disks, err
 }
 
-// chooseBackups finds the first place with backups, and makes it the target in the settings. If there are keys, they
-// must open it. If there is no such place, it asks for another place.
-func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, settings *config.User, places []config.Target, keys ...seal.Key) (none keyring.Public, _ error) {
-	for {
-		var failed error
-		for _, t := range places {
-			settings.Targets = []config.Target{t}
-			public, err := a.lookAt(ctx, settings, keys)
-			if err == nil {
-				a.note("Found backups%s on %q.", public.Profile.Of(), t.Name)
-				return public, nil
-			}
-			failed = cmp.Or(failed, fmt.Errorf("%s: %w", t.Name, err))
+// chooseBackups returns the first place with backups. If there are keys, they must open it. If there is no such place,
+// it asks for another place.
+func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []config.Target, keys ...seal.Key) (
+	chosen config.Target, public keyring.Public, err error,
+) {
+	accept := func(t config.Target) (err error) {
+		if public, err = a.lookAt(ctx, t, keys...); err != nil {
+			return err
 		}
-		if f.target != "" || !f.asks || ctx.Err() != nil {
-			return none, cmp.Or(failed, hint(usagef("where are the backups?"), f.command+" --target PLACE"))
-		}
-		if failed != nil {
-			a.printError(failed)
-		}
-		t, err := a.askTarget(ctx, "Where are your backups?", 0)
-		if err != nil {
-			return none, err
-		}
-		places = []config.Target{t}
+		chosen = t
+		a.note("Found backups%s on %q.", public.Profile.Of(), t.Name)
+		return nil
 	}
+
+	var failed error
+	for _, t := range places {
+		err := accept(t)
+		if err == nil {
+			return chosen, public, nil
+		}
+		failed = cmp.Or(failed, err)
+	}
+	if f.target != "" || !f.asks || ctx.Err() != nil {
+		return chosen, public, cmp.Or(failed, hint(usagef("where are the backups?"), f.command+" --target PLACE"))
+	}
+
+	if failed != nil {
+		a.printError(failed)
+	}
+	err = a.askTargetUntil(ctx, "Where are your backups?", 0, accept)
+	return chosen, public, err
 }
 
-// lookAt calls [setup.Look] for the target in the settings.
-func (a *app) lookAt(ctx context.Context, settings *config.User, keys []seal.Key) (public keyring.Public, err error) {
-	whole, err := settings.Completed(filepath.Dir(a.configFile)) // the files of the access key have relative paths
+// lookAt calls [setup.Look] for a place. The error names the place.
+func (a *app) lookAt(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
+	// The files of the access key have relative paths.
+	whole, err := (&config.User{Targets: []config.Target{place}}).Completed(filepath.Dir(a.configFile))
 	if err != nil {
-		return public, err
+		return keyring.Public{}, fmt.Errorf("%s: %w", place.Name, err)
 	}
+
 	t := whole.Targets[0]
-	switch public, err = setup.Look(ctx, t, keys...); {
+	public, err := setup.Look(ctx, t, keys...)
+	switch {
+	case err == nil:
+		return public, nil
 	case t.URL != "":
-	case errors.Is(err, fs.ErrPermission):
-		err = hint(fmt.Errorf("%s belongs to another user of this machine", t.Dir()), "If these are your backups: "+takeOver(t.Dir()))
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNoStore):
-		err = hint(keyring.ErrNoStore, "Plug the disk in. If it is here, choose the folder of the backups itself: --target FOLDER")
+		err = hint(keyring.ErrNoStore, "Plug the disk in. If it is here, choose the folder of the backups itself.")
+	default:
+		err = explainClosed(t.Dir(), err)
 	}
-	return public, err
+	return public, fmt.Errorf("%s: %w", place.Name, err)
+}
+
+// explainClosed returns a clearer error than err if this user may not read the backups in folder.
+func explainClosed(folder string, err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	err = fmt.Errorf("%s belongs to another user of this machine", folder)
+	return hint(err, "If these are your backups: "+takeOver(folder))
 }
 
 // waitForTry implements [keyring.Dialog.Wait].
@@ -367,27 +422,31 @@ func (a *app) waitForTry(ctx context.Context, until time.Time) error {
 	}
 }
 
-// getKeys reads a key from the files that f names, or asks for it. public describes the backups that are known.
-func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Public) (keys []seal.Key, err error) {
+// getKeys reads a key from the files that f names, or asks for it. The caller sets Public, Typed and Opens of d.
+func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *keyring.Dialog) (keys []seal.Key, err error) {
 	if f.paperKey != "" && (f.paperKey != "-" || !a.interactive()) {
 		key, err := a.readPaperKey(f.paperKey)
 		return []seal.Key{key}, err
 	}
 
-	d := &keyring.Dialog{
-		Public: keyring.Public{Kits: public.Kits}, Tries: filepath.Join(filepath.Dir(a.configFile), "tries"),
-		Ask:       func(prompt string) (string, error) { return a.ask(ctx, prompt) },
-		AskSecret: func(prompt string) (string, error) { return a.password(ctx, "", prompt) },
-		Wait:      a.waitForTry,
+	if a.vaults == nil {
+		a.vaults = make(keyring.Vaults)
 	}
-	if a.visiting {
-		d.Tries = ""
+	d.Vaults = a.vaults
+	d.Face = a.face()
+	d.Wait = a.waitForTry
+	if !a.visiting {
+		d.Tries = filepath.Join(filepath.Dir(a.configFile), "tries")
 	}
-	if err := a.findVault(ctx, f, d, public.Card); err != nil {
+
+	if err := a.findVault(ctx, f, d); err != nil {
 		return nil, err
 	}
 	if d.Recovery == nil && !a.interactive() {
 		return nil, hint(usagef("what opens the backups?"), f.command+" --paper-key FILE, or --card FILE --password-file FILE")
+	}
+	if f.password.file == "" && !a.interactive() {
+		return nil, usagef("missing --password-file")
 	}
 	if f.password.file != "" {
 		if d.Password, err = a.readSecret(f.password.file); err != nil {
@@ -397,7 +456,11 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Publi
 		}
 	}
 
-	keys, err = d.Keys(ctx)
+	if d.Recovery != nil {
+		keys, err = d.AskPassword(ctx)
+	} else {
+		keys, err = d.Keys(ctx)
+	}
 	f.password.recovery = d.Recovery
 	f.password.got = d.Got
 	f.usedHeirs = d.UsedHeirs
@@ -410,8 +473,8 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, public keyring.Publi
 	return keys, err
 }
 
-// findVault lets d use the card that f names, or otherwise the card on the disk, which may be nil or old.
-func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog, onDisk *client.Card) error {
+// findVault lets d use the card that f names. If f names only a password, d uses the card on the disk, which may be old.
+func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog) error {
 	if f.password.card != "" {
 		line, err := a.readSecret(f.password.card)
 		card, mistake := client.ParseCard(line)
@@ -420,55 +483,78 @@ func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog,
 		}
 		return d.UseCard(ctx, card)
 	}
-	if onDisk == nil || f.paperKey != "" || (f.password.file == "" && !a.interactive()) {
+
+	if d.Card == nil || f.paperKey != "" || f.password.file == "" {
 		return nil
 	}
-	err := d.UseCard(ctx, *onDisk)
-	if err == nil {
-		return nil
-	}
-	err = fmt.Errorf("the card on the disk does not work: %w", err)
-	if f.password.file != "" {
+	if err := d.UseCard(ctx, *d.Card); err != nil {
+		err = fmt.Errorf("the card on the disk does not work: %w", err)
 		return hint(err, "Use your own card, or the paper key: "+f.command+" --card FILE")
 	}
-	a.printError(hint(err, "Use your own card, or the paper key."))
 	return nil
 }
 
 // chooseMachine asks which machine's backups the user wants, if there are several.
 func (a *app) chooseMachine(ctx context.Context, s *search, f *recoverFlags) (*history.History, error) {
 	var named []*history.History
-	var names, described []string
+	var names []string
 	for _, h := range s.Machines {
 		names = append(names, h.Name)
 		if f.from == "" || f.from == h.Host || f.from == h.Name {
-			files, bytes, last := h.Newest()
 			named = append(named, h)
-			described = append(described, fmt.Sprintf("%s, last saved %s: %s (%s) in %s", h.Name, shownTime(last), human.Count(files, "file"), human.Size(bytes), strings.Join(h.Sources(), ", ")))
-			if h.OldKey { // a thief with this key can invent a machine
-				described[len(described)-1] += " (only with an older key)"
-			}
 		}
 	}
+	if len(named) == 0 {
+		return nil, hint(usagef("there are no backups of %q", f.from), "There are backups of "+strings.Join(names, ", ")+".")
+	}
+	if len(named) == 1 {
+		return named[0], nil
+	}
 
-	question := "Which machine does this one replace?"
+	var choices []ask.Choice
+	var described []string
+	for _, h := range named {
+		c := machineChoice(h)
+		choices = append(choices, c)
+		text := c.Name + ", " + c.Detail
+		if c.Warning != "" {
+			text += " (" + c.Warning + ")"
+		}
+		described = append(described, text)
+	}
+
+	question := "Which computer does this one replace?"
 	choice := "! This machine replaces %s, and not %s."
 	if a.visiting {
-		question = "Which machine's backups do you want?"
+		question = "Which computer's backups do you want?"
 		choice = "! These are the backups of %s, and not of %s."
 	}
-	switch {
-	case len(named) == 0:
-		return nil, hint(usagef("there are no backups of %q", f.from), "There are backups of "+strings.Join(names, ", ")+".")
-	case len(named) == 1:
-		return named[0], nil
-	case !f.asks:
+	if !f.asks {
 		a.note(choice, described[0], strings.Join(described[1:], ", nor "))
 		s.doubts = append(s.doubts, rivalGaps(named[0], named[1:])...)
 		return named[0], nil
 	}
-	n, err := a.choose(ctx, question, described...)
-	return named[n], err
+
+	value, err := a.pick(ctx, question, "", choices...)
+	if err != nil {
+		return nil, err
+	}
+	return named[slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Value == value })], nil
+}
+
+// machineChoice describes the backups of a machine. Its value contains the ID of the last one, because a thief can give
+// two machines the same name.
+func machineChoice(h *history.History) ask.Choice {
+	files, bytes, last := h.Newest()
+	c := ask.Choice{Value: h.Name + " " + h.Backups[len(h.Backups)-1].ID, Name: h.Name, Icon: "computer"}
+	c.Detail = fmt.Sprintf("last saved %s: %s (%s) in %s",
+		shownTime(last), human.Count(files, "file"), human.Size(bytes), strings.Join(h.Sources(), ", "))
+
+	// A thief with this key can invent a machine.
+	if h.OldKey {
+		c.Warning = "only with an older key"
+	}
+	return c
 }
 
 // rivalGaps returns a gap for each of the other machines that may have newer files than chosen.
@@ -500,10 +586,18 @@ func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last,
 		})
 		return false, nil
 	}
-	n, err := a.choose(ctx, fmt.Sprintf("There are two newest backups of %q:", last.Host),
-		fmt.Sprintf("%s, %s in %s", shownTime(last.Time), human.Size(last.Stats.Bytes), last.Source),
-		fmt.Sprintf("%s, %s in %s, with an older key. Choose it only if you still used this machine at that time.", shownTime(later.Time), human.Size(later.Stats.Bytes), later.Source))
-	return n == 1, err
+
+	describe := func(value string, b *backup.Snapshot) ask.Choice {
+		detail := human.Size(b.Stats.Bytes) + " in " + b.Source
+		return ask.Choice{Value: value, Name: "The backup from " + shownTime(b.Time), Detail: detail, Icon: "computer"}
+	}
+	doubtful := describe("older key", later)
+	doubtful.Warning = "with an older key"
+
+	value, err := a.pick(ctx, fmt.Sprintf("There are two newest backups of %q. Which one is yours?", last.Host),
+		"Choose the backup with the older key only if you still used this computer at that time.",
+		describe("newest key", last), doubtful)
+	return value == doubtful.Value, err
 }
 
 // trustOld warns that the last backup has an older key than the user has entered, and asks whether to use it.
@@ -518,8 +612,7 @@ func (a *app) trustOld(ctx context.Context, f *recoverFlags, s *search, last *ba
 		return nil
 	}
 
-	a.note("! %s\n  %s", doubt.Text, doubt.Hint)
-	if sure, err := a.sure(ctx, "Is it yours?"); sure || err != nil {
+	if sure, err := a.sure(ctx, "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint); sure || err != nil {
 		return err
 	}
 	return hint(errors.New("nothing was recovered"), "Name a time when only you had the old key: "+f.command+" --rewind TIME")

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"coffer/backup/report"
+	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -73,31 +76,69 @@ func (a *app) offerVisit(command string) error {
 }
 
 // visit calls do with a machine that reads the backups which f and the user name.
-func (a *app) visit(ctx context.Context, f *recoverFlags, do func(*machine.Machine) error) (err error) {
+func (a *app) visit(ctx context.Context, f *recoverFlags, do func(*machine.Machine) error) error {
+	m, err := a.beginVisit(ctx, f)
+	if err != nil {
+		return err
+	}
+
+	err = do(m)
+	if failed := endVisit(m); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return err
+}
+
+// lookOnly is the flow "Only look at my backups". It returns a machine that only reads. Call [endVisit] afterwards.
+func (a *app) lookOnly(ctx context.Context) (*machine.Machine, error) {
+	m, err := a.beginVisit(ctx, &recoverFlags{command: "coffer web"})
+	if err != nil || len(m.Visit.Gaps) == 0 {
+		return m, err
+	}
+
+	// The page of the backups replaces all lines that the flow has told, so the gaps get a screen of their own.
+	var lines []string
+	for _, g := range report.Distinct(m.Visit.Gaps) {
+		lines = append(lines, strings.TrimSpace(g.Text+" "+g.Hint))
+	}
+	q := ask.Question{Title: "Some files may be missing or old", Text: strings.Join(lines, "\n"), Button: "Show my backups"}
+	if _, err := a.question(ctx, q); err != nil {
+		return nil, errors.Join(err, endVisit(m))
+	}
+	return m, nil
+}
+
+// beginVisit returns a machine that reads the backups which f and the user name. Call [endVisit] afterwards.
+func (a *app) beginVisit(ctx context.Context, f *recoverFlags) (m *machine.Machine, err error) {
 	a.visiting = true
 	f.asks = a.interactive()
-	s, err := a.searchBackups(ctx, f)
-	if err != nil {
-		return err
-	}
-
-	dir, err := os.MkdirTemp("", "coffer-visit-")
-	if err != nil {
-		return fmt.Errorf("making a temporary folder: %w", err)
-	}
-	defer func() {
-		if failed := os.RemoveAll(dir); failed != nil {
-			err = errors.Join(err, fmt.Errorf("removing the temporary folder: %w", failed))
+	err = a.searchBackups(ctx, f, func(ctx context.Context, s *search) error {
+		dir, err := os.MkdirTemp("", "coffer-visit-")
+		if err != nil {
+			return fmt.Errorf("making a temporary folder: %w", err)
 		}
-	}()
+		if m, err = s.Visit(ctx, s.chosen, dir); err != nil {
+			return errors.Join(err, os.RemoveAll(dir))
+		}
 
-	m, err := s.Visit(ctx, s.chosen, dir)
+		m.Visit.Gaps = s.gaps()
+		m.Visit.Flags = f.repeat()
+		return nil
+	})
 	if err != nil {
-		return err
+		// After Back, the user may choose a recovery instead.
+		a.visiting = false
+		return nil, err
 	}
-	m.Visit.Gaps = s.gaps()
-	m.Visit.Flags = f.repeat()
-	return do(m)
+	return m, nil
+}
+
+// endVisit removes the temporary folder of a visit.
+func endVisit(m *machine.Machine) error {
+	if err := os.RemoveAll(m.Settings.StateDir); err != nil {
+		return fmt.Errorf("removing the temporary folder: %w", err)
+	}
+	return nil
 }
 
 // repeat returns the flags that the user has given to open the backups. Each begins with a space.

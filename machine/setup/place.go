@@ -181,17 +181,30 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 	return t, err
 }
 
-// FindOnDisks lists the targets on the external disks. closed lists folders with backups that this user may not read,
-// for example because they belong to the user of a lost machine.
-func FindOnDisks() (found []config.Target, closed []string, err error) {
+// Closed is a folder on a disk that this user may not read, for example because it belongs to the user of a lost machine.
+type Closed struct {
+	disk.Disk
+	Folder string // the folder for backups, or the top of the disk if that is closed, too
+}
+
+// FindOnDisks lists the targets on the external disks, and the closed folders that may contain targets.
+func FindOnDisks() (found []config.Target, closed []Closed, err error) {
 	disks, err := disk.List()
 	for _, d := range disks {
-		folder := filepath.Join(d.Path, targetFolder)
-		if d.External && errors.Is(readable(folder), fs.ErrPermission) {
-			closed = append(closed, folder)
+		// A desktop mounts the disks of another user in a folder that only that user may enter.
+		if !d.External || !disk.Exists(d.Path) {
 			continue
 		}
-		if !d.External || !machine.HasBackups(d.Path) && !machine.HasBackups(folder) {
+
+		folder := filepath.Join(d.Path, targetFolder)
+		if errors.Is(readable(folder), fs.ErrPermission) {
+			if !disk.Exists(folder) {
+				folder = d.Path
+			}
+			closed = append(closed, Closed{Disk: d, Folder: folder})
+			continue
+		}
+		if !machine.HasBackups(d.Path) && !machine.HasBackups(folder) {
 			continue
 		}
 		t, err := NewTarget(d.Path)

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/keyring"
+	"coffer/machine/setup"
+)
+
+// diskAnswer is what the user has said about the disk with the backups. The zero value means that it is plugged in.
+type diskAnswer struct {
+	asked     bool
+	elsewhere bool           // the disks that are plugged in may not have the backups
+	place     *config.Target // a typed path or address
+	typed     string         // see [keyring.Dialog.Typed]
+}
+
+// The answers to the question for the disk. A prefix is followed by a name, a UUID, a folder or a typed line.
+const (
+	foundPrefix     = "found:"
+	unmountedPrefix = "unmounted:"
+	closedPrefix    = "closed:"
+	keyPrefix       = "key:"
+	notOnDisk       = "elsewhere"
+)
+
+// askDisk waits for a disk with backups that this user may read, unless there is one, or the flags make it unnecessary.
+// It chooses no disk, because a recovery opens all of them.
+func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) error {
+	if f.place != nil || f.target != "" || f.password.card != "" || f.paperKey != "" || !a.interactive() {
+		return nil
+	}
+	found, closed, err := setup.FindOnDisks()
+	if err != nil {
+		return err
+	}
+	if len(found) > 0 && len(closed) == 0 && !got.asked {
+		return nil
+	}
+
+	var closedFolder string
+	q := ask.Question{
+		Title:    "Which disk has your backups?",
+		Choices:  func() []ask.Choice { return listBackupDisks(ctx) },
+		Shortcut: typedAtDisks,
+	}
+	q.Check = func(answer ask.Answer) (err error) {
+		*got = diskAnswer{asked: true, elsewhere: answer[0] == notOnDisk}
+		closedFolder = ""
+
+		kind, rest, _ := strings.Cut(answer[0], ":")
+		switch kind + ":" {
+		case keyPrefix:
+			got.typed = rest
+		case closedPrefix:
+			closedFolder = rest
+		case unmountedPrefix:
+			closedFolder, err = mountBackups(ctx, rest)
+		case typedPrefix:
+			got.place = new(config.Target)
+			*got.place, err = answeredTarget(rest)
+		}
+		return err
+	}
+	if _, err := a.question(ctx, q); err != nil {
+		return err
+	}
+
+	switch {
+	case closedFolder != "":
+		return a.askTakeOver(ctx, closedFolder)
+	case got.place != nil && isBucket(*got.place):
+		return a.askKeys(ctx, *got.place, func(t config.Target) error {
+			got.place = &t
+			return nil
+		})
+	}
+	return nil
+}
+
+// typedAtDisks accepts a path, an address, or the beginning of a key instead of a disk. A card has no slash.
+func typedAtDisks(line string) (value string, ok bool) {
+	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
+		return typedPrefix + line, true
+	}
+	return keyPrefix + line, keyring.MayBeginKey(line)
+}
+
+// listBackupDisks returns the disks that are plugged in now, and that may have backups.
+func listBackupDisks(ctx context.Context) (all []ask.Choice) {
+	add := func(value, name, detail string) {
+		all = append(all, ask.Choice{Value: value, Name: name, Detail: detail, Icon: "disk"})
+	}
+
+	found, closed, err := setup.FindOnDisks()
+	for _, t := range found {
+		add(foundPrefix+t.Disk, t.Name, "It has backups.")
+	}
+	for _, c := range closed {
+		add(closedPrefix+c.Folder, c.Label, "It belongs to another user.")
+	}
+
+	// Without udisks, coffer finds only mounted disks.
+	unmounted, _ := disk.Unmounted(ctx)
+	for _, d := range unmounted {
+		add(unmountedPrefix+d.UUID, d.Label, "coffer has not looked at it yet.")
+	}
+
+	if len(found) == 0 || err != nil {
+		add("", "Plug in your backup disk", "It appears here by itself.")
+	}
+	if err != nil {
+		all[len(all)-1].Warning = human.Sentence("coffer cannot list all disks: " + err.Error())
+	}
+	return append(all, ask.Choice{Value: notOnDisk, Name: "My backups are somewhere else", Icon: "cloud", Rare: true})
+}
+
+// mountBackups mounts a disk, which must have backups. If this user may not read them, it returns their folder.
+func mountBackups(ctx context.Context, uuid string) (closedFolder string, err error) {
+	d, err := setup.Mount(ctx, uuid)
+	if err != nil {
+		return "", err
+	}
+	found, closed, err := setup.FindOnDisks()
+	if err != nil {
+		return "", err
+	}
+
+	if i := slices.IndexFunc(closed, func(c setup.Closed) bool { return c.UUID == d.UUID }); i >= 0 {
+		return closed[i].Folder, nil
+	}
+	if !slices.ContainsFunc(found, func(t config.Target) bool { return t.Disk == d.UUID }) {
+		return "", hint(fmt.Errorf("%q has no backups", d.Label), "Plug in another disk.")
+	}
+	return "", nil
+}
+
+// askTakeOver helps the user to become the owner of a folder on a disk, and returns when she may read it. On a new
+// computer, the same person often has another user ID.
+func (a *app) askTakeOver(ctx context.Context, folder string) error {
+	byHand := ask.Choice{Value: "done", Name: "I have changed the owner myself", Detail: "The command is: " + takeOver(folder)}
+	choices := []ask.Choice{byHand}
+	if _, err := exec.LookPath("pkexec"); err == nil && hasDesktop() {
+		choices = slices.Insert(choices, 0, ask.Choice{
+			Value:  "take",
+			Name:   "Make them mine",
+			Detail: "This computer will ask for the password of an administrator.",
+			Icon:   "locked",
+		})
+	}
+
+	_, err := a.question(ctx, ask.Question{
+		Title: "The backups belong to another user",
+		Text: fmt.Sprintf("This often happens on a new computer. To open them, you must become the owner of all files in "+
+			"%s. Do not go on if another computer still makes backups to this disk, because it could no longer do so.", folder),
+		Choices: ask.Among(choices...),
+		Check: func(answer ask.Answer) error {
+			if answer[0] != byHand.Value {
+				a.working("Changing the owner of the backups")
+				if err := chownAsRoot(ctx, folder); err != nil {
+					return hint(err, "Try again, or ask somebody to type this command: "+takeOver(folder))
+				}
+			}
+			_, err := os.ReadDir(folder)
+			return explainClosed(folder, err)
+		},
+	})
+	return err
+}
+
+// chownAsRoot gives all files in folder to this user. polkit asks for the permission in a window of its own. With -P,
+// chown follows no link, so the disk cannot lead it to other files.
+func chownAsRoot(ctx context.Context, folder string) error {
+	owner := strconv.Itoa(os.Getuid())
+	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent", "chown", "-hRP", "--", owner, folder)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		reason, _, _ := bytes.Cut(out, []byte("\n"))
+		return fmt.Errorf("changing the owner of %s: %w. %s", folder, err, reason)
+	}
+	return nil
+}

@@ -1,0 +1,192 @@
+package keyring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"coffer/internal/ask"
+	"coffer/internal/human"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/vault/client"
+)
+
+// Vaults contains the recovery for each card that a person has used. The same password costs only one try within one
+// recovery, so the recovery must outlast Back. The keys of the map have no address.
+type Vaults map[client.Card]*client.Recovery
+
+// UseCard finds the vault of a card for [Dialog.AskPassword]. It costs no try.
+func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
+	if d.Vaults == nil {
+		d.Vaults = make(Vaults)
+	}
+
+	code := client.Card{Code: card.Code}
+	if d.Vaults[code] == nil {
+		d.working("Calling the servers on your card")
+		found, err := client.Find(ctx, card)
+		switch {
+		case errors.Is(err, client.ErrCard):
+			// Another server may have the address now, for example the new server of the same person.
+			return upstream.WithHint(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+		case errors.Is(err, client.ErrOldCard):
+			return upstream.WithHint(err, "Use the newer card, or your recovery sheet. No try was counted.")
+		case err != nil:
+			return err
+		}
+		d.Vaults[code] = found
+	}
+
+	d.Recovery = d.Vaults[code]
+	if d.Tries == "" {
+		return nil
+	}
+	return d.Recovery.Remember(d.Tries)
+}
+
+func (d *Dialog) working(what string) { d.Face.Progress(what, 0, 0) }
+
+// askCard asks for a card, until it finds the vault.
+func (d *Dialog) askCard(ctx context.Context) error {
+	checkCode := func(code string) error {
+		_, err := client.ParseCard("localhost " + code)
+		return toCompare(err)
+	}
+
+	_, err := ask.Ask(ctx, d.Face, ask.Question{
+		Title: "Type what is on your card",
+		Text:  "One address is enough. If the card has several, it is safer to type them all, with commas between them.",
+		Fields: []ask.Field{
+			{Label: "Code", Kind: ask.Code, Check: checkCode},
+			{Label: "Address", Example: "anna.example.org"},
+		},
+		Check: func(answer ask.Answer) error {
+			addresses := strings.Fields(strings.ReplaceAll(answer[1], ",", " "))
+			card, err := client.ParseCard(strings.Join(addresses, ",") + " " + answer[0])
+			if err != nil {
+				return toCompare(err)
+			}
+			return d.UseCard(ctx, card)
+		},
+	})
+	return err
+}
+
+// AskPassword asks for the password until the vault returns the key, or no tries are left. It also accepts the
+// beginning of a paper key or a sheet, which costs no try. Call [Dialog.UseCard] first. The older keys follow the key.
+func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
+	if d.Password != "" {
+		return d.tryAndWait(ctx)
+	}
+
+	var mistake error
+	for {
+		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.Left()))
+		answer, err := ask.Ask(ctx, d.Face, ask.Question{
+			Title:   "Type your password",
+			Fields:  []ask.Field{{Label: label, Kind: ask.Hidden, Check: d.checkPassword}},
+			Mistake: mistake,
+		})
+		if err != nil {
+			return nil, err
+		}
+		if IsPaperLine(answer[0]) {
+			return d.askPaper(ctx, answer[0])
+		}
+
+		keys, err := d.try(ctx, answer[0])
+		mistake = explainTry(err)
+		if mistake == nil {
+			return keys, err
+		}
+	}
+}
+
+// checkPassword returns an error for a text that must not become a try, unless it begins a paper that can work.
+func (d *Dialog) checkPassword(text string) error {
+	switch {
+	case strings.TrimSpace(text) == "":
+		return errors.New("the password is empty. No try was counted")
+	case BeginsSheet(text):
+		return d.checkKits()
+	case IsPaperLine(text):
+		return nil
+	}
+
+	if _, err := client.NormalizePassword(text); err != nil {
+		return upstream.WithHint(err, "No try was counted.")
+	}
+	return nil
+}
+
+// try tries a password. If ctx ends meanwhile, try still waits for the vault, which has its own time limits. Otherwise,
+// a right password would count as a wrong one.
+func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	d.working("Trying the password")
+	got, err := d.Recovery.Try(context.WithoutCancel(ctx), password)
+	if err != nil {
+		return nil, err
+	}
+
+	ask.Settle(ctx)
+	d.Got = got
+	return Recovered(got), nil
+}
+
+// tryAndWait tries d.Password. If the vault allows the next try only later, it waits and repeats the guess. A new start
+// would make a new guess, and a hostile server can have both counted.
+func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
+	left := d.Recovery.Left()
+	for waits := 0; ; waits++ {
+		keys, err := d.try(ctx, d.Password)
+		away, ok := errors.AsType[*client.Unreachable](err)
+		slow := ok && !away.Retry.IsZero()
+
+		// Honest servers count a guess after each wait, so more waits cannot help.
+		if !slow || waits == left {
+			return keys, err
+		}
+		if err := d.Wait(ctx, away.Retry); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// explainTry returns the mistake to show with the next question for the password. It returns nil if err is nil, or if
+// another password cannot help.
+func explainTry(err error) error {
+	// The same password counts only once in this recovery. In a new one, it would count again.
+	if _, away := errors.AsType[*client.Unreachable](err); away {
+		return upstream.WithHint(err, "Leave this program open, and enter the same password here later. "+
+			"A new start can cost a try.")
+	}
+
+	wrong, ok := errors.AsType[*client.WrongPassword](err)
+	if !ok || wrong.Left <= 0 && len(wrong.Missing) == 0 {
+		return nil
+	}
+	mistake := fmt.Errorf("wrong password. %s left", tries(wrong.Left))
+	if len(wrong.Missing) == 0 {
+		return mistake
+	}
+
+	// The password may be right, because one server may lie while others are offline.
+	back := wrong.Missing[0] + "'s server is back"
+	if len(wrong.Missing) > 1 {
+		back = "the servers of " + human.And(wrong.Missing) + " are back"
+	}
+	return upstream.WithHint(mistake, "Are you sure of it? Enter it here again when "+back+". That costs no try.")
+}
+
+func tries(n int) string {
+	if n == 1 {
+		return "1 try"
+	}
+	return fmt.Sprintf("%d tries", n)
+}
