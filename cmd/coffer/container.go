@@ -357,7 +357,7 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 		all = append(all, t)
 
 		// A target that does not answer is an error. Otherwise, the container might begin again, and show an empty bucket.
-		_, err = a.lookAt(ctx, &config.User{Targets: []config.Target{t}}, []seal.Key{c.key})
+		_, err = a.lookAt(ctx, t, c.key)
 		switch {
 		case err == nil:
 			used = append(used, t)

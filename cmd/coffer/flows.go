@@ -58,7 +58,7 @@ func flows(configFile string) []ask.Offer {
 		},
 		{
 			Command: "recover",
-			Button:  "Enter the new key",
+			Button:  "Go on with the new key",
 			Flow:    flowOf(configFile, (*app).enterKeyFlow),
 		},
 	}

@@ -259,7 +259,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 		}
 		places = []config.Target{first}
 		d.Opens = func(key seal.Key) error {
-			_, err := a.lookAt(ctx, first, key)
+			_, err := a.lookAtNamed(ctx, first, key)
 			return err
 		}
 	} else {
@@ -277,7 +277,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	// A wrong key must fail before the next question. But the right password is not in vain if only the disk is wrong.
 	a.working("Looking for your backups")
 	if placeFirst {
-		_, err = a.lookAt(ctx, first, found.keys...)
+		_, err = a.lookAtNamed(ctx, first, found.keys...)
 	}
 	mayLookOn := d.Got != nil && f.target == "" && f.asks
 	if !placeFirst || err != nil && mayLookOn {
@@ -352,7 +352,7 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 	chosen config.Target, public keyring.Public, err error,
 ) {
 	accept := func(t config.Target) (err error) {
-		if public, err = a.lookAt(ctx, t, keys...); err != nil {
+		if public, err = a.lookAtNamed(ctx, t, keys...); err != nil {
 			return err
 		}
 		chosen = t
@@ -379,26 +379,33 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 	return chosen, public, err
 }
 
-// lookAt calls [setup.Look] for a place. The error names the place.
+// lookAtNamed is like [app.lookAt], but the error names the place.
+func (a *app) lookAtNamed(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
+	public, err := a.lookAt(ctx, place, keys...)
+	if err != nil {
+		return public, fmt.Errorf("%s: %w", place.Name, err)
+	}
+	return public, nil
+}
+
+// lookAt calls [setup.Look] for a place.
 func (a *app) lookAt(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
 	whole, err := (&config.User{Targets: []config.Target{place}}).Completed(filepath.Dir(a.configFile))
 	if err != nil {
-		return keyring.Public{}, fmt.Errorf("%s: %w", place.Name, err)
+		return keyring.Public{}, err
 	}
 
 	t := whole.Targets[0]
 	public, err := setup.Look(ctx, t, keys...)
 	switch {
-	case err == nil:
-		return public, nil
 	case t.URL != "":
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNoStore):
 		err = hint(keyring.ErrNoStore, "Plug the disk in. If it is here, choose the folder of the backups itself.")
 	default:
 		err = explainClosed(t.Dir(), err)
 	}
-	return public, fmt.Errorf("%s: %w", place.Name, err)
+	return public, err
 }
 
 // explainClosed returns a clearer error than err if this user may not read the backups in folder.

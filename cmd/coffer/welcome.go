@@ -10,7 +10,6 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/machine"
 	"coffer/service"
 )
 
@@ -95,20 +94,21 @@ type visitPage struct {
 
 // begin asks for the backups, and starts to serve them. Then it returns [ask.ErrLeave].
 func (v *visitPage) begin(ctx context.Context, a *app) error {
-	// After Back, the flow may continue with a setup, which must not be a visit.
-	visitor := *a
+	m, err := a.lookOnly(ctx)
+	if err != nil {
+		return err
+	}
 
 	served := make(chan struct{})
 	failed := make(chan error, 1)
-	serve := func(m *machine.Machine) error {
-		return service.ServeVisit(v.ctx, m, service.IdleLimit, func(links service.Links) error {
-			v.links.Store(&links)
-			close(served)
-			return nil
-		})
+	show := func(links service.Links) error {
+		v.links.Store(&links)
+		close(served)
+		return nil
 	}
 	v.serving.Go(func() error {
-		err := visitor.visit(ctx, &recoverFlags{command: "coffer web"}, serve)
+		err := service.ServeVisit(v.ctx, m, service.IdleLimit, show)
+		err = errors.Join(err, endVisit(m))
 		if v.links.Load() != nil {
 			return err
 		}

@@ -166,7 +166,8 @@ func (f *findings) room() {
 func Keys(m *machine.Machine) []machine.Finding {
 	f, ring := &findings{Machine: m}, m.Ring.State()
 	if len(ring.Next) > 0 {
-		f.Warn("next key", "To finish, or to keep the old key: coffer key replace", "the new key is not in use yet, so the old one still opens new backups")
+		f.Warn("next key", "To finish: coffer recover. To keep the old key: coffer key replace",
+			"the new key is not in use yet, so the old one still opens new backups")
 	}
 	if n := ring.Newer; ring.Outdated() {
 		f.Warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
