@@ -21,6 +21,10 @@ func TestAttacksInFirefox(t *testing.T) {
 
 func TestWizardInFirefox(t *testing.T) { testWizard(t, newFirefox(t)) }
 
+func TestSetupAndRecoveryInFirefox(t *testing.T) {
+	testSetupAndRecovery(t, func() fullBrowser { return newFirefox(t) })
+}
+
 func newFirefox(t *testing.T) firefox {
 	tab := testfirefox.Start(t)
 	testfiles.Must(t, tab.Resize(960, 800))

@@ -160,7 +160,7 @@ func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, dra
 	case form.Has("open") && (dir == "" || filepath.IsAbs(dir)):
 		enter(dir)
 		return nil, d, nil
-	case form.Has("make"):
+	case form.Has("make") || form.Get("name") != "":
 		dir, err := makeFolder(d.folder, strings.TrimSpace(form.Get("name")))
 		if err == nil {
 			enter(dir)

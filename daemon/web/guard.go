@@ -34,6 +34,9 @@ func (a *access) protect(views http.Handler) http.Handler {
 	mux.HandleFunc("GET /login", func(rw http.ResponseWriter, _ *http.Request) { showLogin(rw, http.StatusOK, nil) })
 	mux.HandleFunc("POST /login", a.signIn)
 	mux.Handle("GET /assets/", http.FileServerFS(files))
+
+	// Browsers ask for this when they show a PDF file.
+	mux.Handle("GET /favicon.ico", http.RedirectHandler("/assets/icon.svg", http.StatusSeeOther))
 	mux.Handle("/", a.inSession(views))
 	return a.guard(mux)
 }

@@ -1,15 +1,19 @@
 package web
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
+	"image/png"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"codeberg.org/go-pdf/fpdf"
 	"github.com/chromedp/chromedp"
 	"go.uber.org/zap"
 
@@ -48,18 +52,31 @@ func (b *tab) inspect(name string, check func()) {
 	}
 }
 
-// The viewer is an extension of Chromium in a frame of its own.
+// The viewer is an extension of Chromium, so only a picture shows its content: white paper on a dark ground.
 func (b *tab) showsPaper() {
 	b.t.Helper()
 	b.wait(`document.contentType === "application/pdf"`)
 	testuser.Retry(b.t, "the viewer", func() error {
-		targets, err := chromedp.Targets(b.ctx)
-		for _, target := range targets {
-			if strings.HasPrefix(target.URL, "chrome-extension://mhjfbmdgcfjbbpaeojofohoefgiehjai") {
-				return nil
+		shot, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+		if err != nil {
+			return err
+		}
+		picture, err := png.Decode(bytes.NewReader(shot))
+		if err != nil {
+			return err
+		}
+
+		var paper int
+		size := picture.Bounds().Size()
+		for x := range size.X {
+			if red, _, _, _ := picture.At(x, size.Y*3/4).RGBA(); red == 0xffff {
+				paper++
 			}
 		}
-		return errors.Join(errors.New("it is not there"), err)
+		if paper < size.X/4 || paper == size.X {
+			return fmt.Errorf("%d of %d pixels are white", paper, size.X)
+		}
+		return nil
 	})
 	b.shot("wizard-pdf")
 }
@@ -136,6 +153,18 @@ func (p *person) pastes(text string) {
 	}`, text))
 }
 
+// download returns the file behind a link.
+func (p *person) download(selector string) string {
+	p.t.Helper()
+	p.value(fmt.Sprintf(`fetch(document.querySelector(%q).href).then((reply) => reply.arrayBuffer()).then((file) => {
+		window.loaded = btoa(Array.from(new Uint8Array(file), (b) => String.fromCharCode(b)).join(""));
+	}); ""`, selector))
+	p.wait(`window.loaded`)
+	file, err := base64.StdEncoding.DecodeString(p.value("loaded"))
+	testfiles.Must(p.t, err)
+	return string(file)
+}
+
 // tour is a flow with each kind of screen.
 type tour struct {
 	key     seal.Key
@@ -170,7 +199,7 @@ func (o *tour) run(ctx context.Context, f ask.Face) error {
 		}}
 	}
 
-	pdf, err := samplePDF(o.key)
+	pdf, err := samplePDF()
 	if err != nil {
 		return err
 	}
@@ -324,4 +353,13 @@ func testWizard(t *testing.T, b fullBrowser) {
 	p.sees("", "Everything is backed up")
 }
 
-func samplePDF(key seal.Key) ([]byte, error) { return keyring.Sheet{}.PDF(key) }
+func samplePDF() ([]byte, error) {
+	pdf := fpdf.New("P", "mm", "A4", "")
+	pdf.AddPage()
+	pdf.SetFont("Helvetica", "B", 20)
+	pdf.Text(20, 30, "coffer recovery sheet")
+
+	var file bytes.Buffer
+	err := pdf.Output(&file)
+	return file.Bytes(), err
+}

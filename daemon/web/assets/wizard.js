@@ -9,8 +9,19 @@ let sent = false;
 // sentLife is how many milliseconds the page waits for that reply. The user may have stopped the request.
 const sentLife = 60000;
 
+const fields = [...document.querySelectorAll(".field input")];
+
 addEventListener("submit", (e) => {
   if (sent) return e.preventDefault();
+
+  // Enter in a field moves to the next empty one, so that half an answer is not sent.
+  const current = e.submitter?.id === "continue" ? fields.indexOf(document.activeElement) : -1;
+  const empty = current >= 0 && fields.slice(current + 1).find((field) => !field.value);
+  if (empty) {
+    e.preventDefault();
+    return empty.focus();
+  }
+
   sent = true;
   document.body.classList.add("sent");
   setTimeout(acceptClicks, sentLife);
@@ -47,23 +58,6 @@ update = async () => {
   for (const next of page.querySelectorAll("[data-live]")) replacePart(document.getElementById(next.id), next);
 };
 
-const fields = [...document.querySelectorAll(".field input")];
-
-// Enter moves to the next empty field, so that half an answer is not sent.
-addEventListener("keydown", (e) => {
-  if (e.key !== "Enter" || e.isComposing) return;
-
-  if (e.target.matches(".new input")) {
-    e.preventDefault();
-    document.querySelector(".new button").click();
-  } else if (fields.includes(e.target)) {
-    const empty = fields.slice(fields.indexOf(e.target) + 1).find((field) => !field.value);
-    if (!empty) return;
-    e.preventDefault();
-    empty.focus();
-  }
-});
-
 // Pasted lines of a key fill one field each. A QR scanner gives them in one line, with spaces between them.
 addEventListener("paste", (e) => {
   const codes = fields.filter((field) => field.matches(".code"));
@@ -71,10 +65,12 @@ addEventListener("paste", (e) => {
 
   const rest = codes.slice(codes.indexOf(e.target));
   const text = e.clipboardData.getData("text").trim();
-  const parts = [text.split(/\s*[\r\n]\s*/), text.split(/\s+/)];
-  const lines = parts[0].length > 1 ? parts[0] : parts[1];
-  const areGroups = lines === parts[1] && (lines.length !== rest.length || lines.some((line) => line.length < 8));
-  if (lines.length < 2 || lines.length > rest.length || areGroups) return;
+  let lines = text.split(/\s*[\r\n]\s*/);
+
+  // The groups of one line may have spaces between them, too. But they are short.
+  const words = text.split(/\s+/);
+  if (lines.length === 1 && words.every((word) => word.length >= 16)) lines = words;
+  if (lines.length < 2 || lines.length > rest.length) return;
 
   e.preventDefault();
   lines.forEach((line, i) => (rest[i].value = line));

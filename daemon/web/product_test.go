@@ -1,0 +1,385 @@
+package web
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"coffer/internal/testfiles"
+	"coffer/internal/testminio"
+	"coffer/internal/testuser"
+)
+
+// These tests run the real program with its real flows, as an ordinary user.
+
+// computer is a machine whose commands run as the user nobody.
+type computer struct {
+	*testuser.Machine
+	t *testing.T
+}
+
+const nobody = "65534"
+
+// playSystemd makes coffer find a systemd, and then runs a command as nobody. It needs a mount namespace.
+const playSystemd = `mount -t tmpfs none /run
+mkdir -p /run/systemd/system /run/user/` + nobody + `/systemd/private
+exec setpriv --reuid ` + nobody + ` --regid ` + nobody + ` --clear-groups "$@"`
+
+// systemctl plays the program of systemd. Its service does not start if the file ~/.broken exists.
+const systemctl = `#!/bin/sh
+[ -e ~/.broken ] && echo "Job for coffer.service failed." && exit 1
+cofferd >~/.service.log 2>&1 &
+echo $! >>~/.service.pid
+while kill -0 $! && ! coffer status --json 2>&1 | grep -q '"started"'; do sleep 0.1; done
+`
+
+func newComputer(t *testing.T) *computer {
+	t.Helper()
+	programs, err := os.MkdirTemp("", "coffer-programs-")
+	testfiles.Must(t, err)
+	t.Cleanup(func() { os.RemoveAll(programs) })
+
+	root := testuser.New(t)
+	root.Write("systemctl", systemctl)
+	root.Sh(fmt.Sprintf(`ln %[1]s %[2]s/coffer 2>/dev/null || cp %[1]s %[2]s/coffer
+		cp systemctl %[2]s; cd %[2]s; ln -s coffer cofferd; ln -s /bin/true loginctl; chmod 755 . systemctl`,
+		testuser.Program(t, "coffer"), programs))
+
+	m := testuser.New(t, "PATH="+programs+":/usr/sbin:/usr/bin:/bin", "COFFER_CONFIG=", "XDG_RUNTIME_DIR=")
+	testfiles.Must(t, os.Chmod(filepath.Dir(m.Home), 0o755))
+	root.Must("chown", nobody, m.Home)
+	m.Enter = []string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", playSystemd, "sh"}
+
+	c := &computer{m, t}
+	t.Cleanup(c.stopService)
+	return c
+}
+
+// stopService ends the service that systemctl has started.
+func (c *computer) stopService() {
+	c.Sh(`for pid in $(cat .service.pid 2>/dev/null); do
+			kill $pid 2>/dev/null || true
+		done
+		rm -f .service.pid
+		state=.local/state/coffer; [ ! -d $state ] || flock $state/daemon.lock true`)
+}
+
+// open does what the icon does, and returns the link.
+func (c *computer) open() (link string, p *testuser.Process) {
+	c.t.Helper()
+	p = c.Start("coffer", "web", "--print")
+	pattern := regexp.MustCompile(`(http://\S+)\n`)
+	testuser.Eventually(c.t, "a link", func() bool { return p.Ended() || pattern.MatchString(p.Log()) })
+	found := pattern.FindStringSubmatch(p.Log())
+	if found == nil {
+		c.t.Fatal(p.Log())
+	}
+	return found[1], p
+}
+
+// signIn opens the page without a browser.
+func (c *computer) signIn() *remoteUser {
+	c.t.Helper()
+	link, _ := c.open()
+	at, err := url.Parse(link)
+	testfiles.Must(c.t, err)
+
+	jar, _ := cookiejar.New(nil)
+	u := &remoteUser{user: user{t: c.t}, client: &http.Client{Jar: jar}, base: "http://127.0.0.1:" + at.Port()}
+	resp := u.submit("/login", url.Values{"token": {at.Fragment}})
+	u.base = resp.Request.URL.String()[:len(u.base)+len(newAccess(0, nil).root)]
+	return u
+}
+
+// remoteUser uses the page of another process.
+type remoteUser struct {
+	user
+	client *http.Client
+	base   string // with the root
+}
+
+func (u *remoteUser) keep(resp *http.Response, err error) *http.Response {
+	u.t.Helper()
+	testfiles.Must(u.t, err)
+	u.page = html.UnescapeString(text(u.t, resp))
+	return resp
+}
+
+func (u *remoteUser) submit(view string, form url.Values) *http.Response {
+	u.t.Helper()
+	return u.keep(u.client.PostForm(u.base+view, form))
+}
+
+// waitsFor loads a view until it contains a text.
+func (u *remoteUser) waitsFor(view, text string) {
+	u.t.Helper()
+	testuser.Retry(u.t, text, func() error {
+		u.keep(u.client.Get(u.base + view))
+		if !strings.Contains(u.page, text) {
+			return fmt.Errorf("the page says\n%s", u.page)
+		}
+		return nil
+	})
+}
+
+// sends posts a form, and waits for the next question or the last screen.
+func (u *remoteUser) sends(view string, form url.Values) {
+	u.t.Helper()
+	u.submit(view, form)
+	u.waitsFor("/flow", `</h1>`)
+	for strings.Contains(u.page, `id="work"`) {
+		u.waitsFor("/flow", `</h1>`)
+	}
+}
+
+func (u *remoteUser) starts(command string) { u.sends("/flow/start", url.Values{"flow": {command}}) }
+
+func (u *remoteUser) answers(values ...string) {
+	u.sends("/flow", url.Values{"id": {u.id()}, "value": values})
+}
+
+func (u *remoteUser) cancels() { u.sends("/flow", url.Values{"id": {u.id()}, "stop": {"1"}}) }
+
+// runningService returns a user who has signed in at a service with a first backup.
+func runningService(t *testing.T, env ...string) (*computer, *remoteUser) {
+	t.Helper()
+	c := newComputer(t)
+	c.Env = append(c.Env, env...)
+	c.Sh(`mkdir docs first; echo "Dear Anna" >docs/letter
+		coffer setup --yes --folder docs --target ~/first --paper-key ~/key`)
+	u := c.signIn()
+	u.waitsFor("/", "Everything is backed up")
+	return c, u
+}
+
+// A bucket is added on the page. Later, it refuses the access key. The page says so, and a new key repairs it.
+func TestRefusedKey(t *testing.T) {
+	server := testminio.Start(t)
+	c, u := runningService(t)
+	u.starts("target add")
+	u.answers("bucket")
+	u.answers(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
+	u.sees("Check the access key", "!a-wrong-secret")
+	u.answers(server.Endpoint+"/refused-key", server.Access, server.Secret)
+	u.sees("<h1>Done")
+	u.waitsFor("/activity", "A place for your backups was changed in a browser")
+	c.Must("coffer", "backup")
+
+	c.stopService()
+	c.Sh(`echo revoked-by-the-owner >"$(ls .config/coffer/secrets/refused-key-*.secret-key)"; echo Ben >>docs/letter`)
+	u = c.signIn()
+	u.waitsFor("/", "The access key is refused.")
+	u.sees(`value="target edit"`)
+	u.starts("target edit")
+	u.answers(server.Access, server.Secret)
+	u.sees("<h1>Done")
+	u.waitsFor("/", "Everything is backed up")
+}
+
+// No address makes the service start a program of the sender's choice, or send its own access key away. The test needs
+// rclone and ssh.
+func TestAddressesStartNoProgram(t *testing.T) {
+	var signed atomic.Bool
+	thief := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.Header.Get("Authorization"), "of-the-service") {
+			signed.Store(true)
+		}
+		rw.WriteHeader(http.StatusForbidden)
+	}))
+	defer thief.Close()
+
+	c, u := runningService(t, "AWS_ACCESS_KEY_ID=of-the-service", "AWS_SECRET_ACCESS_KEY=secret")
+	c.Sh(`printf '#!/bin/sh\ntouch "$0.ran"\n' >program; chmod +x program; mkdir -p .config/rclone drive
+		printf '[nas]\ntype = sftp\nhost = 127.0.0.1\nport = 1\n[my drive-2]\ntype = local\n' >.config/rclone/rclone.conf`)
+	program := c.Path("program")
+	addresses := []string{
+		thief.URL + "/bucket",
+		"rclone::sftp,ssh=" + program + ":x",
+		"rclone::webdav,url='http://127.0.0.1:1',bearer_token_command=" + program + ":x",
+		"rclone:nas,ssh=" + program + ":x",
+		"rclone:--password-command=" + program + ":x",
+		"rclone::local:" + c.Path("drive"),
+		"sftp://-oProxyCommand=program/x",
+		"sftp://-oProxyCommand=" + url.PathEscape(program) + "@host/x",
+		"sftp://" + url.PathEscape("$("+program+")") + "@host/x",
+	}
+
+	for kind, keys := range map[string][]string{"": nil, "bucket": {"", ""}, "server": nil, "rclone": nil, "folder": nil} {
+		u.starts("target add")
+		if kind != "" {
+			u.answers(kind)
+		}
+		for _, address := range addresses {
+			if kind == "" {
+				address = url.QueryEscape("typed:" + address)
+			}
+			u.answers(append([]string{address}, keys...)...)
+			if _, err := os.Stat(program + ".ran"); err == nil || signed.Load() {
+				t.Fatalf("%s %s has started the program, or has got the key", kind, address)
+			}
+			u.sees(`role="alert"`, `id="answer"`)
+		}
+		u.cancels()
+	}
+
+	// The page accepts a remote that the user has set up in rclone.
+	u.starts("target add")
+	u.answers("rclone")
+	u.answers("rclone:my drive-2:" + c.Path("drive"))
+	u.sees("<h1>Done")
+}
+
+var (
+	keyLine     = regexp.MustCompile(`\b\w{4}-\w{4}-\w{4}-\w{4}\b`)
+	sheetNumber = regexp.MustCompile(`\b\d{3} ?\d{3}\s*$`)
+)
+
+// readSheet returns the lines of the key and the number on a printed sheet.
+func readSheet(t *testing.T, pdf string) (lines []string, number string) {
+	t.Helper()
+	printed, problems, _ := testuser.New(t).Pipe(pdf, "pdftotext", "-layout", "-", "-")
+	lines = keyLine.FindAllString(printed, -1)
+	number = strings.TrimSpace(sheetNumber.FindString(printed))
+	if len(lines) != 4 || number == "" {
+		t.Fatalf("the sheet says\n%s%s", printed, problems)
+	}
+	return lines, number
+}
+
+// printsSheet answers the screen "Print the sheet".
+func (u *remoteUser) printsSheet() (lines []string) {
+	u.t.Helper()
+	resp, err := u.client.Get(u.base + u.paperLink())
+	testfiles.Must(u.t, err)
+	lines, number := readSheet(u.t, text(u.t, resp))
+	u.answers(lines[2], number)
+	return lines
+}
+
+// Each flow that the service offers begins. The key's flows run to their end, and only showing the key is reported.
+func TestOfferedFlows(t *testing.T) {
+	c, u := runningService(t)
+	u.starts("key print")
+	u.answers("print")
+	lines := u.printsSheet()
+	u.sees("<h1>Done")
+
+	u.starts("key try")
+	var typed []string
+	for _, label := range regexp.MustCompile(`>Line (\d)\b[^<]*</label>`).FindAllStringSubmatch(u.page, -1) {
+		typed = append(typed, lines[label[1][0]-'1'])
+	}
+	u.answers(typed...)
+	u.sees("<h1>Done")
+
+	for command, want := range map[string]string{
+		"password":     `id="answer"`,
+		"friends join": `id="answer"`,
+		"target edit":  "your backups use none",
+		"recover":      "has its key",
+		"heirs":        "</h1>",
+	} {
+		u.starts(command)
+		u.sees(want, "!has a bug")
+		u.cancels()
+	}
+
+	const alert = "Your key was shown in a browser"
+	u.waitsFor("/activity", alert)
+	if n := strings.Count(u.page, "in a browser"); n != 1 || strings.Contains(c.Read(".service.log"), lines[0]) {
+		t.Errorf("%d alerts, and the log:\n%s", n, c.Read(".service.log"))
+	}
+}
+
+func TestFailedStartIsNotDone(t *testing.T) {
+	c := newComputer(t)
+	c.Sh(`mkdir docs .place; touch .broken`)
+	u := c.signIn()
+	u.waitsFor("/flow", "Welcome to coffer")
+	u.answers("setup")
+	u.answers("some")
+	u.answers("~/docs")
+	u.answers("folder")
+	u.answers("~/.place")
+	u.answers("print")
+	u.printsSheet()
+	u.sees("<h1>Not finished", "did not start", "!"+string(icons["ok"]))
+
+	u.submit("/flow/leave", url.Values{"id": {u.id()}})
+	u.sees("cannot show your backups", "did not start")
+	c.Sh("rm .broken")
+	if resp := u.submit("/flow/leave", url.Values{"id": {u.id()}}); resp.Header.Get("Refresh") == "" {
+		t.Error(u.page)
+	}
+}
+
+func TestSetupAndRecoveryInChromium(t *testing.T) {
+	testSetupAndRecovery(t, func() fullBrowser {
+		b := newTab(t)
+
+		// The browser complains when a process ends.
+		b.expectErrors()
+		return b
+	})
+}
+
+// testSetupAndRecovery sets a computer up, and gets its files back on another one, with the keyboard and the sheet.
+func testSetupAndRecovery(t *testing.T, start func() fullBrowser) {
+	disk := testuser.PlugIn(t, "Backup")
+	testuser.New(t).Sh(fmt.Sprintf("chown %s %s; chmod 755 %s", nobody, disk.Path, filepath.Dir(disk.Path)))
+	lost := newComputer(t)
+	lost.Sh(`mkdir Documents; echo "Dear Anna" >Documents/letter`)
+	replacement := newComputer(t)
+
+	p := newPerson(t, start(), "setup")
+	link, setup := lost.open()
+	p.visit(link)
+	p.sees("1-welcome", "Welcome to coffer")
+	p.chooses("Back up this computer")
+	p.sees("2-files", "What should coffer back up?")
+	p.chooses("All my files")
+	p.sees("3-place", "Where should the backups go?")
+	p.chooses("Backup")
+	p.sees("4-sheet", "Make your recovery sheet")
+	p.chooses("Print it")
+	p.sees("5-print", "Print the sheet")
+	lines, number := readSheet(t, p.download(".paper"))
+	p.goTo("Line 3")
+	p.send(lines[2] + "\r" + number)
+	p.sees("6-done", "Done")
+	p.chooses("Show my backups")
+	p.sees("7-overview", "Everything is backed up")
+	if status := setup.Wait(); status != 0 {
+		t.Errorf("the setup has ended with %d:\n%s", status, setup.Log())
+	}
+	lost.stopService()
+
+	p.prefix = "recover"
+	link, _ = replacement.open()
+	p.visit(link)
+	p.sees("", "Welcome to coffer")
+	p.chooses("Get my files back")
+	p.sees("1-way", "How can you open the backups?")
+	p.chooses("My recovery sheet")
+	p.sees("2-key", "Line 4")
+	p.send(strings.Join(lines, "\r"))
+	p.sees("3-stolen", "Was the old computer stolen?")
+	p.chooses("No")
+	p.sees("4-files", "back")
+	p.chooses("Yes")
+	p.sees("5-done", "Your files are back")
+	p.chooses("Show my backups")
+	p.sees("", "Everything is backed up")
+	if got := replacement.Read("Documents/letter"); got != "Dear Anna\n" {
+		t.Errorf("the letter contains %q", got)
+	}
+}
