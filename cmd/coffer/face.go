@@ -85,8 +85,8 @@ func (a *app) face() ask.Face {
 	return t
 }
 
-// mayOpenPapers reports whether [openFile] can show a secret without putting it into a backup. Windows and macOS have no
-// folder in memory, so there only the page prints.
+// mayOpenPapers reports whether [openFile] can show a secret without putting it into a backup. Windows and macOS have
+// no folder in memory, so there only the page prints.
 func (a *app) mayOpenPapers() bool {
 	if !hasDesktop() {
 		return false

@@ -1,7 +1,7 @@
 package main
 
-// This file runs flows without a terminal, as the page does. Each flow has a process of its own, so that it has the home
-// folder of a person, and a kill is real. The process sends each screen to the test, which answers it.
+// This file runs flows without a terminal, as the page does. Each flow has a process of its own, so that it has the
+// home folder of a person, and a kill is real. The process sends each screen to the test, which answers it.
 
 import (
 	"context"
@@ -73,6 +73,7 @@ func (s shown) words() string {
 type reaction struct {
 	Answer             ask.Answer
 	Back, Cancel, Kill bool
+	ThenCancel         bool // Cancel follows the answer at once
 }
 
 // reacts decides what to do at a screen. It may get the same screen several times.
@@ -486,6 +487,8 @@ func (f *scriptedFace) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error
 		return nil, err
 	}
 	switch {
+	case r.ThenCancel:
+		f.cancel()
 	case r.Cancel:
 		f.cancel()
 		return nil, context.Canceled

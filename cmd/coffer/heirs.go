@@ -205,7 +205,7 @@ func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 		names = append(names, strconv.Quote(t.Name))
 	}
 	q := ask.Question{
-		Title: "Who gets a sheet?",
+		Title: "Name three people",
 		Text: "Three people each get a sheet of paper. Any two sheets open everything on " + human.And(names) + ".\n" +
 			"This works now, not only after your death, and coffer cannot tell you when it happens.\n" +
 			"So choose three people you trust, in three homes, and keep the disk where they cannot simply take it.",

@@ -52,7 +52,7 @@ func (p *person) numberOn(sheet ask.Paper) string {
 // printsSheets returns the answers that make the sheets. They store number 1 of the first sheet in number.
 func (p *person) printsSheets(number *string) script {
 	return script{
-		"Who gets a sheet?": enters("Anna", "Ben, 030 123456", "Clara, 040 234567", "Emma, 089 345678", "In my desk"),
+		"Name three people": enters("Anna", "Ben, 030 123456", "Clara, 040 234567", "Emma, 089 345678", "In my desk"),
 		"Make ":             clicks("Print here"),
 		"Print ": func(s shown) reaction {
 			*number = p.numberOn(s.Papers[0])
@@ -94,7 +94,7 @@ func TestHeirsFlow(t *testing.T) {
 	stick := t.TempDir()
 	sc = p.printsSheets(&replaced)
 	sc[menu] = clicks("new sheets")
-	sc["Who gets a sheet?"] = enters("", "", "", "Emil, 089 1", "")
+	sc["Name three people"] = enters("", "", "", "Emil, 089 1", "")
 	sc["Make "] = clicks("Save")
 	sc["Where should the PDF"] = inTurn(enters(p.home), enters(place), enters(stick))
 	p.flow(sc, "page", "heirs").ends(t, exitOK)

@@ -325,8 +325,8 @@ func (a *app) giveCard(ctx context.Context, m *machine.Machine, renew bool) erro
 	return err
 }
 
-// newPassword gets a password that check accepts from a file, or asks for it twice. alone means that one server protects
-// the password, so the question proposes one.
+// newPassword gets a password that check accepts from a file, or asks for it twice. alone means that one server
+// protects the password, so the question proposes one.
 func (a *app) newPassword(ctx context.Context, file string, alone bool, check func(string) error) (string, error) {
 	if file != "" || !a.interactive() {
 		password, err := a.password(ctx, file, "")

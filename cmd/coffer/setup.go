@@ -202,7 +202,6 @@ func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
 		return err
 	}
 
-	a.planned = nil
 	return cmp.Or(a.recover(ctx, &recoverFlags{place: &t}), errRecovered)
 }
 
@@ -213,6 +212,7 @@ func (a *app) protectKey(ctx context.Context, f *setupFlags, plan *setupPlan) er
 		return err
 	}
 	a.planned = whole
+	defer func() { a.planned = nil }()
 
 	shares := machine.SharesLeftOut(whole.Folders)
 	if a.guided(f) {

@@ -436,6 +436,10 @@ func TestPasswordMistakes(t *testing.T) {
 	if got := triesOf(p, vaultPassword); !strings.HasSuffix(got, ": 0") {
 		t.Error(got)
 	}
+
+	// Cancel never interrupts a try.
+	impatient := func(shown) reaction { return reaction{Answer: ask.Answer{vaultPassword}, ThenCancel: true} }
+	p.flow(script{"Do you remember": impatient}, "password", "--try").ends(t, exitOK)
 }
 
 // The page's flows use the typed access key, and never the one in the environment of the service.

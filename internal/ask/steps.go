@@ -106,8 +106,8 @@ func Steps(ctx context.Context, steps ...Step) error {
 	return nil
 }
 
-// Settle ends Back for all steps that have begun. Call it with each action that cannot be repeated, such as the use of an
-// invitation.
+// Settle ends Back for all steps that have begun. Call it with each action that cannot be repeated, such as the use
+// of an invitation.
 func Settle(ctx context.Context) {
 	for p := positionOf(ctx); p != nil; p = p.outer {
 		p.settled = true
