@@ -312,8 +312,9 @@ type trial struct {
 	args   []string
 	script script
 
-	// from is the title of the first question for Back, Cancel and a kill, if another test has the earlier ones.
-	from string
+	// from and to are the titles of the first and the last question for Back, Cancel and a kill. They are empty, unless
+	// another test has the questions before or after them.
+	from, to string
 
 	// again returns the command that the user starts after Cancel or a kill. It may be nil, which means args.
 	again func() []string
@@ -328,12 +329,13 @@ type trial struct {
 // makes a new world for each of them.
 func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) {
 	t.Helper()
-	var want, from string
+	var want, from, to string
 	ok := t.Run("straight", func(t *testing.T) {
 		tr := begin(t)
 		straight = tr.person.flow(tr.script, tr.args...)
 		want = tr.describe(straight)
 		from = tr.from
+		to = tr.to
 	})
 	if !ok || straight == nil {
 		t.FailNow()
@@ -356,6 +358,9 @@ func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) 
 					t.Errorf("the end is\n%s\nwant\n%s\nThe user saw:\n%s", got, want, last.words())
 				}
 			})
+		}
+		if s.Title == to {
+			break
 		}
 	}
 	return straight
@@ -432,16 +437,16 @@ func mainOrFlow() {
 
 // pageFlows are the flows whose beginning on the page differs from their command.
 var pageFlows = map[string]func(*app, context.Context) error{
-	"setup":             func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
-	"page password":     (*app).passwordFlow,
-	"page heirs":        (*app).heirsFlow,
-	"page target add":   (*app).targetAddFlow,
-	"page target edit":  (*app).targetEditFlow,
-	"page friends join": (*app).joinFlow,
+	"setup": func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
 }
 
-// flowNamed returns the flow of a command line.
+// flowNamed returns the flow of a command line. After the word "page", it returns the flow that the service offers.
 func flowNamed(args []string) ask.Flow {
+	for _, offer := range flows(config.UserFile()) {
+		if strings.Join(args, " ") == "page "+offer.Command {
+			return offer.Flow
+		}
+	}
 	if do := pageFlows[strings.Join(args, " ")]; do != nil {
 		return flowOf(config.UserFile(), do)
 	}

@@ -191,7 +191,7 @@ func TestSetupOfSomeFolders(t *testing.T) {
 		sc["What should coffer back up?"] = clicks("Only some")
 		sc["Which folders?"] = enters(p.path("Recipes"), p.path("Letters"), p.path("Recipes"), p.path("Recipes/Cakes"))
 
-		return trial{person: p, args: []string{"setup"}, script: sc, end: func(*flowRun) string {
+		return trial{person: p, args: []string{"setup"}, script: sc, to: "A folder", end: func(*flowRun) string {
 			got := p.summary()
 			if !strings.HasPrefix(got, "folder ~/Recipes\nfolder ~/Letters\nfolder ~/Recipes/Cakes\nplace usb\n") {
 				t.Errorf("got %s", got)
@@ -392,7 +392,7 @@ func TestJoinFlow(t *testing.T) {
 		args := []string{"page", "friends", "join"}
 		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
 		sc := invitedBy(testvault.New(t, 0).NewServer().Line().String(), newNotepad(t))
-		return trial{person: p, args: args, script: sc, again: cardAgain(p, args...), end: end}
+		return trial{person: p, args: args, script: sc, to: "Choose a password", end: end}
 	}).ends(t, exitOK)
 }
 
@@ -478,7 +478,10 @@ func TestTargetFlows(t *testing.T) {
 				}
 				return args
 			}
-			return trial{person: p, args: args, script: addBucket("anna"), again: again, end: backsUp(p)}
+			return trial{
+				person: p, args: args, script: addBucket("anna"),
+				to: "Make your recovery sheet", again: again, end: backsUp(p),
+			}
 		}).ends(t, exitOK).hides(t, s3.Secret)
 	})
 

@@ -10,7 +10,6 @@ import (
 	"os"
 	"reflect"
 	"regexp"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
@@ -177,38 +176,6 @@ func (a *app) askUntil(ctx context.Context, prompt string, check func(string) er
 		}
 		a.printError(err)
 	}
-}
-
-// choose asks the user for the number of a choice, and returns its index.
-func (a *app) choose(ctx context.Context, question string, choices ...string) (int, error) {
-	return a.chooseOr(ctx, question, nil, choices...)
-}
-
-// chooseOr is like [app.choose], but also accepts a path or an address: an answer with a slash or a colon. For such an
-// answer, chooseOr calls the function other, and returns the index -1.
-func (a *app) chooseOr(ctx context.Context, question string, other func(string) error, choices ...string) (int, error) {
-	fmt.Fprintf(a.err, "\n%s\n", question)
-	for i, c := range choices {
-		fmt.Fprintf(a.err, "  %d  %s\n", i+1, human.Printable(c))
-	}
-	chosen := 0
-	err := a.askUntil(ctx, "> ", func(s string) error {
-		if other != nil && strings.ContainsAny(s, `/\:`) {
-			chosen = -1
-			return other(s)
-		}
-		n, err := strconv.Atoi(s)
-		if s == "" {
-			err = errors.New("nothing is chosen")
-			return hint(err, fmt.Sprintf("Type a number from 1 to %d.", len(choices)))
-		}
-		if err != nil || n < 1 || n > len(choices) {
-			return hint(fmt.Errorf("%q is not in the list", s), fmt.Sprintf("Type a number from 1 to %d.", len(choices)))
-		}
-		chosen = n - 1
-		return nil
-	})
-	return chosen, err
 }
 
 // askSecret reads a line without showing it.

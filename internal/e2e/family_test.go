@@ -97,7 +97,13 @@ func (h *home) newServer() string {
 // types runs coffer on the laptop, answers its questions as [testuser.Terminal.Answers] does, and returns the screen.
 func (h *home) types(command string, dialogue ...string) string {
 	h.t.Helper()
-	s := h.user.Types("coffer", strings.Fields(command)...).Answers(dialogue...)
+	return h.finishes(command, h.user.Types("coffer", strings.Fields(command)...).Answers(dialogue...))
+}
+
+// finishes waits for the end of a command, and returns the screen. The family keeps the cards of the first day.
+func (h *home) finishes(command string, s *testuser.Terminal) string {
+	h.t.Helper()
+	s.PostponesSheets()
 	s.Ends(0)
 	fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer %s\n%s\n", h.name, command, s.Text())
 	return s.Text()
@@ -136,13 +142,17 @@ func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler
 func (h *home) setUp(line string, says ...string) {
 	h.t.Helper()
 	h.user.Sh("echo Dear diary >diary")
-	screen := h.types("setup", "1  Backup", "1", askLine, line, "New password: ", h.password(), "Again: ", h.password(), "2  No", "n", "Your card: ")
+	s := h.user.Types("coffer", "setup").Answers("1  All my files", "1", "1  Backup", "1")
+	s.Types(s.Reads(`(\d)  I have an invitation`)[1])
+	s.Answers(askLine, line, "New password: ", h.password(), "Again: ", h.password(), "2  No", "n")
+	s.WritesSheet()
+	screen := h.finishes("setup", s)
 	for _, text := range says {
 		if !strings.Contains(screen, text) {
 			h.t.Errorf("setup does not say %q", text)
 		}
 	}
-	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(screen)[1]
+	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(h.user.Must("coffer", "password", "--card"))[1]
 	h.user.status("✓ Everything is backed up")
 }
 

@@ -29,7 +29,7 @@ func TestRecording(t *testing.T) {
 	laptop.Write("Documents/letter.txt", "Dear Anna,\n")
 	var screen strings.Builder
 	// The dialogue consists of the end of each question, and the answer to it.
-	run := func(m *machine, prompt, command string, dialogue ...string) string {
+	run := func(m *machine, prompt, command string, dialogue ...string) {
 		t.Helper()
 		fmt.Fprintf(&screen, "%s$ %s\n", prompt, command)
 		args := strings.Fields(strings.ReplaceAll(command, "/media/usb-disk", disk))[1:]
@@ -40,13 +40,16 @@ func TestRecording(t *testing.T) {
 			s.Types(dialogue[1])
 			dialogue = dialogue[2:]
 		}
+		if args[0] == "setup" {
+			s.WritesSheet()
+		}
 		s.Ends(0)
 		screen.WriteString(testuser.Ordinary(s.Text()))
-		return s.Text()
 	}
-	said := run(laptop, "laptop", "coffer setup --target /media/usb-disk",
-		"(Enter: paper key):", v.invite("dora"), "New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "2  No", "n")
-	_, card, _ := strings.Cut(said, "Your card:")
+	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "my own server\n>", "2",
+		"your own server:", v.invite("dora"),
+		"New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler", "2  No\n>", "n")
+	_, card, _ := strings.Cut(laptop.Must("coffer", "password", "--card"), "Your card:")
 	card, _, _ = strings.Cut(card, "\n")
 	screen.WriteString("\n")
 	run(laptop, "laptop", "coffer backup")

@@ -130,6 +130,28 @@ func (s *Terminal) WritesSheet() (lines []string) {
 	return lines
 }
 
+var notNow = regexp.MustCompile(`(\d)  Not now(?s:.*?)> `)
+
+// PostponesSheets answers "Not now" to each offer of a new recovery sheet, until the program ends.
+func (s *Terminal) PostponesSheets() {
+	s.t.Helper()
+	Eventually(s.t, "the end of the program", func() bool {
+		s.mu.Lock()
+		offered := notNow.MatchString(s.out.String()[s.seen:])
+		s.mu.Unlock()
+		if offered {
+			s.Types(s.Reads(notNow.String())[1])
+		}
+
+		select {
+		case <-s.done:
+			return true
+		default:
+			return false
+		}
+	})
+}
+
 // erased matches a line of a progress bar that the program erased.
 var erased = regexp.MustCompile(`[^\n]*\n\x1b\[1A\x1b\[J`)
 
