@@ -98,7 +98,7 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 	return d.AskPassword(ctx)
 }
 
-// askWay returns the value of a choice, or a typed line after typedMark. If the answer names a card, its vault is found.
+// askWay returns the value of a choice, or a typed line after typedMark. It also finds the vault of a card.
 func (d *Dialog) askWay(ctx context.Context) (string, error) {
 	choices := []ask.Choice{bySheet, byHeirs, byCard}
 	if d.Card != nil {

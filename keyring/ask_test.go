@@ -2,42 +2,207 @@ package keyring
 
 import (
 	"context"
+	"errors"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"coffer/internal/testfiles"
+	"coffer/internal/ask"
 	"coffer/internal/testvault"
+	"coffer/ppss"
+	"coffer/seal"
+	"coffer/upstream"
+	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
 
+// keyboard is a terminal at which a person types some lines, and then ends the input.
+type keyboard struct {
+	ask.Terminal
+	screen strings.Builder
+	onWork func(what string) // may be nil
+}
+
+func (k *keyboard) Progress(what string, _, _ int64) {
+	if k.onWork != nil {
+		k.onWork(what)
+	}
+}
+
+func typing(lines ...string) *keyboard {
+	k := new(keyboard)
+	k.Out = &k.screen
+	k.ShowError = func(err error) { k.Tell(strings.TrimSpace("✗ " + err.Error() + ". " + upstream.Hint(err))) }
+	k.ReadLine = func(_ context.Context, prompt string) (string, error) {
+		k.Tell(prompt)
+		if len(lines) == 0 {
+			return "", io.EOF
+		}
+		line := lines[0]
+		lines = lines[1:]
+		return line, nil
+	}
+	k.ReadHidden = k.ReadLine
+	return k
+}
+
+// shows fails unless the texts are on the screen in this order.
+func (k *keyboard) shows(t *testing.T, texts ...string) {
+	t.Helper()
+	rest := k.screen.String()
+	for _, text := range texts {
+		var found bool
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Fatalf("%q is missing or too early in\n%s", text, &k.screen)
+		}
+	}
+}
+
+// askInSteps calls Keys with a way back.
+func askInSteps(ctx context.Context, d *Dialog) (keys []seal.Key, err error) {
+	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) (err error) {
+		keys, err = d.Keys(ctx)
+		return err
+	}})
+	return keys, err
+}
+
+// vaultWithPassword returns a vault of n servers that protects a key with goodPassword, and the card.
+func vaultWithPassword(t *testing.T, n int) (*testvault.Vault, client.Card) {
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	v := testvault.New(t, n)
+	set, err := v.Laptops[0].Register(t.Context(), goodPassword, false)
+	must(t, err)
+	return v, set.Card
+}
+
+// hasLeft fails unless the vault allows this number of tries with the card.
+func hasLeft(t *testing.T, card client.Card, want int) {
+	t.Helper()
+	r, err := client.Find(t.Context(), card)
+	must(t, err)
+	if r.Left() != want {
+		t.Errorf("%d tries are left, want %d", r.Left(), want)
+	}
+}
+
+// A person pastes an old key at the first question, mistypes a line of the right one, and then succeeds.
+func TestAskKeyAgain(t *testing.T) {
+	key := seal.NewKey()
+	old, right := Paper(seal.NewKey()), Paper(key)
+	k := typing(slices.Concat(old[:], right[:1], right[2:3], right[1:])...)
+	opens := func(typed seal.Key) error {
+		if !typed.Equal(key) {
+			return errors.New("another key")
+		}
+		return nil
+	}
+
+	got, err := askInSteps(t.Context(), &Dialog{Face: k, Opens: opens})
+	if err != nil || !got[0].Equal(key) {
+		t.Errorf("the key is wrong: %v", err)
+	}
+	k.shows(t, "> ", "Line 2: ", "Line 4: ", "✗ another key", "Line 1: ", "✗ line 2 has a typing mistake", "Line 2: ")
+}
+
+// A person types the first number of a sheet, and makes each kind of mistake.
+func TestAskSheets(t *testing.T) {
+	key, _ := seal.KeyFromBytes(make([]byte, 32))
+	kit := newKit(key, []byte("new"))
+	one, three := numbersOf(kit.Sheet(key, 1)), numbersOf(kit.Sheet(key, 3))
+	replaced := numbersOf(newKit(key, []byte("old")).Sheet(key, 2))
+	k := typing(slices.Concat(one[:5], one[6:7], one[5:], one[:1], replaced, three)...)
+
+	kits := Kits{{Kit: kit, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}
+	d := &Dialog{Face: k, Public: Public{Kits: kits}}
+	got, err := askInSteps(t.Context(), d)
+	if err != nil || !got[0].Equal(key) || !d.UsedHeirs {
+		t.Errorf("the key is wrong: %v", err)
+	}
+	k.shows(t, "number 6 has a typing mistake", "Number 6: ", "same sheet twice", "Is this a sheet of 21 December 2026?")
+}
+
+// The same wrong password counts once, although the person goes back and types the card again. Nothing else counts.
+func TestOnlyNewPasswordsCount(t *testing.T) {
+	_, card := vaultWithPassword(t, 1)
+	address, code, _ := strings.Cut(card.String(), " ")
+	paper := Paper(seal.NewKey())
+
+	// An empty hidden line goes back, like "b" elsewhere.
+	k := typing(
+		"3", "a mistake", "   ", "\a", HeirSheet{1 << 14}.Number(1), "",
+		card.String(), "a mistake", "",
+		"4", code, address+", 127.0.0.1:1", "a mistake", paper[0], "b",
+		"3", paper[2], "b")
+	_, err := askInSteps(t.Context(), &Dialog{Face: k, Public: Public{Card: &card}})
+	if !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+
+	k.shows(t, "(10 tries left)", "9 tries left", "password is empty", "not allowed", "no backups here accept sheets",
+		"wrong password. 9 tries left", "wrong password. 9 tries left", "Line 2: ", "line 1 has a typing mistake")
+	hasLeft(t, card, 9)
+}
+
+// If the person cancels during a try, the right password must still clear the count.
+func TestCancelAwaitsTry(t *testing.T) {
+	_, card := vaultWithPassword(t, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	k := typing(card.String(), "a mistake", goodPassword)
+	d := &Dialog{Face: k}
+	k.onWork = func(string) {
+		if d.Recovery != nil && d.Recovery.Left() == 9 {
+			cancel()
+		}
+	}
+
+	_, err := askInSteps(ctx, d)
+	if err != nil || ctx.Err() == nil {
+		t.Errorf("the dialog ends with %v, and the context with %v", err, ctx.Err())
+	}
+	hasLeft(t, card, 10)
+}
+
+// While a server is offline, another one could lie about the right password.
+func TestWrongPasswordWhileServerIsOffline(t *testing.T) {
+	v, card := vaultWithPassword(t, 3)
+	v.Servers[0].Stop()
+
+	k := typing(card.String(), "a typing mistake")
+	if _, err := askInSteps(t.Context(), &Dialog{Face: k}); !errors.Is(err, io.EOF) {
+		t.Error(err)
+	}
+	k.shows(t, "✗ wrong password. 9 tries left. "+
+		"Are you sure of it? Enter it here again when Anna's server is back. That costs no try.", "Password")
+}
+
 // A guess that the servers refuse for an hour stays valid. So the dialog must not end, or send the person away.
 func TestDialogOutlastsSlowVault(t *testing.T) {
-	v := testvault.New(t, 1)
+	v, card := vaultWithPassword(t, 1)
 	server := v.Servers[0]
-	set, err := v.Laptops[0].Register(t.Context(), "right", false)
-	testfiles.Must(t, err)
 
-	script := &Dialog{Password: "right", Wait: func(_ context.Context, until time.Time) error {
+	script := &Dialog{Face: typing(), Password: goodPassword, Wait: func(_ context.Context, until time.Time) error {
 		if time.Until(until) < 30*time.Minute {
 			t.Errorf("the dialog waits until %v", until)
 		}
 		server.Fault.Store(nil)
 		return nil
 	}}
-	person := &Dialog{AskSecret: func(prompt string) (string, error) {
-		if strings.Contains(prompt, "Leave this program open") {
-			server.Fault.Store(nil)
-		} else if strings.HasPrefix(prompt, "✗") {
-			t.Fatalf("the prompt is %q", prompt)
+	k := typing(goodPassword, goodPassword)
+	k.ShowError = func(err error) {
+		if !strings.Contains(upstream.Hint(err), "Leave this program open") {
+			t.Errorf("the hint for %q is %q", err, upstream.Hint(err))
 		}
-		return "right", nil
-	}}
+		server.Fault.Store(nil)
+	}
 
-	for _, dialog := range []*Dialog{script, person} {
+	for _, dialog := range []*Dialog{script, {Face: k}} {
 		testvault.Refuse(server, protocol.PathGuess, protocol.Refusal{Reason: protocol.Slow, Seconds: 3600})
-		testfiles.Must(t, dialog.UseCard(t.Context(), set.Card))
-		_, err := dialog.Keys(t.Context())
-		testfiles.Must(t, err)
+		must(t, dialog.UseCard(t.Context(), card))
+		_, err := dialog.AskPassword(t.Context())
+		must(t, err)
 	}
 }

@@ -168,7 +168,7 @@ func explainTry(err error) error {
 	}
 
 	wrong, ok := errors.AsType[*client.WrongPassword](err)
-	if !ok || wrong.Left <= 0 && len(wrong.Missing) == 0 {
+	if !ok || (wrong.Left <= 0 && len(wrong.Missing) == 0) {
 		return nil
 	}
 	mistake := fmt.Errorf("wrong password. %s left", tries(wrong.Left))

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os/exec"
 	"slices"
 	"strings"
@@ -77,29 +76,6 @@ func TestSheetMistakes(t *testing.T) {
 					}
 				}
 			}
-		}
-	}
-}
-
-// A person begins at a password prompt, and makes each kind of mistake.
-func TestAskSheets(t *testing.T) {
-	key, _ := seal.KeyFromBytes(make([]byte, 32))
-	k := newKit(key, []byte("new"))
-	one, three := numbersOf(k.Sheet(key, 1)), numbersOf(k.Sheet(key, 3))
-	typed := slices.Concat(one[1:5], []string{one[6]}, one[5:], one[:1], numbersOf(newKit(key, []byte("old")).Sheet(key, 2)), three)
-	screen := ""
-	d := Dialog{Public: Public{Kits: Kits{{Kit: k, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}}}
-	d.Ask = func(prompt string) (line string, err error) {
-		if screen += prompt; len(typed) == 0 {
-			return "", io.EOF
-		}
-		line, typed = typed[0], typed[1:]
-		return line, nil
-	}
-	got, err := d.paper(one[0])
-	for _, want := range []string{"Number 6 has a typing mistake.\nFirst sheet, number 6", "same sheet twice", "Is this a sheet of 21 December 2026?"} {
-		if !strings.Contains(screen, want) || err != nil || !got[0].Equal(key) || !IsPaperLine(one[0]) {
-			t.Errorf("%v, want %q in\n%s", err, want, screen)
 		}
 	}
 }

@@ -2,14 +2,10 @@ package keyring
 
 import (
 	"errors"
-	"io"
 	"slices"
-	"strings"
 	"testing"
 
 	"coffer/internal/testvault"
-	"coffer/ppss"
-	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
 
@@ -35,51 +31,19 @@ func TestNote(t *testing.T) {
 
 // TestAskPasswordDuringOutage loses the answers to a try. The user types the password again, and it counts once.
 func TestAskPasswordDuringOutage(t *testing.T) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
-	v := testvault.New(t, 1)
-	set, err := v.Laptops[0].Register(t.Context(), goodPassword, false)
-	if err != nil {
-		t.Fatal(err)
+	v, card := vaultWithPassword(t, 1)
+	k := typing(goodPassword, goodPassword)
+	refused := false
+	k.ShowError = func(error) {
+		refused = true
+		v.Servers[0].Fault.Store(nil)
 	}
-	var d Dialog
-	must(t, d.UseCard(t.Context(), set.Card))
+
+	d := Dialog{Face: k}
+	must(t, d.UseCard(t.Context(), card))
 	v.Servers[0].Mute(protocol.PathGuess, 1000)
-	asked := 0
-	d.AskSecret = func(string) (string, error) {
-		if asked++; asked == 2 {
-			v.Servers[0].Fault.Store(nil)
-		}
-		return goodPassword, nil
-	}
-	got, err := d.Keys(t.Context())
-	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || asked < 2 {
-		t.Errorf("asked %d times: %+v, %v", asked, d.Got, err)
-	}
-}
-
-// While a server is offline, another one could lie about the right password.
-func TestWrongPasswordWhileServerIsOffline(t *testing.T) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
-	v := testvault.New(t, 3)
-	set, err := v.Laptops[0].Register(t.Context(), goodPassword, false)
-	must(t, err)
-	v.Servers[0].Stop()
-
-	var d Dialog
-	must(t, d.UseCard(t.Context(), set.Card))
-	var prompt string
-	d.AskSecret = func(text string) (string, error) {
-		if strings.Contains(text, "Wrong password") {
-			prompt = text
-			return "", io.EOF
-		}
-		return "a typing mistake", nil
-	}
-
-	_, err = d.Keys(t.Context())
-	const want = "✗ Wrong password. 9 tries left.\n" +
-		"  Are you sure of it? Enter it here again when Anna's server is back. That costs no try.\nPassword: "
-	if !errors.Is(err, io.EOF) || prompt != want {
-		t.Errorf("got %q, %v", prompt, err)
+	got, err := d.AskPassword(t.Context())
+	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || !refused {
+		t.Errorf("got %+v, %v after\n%s", d.Got, err, &k.screen)
 	}
 }

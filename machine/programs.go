@@ -32,8 +32,9 @@ Do not change or delete anything here.
 
 If you found this disk, please give it back. There is nothing on it for you.
 
-If the backups are yours: install coffer on any computer, and type "coffer recover" there.
-Have your paper key ready, or the password if you use one.
+If the backups are yours: install coffer on any computer, open it, and choose "Get my files back".
+In a terminal, type "coffer recover".
+Have your recovery sheet ready, or the password if you use one.
 
 coffer is at ` + coffer.Address + "\n"
 

@@ -42,19 +42,19 @@ func TestTyping(t *testing.T) {
 	}
 	start := func() *testuser.Terminal {
 		s := testuser.New(t).Types("coffer-restore", "-from", disk)
-		s.Reads("Press Enter to use your password. Or type line 1 of your paper key: ")
+		s.Reads("How can you open the backups(?s:.*)3  My password(?s:.*)> ")
 		return s
 	}
 	s := start()
 	s.Types("correct horse")
-	s.Reads("✗ .*\r\nPress Enter to use your password")
-	s.Types("")
-	s.Reads("No server answers at 127.0.0.1:1")
+	s.Reads("✗ (?s:.*)> ")
+	s.Types("3")
+	s.Reads("no server answers at 127.0.0.1:1")
 	s = start()
 	for _, line := range keyring.Paper(seal.NewKey()) {
 		s.Types(line)
 	}
-	s.Reads("✗ This key does not open these backups")
+	s.Reads("✗ This key does not open these backups(?s:.*)Line 1: ")
 	s = start()
 	s.Interrupts()
 	s.Ends(-1) // killed by the signal

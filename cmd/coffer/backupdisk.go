@@ -169,7 +169,7 @@ func (a *app) askTakeOver(ctx context.Context, folder string) error {
 			if answer[0] != byHand.Value {
 				a.working("Changing the owner of the backups")
 				if err := chownAsRoot(ctx, folder); err != nil {
-					return hint(err, "Try again, or ask somebody to type this command: "+takeOver(folder))
+					return hint(err, "Try again, or use a terminal: "+takeOver(folder))
 				}
 			}
 			_, err := os.ReadDir(folder)

@@ -99,6 +99,9 @@ func enters(texts ...string) reacts {
 	return func(shown) reaction { return reaction{Answer: texts} }
 }
 
+// goesBack presses Back.
+func goesBack(shown) reaction { return reaction{Back: true} }
+
 // cancels presses Cancel.
 func cancels(shown) reaction { return reaction{Cancel: true} }
 
@@ -437,7 +440,9 @@ func mainOrFlow() {
 
 // pageFlows are the flows whose beginning on the page differs from their command.
 var pageFlows = map[string]func(*app, context.Context) error{
-	"setup": func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
+	"setup":      func(a *app, ctx context.Context) error { return a.setup(ctx, new(setupFlags)) },
+	"page first": func(a *app, ctx context.Context) error { return a.firstFlow(ctx, &visitPage{ctx: ctx}) },
+	"page look":  (*app).lookAndLeave,
 }
 
 // flowNamed returns the flow of a command line. After the word "page", it returns the flow that the service offers.

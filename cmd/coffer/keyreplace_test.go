@@ -161,8 +161,7 @@ func TestTwoNewestBackups(t *testing.T) {
 
 	n := newPerson(t)
 	x := n.types("recover", "--target", p.path("target"), "--paper-key", next)
-	x.Reads("press Enter: ")
-	x.Types("")
+	x.Answers(wasStolen, "n")
 	x.Reads(`two newest backups(?s:.*)> `)
 	x.Types("2")
 	x.Reads(`2  No`)
@@ -182,8 +181,7 @@ func TestOnlyOldKeyLeft(t *testing.T) {
 	testuser.Shell(t, p.path("target"), "rm -r "+keyring.Folder(p.open().Ring.Profile().Store)+"snapshots")
 	n, args := newPerson(t), []string{"recover", "--target", p.path("target"), "--paper-key", next}
 	x := n.types(args...)
-	x.Reads("press Enter: ")
-	x.Types("")
+	x.Answers(wasStolen, "n")
 	x.Reads(`has an older key than yours(?s:.*)2  Yes`)
 	x.Types("n")
 	x.Reads("--rewind")

@@ -40,7 +40,11 @@ func (a *app) meter(name string) *meter {
 // update shows new numbers. It ignores errors, because they must not stop a backup.
 func (m *meter) update(p backup.Progress) {
 	if m.page != nil {
-		m.page.Progress(m.name+": "+progressText(p), p.Bytes, p.AllBytes)
+		name := m.name
+		if name == "~" {
+			name = "Your home folder"
+		}
+		m.page.Progress(name+": "+progressText(p), p.Bytes, p.AllBytes)
 		return
 	}
 	if time.Since(m.last) < m.every {

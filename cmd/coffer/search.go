@@ -280,7 +280,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 		_, err = a.lookAtNamed(ctx, first, found.keys...)
 	}
 	mayLookOn := d.Got != nil && f.target == "" && f.asks
-	if !placeFirst || err != nil && mayLookOn {
+	if !placeFirst || (err != nil && mayLookOn) {
 		first, _, err = a.chooseBackups(ctx, f, places, found.keys...)
 	}
 	if err != nil {
@@ -480,7 +480,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *keyring.Dialog) (
 	return keys, err
 }
 
-// findVault lets d use the card that f names. If f names only a password, d uses the card on the disk, which may be old.
+// findVault lets d use the card that f names. If f names only a password, d uses the card on the disk.
 func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog) error {
 	if f.password.card != "" {
 		line, err := a.readSecret(f.password.card)

@@ -148,7 +148,6 @@ func TestSetupWithPrinter(t *testing.T) {
 // The owner prints the sheet, goes back, and chooses another place. The first paper has the same key, but is refused.
 func TestSheetOfAnotherPlace(t *testing.T) {
 	p := newPerson(t).withSystemd("")
-	goesBack := func(shown) reaction { return reaction{Back: true} }
 	var first printedPage
 	var second printer
 

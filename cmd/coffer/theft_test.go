@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"coffer/machine/history"
 )
@@ -31,12 +30,8 @@ func TestStolenLaptop(t *testing.T) {
 	old.addSecond()
 	old.write("letter", "dear")
 	old.run(exitOK, "backup")
-	stored := time.Now().AddDate(0, 0, -3)
-	for _, target := range []string{"target", "second"} {
-		if err := filepath.WalkDir(old.path(target), func(path string, _ os.DirEntry, _ error) error { return os.Chtimes(path, stored, stored) }); err != nil {
-			t.Fatal(err)
-		}
-	}
+	storedDaysAgo(t, old.path("target"))
+	storedDaysAgo(t, old.path("second"))
 	old.run(exitOK, append([]string{"forget", "--target", "target"}, old.backupIDs("target")...)...)
 	ran := filepath.Join(t.TempDir(), "ran")
 	settings, err := os.ReadFile(old.path(".config/coffer/coffer.toml"))
@@ -50,12 +45,8 @@ func TestStolenLaptop(t *testing.T) {
 	p, args := newPerson(t), []string{"recover", "--target", old.path("target"), "--paper-key", old.home + ".key"}
 	p.run(exitNoBackups, append(args, "--rewind", "last week")...)
 	x := p.types(args...)
-	x.Reads("Was the old machine stolen")
-	x.Types("2020-01-01 12:00")
-	x.Reads("no backups that were stored by(?s:.*)Was the old machine stolen")
-	x.Types("yesterday")
-	x.Reads("Until what time")
-	x.Types("18:00")
+	x.Answers(wasStolen, "y", "Day (…): ", "2020-01-01 12:00", "whole day (…): ", "", "no backups that were stored by")
+	x.Answers("Day (…): ", "yesterday", "whole day (…): ", "18:00")
 	x.Reads(`stored after yesterday 18:00 are ignored(?s:.*)2  No`)
 	x.Types("y")
 	x.Reads("you need a new one")

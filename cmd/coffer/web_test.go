@@ -20,7 +20,7 @@ func TestBrowserGetsOwnLink(t *testing.T) {
 	p.env = []string{"DISPLAY=:0", "XDG_RUNTIME_DIR=" + t.TempDir(), "PATH=" + p.path("programs") + ":" + os.Getenv("PATH")}
 
 	s := p.types("web", "--target", old.path("target"), "--paper-key", old.home+".key")
-	s.Answers("press Enter: ", "")
+	s.Answers(wasStolen, "n")
 	printed := s.Reads(`/login#(\w+)\r\n`)[1]
 	testuser.Eventually(t, "the browser", func() bool {
 		_, err := os.Stat(p.path("link"))

@@ -113,11 +113,12 @@ func canaryTour(t *testing.T, up storage) {
 	}
 	if target == stored { // a disk and the password are enough on any computer
 		s := other.Types("coffer-restore", "-from", target)
-		s.Sees("Press Enter to use your password. Or type line 1 of your paper key: ")
-		s.Types("")
+		s.Sees("3  My password")
+		s.Types("3")
 		s.Sees("Password (10 tries left): ")
 		s.Types(wrong)
-		s.Sees("✗ Wrong password. 9 tries left: ")
+		s.Sees("✗ Wrong password. 9 tries left.")
+		s.Sees("Password (9 tries left): ")
 		s.Types(password)
 		s.Sees("Your files will be in " + other.Path("Restored") + ". Press Enter, or type another folder: ")
 		s.Types("")

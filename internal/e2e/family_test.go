@@ -160,7 +160,8 @@ func (h *home) setUp(line string, says ...string) {
 func (h *home) recovers(dialogue ...string) {
 	h.t.Helper()
 	h.newLaptop()
-	h.types("recover", append(dialogue, "(10 tries left): ", h.password(), "press Enter: ", "", "2  No", "y", "✓ Your files are back.")...)
+	dialogue = append(dialogue, "(10 tries left): ", h.password(), "stolen?", "n", "2  No", "y", "✓ Your files are back.")
+	h.types("recover", dialogue...)
 	h.user.Must("grep", "Dear diary", "diary")
 }
 
@@ -232,7 +233,7 @@ func TestFamily(t *testing.T) {
 	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
 	anna.loses(anna.pi)
 	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
-	anna.recovers("Card, or", anna.card, `server answers at …ask a friend for the addresses that "coffer friends"`, newCard)
+	anna.recovers("How can you open", anna.card, `server answers at …ask a friend for the addresses that "coffer friends"`, newCard)
 	anna.sees("! Your server does not answer.…\n…\n…the line of a new server, into: coffer friends join")
 	anna.types("friends join", askLine, anna.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
@@ -270,7 +271,7 @@ func TestFamily(t *testing.T) {
 	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 
 	chapter("Ben loses his laptop. He has the disk and the password")
-	ben.recovers()
+	ben.recovers("3  My password", "3")
 	allSee("Anna, Ben and Dora", ben)
 
 	chapter("All servers die")
@@ -282,5 +283,5 @@ func TestFamily(t *testing.T) {
 		h.types("friends join", askLine, h.newServer(), "✓ This server replaces your old one.")
 	}
 	allSee("Anna, Ben and Dora", anna, ben, dora)
-	dora.recovers()
+	dora.recovers("3  My password", "3")
 }

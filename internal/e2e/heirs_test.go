@@ -99,7 +99,7 @@ func TestHeirs(t *testing.T) {
 	m.Sh("rm PHOTOS/repo/*/key.json=")
 	heir := newMachine(t)
 	s := heir.Types("coffer", "recover", "--target", m.Path("PHOTOS"), "--no-files", "--yes")
-	s.Reads("or number 1 of a sheet: ")
+	s.Reads("Two sheets for the family(?s:.*)> ")
 	for _, number := range slices.Concat(first[0], first[2]) {
 		s.Types(number)
 	}

@@ -57,7 +57,8 @@ func TestRecording(t *testing.T) {
 	screen.WriteString("\nlaptop$ rm Documents/letter.txt\n")
 	run(laptop, "laptop", "coffer restore Documents/letter.txt")
 	screen.WriteString("\n# The laptop is lost. This is a new one.\n")
-	run(fresh, "new", "coffer recover", "paper key:", strings.TrimSpace(card), "tries left):", "wrong horse", "tries left:", "correct-horse-and-a-stapler", "press Enter:", "", "2  No", "y")
+	run(fresh, "new", "coffer recover", "somewhere else\n>", strings.TrimSpace(card),
+		"tries left):", "wrong horse", "tries left):", "correct-horse-and-a-stapler", "2  Yes\n>", "n", "2  No\n>", "y")
 	for _, m := range []*machine{laptop, fresh} {
 		if text, err := os.ReadFile(m.Path("Documents/letter.txt")); err != nil || string(text) != "Dear Anna,\n" {
 			t.Errorf("the letter is not back: %q, %v", text, err)

@@ -181,7 +181,7 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 	return t, err
 }
 
-// Closed is a folder on a disk that this user may not read, for example because it belongs to the user of a lost machine.
+// Closed is a folder on a disk that this user may not read, such as one of the user of a lost machine.
 type Closed struct {
 	disk.Disk
 	Folder string // the folder for backups, or the top of the disk if that is closed, too
