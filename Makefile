@@ -63,6 +63,12 @@ test-programs: need-test tools sdks ## all client programs of the gateway, conta
 	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./daemon/web
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
 
+.PHONY: pictures
+pictures: need-test tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
+	mkdir -p .cache/pictures
+	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
+		-run 'TestBrowser$$|TestWizardInChromium|TestSetupAndRecoveryInChromium' ./daemon/web
+
 .PHONY: test-packages
 test-packages: need-test tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(PACKAGED)' ./internal/e2e

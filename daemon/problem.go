@@ -299,8 +299,8 @@ func (d *Daemon) news(text string) {
 	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
 
-// Alert reports an action that is harmless only if the owner did it, as an event and in every channel. what is the
-// beginning of a sentence, such as "Your key was shown in a browser". Neither what nor hint may contain names.
+// Alert reports an action that is harmless only if the owner did it. It adds an event, and notifies every channel.
+// The text begins with what, such as "Your key was shown in a browser". Neither what nor hint may contain names.
 func (d *Daemon) Alert(what, hint string) {
 	now := time.Now()
 	text := fmt.Sprintf("%s %s. %s", what, human.When(now, now), hint)

@@ -79,6 +79,7 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 		err = cmp.Or(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
 		return &exitError{err, exitUsage, `"cofferd --help" lists the flags`}
 	}
+
 	file, err := filepath.Abs(*name)
 	switch {
 	case err != nil:
@@ -89,6 +90,7 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 	case *onlyTell:
 		return tell(ctx, file, failure())
 	}
+
 	s, err := open(file)
 	if err != nil {
 		return err

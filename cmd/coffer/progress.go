@@ -97,6 +97,10 @@ func progressText(p backup.Progress) string {
 
 // stop removes the bar.
 func (m *meter) stop() {
+	// The page offers Cancel only while it shows a bar.
+	if m.page != nil {
+		m.page.Progress("", 0, 0)
+	}
 	if m.bar {
 		fmt.Fprint(m.out, "\r\x1b[K")
 	}

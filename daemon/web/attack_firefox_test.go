@@ -22,7 +22,7 @@ func TestAttacksInFirefox(t *testing.T) {
 func TestWizardInFirefox(t *testing.T) { testWizard(t, newFirefox(t)) }
 
 func TestSetupAndRecoveryInFirefox(t *testing.T) {
-	testSetupAndRecovery(t, func() fullBrowser { return newFirefox(t) })
+	testSetupAndRecovery(t, newFirefox(t))
 }
 
 func newFirefox(t *testing.T) firefox {
@@ -70,6 +70,11 @@ func (f firefox) click(selector string) {
 func (f firefox) keys(text string) {
 	f.t.Helper()
 	testfiles.Must(f.t, f.tab.Type(text))
+}
+
+func (f firefox) shiftTab() {
+	f.t.Helper()
+	testfiles.Must(f.t, f.tab.ShiftTab())
 }
 
 func (f firefox) value(expression string) string {

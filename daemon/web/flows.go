@@ -16,7 +16,7 @@ import (
 )
 
 // flowWindow is how long after the sign-in a session may start a flow. Flows show the key and change targets, so a
-// browser that somebody has left open must not be enough.
+// forgotten tab must not be enough.
 const flowWindow = 15 * time.Minute
 
 var errOldSession = &problem{http.StatusForbidden, "For your safety, open coffer again from your menu.", ""}

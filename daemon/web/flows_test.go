@@ -25,6 +25,9 @@ const ordinaryUser = 1000
 var offers = []ask.Offer{
 	{Command: "key print", Button: "Print a recovery sheet", Flow: asking(yesOrNo("Print it?"), showKey, showKey)},
 	{Command: "key try", Button: "Check my recovery sheet", Flow: asking(yesOrNo("Is it there?"))},
+	{Command: "heirs", Button: "Sheets for your family"},
+	{Command: "password", Button: "Password and card"},
+	{Command: "friends join", Button: "Enter an invitation"},
 	{Command: "target add", Button: "Add a disk or storage", Flow: asking(yesOrNo("This disk?"))},
 	{Command: "target edit", Button: "Enter a new access key", Arguments: regexp.MustCompile(`^[^-]`)},
 }
@@ -190,6 +193,22 @@ func TestHintsGetButtons(t *testing.T) {
 		u.sees("The sheet is old.")
 		u.page = u.find(`The sheet is old\.(.*)`)
 		u.sees(want...)
+	}
+}
+
+// The headline offers the flow that solves its problem.
+func TestHeadlineGetsButton(t *testing.T) {
+	s := emptySite(t)
+	for _, p := range []daemon.Problem{
+		{Kind: "sheet", Cause: "key", Text: "Print a new recovery sheet.", Hint: "Print it: coffer key print"},
+		{Kind: "key", Cause: "key", Text: "The key is new.", Hint: "Print it: coffer key print"},
+	} {
+		s.service.status.Problems = []daemon.Problem{p}
+		s.service.status.Headline = daemon.Verdict(&s.service.status)
+		_, u := s.serveFlows(t, ordinaryUser, offers...)
+		u.get("/")
+		u.page = u.find(`(?s)class="hero"(.*?)</section>`)
+		u.sees(`value="key print"`)
 	}
 }
 

@@ -41,9 +41,6 @@ func (w *Web) overview(*http.Request) (page, error) {
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }
 
-// Quick returns the commands of the flows that have a button below the headline.
-func (overviewBody) Quick() []string { return []string{"coffer key print", "coffer heirs"} }
-
 // untilMorning returns the time until six o'clock tomorrow.
 func untilMorning(now time.Time) time.Duration {
 	return calendar.At(calendar.Day(now).AddDate(0, 0, 1), 6*time.Hour, now.Location()).Sub(now).Round(time.Minute)

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"encoding/json"
 	"fmt"
 	"html"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/daemon/notify"
 	"coffer/internal/testfiles"
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
@@ -135,10 +137,10 @@ func (u *remoteUser) waitsFor(view, text string) {
 func (u *remoteUser) sends(view string, form url.Values) {
 	u.t.Helper()
 	u.submit(view, form)
-	u.waitsFor("/flow", `</h1>`)
-	for strings.Contains(u.page, `id="work"`) {
-		u.waitsFor("/flow", `</h1>`)
-	}
+	testuser.Eventually(u.t, "the end of the work", func() bool {
+		u.keep(u.client.Get(u.base + "/flow"))
+		return !strings.Contains(u.page, `id="work"`)
+	})
 }
 
 func (u *remoteUser) starts(command string) { u.sends("/flow/start", url.Values{"flow": {command}}) }
@@ -267,7 +269,19 @@ func (u *remoteUser) printsSheet() (lines []string) {
 
 // Each flow that the service offers begins. The key's flows run to their end, and only showing the key is reported.
 func TestOfferedFlows(t *testing.T) {
+	messages := make(chan string, 100)
+	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var m notify.Message
+		if json.NewDecoder(r.Body).Decode(&m) == nil && m.Event == string(notify.Alert) {
+			messages <- m.Text
+		}
+	}))
+	defer webhook.Close()
+
 	c, u := runningService(t)
+	c.Sh(`umask 077; echo ` + webhook.URL + ` >webhook
+		printf '\n[notify.webhook]\nurl_file = "~/webhook"\n' >>.config/coffer/coffer.toml
+		coffer config test || true`)
 	u.starts("key print")
 	u.answers("print")
 	lines := u.printsSheet()
@@ -294,6 +308,11 @@ func TestOfferedFlows(t *testing.T) {
 	}
 
 	const alert = "Your key was shown in a browser"
+	testuser.Eventually(t, "the webhook", func() bool { return len(messages) > 0 })
+	want := regexp.MustCompile(alert + ` today \d\d:\d\d\. If that was not you: coffer key replace$`)
+	if got := <-messages; !want.MatchString(got) {
+		t.Errorf("the webhook has got %q", got)
+	}
 	u.waitsFor("/activity", alert)
 	if n := strings.Count(u.page, "in a browser"); n != 1 || strings.Contains(c.Read(".service.log"), lines[0]) {
 		t.Errorf("%d alerts, and the log:\n%s", n, c.Read(".service.log"))
@@ -323,24 +342,22 @@ func TestFailedStartIsNotDone(t *testing.T) {
 }
 
 func TestSetupAndRecoveryInChromium(t *testing.T) {
-	testSetupAndRecovery(t, func() fullBrowser {
-		b := newTab(t)
+	b := newTab(t)
 
-		// The browser complains when a process ends.
-		b.expectErrors()
-		return b
-	})
+	// The browser complains when a process ends.
+	b.expectErrors()
+	testSetupAndRecovery(t, b)
 }
 
 // testSetupAndRecovery sets a computer up, and gets its files back on another one, with the keyboard and the sheet.
-func testSetupAndRecovery(t *testing.T, start func() fullBrowser) {
+func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 	disk := testuser.PlugIn(t, "Backup")
 	testuser.New(t).Sh(fmt.Sprintf("chown %s %s; chmod 755 %s", nobody, disk.Path, filepath.Dir(disk.Path)))
 	lost := newComputer(t)
 	lost.Sh(`mkdir Documents; echo "Dear Anna" >Documents/letter`)
 	replacement := newComputer(t)
 
-	p := newPerson(t, start(), "setup")
+	p := newPerson(t, b, "setup")
 	link, setup := lost.open()
 	p.visit(link)
 	p.sees("1-welcome", "Welcome to coffer")

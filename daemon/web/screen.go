@@ -126,14 +126,18 @@ func (v screenView) Title() string {
 	case v.Ended:
 		return v.Result.Title
 	}
-	title, _, _ := strings.Cut(v.Work.What, ": ")
-	return cmp.Or(title, "One moment, please")
+	if v.Detail() != "" {
+		return "This may take a while"
+	}
+	return cmp.Or(v.Work.What, "One moment, please")
 }
 
-// Detail returns the figures of the running work.
+// Detail returns the text of running work with figures, such as "~: reading, 3 files". It is too long for a heading.
 func (v screenView) Detail() string {
-	_, detail, _ := strings.Cut(v.Work.What, ": ")
-	return detail
+	if strings.Contains(v.Work.What, ": ") {
+		return v.Work.What
+	}
+	return ""
 }
 
 // PaperLink returns the address of a PDF file. It ends with the name, because browsers show that as the title.

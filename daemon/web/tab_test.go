@@ -35,7 +35,7 @@ func newTab(t *testing.T) *tab {
 	for _, name := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-dev-shm-usage", "hide-scrollbars"} {
 		opts = append(opts, chromedp.Flag(name, true))
 	}
-	base, cancel := context.WithTimeout(context.Background(), 5*time.Minute) // a busy machine needs two
+	base, cancel := context.WithTimeout(context.Background(), 15*time.Minute) // a busy machine needs five
 	t.Cleanup(cancel)
 	alloc, cancel := chromedp.NewExecAllocator(base, opts...)
 	t.Cleanup(cancel)

@@ -15,6 +15,7 @@ import (
 
 	"codeberg.org/go-pdf/fpdf"
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
@@ -28,6 +29,7 @@ import (
 type fullBrowser interface {
 	browser
 	keys(text string) // "\t" and "\r" are Tab and Enter
+	shiftTab()
 	value(expression string) string
 
 	// inspect checks the layout of the screen, and calls check for each look. It may save pictures with a name.
@@ -38,6 +40,7 @@ type fullBrowser interface {
 }
 
 func (b *tab) keys(text string)               { b.do(chromedp.KeyEvent(text)) }
+func (b *tab) shiftTab()                      { b.do(chromedp.KeyEvent("\t", chromedp.KeyModifiers(kb.ModifierShift))) }
 func (b *tab) value(expression string) string { return eval[string](b, expression) }
 
 func (b *tab) inspect(name string, check func()) {
@@ -117,16 +120,24 @@ func (p *person) sees(name, text string) {
 	})
 }
 
-// goTo presses Tab until the focus is on the control whose name begins with a text.
+// goTo presses Tab, or Shift and Tab, until the focus is on the control whose name begins with a text.
 func (p *person) goTo(name string) {
 	p.t.Helper()
-	const focused = `((e) => e.matches("a, button, input, summary") ? e.ariaLabel ?? (e.labels?.[0] ?? e).innerText.trim() : "")(
-		document.activeElement)`
-	for range 60 {
-		if strings.HasPrefix(p.value(focused), name) {
+	where := fmt.Sprintf(`{
+		const named = (e) => (e.ariaLabel ?? (e.labels?.[0] ?? e).innerText).trim().startsWith(%q);
+		const control = [...document.querySelectorAll("a, button:not([hidden]), input, summary")].find(named);
+		const isAbove = control && document.activeElement.compareDocumentPosition(control) & Node.DOCUMENT_POSITION_PRECEDING;
+		control === document.activeElement ? "here" : isAbove ? "above" : "below";
+	}`, name)
+	for range 40 {
+		switch p.value(where) {
+		case "here":
 			return
+		case "above":
+			p.shiftTab()
+		default:
+			p.keys("\t")
 		}
-		p.keys("\t")
 	}
 	p.t.Fatalf("the Tab key does not reach %q in\n%s", name, p.value("document.body.innerText"))
 }
@@ -230,7 +241,7 @@ func (o *tour) run(ctx context.Context, f ask.Face) error {
 
 	f.Tell("! \"STICK\" has 5.5 GB free, but your files have 90 GB, so they may not fit.")
 	f.Tell("  You can leave some files out, or add a larger disk.")
-	f.Progress("Restoring your files: 1,200 of 5,000 files, 21 GB of 90 GB", 21, 90)
+	f.Progress("~: restoring, 1,200 of 5,000 files, 21 GB of 90 GB", 21, 90)
 	select {
 	case <-o.copied:
 	case <-ctx.Done():
@@ -275,6 +286,10 @@ func testWizard(t *testing.T, b fullBrowser) {
 	p.sees("failed", "The disk does not answer.")
 	p.chooses("Begin again")
 	p.sees("gaps", "Not finished")
+	const secondClick = `String(leave.dispatchEvent(new MouseEvent("click", { detail: 2, bubbles: true, cancelable: true })))`
+	if p.value(secondClick) != "false" {
+		t.Fatal("a double click has pressed a button of the next screen")
+	}
 	p.chooses("Begin again")
 	p.sees("", "Which folders?")
 	p.chooses("Cancel")
@@ -324,6 +339,9 @@ func testWizard(t *testing.T, b fullBrowser) {
 	p.send(lines[0] + "\r" + lines[1] + "\rtypo\r" + lines[3])
 	p.sees("mistake", "This line has a typo.")
 	p.wait(`document.activeElement.value === "typo"`)
+	p.goTo("Line 1")
+	p.pastes("COFFER:" + strings.Repeat("A", 48) + strings.Repeat("B", 16))
+	p.wait(`document.getElementById("field-3").value === "B".repeat(16)`)
 	p.goTo("Line 1")
 	p.pastes(strings.Join(lines[:], "\r\n") + "\n")
 	p.send("")

@@ -34,6 +34,7 @@ func TestPackages(t *testing.T) {
 	b.attach(device)
 	usbBackups(b, alice, device)
 	commands(alice)
+	flowsOnPage(alice)
 
 	pid := func() string {
 		return strings.TrimSpace(alice.desktop("systemctl --user show --value -p MainPID coffer.service"))

@@ -89,3 +89,34 @@ func commands(alice *machine) {
 		}
 	}
 }
+
+// flowsOnPage runs flows inside the sandbox of the service. One makes a PDF file, and one adds a target.
+func flowsOnPage(alice *machine) {
+	alice.T.Helper()
+	said := alice.desktop(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
+		root=$(curl -sS -c cookies -o /dev/null -w '%{redirect_url}' --data-urlencode token="${link#*#}" "${link%#*}")
+		post() {
+			id=$(sed -n 's/.*name="id" value="\([A-Z0-9]*\)".*/\1/p' screen | head -1)
+			curl -sS -b cookies -L -o screen -d "id=$id" --data-urlencode "$2" "$root$1"
+			while grep -q 'id="work"' screen; do sleep 0.2; curl -sS -b cookies -o screen "${root}flow"; done
+			grep -o '<h1>[^<]*' screen
+		}
+		touch screen
+		post flow/start 'flow=key print'
+		post flow value=print
+		curl -sS -b cookies -o /dev/null -w '%{content_type}\n' "$root$(grep -o 'flow/paper/[^"]*' screen)"
+		post flow stop=1
+
+		mkdir second
+		post flow/start 'flow=target add'
+		post flow value=folder
+		post flow 'value=~/second'
+		coffer backup docs
+		coffer target remove second
+		curl -sS -b cookies "${root}activity" | grep -o 'Your key was shown in a browser'`)
+	for _, want := range []string{"application/pdf", "<h1>Stopped", "<h1>Done", "Your key was shown"} {
+		if !strings.Contains(said, want) {
+			alice.T.Errorf("no %q in\n%s", want, said)
+		}
+	}
+}

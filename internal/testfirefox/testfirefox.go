@@ -122,12 +122,31 @@ func (t *Tab) Click(x, y int) error {
 	return t.call("input.performActions", object{"context": t.id, "actions": []object{mouse}}, nil)
 }
 
+// The codes of WebDriver for some keys.
+const (
+	keyTab   = "\ue004"
+	keyEnter = "\ue006"
+	keyShift = "\ue008"
+)
+
+func down(key string) object { return object{"type": "keyDown", "value": key} }
+func up(key string) object   { return object{"type": "keyUp", "value": key} }
+
 // Type presses a key for each character. "\t" and "\r" are Tab and Enter.
 func (t *Tab) Type(text string) error {
 	var actions []object
-	for _, key := range strings.NewReplacer("\t", "\ue004", "\r", "\ue006").Replace(text) {
-		actions = append(actions, object{"type": "keyDown", "value": string(key)}, object{"type": "keyUp", "value": string(key)})
+	for _, key := range strings.NewReplacer("\t", keyTab, "\r", keyEnter).Replace(text) {
+		actions = append(actions, down(string(key)), up(string(key)))
 	}
+	return t.press(actions...)
+}
+
+// ShiftTab moves the focus back.
+func (t *Tab) ShiftTab() error {
+	return t.press(down(keyShift), down(keyTab), up(keyTab), up(keyShift))
+}
+
+func (t *Tab) press(actions ...object) error {
 	keyboard := object{"type": "key", "id": "keyboard", "actions": actions}
 	return t.call("input.performActions", object{"context": t.id, "actions": []object{keyboard}}, nil)
 }

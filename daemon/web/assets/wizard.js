@@ -33,6 +33,14 @@ function acceptClicks() {
   document.body.classList.remove("sent");
 }
 
+addEventListener("click", (e) => {
+  // The second half of a double click may hit the next screen, which has a valid ID.
+  if (e.detail > 1 && e.target.closest("button, .paper")) return e.preventDefault();
+
+  // The user comes back from the other tab with the paper, and can type at once.
+  if (e.target.closest(".paper") && document.querySelectorAll(".paper").length === 1) fields[0]?.focus();
+});
+
 // replacePart shows the content of next in part. The focus stays on its button.
 function replacePart(part, next) {
   if (!part || part.innerHTML === next.innerHTML) return;
@@ -58,7 +66,7 @@ update = async () => {
   for (const next of page.querySelectorAll("[data-live]")) replacePart(document.getElementById(next.id), next);
 };
 
-// Pasted lines of a key fill one field each. A QR scanner gives them in one line, with spaces between them.
+// Pasted lines of a key fill one field each.
 addEventListener("paste", (e) => {
   const codes = fields.filter((field) => field.matches(".code"));
   if (!codes.includes(e.target)) return;
@@ -67,9 +75,9 @@ addEventListener("paste", (e) => {
   const text = e.clipboardData.getData("text").trim();
   let lines = text.split(/\s*[\r\n]\s*/);
 
-  // The groups of one line may have spaces between them, too. But they are short.
-  const words = text.split(/\s+/);
-  if (lines.length === 1 && words.every((word) => word.length >= 16)) lines = words;
+  // The QR code has a label, and then the four lines of 16 characters without a break.
+  const characters = text.replace(/^.*:/, "").replace(/[\s-]/g, "");
+  if (lines.length === 1 && characters.length === 4 * 16) lines = characters.match(/.{16}/g);
   if (lines.length < 2 || lines.length > rest.length) return;
 
   e.preventDefault();
