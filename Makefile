@@ -11,7 +11,7 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
-TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables libnss3-tools mandoc mariadb-server mergerfs openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 swtpm udisks2 wine wine64 zbar-tools zsh
+TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon desktop-file-utils docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables libglib2.0-bin libnss3-tools mandoc mariadb-server mergerfs openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 swtpm udisks2 wine wine64 zbar-tools zsh
 
 unexport AWS_CA_BUNDLE
 

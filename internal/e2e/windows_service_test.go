@@ -28,10 +28,29 @@ func (w *onWindows) logged(message string) int {
 	return strings.Count(string(log), `"message":"`+message+`"`)
 }
 
-// doubleClick starts the program in a window. Wine makes the terminal raw only when a program reads, which is too late
-// for a fast answer.
-func (w *onWindows) doubleClick() *testuser.Terminal {
-	return w.linux.Types("sh", "-c", `stty raw -echo; exec wine "$0" open "$1"`, windowsProgram(w.t, "explorer.exe"), w.path(w.program))
+// doubleClick starts the program as Explorer does, and shows the page that it gives to the browser.
+func (w *onWindows) doubleClick(user *mouse, args ...string) *testuser.Process {
+	w.t.Helper()
+	args = append([]string{windowsProgram(w.t, "explorer.exe"), "open", w.path(w.program)}, args...)
+	click := w.linux.Start("wine", args...)
+
+	opened := filepath.Join(w.at, "drive_c/opened.html")
+	testuser.Eventually(w.t, "the browser", func() bool {
+		_, err := os.Stat(opened)
+		return err == nil
+	})
+	user.opens("file://" + opened)
+	must(w.t, os.Remove(opened))
+	return click
+}
+
+// endsWell waits for the end of a program that doubleClick has started.
+func (w *onWindows) endsWell(click *testuser.Process) {
+	w.t.Helper()
+	testuser.Eventually(w.t, "the end of the program", func() bool { return strings.Contains(click.Log(), "Ended:") })
+	if said := strings.TrimSpace(click.Log()); said != "Ended: <nil>" {
+		w.t.Errorf("after a double-click, the output is %q", said)
+	}
 }
 
 // TestWindowsService follows a new user from the download to the day on which the computer is lost.
@@ -43,19 +62,19 @@ func TestWindowsService(t *testing.T) {
 	w.linux.Must("install", "-D", windowsProgram(t, "coffer.exe"), w.program)
 	inHome := `C:\users\` + filepath.Base(w.home()) + `\`
 
-	window := w.doubleClick()
-	answer := func(question, line string) { t.Helper(); window.Reads(`(?s)` + question); window.Types(line) }
-	answer(`computer.*>`, "1")
-	answer(`1  Backup +disk.*>`, "1")
-	answer(`Enter: paper key`, "")
-	answer(`writing down:`, "w")
-	var paper []string
-	for range 4 {
-		paper = append(paper, window.Reads(`Line \d +([^\r]+)\r`)[1])
+	user := &mouse{t: t, ctx: browse(t)}
+	click := w.doubleClick(user)
+	paper := user.setsUp()
+	w.endsWell(click)
+
+	shortcut, err := os.ReadFile(w.home("AppData/Roaming/Microsoft/Windows/Start Menu/Programs/coffer.lnk"))
+	must(t, err)
+	for _, want := range []string{`coffer.exe`, "web", `coffer\coffer.ico`} {
+		// The file contains UTF-16.
+		if !strings.Contains(strings.ReplaceAll(string(shortcut), "\x00", ""), want) {
+			t.Errorf("the entry in the Start menu lacks %q: %q", want, shortcut)
+		}
 	}
-	window.Types(paper[window.Reads(`Type line (\d)`)[1][0]-'1'])
-	answer(`runs by itself, whenever you are logged in.*double-click coffer.exe again`, "")
-	window.Reads(`Ended:.*<nil>`)
 
 	must(t, os.Remove(w.program))
 	w.program = w.home("AppData/Local/coffer/coffer.exe")
@@ -94,7 +113,9 @@ func TestWindowsService(t *testing.T) {
 	go http.Serve(stranger, nil)
 	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
 	w.shows(1, "Earlier backups are safe.\n  Start it: coffer service start", "status")
-	w.doubleClick().Reads(`(?s)runs by itself.*http://coffer-\w+.localhost.*Ended:.*<nil>`)
+	click = w.doubleClick(user, "web")
+	user.sees("Everything is backed up")
+	w.endsWell(click)
 
 	// A newer program replaces the copy, although it runs.
 	newer := *w
@@ -118,6 +139,17 @@ func TestWindowsService(t *testing.T) {
 		t.Error("the service runs after coffer off, or starts at the next login")
 	}
 	w.powerOff()
+
+	// The new computer has the old disk.
+	next := newWindows(t, true)
+	next.linux.Must("cp", "-a", filepath.Join(w.disk, "coffer"), next.disk)
+	click = next.doubleClick(user)
+	user.recovers(paper)
+	next.endsWell(click)
+	if b, err := os.ReadFile(next.home("Post/2025/new.txt")); string(b) != "Dear Anna" {
+		t.Errorf("recovered on Windows: %q, %v", b, err)
+	}
+
 	linux := newMachine(t)
 	linux.Write("key", strings.Join(paper, "\n"))
 	linux.Must("coffer", "recover", "--yes", "--target", filepath.Join(w.disk, "coffer"), "--paper-key", linux.Path("key"))

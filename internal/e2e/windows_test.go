@@ -42,14 +42,16 @@ func newWindows(t testing.TB, withDisk bool) *onWindows {
 	if withDisk { // only Wine's driver for disks reports serial numbers
 		linux.Must("install", "-D", wine+"mountmgr.sys", filepath.Join(w.at, system, "drivers/mountmgr.sys"))
 		linux.Must("install", wine+"winedevice.exe", filepath.Join(w.at, system))
-		testfiles.Write(t, w.at, "system.reg", diskDriver)
+		linux.Must("install", wine+"rundll32.exe", filepath.Join(w.at, system))
+		linux.Must("install", windowsProgram(t, "explorer.exe"), filepath.Join(w.at, system, "browser.exe"))
+		testfiles.Write(t, w.at, "system.reg", diskDriver+desktopClasses)
 		w.disk = t.TempDir()
 		testfiles.Write(t, w.disk, ".windows-serial", "1234ABCD")
 		testfiles.Write(t, w.disk, ".windows-label", "Backup")
 		testuser.Shell(t, w.at, "mkdir dosdevices; ln -s ../drive_c dosdevices/c:; ln -s / dosdevices/z:; ln -s "+w.disk+" dosdevices/e:")
 	}
 	linux.Env = []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + linux.Home, "WINEPREFIX=" + w.at, "WINEBOOTSTRAPMODE=1",
-		"WINEDEBUG=-all", "WINEDLLOVERRIDES=mscoree,mshtml=", "COMPUTERNAME=anna-pc"}
+		"WINEDEBUG=-all", "WINEDLLOVERRIDES=mscoree,mshtml=", "COMPUTERNAME=anna-pc", `WINEPATH=C:\windows\system32`}
 	t.Cleanup(func() {
 		if w.powerOff(); t.Failed() {
 			log, _ := os.ReadFile(w.home(stateOnWindows, "service.log"))
@@ -68,6 +70,16 @@ const diskDriver = `WINE REGISTRY Version 2
 "Start"=dword:2
 "ErrorControl"=dword:1
 "ObjectName"="LocalSystem"
+`
+
+// desktopClasses names the browser, and the class that writes shortcuts.
+const desktopClasses = `[Software\\Classes\\.html]
+@="htmlfile"
+[Software\\Classes\\htmlfile\\shell\\open\\command]
+@="C:\\windows\\system32\\browser.exe browse \"%1\""
+[Software\\Classes\\CLSID\\{00021401-0000-0000-C000-000000000046}\\InprocServer32]
+@="shell32.dll"
+"ThreadingModel"="Apartment"
 `
 
 const stateOnWindows = "AppData/Local/coffer/state"

@@ -1,6 +1,7 @@
 // Explorer plays the other programs of a Windows computer. A program that it starts sees a double-click.
 //
-//	explorer open PROGRAM    start the program
+//	explorer open PROGRAM    start the program, with more arguments if there are any
+//	explorer browse FILE     play the browser: copy the file to C:\opened.html
 //	explorer lock FILE...    open the files for nobody else, until the input ends
 //	explorer rename OLD NEW  rename a folder
 //	explorer get KEY VALUE   print a value of this user's registry
@@ -20,9 +21,20 @@ import (
 func main() {
 	switch args := os.Args[2:]; os.Args[1] {
 	case "open":
-		cmd := exec.Command(args[0])
+		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 		fmt.Println("Ended:", cmd.Run())
+	case "browse":
+		page, err := os.ReadFile(args[0])
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := os.WriteFile(`C:\opened.new`, page, 0o600); err != nil {
+			log.Fatal(err)
+		}
+		if err := os.Rename(`C:\opened.new`, `C:\opened.html`); err != nil {
+			log.Fatal(err)
+		}
 	case "lock":
 		for _, file := range args {
 			if _, err := windows.CreateFile(windows.StringToUTF16Ptr(file), windows.GENERIC_WRITE, 0, nil, windows.OPEN_EXISTING, 0, 0); err != nil {
