@@ -44,7 +44,7 @@ func TestRecording(t *testing.T) {
 			s.WritesSheet()
 		}
 		s.Ends(0)
-		screen.WriteString(testuser.Ordinary(s.Text()))
+		screen.WriteString(strings.ReplaceAll(testuser.Ordinary(s.Text()), disk, "/media/usb-disk"))
 	}
 	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "my own server\n>", "2",
 		"your own server:", v.invite("dora"),
