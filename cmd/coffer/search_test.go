@@ -216,11 +216,10 @@ func (w passwordWorld) left(t *testing.T) int {
 	return r.Left()
 }
 
-// withCard returns the answers of a person who has no disk.
+// withCard returns the answers of a person who types her card.
 func (w passwordWorld) withCard(password reacts) script {
 	address, code, _ := strings.Cut(w.card.String(), " ")
 	sc := recoversBy("A card and a password")
-	sc[whichDisk] = clicks("somewhere else")
 	sc[typeCard] = enters(code, address)
 	sc[typeSecret] = password
 	return sc
@@ -228,7 +227,6 @@ func (w passwordWorld) withCard(password reacts) script {
 
 // The owner mistypes her password once. No interruption costs a further try, or makes her try look like a thief's.
 func TestRecoveryWithCard(t *testing.T) {
-	testuser.LockDisks(t)
 	var codes []string
 	straight := everyWay(t, func(t *testing.T) trial {
 		w := newPasswordWorld(t, emptyFolder(t, "usb"))
@@ -243,7 +241,7 @@ func TestRecoveryWithCard(t *testing.T) {
 		p := newPerson(t).withSystemd("")
 		end := func(last *flowRun) string { return fmt.Sprint(p.afterRecovery(last), "\ntries ", w.left(t)) }
 		sc := w.withCard(inTurn(enters(wrongSecret), right))
-		return trial{person: p, args: []string{"recover"}, script: sc, end: end}
+		return trial{person: p, args: []string{"recover", "--target", w.folder}, script: sc, from: typeCard, end: end}
 	}).ends(t, exitOK)
 
 	straight.hides(t, vaultPassword, wrongSecret, codes[0])
@@ -397,6 +395,7 @@ func TestLookOnlyShowsGaps(t *testing.T) {
 	for _, last := range []reacts{enters(), cancels} {
 		sc := withSheet(key)
 		sc[whichDisk] = clicks("somewhere else")
+		sc[howToOpen] = inTurn(goesBack, clicks("My recovery sheet"))
 		sc["Where are your backups?"] = clicks("A folder")
 		sc["A folder"] = inTurn(enters(t.TempDir()), enters(old.path("target")))
 		sc[gaps] = last
