@@ -626,6 +626,8 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 		return w.explainsEndpointFault() || w.bucket.refused
 	case "vault":
 		return w.explainsVaultProblem()
+	case "sheet":
+		return w.explainsMissingSheet()
 	case "unreadable":
 		return w.cardAway || w.cardWasAway && w.anyDrive((*drive).faulty)
 	case "damage":

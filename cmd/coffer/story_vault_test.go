@@ -50,9 +50,12 @@ var vaultVerbs = map[string]func(w *world, n int){
 	"watch":    (*world).watchVault,
 }
 
-// verbNamed returns a verb of either table, or nil.
+// verbNamed returns a verb of any table, or nil.
 func verbNamed(name string) func(w *world, n int) {
 	if verb := verbs[name]; verb != nil {
+		return verb
+	}
+	if verb := sheetVerbs[name]; verb != nil {
 		return verb
 	}
 	return vaultVerbs[name]
@@ -304,6 +307,7 @@ func (w *world) notePassword(password string, r reply) {
 	v.password = password
 	v.papers = len(w.papers)
 	v.joined[w.pc] = true
+	w.pc.card = card
 	v.noteCard(card)
 	v.clearTries()
 }
@@ -336,6 +340,7 @@ func (w *world) replaceKeyAndPassword(int) {
 	}
 	w.requireCause(r, w.anyDrive((*drive).faulty))
 	w.papers = append(w.papers, paper)
+	w.pc.paper = paper
 	w.notePassword(password, r)
 }
 
@@ -361,6 +366,7 @@ func (w *world) getCard(flag string) {
 		w.complain("the card has changed without a cause", "%s, not %s", card, v.card)
 	}
 	v.noteCard(card)
+	w.pc.card = card
 }
 
 // tryPassword lets the user test her memory. With an odd digit, she is wrong, which costs no try on her own machine.
@@ -426,7 +432,10 @@ func (w *world) watchVault(n int) {
 	}
 
 	st := w.readStatus()
-	warns := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool { return p.Kind == "vault" })
+	warns := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool {
+		// The user may have seen the new card, but not confirmed it.
+		return p.Kind == "vault" || (p.Kind == "sheet" && v.spent())
+	})
 	if !warns && (v.down || v.tries > 0) {
 		w.complain("status hides an outage of the vault, or wrong tries", "%s", w.coffer("status"))
 	}
@@ -570,6 +579,7 @@ func (w *world) onNewPCWithPassword(args []string) (p *pc, r reply) {
 	}
 	v.clearTries()
 	v.joined[p] = true
+	p.card = v.card
 
 	// The disks that are plugged in may have only other keys. Then the newest paper key must fail, too.
 	if r.status != exitWrongKey && r.status != exitNoBackups {

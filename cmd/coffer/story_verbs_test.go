@@ -522,6 +522,7 @@ func (w *world) setDump(works bool) {
 func (w *world) replaceKey(int) {
 	paper := filepath.Join(w.newFolder("paper"), "key")
 	w.papers = append(w.papers, paper)
+	w.pc.paper = paper
 	r := w.coffer("key", "replace", "--paper-key", paper)
 	w.requireCause(r, w.anyDrive((*drive).faulty))
 }
@@ -933,6 +934,7 @@ func (w *world) onNewPC(args ...string) (p *pc, r reply) {
 
 	for _, paper := range slices.Backward(w.papers) {
 		p = w.newPC()
+		p.paper = paper
 		p.oldPaper = paper != w.papers[len(w.papers)-1]
 		w.sitAt(p)
 		r = w.coffer(append(args, "--paper-key", paper)...)

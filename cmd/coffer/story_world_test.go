@@ -70,6 +70,10 @@ type pc struct {
 	keep config.Keep // the strictest rules that it has had
 
 	oldPaper bool // the user has entered a paper key that was replaced
+
+	// The user has confirmed or used these pages of the recovery sheet on this machine.
+	paper string // the file with the last key
+	card  string // the last card
 }
 
 func (p *pc) settingsFile() string { return filepath.Join(p.home, ".config/coffer/coffer.toml") }
@@ -488,6 +492,7 @@ func (w *world) begin() {
 	first.target = true
 	w.plug(first, true)
 	w.papers = []string{w.path("paper0")}
+	w.pc.paper = w.papers[0]
 	w.mustType("setup", "--yes", "--folder", "~/docs", "--folder", "~/pics", "--target", w.path("media", first.name), "--paper-key", w.papers[0])
 
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
