@@ -471,6 +471,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *keyring.Dialog) (
 	f.password.recovery = d.Recovery
 	f.password.got = d.Got
 	f.usedHeirs = d.UsedHeirs
+	f.usedCardOnDisk = f.password.card == "" && d.Got != nil && d.Card != nil && d.Recovery.Card == *d.Card
 	if d.Got != nil && d.Got.Strangers {
 		a.note("! There were tries that this machine has not made. If they were not yours, someone has your card.")
 	}

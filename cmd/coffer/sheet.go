@@ -439,8 +439,12 @@ func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) erro
 		// The sheets of the family do not show that the owner has a page.
 		return nil
 	case f.password.got != nil:
-		// The vault returns the places, so the card leads to all of them.
-		return sheet.RecordCard(dir, sheet.CardPageOf(m, f.password.recovery.Card))
+		// A card on paper leads to all places, because the vault returns them. A card on a disk is lost with the disk.
+		page := sheet.CardPageOf(m, f.password.recovery.Card)
+		if f.usedCardOnDisk {
+			page.Places = slices.DeleteFunc(page.Places, func(p sheet.Place) bool { return p.Online })
+		}
+		return sheet.RecordCard(dir, page)
 	case found == nil:
 		return sheet.RecordKeyAlone(dir, m.Ring.Key())
 	}

@@ -13,6 +13,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/testfiles"
+	"coffer/internal/testminio"
 	"coffer/internal/testuser"
 	"coffer/internal/testvault"
 	"coffer/keyring"
@@ -382,6 +383,31 @@ func TestSheetOfScripts(t *testing.T) {
 		found := newComputer(t)
 		found.coffer(exitOK, append([]string{"recover", "--yes", "--target", place}, flag...)...)
 		found.sheetIs("")
+	}
+}
+
+// A recovery from a disk does not show that the owner could reach her online storage after a fire.
+func TestRecoveryFromDiskAlone(t *testing.T) {
+	s3, v, place, old := testminio.Start(t), testvault.New(t, 1), t.TempDir(), newComputer(t)
+	old.env = map[string]string{"AWS_ACCESS_KEY_ID": s3.Access, "AWS_SECRET_ACCESS_KEY": s3.Secret}
+	card := old.write("card", old.setUp(v, place))
+	old.coffer(exitOK, "target", "add", s3.Endpoint+"/online")
+	old.sheetIs(warns(sheet.NotOnline))
+	old.coffer(exitOK, "backup")
+
+	password := []string{"--password-file", old.write("password", vaultPassword)}
+	paper := old.write("paper", old.coffer(exitOK, "key", "print", "--show"))
+	for _, c := range []struct {
+		flags []string
+		want  string
+	}{
+		{[]string{"--paper-key", paper}, warns(sheet.NotOnline)},
+		{password, warns(sheet.NotOnline)},
+		{append([]string{"--card", card}, password...), ""},
+	} {
+		found := newComputer(t)
+		found.coffer(exitOK, append([]string{"recover", "--yes", "--target", place}, c.flags...)...)
+		found.sheetIs(c.want)
 	}
 }
 
