@@ -4,7 +4,7 @@
 //   - setup: the first start, new folders and targets, and the recovery on a new computer
 //   - history: lists, searches and restores backups
 //   - vault: the password, the card and the friends
-//   - sheet: what the recovery sheet says, and when that is no longer enough
+//   - sheet: the record of the recovery sheet, and the reasons for a new one
 //   - heirs: the sheets and the letter for the family
 //   - apps: Docker projects, database servers, and commands from the settings
 //   - checkup: finds what is wrong

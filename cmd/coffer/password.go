@@ -242,8 +242,8 @@ func (a *app) asksAboutCard(f *passwordFlags) bool {
 	return a.interactive() && f.file == "" && f.vault == "" && !f.yes
 }
 
-// showCard gives the owner the card that this run has made, if there is one, and records it. The owner may stop here, so
-// call it when all other work is done.
+// showCard gives the owner the card that this run has made, if there is one, and records it. The owner may stop here,
+// so call it when all other work is done.
 func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	var err error
 	if a.asksAboutCard(f) {

@@ -230,8 +230,8 @@ func codeField(card client.Card) ask.Field {
 	return ask.Field{Label: "Code", Kind: ask.Code, Check: check}
 }
 
-// giveKeyPage lets the owner print the page with key, or write it by hand. It returns "" when the paper is confirmed and
-// recorded, or the value of one of the other choices.
+// giveKeyPage lets the owner print the page with key, or write it by hand. It returns "" when the paper is confirmed
+// and recorded, or the value of one of the other choices.
 func (a *app) giveKeyPage(
 	ctx context.Context, settings *config.User, key seal.Key, other ...ask.Choice,
 ) (chosen string, err error) {

@@ -101,8 +101,8 @@ func (f *storyFace) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error
 	return r.Answer, nil
 }
 
-// onPage runs a flow on the present machine. The digits 4 to 6 press Back at the second to fourth screen, and the digits
-// 7 to 9 press Cancel at the first to third one.
+// onPage runs a flow on the present machine. The digits 4 to 6 press Back at the second to fourth screen, and the
+// digits 7 to 9 press Cancel at the first to third one.
 func (w *world) onPage(name string, do func(*app, context.Context) error, n int, react reacts) *flowRun {
 	w.observe()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -196,8 +196,8 @@ func (w *world) keyIn(file string) seal.Key {
 	return key
 }
 
-// printSheet prints a page again, or with an odd digit, writes it by hand. If she has the choice, the user takes the card
-// with the digits 0, 1, 4, 5, 8 and 9.
+// printSheet prints a page again, or with an odd digit, writes it by hand. If she has the choice, the user takes the
+// card with the digits 0, 1, 4, 5, 8 and 9.
 func (w *world) printSheet(n int) {
 	if w.pc.oldPaper {
 		return

@@ -134,7 +134,7 @@ func Now(m *machine.Machine) Present {
 	return now
 }
 
-// Check says why each page of m must be printed again. It sends no request. If the record cannot be read, no page counts.
+// Check says why each page of m must be printed again. It sends no request. A damaged record counts as empty.
 func Check(m *machine.Machine) Reasons {
 	printed, _ := load(m.Settings.StateDir)
 	return Stale(printed, Now(m))
