@@ -97,6 +97,10 @@ Where should the backups go?`)
 …`, "status")
 
 	anna.prints(`✓ Nothing is backed up to "anna-backups" any more. The backups there stay.`, "target", "remove", "anna-backups")
+	anna.Shows(0, "! Print a new recovery sheet, because your backups have moved.", "coffer", "status")
+	s = anna.Types("coffer", "key", "print")
+	s.WritesSheet()
+	s.Ends(0)
 	anna.Write("Recipes/bread.md", "flour")
 	anna.shows(0, `○ … waiting for "Backup", not plugged in since today ….
   Plug it in: the backup starts by itself.
