@@ -146,6 +146,7 @@ func TestOnlyAMouse(t *testing.T) {
 	l.onlyLooks(lines)
 	l.clicksIcon()
 	l.recovers(lines)
+	l.sees("Everything is backed up")
 	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
 		t.Errorf("the recovered letter contains %q", got)
 	}

@@ -142,8 +142,8 @@ func (m *mouse) recovers(lines []string) {
 
 	m.sees("Your files are back.")
 	m.clicks("Show my backups")
-	m.sees("Everything is backed up")
-	m.count("the recovery", 7, 4)
+	m.sees("Restore files")
+	m.count("the recovery", 6, 4)
 }
 
 // entersKey opens the backups with the recovery sheet.

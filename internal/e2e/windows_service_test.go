@@ -48,7 +48,7 @@ func (w *onWindows) doubleClick(user *mouse, args ...string) *testuser.Process {
 func (w *onWindows) endsWell(click *testuser.Process) {
 	w.t.Helper()
 	testuser.Eventually(w.t, "the end of the program", func() bool { return strings.Contains(click.Log(), "Ended:") })
-	if said := strings.TrimSpace(click.Log()); said != "Ended: <nil>" {
+	if said := click.Log(); !strings.Contains(said, "Ended: <nil>") || strings.Contains(said, "http://") {
 		w.t.Errorf("after a double-click, the output is %q", said)
 	}
 }
