@@ -138,7 +138,11 @@ func earlierSessionLosesKey(c *scene) {
 	c.startSetup(asking(showKey))
 	c.signInAtSetup()
 	c.sees(secretLine)
-	signInAt(c.t, c.setup, c.setup.access)
+	_, token, _ := strings.Cut(c.setup.NewLoginURL(), "#")
+	resp, err := http.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
+	testfiles.Must(c.t, err)
+	text(c.t, resp)
+
 	c.sees(closedText)
 	c.wait(fmt.Sprintf(`!document.body.innerHTML.includes(%q)`, secretLine))
 }

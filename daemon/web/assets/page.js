@@ -76,7 +76,8 @@ function replaceView(main, next) {
   if (next.innerHTML === shown) return;
   shown = next.innerHTML;
 
-  const focused = main.querySelector(":focus");
+  // The selector ":focus" would find nothing while another window has the focus.
+  const focused = document.activeElement.matches("main *") && document.activeElement;
   main.replaceChildren(...next.childNodes);
   if (!focused) return;
   const same = [...main.querySelectorAll("a, button, summary")].find((e) => e.isEqualNode(focused));

@@ -45,7 +45,7 @@ addEventListener("click", (e) => {
 function replacePart(part, next) {
   if (!part || part.innerHTML === next.innerHTML) return;
 
-  const focused = part.querySelector("button:focus");
+  const focused = part.contains(document.activeElement) && document.activeElement;
   part.replaceChildren(...next.childNodes);
   if (!focused) return;
   const same = [...part.querySelectorAll("button")].find((button) => button.value === focused.value);
