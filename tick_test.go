@@ -14,6 +14,9 @@ import (
 // Each program has one literal with a tick, so that no command can print one without thinking of its gaps.
 func TestTickHasOneHome(t *testing.T) {
 	homes := []string{"cmd/coffer/conclude.go", "cmd/coffer-restore/main.go", "cmd/coffer-vault/conclude.go", "daemon/verdict.go"}
+
+	// The wizard only recognizes the tick in a line of a flow.
+	homes = append(homes, "daemon/web/told.go")
 	top := os.DirFS(".")
 	var found []string
 	err := fs.WalkDir(top, ".", func(name string, entry fs.DirEntry, err error) error {

@@ -129,13 +129,16 @@ func TestDamagedCard(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if _, err := b.Put(t.Context(), keyring.Folder(seal.NewStoreID())+"card.txt", strings.NewReader("?"), 1, upstream.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
 	key := seal.NewKey()
+	keys := key.Repository(seal.NewStoreID())
+	_, err = keyring.SyncProfile(t.Context(), b, keys, keyring.NewProfile(keys, "vm", time.Now()))
+	testfiles.Must(t, err)
+	_, err = b.Put(t.Context(), keyring.Folder(keys.Store())+"card.txt", strings.NewReader("?"), 1, upstream.PutOptions{})
+	testfiles.Must(t, err)
+
 	r := restorer{in: bufio.NewScanner(strings.NewReader(keyring.PaperText(key)))}
 	public, e := keyring.Look(t.Context(), b)
-	if got, err := r.keys(t.Context(), public, ""); err != nil || e != nil || !got[0].Equal(key) {
+	if got, err := r.keys(t.Context(), b, public, ""); err != nil || e != nil || !got[0].Equal(key) {
 		t.Errorf("the paper key: %v, %v", err, e)
 	}
 }

@@ -40,7 +40,8 @@ func TestDiskAndPaperKey(t *testing.T) {
 	s.Types(number)
 	s.Sees("Make your recovery sheet")
 	lines := append([]string{""}, s.WritesSheet()...)
-	s.Ends(exitOK)
+	s.Sees("no systemd")
+	s.Ends(exitIncomplete)
 	anna.sees(`✓ ~ is backed up to "Backup": … files, … new or changed.`, "backup")
 	if settings, err := os.ReadFile(anna.path(".config/coffer/coffer.toml")); err != nil || !strings.Contains(string(settings), "disk = ") || strings.Contains(string(settings), disk.Path) {
 		t.Errorf("the settings name a path, not the disk: %s, %v", settings, err)

@@ -55,7 +55,7 @@ func visit(t *testing.T, link, name string) {
 		}
 	}
 	ask("/login", url.Values{"token": {u.Fragment}}, "Everything is backed up")
-	ask("/settings", nil, "Paper key", "Password")
+	ask("/settings", nil, "Recovery sheet", "Password")
 	ask("/restore?find="+name, nil, name+".txt")
 }
 
