@@ -89,6 +89,12 @@ func (w *onWindows) powerOn() {
 	server := w.linux.Command("wineserver", "--foreground", "--persistent")
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
 	testuser.Background(w.t, server)
+
+	// A program that starts before the server has made its folder would choose another folder.
+	testuser.Eventually(w.t, "Wine's server", func() bool {
+		files, _, _ := w.linux.Run("ls", "-l", fmt.Sprintf("/proc/%d/fd", server.Process.Pid))
+		return strings.Contains(files, "/lock\n")
+	})
 	w.explorer("get", "", "") // the first program starts Wine's own programs, which keep its output open
 }
 
