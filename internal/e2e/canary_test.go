@@ -105,9 +105,11 @@ func canaryTour(t *testing.T, up storage) {
 	if _, errOut, code := say(other, append(recover, m.Path("wrong"))...); code != 12 {
 		t.Errorf("recover with a wrong password: exit status %d, want 12\n%s", code, errOut)
 	}
-	if _, errOut, code := say(other, append(recover, m.Path("password"))...); code != 0 {
-		t.Fatalf("recover: exit status %d\n%s", code, errOut)
-	}
+	testuser.WithoutDisks(t, func() {
+		if _, errOut, code := say(other, append(recover, m.Path("password"))...); code != 0 {
+			t.Fatalf("recover: exit status %d\n%s", code, errOut)
+		}
+	})
 	if got, err := os.ReadFile(other.Path("files", name+"-dir", name+".txt")); err != nil || !strings.HasPrefix(string(got), content) {
 		t.Fatalf("recover restored nothing: %v", err)
 	}

@@ -73,9 +73,11 @@ func TestDemo(t *testing.T) {
 	must(t, os.RemoveAll(laptop.Home))
 	say("The laptop is lost. On a new machine, there are only card and password.")
 	fresh := newMachine(t)
-	if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
-		t.Fatalf("recover: exit status %d\n%s", code, errOut)
-	}
+	testuser.WithoutDisks(t, func() {
+		if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
+			t.Fatalf("recover: exit status %d\n%s", code, errOut)
+		}
+	})
 	testfiles.Same(t, describe(t, fresh.Path("files")), want)
 	say("%d files are back, with every byte, mode and time.", len(want))
 

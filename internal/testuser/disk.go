@@ -24,9 +24,21 @@ type Disk struct {
 // machine, also those of tests in other packages.
 func LockDisks(t testing.TB) {
 	t.Helper()
+	t.Cleanup(lockDisks(t))
+}
+
+// WithoutDisks is like [LockDisks], but only until do returns.
+func WithoutDisks(t testing.TB, do func()) {
+	t.Helper()
+	defer lockDisks(t)()
+	do()
+}
+
+func lockDisks(t testing.TB) (unlock func()) {
+	t.Helper()
 	unlock, err := flock.Lock(filepath.Join(os.TempDir(), fmt.Sprintf("coffer-test-disks-%d.lock", os.Getuid())))
 	must(t, err)
-	t.Cleanup(unlock)
+	return unlock
 }
 
 // Loop creates a loop device of a size such as "64M", and formats it with the command mkfs. It returns the device.
