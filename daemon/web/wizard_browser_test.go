@@ -60,7 +60,8 @@ func (b *tab) showsPaper() {
 	b.t.Helper()
 	b.wait(`document.contentType === "application/pdf"`)
 	testuser.Retry(b.t, "the viewer", func() error {
-		shot, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+		// A picture of the whole page would resize the viewer, which then begins again.
+		shot, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
 		if err != nil {
 			return err
 		}
@@ -81,7 +82,6 @@ func (b *tab) showsPaper() {
 		}
 		return nil
 	})
-	b.shot("wizard-pdf")
 }
 
 // person uses the wizard with the keyboard alone.
