@@ -172,6 +172,9 @@ func TestRefusedKey(t *testing.T) {
 	u.answers(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
 	u.sees("Check the access key", "!a-wrong-secret")
 	u.answers(server.Endpoint+"/refused-key", server.Access, server.Secret)
+	u.sees("it does not name your online storage")
+	u.answers("print")
+	u.printsSheet()
 	u.sees("<h1>Done")
 	u.waitsFor("/activity", "A place for your backups was changed in a browser")
 	c.Must("coffer", "backup")
@@ -237,7 +240,7 @@ func TestAddressesStartNoProgram(t *testing.T) {
 	u.starts("target add")
 	u.answers("rclone")
 	u.answers("rclone:my drive-2:" + c.Path("drive"))
-	u.sees("<h1>Done")
+	u.sees(`Backups go to "drive", too`)
 }
 
 var (
