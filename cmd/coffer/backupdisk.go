@@ -3,9 +3,13 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -149,7 +153,15 @@ func mountBackups(ctx context.Context, uuid string) (closedFolder string, err er
 // askTakeOver helps the user to become the owner of a folder on a disk, and returns when she may read it. On a new
 // computer, the same person often has another user ID.
 func (a *app) askTakeOver(ctx context.Context, folder string) error {
-	byHand := ask.Choice{Value: "done", Name: "I have changed the owner myself", Detail: "The command is: " + takeOver(folder)}
+	command := takeOver(folder)
+	what := "all files in " + folder
+	top := closedTop(folder)
+	if top != "" {
+		command = fmt.Sprintf("sudo chown %d %s && %s", os.Getuid(), human.ShellWord(top), command)
+		what += ", and of the top folder of the disk"
+	}
+
+	byHand := ask.Choice{Value: "done", Name: "I have changed the owner myself", Detail: "The command is: " + command}
 	choices := []ask.Choice{byHand}
 	if _, err := exec.LookPath("pkexec"); err == nil && hasDesktop() {
 		choices = slices.Insert(choices, 0, ask.Choice{
@@ -162,14 +174,14 @@ func (a *app) askTakeOver(ctx context.Context, folder string) error {
 
 	_, err := a.question(ctx, ask.Question{
 		Title: "The backups belong to another user",
-		Text: fmt.Sprintf("This often happens on a new computer. To open them, you must become the owner of all files in "+
-			"%s. Do not go on if another computer still makes backups to this disk, because it could no longer do so.", folder),
+		Text: "This often happens on a new computer. To open them, you must become the owner of " + what + ". Do not go " +
+			"on if another computer or person still makes backups to this disk, because these backups would stop.",
 		Choices: ask.Among(choices...),
 		Check: func(answer ask.Answer) error {
 			if answer[0] != byHand.Value {
 				a.working("Changing the owner of the backups")
-				if err := chownAsRoot(ctx, folder); err != nil {
-					return hint(err, "Try again, or use a terminal: "+takeOver(folder))
+				if err := chownAsRoot(ctx, folder, top); err != nil {
+					return hint(err, "Try again, or go back to choose another disk.")
 				}
 			}
 			_, err := os.ReadDir(folder)
@@ -179,11 +191,27 @@ func (a *app) askTakeOver(ctx context.Context, folder string) error {
 	return err
 }
 
-// chownAsRoot gives all files in folder to this user. polkit asks for the permission in a window of its own. With -P,
-// chown follows no link, so the disk cannot lead it to other files.
-func chownAsRoot(ctx context.Context, folder string) error {
+// closedTop returns the top of the disk with folder if this user may not read it, and otherwise "".
+func closedTop(folder string) string {
+	top := filepath.Dir(folder)
+	if _, err := os.ReadDir(top); !errors.Is(err, fs.ErrPermission) || runtime.GOOS == "windows" {
+		return ""
+	}
+	return top
+}
+
+// chownScript gives the user $1 all files in the folder $2, and the folder $3 without its files. Only root can see
+// whether $2 has backups, so the script tests this. With -P, chown follows no link to other files.
+const chownScript = `set -e
+test -f "$2/` + keyring.TargetName + `" || test -f "$2/` + keyring.TargetName + `=" || { echo "It has no backups"; exit 1; }
+chown -hRP -- "$1" "$2"
+test -z "$3" || chown -h -- "$1" "$3"`
+
+// chownAsRoot gives the backups in folder to this user, and the folder top unless it is "". polkit asks for the
+// permission in a window of its own.
+func chownAsRoot(ctx context.Context, folder, top string) error {
 	owner := strconv.Itoa(os.Getuid())
-	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent", "chown", "-hRP", "--", owner, folder)
+	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent", "sh", "-c", chownScript, "sh", owner, folder, top)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		reason, _, _ := bytes.Cut(out, []byte("\n"))
 		return fmt.Errorf("changing the owner of %s: %w. %s", folder, err, reason)

@@ -115,38 +115,74 @@ func TestRecoveryWaitsForDisk(t *testing.T) {
 	}
 }
 
-// On a new computer, the same person may have another user ID. Root without its privileges plays her.
+// withoutPrivileges returns a person at a desktop who may not read the files of other users. Root without its
+// privileges plays her. The first call of pkexec only records its command, as if she had closed its window.
+func withoutPrivileges(t *testing.T, usb *testuser.Disk) *person {
+	p := newPerson(t)
+	p.write("programs/pkexec", `#!/bin/sh
+test -e ~/asked && exit
+shift
+printf '%s\0' "$@" >~/asked
+echo Dismissed
+exit 126
+`)
+	testfiles.Must(t, os.Chmod(p.path("programs/pkexec"), 0o700))
+	p.env = []string{"DISPLAY=:0", "XDG_RUNTIME_DIR=" + t.TempDir(), "PATH=" + p.path("programs") + ":" + os.Getenv("PATH")}
+
+	// Only udev tells the UUID of a disk whose top is closed.
+	p.env = append(p.env, "DISK="+usb.Path)
+	const enter = `mount -t tmpfs run /run; mkdir -p /run/udev/data
+		uuid=$(blkid -p -s UUID -o value "$(findmnt -no SOURCE "$DISK")")
+		echo "E:ID_FS_UUID=$uuid" >"/run/udev/data/b$(mountpoint -d "$DISK")"
+		shift; exec setpriv --inh-caps=-all --bounding-set=-dac_override,-dac_read_search "$0" "$@"`
+	p.Enter = []string{"unshare", "--mount", "sh", "-ec", enter, testuser.Program(t, "coffer")}
+	return p
+}
+
+// runAsked is a shell command that runs the command which pkexec has recorded.
+const runAsked = "xargs -0 -a asked env"
+
+// On a new computer, the same person may have another user ID. She gets the backups, and no other files.
 func TestRecoveryFromDiskOfAnotherUser(t *testing.T) {
 	usb := testuser.PlugIn(t, "Backup")
 	key := backsUpTo(t, usb.Path).ring().Own[0]
 	outside := t.TempDir()
-	testuser.Shell(t, usb.Path, "ln -s "+outside+" coffer/link; chown -hR 1234 coffer "+outside+"; chmod 700 coffer")
+	testuser.Shell(t, usb.Path, "ln -s "+outside+" coffer/link; mkdir photos")
 
-	// The first call of pkexec only records its command, as if the user had closed its window.
-	p := newPerson(t)
-	p.write("programs/pkexec", "#!/bin/sh\ntest -e ~/asked && exit\nshift\necho \"$@\" > ~/asked\necho Dismissed\nexit 126\n")
-	testfiles.Must(t, os.Chmod(p.path("programs/pkexec"), 0o700))
-	p.env = []string{"DISPLAY=:0", "XDG_RUNTIME_DIR=" + t.TempDir(), "PATH=" + p.path("programs") + ":" + os.Getenv("PATH")}
-	const drop = `shift && exec setpriv --inh-caps=-all --bounding-set=-dac_override,-dac_read_search "$0" "$@"`
-	p.Enter = []string{"sh", "-c", drop, testuser.Program(t, "coffer")}
+	for _, closed := range []string{"coffer", "."} {
+		testuser.Shell(t, usb.Path, "chown -hR 1234 . "+outside+"; chmod 700 "+closed)
+		p := withoutPrivileges(t, usb)
+		allows := func(s shown) reaction {
+			testuser.Shell(t, p.home, runAsked)
+			return clicks("Make them mine")(s)
+		}
+		sc := withSheet(key)
+		sc[whichDisk] = clicks("Backup")
+		sc["belong to another user"] = inTurn(clicks("myself"), clicks("Make them mine"), allows)
+		run := p.flow(sc, "recover").ends(t, exitOK)
 
-	allows := func(s shown) reaction {
-		testuser.Shell(t, "/", p.Read("asked"))
-		return clicks("Make them mine")(s)
+		refused := run.Screens[2].Mistake + run.Screens[3].Mistake
+		if !strings.Contains(refused, "belongs to another user") || !strings.Contains(refused, "Dismissed") {
+			t.Errorf("the user reads:\n%s", run.words())
+		}
+		if p.Read("letter") != "dear" {
+			t.Error("the letter is not back")
+		}
+		testuser.Shell(t, usb.Path, `test "$(stat -c %u photos `+outside+` | uniq)" = 1234`)
 	}
-	sc := withSheet(key)
-	sc[whichDisk] = clicks("Backup")
-	sc["belong to another user"] = inTurn(clicks("myself"), clicks("Make them mine"), allows)
-	run := p.flow(sc, "recover").ends(t, exitOK)
+}
 
-	refused := run.Screens[2].Mistake + run.Screens[3].Mistake
-	if !strings.Contains(refused, "belongs to another user") || !strings.Contains(refused, "Dismissed") {
-		t.Errorf("the user reads:\n%s", run.words())
-	}
-	if p.Read("letter") != "dear" {
-		t.Error("the letter is not back")
-	}
-	testuser.Shell(t, "/", "test $(stat -c %u "+outside+") = 1234")
+// A closed disk may contain anything. Without backups, it keeps all its owners.
+func TestClosedDiskWithoutBackups(t *testing.T) {
+	usb := testuser.PlugIn(t, "Private")
+	testuser.Shell(t, usb.Path, "mkdir photos coffer; chown -R 1234 .; chmod 700 .")
+
+	p := withoutPrivileges(t, usb)
+	sc := script{whichDisk: clicks("Private"), "belong to another user": inTurn(clicks("Make them mine"), cancels)}
+	p.flow(sc, "recover").ends(t, exitInterrupted)
+
+	testuser.Shell(t, p.home, "("+runAsked+" || true) | grep 'no backups'")
+	testuser.Shell(t, usb.Path, `test -z "$(find . ! -uid 1234)"`)
 }
 
 // The backups are in a folder, and two computers have used it.

@@ -184,7 +184,7 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 // Closed is a folder on a disk that this user may not read, such as one of the user of a lost machine.
 type Closed struct {
 	disk.Disk
-	Folder string // the folder for backups, or the top of the disk if that is closed, too
+	Folder string // the folder for backups; if the top of the disk is closed, it may not exist
 }
 
 // FindOnDisks lists the targets on the external disks, and the closed folders that may contain targets.
@@ -198,9 +198,6 @@ func FindOnDisks() (found []config.Target, closed []Closed, err error) {
 
 		folder := filepath.Join(d.Path, targetFolder)
 		if errors.Is(readable(folder), fs.ErrPermission) {
-			if !disk.Exists(folder) {
-				folder = d.Path
-			}
 			closed = append(closed, Closed{Disk: d, Folder: folder})
 			continue
 		}
