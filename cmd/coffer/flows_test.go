@@ -68,6 +68,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	s.Types("y")
 	s.Reads(`✓ Your files are back\.`)
 	s.Reads(`~/Replaced contains 1 file that differed\.`)
+	s.Reads(`Close your browser and other programs, and open them again\.`)
 	s.Ends(exitOK)
 	if got, err := os.ReadFile(other.path("Recipes/cake.md")); err != nil || string(got) != "butter" {
 		t.Errorf("got %q, %v", got, err)
