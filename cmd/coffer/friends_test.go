@@ -23,7 +23,7 @@ func (c *computer) pipe(status int, line string, args ...string) string {
 	defer in.Close()
 
 	var out bytes.Buffer
-	if got := run(args, &app{in: in, out: &out, err: &out}); got != status {
+	if got := runHere(args, &app{in: in, out: &out, err: &out}); got != status {
 		c.t.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, &out)
 	}
 	return out.String()

@@ -2,13 +2,17 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"coffer/internal/disk"
+	"coffer/internal/env"
 	"coffer/internal/testfiles"
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
@@ -49,11 +53,30 @@ func (c *computer) coffer(status int, args ...string) string {
 	}
 	defer in.Close()
 	var out, errors bytes.Buffer
-	if got := run(args, &app{in: in, out: &out, err: &errors}); got != status {
+	if got := runHere(args, &app{in: in, out: &out, err: &errors}); got != status {
 		c.t.Fatalf("coffer %s: exit status %d, want %d\n%s%s", strings.Join(args, " "), got, status, &out, &errors)
 	}
 	return out.String()
 }
+
+// runHere runs a command in the test's process. With a card and no place, coffer opens each disk of the machine. The
+// disk of another package's test would be a gap, so such a command sees no disks.
+func runHere(args []string, a *app) int {
+	if slices.Contains(args, "--card") && !slices.Contains(args, "--target") {
+		env.Set(noDisks{})
+		defer env.Set(nil)
+	}
+	return run(args, a)
+}
+
+// noDisks implements [disk.Env].
+type noDisks struct{}
+
+var _ disk.Env = noDisks{}
+
+func (noDisks) Disks() []disk.Disk                       { return nil }
+func (noDisks) Shares() []disk.Share                     { return nil }
+func (noDisks) WatchDisks(ctx context.Context, _ func()) { <-ctx.Done() }
 
 func (c *computer) write(name, text string) string {
 	c.t.Helper()
@@ -122,6 +145,16 @@ func TestCardAndPassword(t *testing.T) {
 	}
 	thief := newComputer(t)
 	thief.coffer(exitWrongKey, "recover", "--yes", "--card", thief.write("card", card), "--password-file", thief.write("password", vaultPassword))
+}
+
+// The disk of another test has the same host name, and a newer key.
+func TestCardIgnoresDisksOfOtherTests(t *testing.T) {
+	card := newComputer(t).setUp(testvault.New(t, 1), t.TempDir())
+
+	// The date of a key has whole seconds.
+	time.Sleep(time.Second)
+	backsUpTo(t, testuser.PlugIn(t, "Other").Path)
+	newComputer(t).recovers(card, nil)
 }
 
 // TestRecoverWithMistakes recovers from a disk that is at another path. The owner has tried a wrong password elsewhere,

@@ -57,6 +57,7 @@ func TestRecording(t *testing.T) {
 	screen.WriteString("\nlaptop$ rm Documents/letter.txt\n")
 	run(laptop, "laptop", "coffer restore Documents/letter.txt")
 	screen.WriteString("\n# The laptop is lost. This is a new one.\n")
+	testuser.LockDisks(t)
 	run(fresh, "new", "coffer recover", "somewhere else\n>", strings.TrimSpace(card),
 		"tries left):", "wrong horse", "tries left):", "correct-horse-and-a-stapler", "2  Yes\n>", "n", "2  No\n>", "y")
 	for _, m := range []*machine{laptop, fresh} {
