@@ -96,6 +96,9 @@ func (z *wizard) addResult(v *screenView, f *face) {
 
 	r := resultOf(v.err)
 	r.Leave = z.mayLeave(v.screen)
+	if v.err == nil && z.left != nil {
+		r.Text = "To come back here later, open coffer from your menu."
+	}
 	if z.stayed != nil {
 		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", Leave: true, Again: r.Skip}
 		r.Failures = []*message{messageOf(z.stayed)}
