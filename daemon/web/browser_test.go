@@ -10,6 +10,8 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"coffer/internal/testaxe"
 )
 
 // views are all views that a user can open, with a name for the picture.
@@ -70,8 +72,8 @@ func (b *tab) fits(l look, name string) {
 }
 
 // TestBrowser opens every view and every state of the headline, in a wide and in a narrow window. It fails if the
-// browser reports an error or a violation of the policy. COFFER_SCREENSHOTS=DIR also saves pictures, in more sizes,
-// light and dark.
+// browser reports an error or a violation of the policy, or if axe-core finds a barrier. COFFER_SCREENSHOTS=DIR also
+// saves pictures, in more sizes, light and dark.
 func TestBrowser(t *testing.T) {
 	// Both sites must outlive the browser, which would report that they do not answer.
 	empty := emptySite(t)
@@ -87,6 +89,7 @@ func TestBrowser(t *testing.T) {
 		b.open(path)
 		for _, l := range looks {
 			b.fits(l, name)
+			testaxe.Check(t, name, b.value)
 		}
 	}
 	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "loss", "empty", "ok"} {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"image/png"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
+	"coffer/internal/testaxe"
 	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/keyring"
@@ -89,13 +89,10 @@ type person struct {
 	fullBrowser
 	t      *testing.T
 	prefix string // of the pictures
-	axe    string // the script of axe-core
 }
 
 func newPerson(t *testing.T, b fullBrowser, prefix string) *person {
-	axe, err := os.ReadFile(filepath.Join(testuser.Build(t, "test/axe", `tools/axe.sh "$OUT"`), "axe.min.js"))
-	testfiles.Must(t, err)
-	return &person{fullBrowser: b, t: t, prefix: prefix, axe: string(axe)}
+	return &person{fullBrowser: b, t: t, prefix: prefix}
 }
 
 // sees waits for a screen that contains a text. Unless name is "", axe-core must find nothing there.
@@ -107,17 +104,7 @@ func (p *person) sees(name, text string) {
 		return
 	}
 
-	p.value(p.axe + `; ""`)
-	p.inspect(p.prefix+"-"+name, func() {
-		p.t.Helper()
-		p.value(`window.found = null; axe.run({ preload: false, resultTypes: ["violations"] }).then(
-			(result) => (found = result.violations.flatMap((v) => v.nodes.map((n) => v.id + ": " + n.html))),
-			(error) => (found = [String(error)])); ""`)
-		p.wait(`window.found`)
-		if found := p.value(`found.join("\n")`); found != "" {
-			p.t.Errorf("axe-core finds on the screen %q:\n%s", name, found)
-		}
-	})
+	p.inspect(p.prefix+"-"+name, func() { testaxe.Check(p.t, name, p.value) })
 }
 
 // goTo presses Tab, or Shift and Tab, until the focus is on the control whose name begins with a text.

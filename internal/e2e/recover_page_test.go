@@ -9,13 +9,16 @@ import (
 	"image/jpeg"
 	"iter"
 	"os"
+	"path/filepath"
 	"regexp"
 	"sync/atomic"
 	"testing"
 
+	"coffer/internal/testaxe"
 	"coffer/internal/testuser"
 
 	"github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 )
@@ -64,14 +67,30 @@ func TestRecoverPage(t *testing.T) {
 			return ok
 		})
 	}
+	value := func(expression string) string {
+		t.Helper()
+		text, err := chromedp.Run(ctx, chromedp.Evaluate[string](expression))
+		must(t, err)
+		return text
+	}
 	step := 0
 	sees := func(text string) {
 		t.Helper()
 		wait(fmt.Sprintf("document.body.innerText.includes(%q)", text))
-		if step++; *pictures != "" {
-			png, _ := chromedp.Run(ctx, chromedp.CaptureScreenshot())
-			m.Write(fmt.Sprintf("viewer/step-%02d.png", step), string(png))
-			m.Sh("cp viewer/*.p* " + *pictures)
+		step++
+		for _, scheme := range []string{"dark", "light"} {
+			name := fmt.Sprintf("step-%02d-%s", step, scheme)
+			feature := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: scheme}
+			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{feature}}
+			_, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, media)
+			must(t, err)
+
+			testaxe.Check(t, name, value)
+			if *pictures != "" {
+				png, err := chromedp.Run(ctx, chromedp.CaptureScreenshot())
+				must(t, err)
+				must(t, os.WriteFile(filepath.Join(*pictures, name+".png"), png, 0o600))
+			}
 		}
 	}
 	press := func(text, row string) {
