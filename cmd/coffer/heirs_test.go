@@ -96,7 +96,13 @@ func TestHeirsFlow(t *testing.T) {
 	sc[menu] = clicks("new sheets")
 	sc["Name three people"] = enters("", "", "", "Emil, 089 1", "")
 	sc["Make "] = clicks("Save")
-	sc["Where should the PDF"] = inTurn(enters(p.home), enters(place), enters(stick))
+	folders := inTurn(enters(p.home), enters(place), enters(stick))
+	sc["Where should the PDF"] = func(s shown) reaction {
+		if !s.Saves {
+			t.Error("the page would not report the saved sheets")
+		}
+		return folders(s)
+	}
 	p.flow(sc, "page", "heirs").ends(t, exitOK)
 	if files, _ := filepath.Glob(filepath.Join(stick, "*.pdf")); len(files) != 3 {
 		t.Errorf("the stick has %q", files)

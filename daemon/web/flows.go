@@ -116,11 +116,22 @@ type witness struct {
 // Ask implements [ask.Face].
 func (w *witness) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	w.checkTargets()
-	if len(s.Papers)+len(s.Secret) > 0 && !w.shown {
-		w.shown = true
-		w.alert(cmp.Or(w.offer.Secret, "Your key")+" was shown", "coffer key replace")
+	if len(s.Papers)+len(s.Secret) > 0 {
+		w.reportSecret("was shown")
 	}
-	return w.Face.Ask(ctx, s)
+
+	answer, err := w.Face.Ask(ctx, s)
+	if s.Saves && err == nil {
+		w.reportSecret("was saved")
+	}
+	return answer, err
+}
+
+func (w *witness) reportSecret(how string) {
+	if !w.shown {
+		w.shown = true
+		w.alert(cmp.Or(w.offer.Secret, "Your key")+" "+how, "coffer key replace")
+	}
 }
 
 func (w *witness) checkTargets() {

@@ -125,6 +125,15 @@ func TestFlowsInService(t *testing.T) {
 		u.answer()
 		s.wasAsked(t, "Your key was shown in a browser")
 	})
+
+	inBubble(t, "a saved secret causes an alert", func(t *testing.T) {
+		where := ask.Question{Title: "Where?", Fields: []ask.Field{{Kind: ask.Folder}}, Saves: true}
+		_, u := s.serveFlows(t, ordinaryUser, ask.Offer{Command: "heirs", Secret: "A sheet", Flow: asking(where)})
+		u.start("heirs")
+		s.wasAsked(t)
+		u.answer("~/stick")
+		s.wasAsked(t, "A sheet was saved in a browser")
+	})
 }
 
 func (s *site) wasAsked(t *testing.T, want ...string) {
@@ -158,6 +167,27 @@ func TestChangedTargetCausesAlert(t *testing.T) {
 		if _, err := s.Machine().Target(name); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// Removing a target needs no flow, so even an old session can do it.
+func TestRemovedTargetCausesAlert(t *testing.T) {
+	s := emptySite(t)
+	second := config.Target{Name: "spare", Path: t.TempDir()}
+	testfiles.Must(t, config.Add(s.Machine().File, &config.User{Targets: []config.Target{second}}))
+
+	_, u := s.serveFlows(t, ordinaryUser)
+	u.post("/settings", "name", "metered", "value", "yes")
+	s.wasAsked(t)
+	u.post("/targets/remove", "target", second.Name)
+	s.wasAsked(t, "A place for your backups was changed in a browser")
+}
+
+// A night with a closed lid must count as a night. No test can stop the monotonic clock.
+func TestSignInAgesDuringSleep(t *testing.T) {
+	w, _ := emptySite(t).serveFlows(t, ordinaryUser)
+	if at := w.signedInAt(); at.String() != at.Round(0).String() {
+		t.Errorf("%v uses the monotonic clock", at)
 	}
 }
 

@@ -27,12 +27,16 @@ const sizeTime = 2 * time.Second
 // change changes the settings file of m as a form says.
 type change func(r *http.Request, m *machine.Machine) error
 
-// edit returns a handler that makes a change, lets the service reload the settings, and redirects to next.
+// edit returns a handler that makes a change, lets the service reload the settings, and redirects to next. It reports
+// a change of the targets, as a flow does.
 func (w *Web) edit(fn change, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
 		m, next := w.c.Machine(), next
+		witness := &witness{service: w.c.Service, targets: targetsOf(m.File)}
+		defer witness.checkTargets()
+
 		if text, _ := os.ReadFile(m.File); config.HasComments(string(text)) {
 			next = "/settings?done=comments"
 		}

@@ -47,6 +47,9 @@ type Question struct {
 	Papers []Paper
 	Secret []Line
 
+	// Saves means that the answer names a folder, into which the flow writes a secret.
+	Saves bool
+
 	// Mistake says what was wrong with the last answer. [Ask] sets it after a failed check. A flow that repeats a
 	// question by itself may set it, too.
 	Mistake error
