@@ -19,6 +19,7 @@ import (
 	"coffer/internal/testfiles"
 	"coffer/internal/testminio"
 	"coffer/internal/testuser"
+	"coffer/internal/testvault"
 )
 
 // These tests run the real program with its real flows, as an ordinary user.
@@ -322,6 +323,31 @@ func TestOfferedFlows(t *testing.T) {
 	}
 }
 
+// An invitation and a try of the password run to their end in the service. The secrets are reported, but not logged.
+func TestPasswordInService(t *testing.T) {
+	c, u := runningService(t)
+	u.starts("friends join")
+	u.answers(testvault.New(t, 1).Invite())
+	password := u.find(`Six words</dt><dd><code>([^<]+)`)
+	u.answers(password, password)
+	u.sees("Put your card on paper", "!"+password)
+	u.answers("write")
+	code := u.find(`Code</dt><dd><code>([^<]+)`)
+	u.answers()
+	u.answers(code)
+	u.sees("<h1>Done", "!"+code)
+
+	u.starts("password")
+	u.answers("try")
+	u.answers(password)
+	u.sees("<h1>Done", "Correct.")
+
+	u.waitsFor("/activity", "Your card or a new password was shown in a browser")
+	if log := c.Read(".service.log"); strings.Contains(log, password) || strings.Contains(log, code) {
+		t.Errorf("the log contains a secret:\n%s", log)
+	}
+}
+
 func TestFailedStartIsNotDone(t *testing.T) {
 	c := newComputer(t)
 	c.Sh(`mkdir docs .place; touch .broken`)
@@ -394,7 +420,7 @@ func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 	p.send(strings.Join(lines, "\r"))
 	p.sees("3-stolen", "Was the old computer stolen?")
 	p.chooses("No")
-	p.sees("4-files", "back")
+	p.sees("4-files", "Put your files back now?")
 	p.chooses("Yes")
 	p.sees("5-done", "Your files are back")
 	p.chooses("Show my backups")

@@ -95,11 +95,12 @@ func newPerson(t *testing.T, b fullBrowser, prefix string) *person {
 	return &person{fullBrowser: b, t: t, prefix: prefix}
 }
 
-// sees waits for a screen that contains a text. Unless name is "", axe-core must find nothing there.
+// sees waits for a screen that contains a text. Unless name is "", axe-core must find nothing there. Running work may
+// contain the text of the next screen, and may end at any time. So it counts only if name is "work".
 func (p *person) sees(name, text string) {
 	p.t.Helper()
 	p.wait(fmt.Sprintf(`document.readyState === "complete" && !window.before && document.body.innerText.includes(%q) &&
-		document.activeElement.matches("main *")`, text))
+		document.activeElement.matches("main *") && !!document.getElementById("work") === %t`, text, name == "work"))
 	if name == "" {
 		return
 	}
