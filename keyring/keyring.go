@@ -44,6 +44,10 @@ type State struct {
 
 	// Recovering means that the keys are those of a recovery that has not finished.
 	Recovering bool `json:"recovering,omitempty"`
+
+	// Aside has the keys of abandoned recoveries. coffer never uses them, because a thief or another person may have
+	// them. It keeps them, because the paper or the password may be gone by now.
+	Aside paperKeys `json:"aside,omitempty"`
 }
 
 // All returns the keys of this machine, and then those that are only for reading.
@@ -54,6 +58,9 @@ func (s State) Outdated() bool { return !s.Newer.Since.IsZero() }
 
 // Ending reports whether the newest key is being replaced, here or on another machine.
 func (s State) Ending() bool { return len(s.Next) > 0 || s.Outdated() }
+
+// abandoned returns the state that follows a recovery that will never finish.
+func (s State) abandoned() State { return State{Aside: Union(s.Aside, s.Own...)} }
 
 // Ring contains the keys of this machine. Several goroutines and processes may use it at the same time.
 type Ring struct {
@@ -169,22 +176,20 @@ func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 			return upstream.WithHint(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
 		}
 		if other {
-			// The user has entered the keys of an unfinished recovery, so they are not lost.
-			s.Own = nil
+			*s = s.abandoned()
 		}
-		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering}
+		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering, Aside: s.Aside}
 		return nil
 	})
 }
 
 // FirstKey makes a backup key for a machine that is being set up. After an interrupted setup, it returns the same
-// key, because a vault may know it already. It deletes the keys of an unfinished recovery instead, because a thief or
-// another person may have them. The user has entered those keys, so they are not lost.
+// key, because a vault may know it already. It moves the keys of an unfinished recovery to [State.Aside].
 func FirstKey(dir string) (seal.Key, error) {
 	r := At(dir)
 	err := r.change(func(s *State) error {
 		if s.Recovering {
-			*s = State{}
+			*s = s.abandoned()
 		}
 		return nil
 	})
@@ -234,7 +239,8 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 		}
 		target := s.Own[0].Keys(s.Profile.Store).Target()
 		created := after(time.Now(), s.Profile.Created) // a recovery tries the newest card first
-		*s = State{Own: Union(s.Next, s.All()...), Profile: NewProfile(key.Repository(target), host, created, ways...)}
+		profile := NewProfile(key.Repository(target), host, created, ways...)
+		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Aside: s.Aside}
 		return nil
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +30,35 @@ func TestBegin(t *testing.T) {
 	}
 	if r, err := Load(dir); err != nil || !r.Key().Equal(k) || r.State().Ending() {
 		t.Errorf("Load returned another key: %v", err)
+	}
+}
+
+// The key of an abandoned recovery may be the last copy. So it stays in the file, but nothing uses it.
+func TestAbandonedRecovery(t *testing.T) {
+	dir := t.TempDir()
+	r := At(dir)
+	recovered := []seal.Key{seal.NewKey(), seal.NewKey()}
+	for _, k := range recovered {
+		must(t, r.BeginRecovery(testProfile(t, k), k))
+	}
+
+	first, err := FirstKey(dir)
+	must(t, err)
+	must(t, r.Begin(testProfile(t, first), first))
+	next, err := r.Next()
+	must(t, err)
+	must(t, r.UseNext(next, "h"))
+
+	raw, err := os.ReadFile(filepath.Join(dir, keyFile))
+	must(t, err)
+	for i, k := range recovered {
+		lines := Paper(k)
+		if !strings.Contains(string(raw), strings.Join(lines[:], " ")) {
+			t.Errorf("the key of recovery %d is lost", i+1)
+		}
+		if slices.ContainsFunc(r.State().All(), k.Equal) {
+			t.Errorf("the machine uses the key of recovery %d", i+1)
+		}
 	}
 }
 
