@@ -217,6 +217,20 @@ func TestSetupWithoutService(t *testing.T) {
 	}
 }
 
+// The files are back, but the person must not believe that backups go on by themselves.
+func TestRecoveryWithoutSystemd(t *testing.T) {
+	old := ready(t)
+	old.write("cake.md", "butter")
+	old.run(exitOK, "backup")
+
+	sc := script{"stolen?": clicks("No"), "Put ": clicks("Yes")}
+	run := newPerson(t).flow(sc, "recover", "--target", old.path("target"), "--paper-key", old.home+".key")
+	told := run.ends(t, exitOK).told()
+	if !strings.Contains(told, "! This computer has no systemd") || strings.Contains(told, "Ready") {
+		t.Errorf("want a warning in\n%s", told)
+	}
+}
+
 // Each place that cannot work is refused before the sheet, at the question that has named it.
 func TestSetupTestsPlaceFirst(t *testing.T) {
 	p := newPerson(t)
@@ -428,6 +442,10 @@ func TestPasswordMistakes(t *testing.T) {
 			func(shown) reaction { return reaction{Back: true} }),
 		"Do you remember": inTurn(enters(""), enters("something else entirely")),
 	}, "page", "password").ends(t, exitWrongKey)
+
+	if s := run.Screens[slices.Index(run.titles(), "Choose a password")]; !s.Grants {
+		t.Errorf("the service would not report %q", s.Title)
+	}
 
 	mistakes := slices.DeleteFunc(run.Screens, func(s shown) bool { return s.Mistake == "" })
 	if len(mistakes) != 4 {
