@@ -30,7 +30,7 @@ type shown struct {
 	Fields              []shownField
 	Papers              []ask.Paper
 	Secret              []ask.Line
-	Saves               bool
+	Grants              string
 	Mistake, Hint       string
 	Back                bool
 	Steps               []string
@@ -44,7 +44,7 @@ type shownField struct {
 
 func shownOf(s ask.Screen) shown {
 	out := shown{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
-		Saves: s.Saves, Back: s.Back, Steps: s.Steps, Step: s.Step}
+		Grants: s.Grants, Back: s.Back, Steps: s.Steps, Step: s.Step}
 	if s.Choices != nil {
 		out.Choices = s.Choices()
 	}

@@ -317,7 +317,7 @@ func (a *app) printSheets(ctx context.Context, m *machine.Machine, files []ask.P
 			Title:  "Where should the PDF files go?",
 			Text:   "Choose a folder that is not backed up, for example on a USB stick.",
 			Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
-			Saves:  true,
+			Grants: "A sheet for your family was saved",
 			Check:  func(answer ask.Answer) error { return a.writeSheets(m, absolute(answer[0]), files) },
 		}
 	}

@@ -98,7 +98,7 @@ func TestHeirsFlow(t *testing.T) {
 	sc["Make "] = clicks("Save")
 	folders := inTurn(enters(p.home), enters(place), enters(stick))
 	sc["Where should the PDF"] = func(s shown) reaction {
-		if !s.Saves {
+		if s.Grants == "" {
 			t.Error("the page would not report the saved sheets")
 		}
 		return folders(s)

@@ -343,6 +343,7 @@ func (a *app) newPassword(ctx context.Context, file string, alone bool, check fu
 			{Label: "New password", Kind: ask.Hidden, Check: check},
 			{Label: "Again", Kind: ask.Hidden},
 		},
+		Grants: "A new password was chosen",
 		Check: func(answer ask.Answer) error {
 			if answer[0] != answer[1] {
 				return errors.New("the two passwords differ")

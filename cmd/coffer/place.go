@@ -41,7 +41,7 @@ func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int
 		return hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
 	}
 
-	return a.askTargetUntil(ctx, whereTo, need, func(t config.Target) error {
+	return a.askTarget(ctx, whereTo, need, func(t config.Target) error {
 		err := use(t)
 		_, remedy := explain(err)
 		switch at, _ := t.Location(); {
@@ -169,17 +169,8 @@ func listPlaces(ctx context.Context, need int64) (all []ask.Choice) {
 // acceptTarget uses a target that the user has chosen. After an error, the user can choose again. It must not ask.
 type acceptTarget func(config.Target) error
 
-// askTarget lets the user choose a place. It marks disks with less than need bytes as too small.
-func (a *app) askTarget(ctx context.Context, question string, need int64) (chosen config.Target, err error) {
-	err = a.askTargetUntil(ctx, question, need, func(t config.Target) error {
-		chosen = t
-		return nil
-	})
-	return chosen, err
-}
-
-// askTargetUntil is like [app.askTarget], but asks until accept agrees.
-func (a *app) askTargetUntil(ctx context.Context, question string, need int64, accept acceptTarget) error {
+// askTarget lets the user choose a place, until accept agrees. It marks disks with less than need bytes as too small.
+func (a *app) askTarget(ctx context.Context, question string, need int64, accept acceptTarget) error {
 	var typedBucket *config.Target
 	list := ask.Question{
 		Title:    question,

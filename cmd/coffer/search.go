@@ -375,7 +375,7 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 	if failed != nil {
 		a.printError(failed)
 	}
-	err = a.askTargetUntil(ctx, "Where are your backups?", 0, accept)
+	err = a.askTarget(ctx, "Where are your backups?", 0, accept)
 	return chosen, public, err
 }
 

@@ -443,7 +443,7 @@ func TestPasswordMistakes(t *testing.T) {
 		"Do you remember": inTurn(enters(""), enters("something else entirely")),
 	}, "page", "password").ends(t, exitWrongKey)
 
-	if s := run.Screens[slices.Index(run.titles(), "Choose a password")]; !s.Grants {
+	if s := run.Screens[slices.Index(run.titles(), "Choose a password")]; s.Grants == "" {
 		t.Errorf("the service would not report %q", s.Title)
 	}
 

@@ -117,20 +117,20 @@ type witness struct {
 func (w *witness) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	w.checkTargets()
 	if len(s.Papers)+len(s.Secret) > 0 {
-		w.reportSecret("was shown")
+		w.reportSecret(cmp.Or(w.offer.Secret, "Your key") + " was shown")
 	}
 
 	answer, err := w.Face.Ask(ctx, s)
-	if s.Saves && err == nil {
-		w.reportSecret("was saved")
+	if s.Grants != "" && err == nil {
+		w.reportSecret(s.Grants)
 	}
 	return answer, err
 }
 
-func (w *witness) reportSecret(how string) {
+func (w *witness) reportSecret(what string) {
 	if !w.shown {
 		w.shown = true
-		w.alert(cmp.Or(w.offer.Secret, "Your key")+" "+how, "coffer key replace")
+		w.alert(what, "coffer key replace")
 	}
 }
 

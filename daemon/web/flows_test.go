@@ -127,7 +127,7 @@ func TestFlowsInService(t *testing.T) {
 	})
 
 	inBubble(t, "a saved secret causes an alert", func(t *testing.T) {
-		where := ask.Question{Title: "Where?", Fields: []ask.Field{{Kind: ask.Folder}}, Saves: true}
+		where := ask.Question{Title: "Where?", Fields: []ask.Field{{Kind: ask.Folder}}, Grants: "A sheet was saved"}
 		_, u := s.serveFlows(t, ordinaryUser, ask.Offer{Command: "heirs", Secret: "A sheet", Flow: asking(where)})
 		u.start("heirs")
 		s.wasAsked(t)

@@ -47,8 +47,9 @@ type Question struct {
 	Papers []Paper
 	Secret []Line
 
-	// Saves means that the answer names a folder, into which the flow writes a secret.
-	Saves bool
+	// Grants is set if the answer gives a way to the key, although the screen shows no secret. It says what has
+	// happened then, for an alert: "A new password was chosen".
+	Grants string
 
 	// Mistake says what was wrong with the last answer. [Ask] sets it after a failed check. A flow that repeats a
 	// question by itself may set it, too.
