@@ -115,7 +115,7 @@ func (m *Machine) Off() error {
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
 		return err
 	}
-	for _, k := range m.Settings.Gateway.Keys {
+	for _, k := range m.Settings.S3.Keys {
 		if err := os.Remove(k.SecretFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

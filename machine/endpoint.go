@@ -91,7 +91,7 @@ func (e *Endpoint) Keys() (*seal.Keys, error) {
 // readClaims reads the claims to the objects of this endpoint.
 func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	if e.keys.Load() == nil {
-		if _, err := e.t.MeetEndpoint(ctx); err != nil {
+		if _, err := e.t.ResolveEndpointKeys(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -209,7 +209,7 @@ type claims struct {
 
 // readClaims reads the claims to the objects that the endpoint uses at the target.
 func (t *Target) readClaims(ctx context.Context) (*claims, error) {
-	keys, err := t.MeetEndpoint(ctx)
+	keys, err := t.ResolveEndpointKeys(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -155,9 +155,9 @@ func (t *Target) NeedsNewBackups() bool {
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
 }
 
-// MeetEndpoint returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are moved.
+// ResolveEndpointKeys returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are moved.
 // Only the first call asks the target.
-func (t *Target) MeetEndpoint(ctx context.Context) (*seal.Keys, error) {
+func (t *Target) ResolveEndpointKeys(ctx context.Context) (*seal.Keys, error) {
 	id, err := t.id(ctx)
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.S
 	return none, nil
 }
 
-// EndpointKeys is like [Target.MeetEndpoint], but sends no request. The error is [upstream.ErrUnavailable] if a request
+// EndpointKeys is like [Target.ResolveEndpointKeys], but sends no request. The error is [upstream.ErrUnavailable] if a request
 // is necessary.
 func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	if keys := t.keysOf(t.State().Endpoint); keys != nil {

@@ -132,8 +132,8 @@ func (m *Machine) Target(name string) (*Target, error) {
 	return nil, fmt.Errorf("%q: %w", name, ErrNoTarget)
 }
 
-// Gateway returns the target where the S3 gateway stores its objects.
-func (m *Machine) Gateway() (*Target, error) { return m.Target(m.Settings.Gateway.Target) }
+// EndpointTarget returns the target where the S3 gateway stores its objects.
+func (m *Machine) EndpointTarget() (*Target, error) { return m.Target(m.Settings.S3.Target) }
 
 // Others opens the repositories of all targets that answer, except t. Their backups can repair t.
 func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalog) {

@@ -280,7 +280,7 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 	if next.Name == t.Name {
 		return next, nil
 	}
-	return next, t.Machine.SetGatewayTarget(next.Name)
+	return next, t.Machine.SetEndpointTarget(next.Name)
 }
 
 // ForgetMove lets an endpoint use the target again, if its objects have moved away. The endpoint gets only the objects
@@ -299,15 +299,15 @@ func (t *Target) ForgetMove(ctx context.Context) error {
 
 // ReceivesObjects reports whether an unfinished move takes the objects of the S3 endpoint to the target.
 func (t *Target) ReceivesObjects() bool {
-	from, err := t.Machine.Gateway()
-	if err != nil || from == t || t.Machine.Settings.Gateway.Listen == "" {
+	from, err := t.Machine.EndpointTarget()
+	if err != nil || from == t || t.Machine.Settings.S3.Listen == "" {
 		return false
 	}
 	to := from.State().MoveTo.Target
 	return to != none && to == t.State().ID
 }
 
-// SetGatewayTarget writes the target of the S3 endpoint to the settings file.
-func (m *Machine) SetGatewayTarget(name string) error {
-	return config.Edit(m.File, func(u *config.User) { u.Gateway.Target = name })
+// SetEndpointTarget writes the target of the S3 endpoint to the settings file.
+func (m *Machine) SetEndpointTarget(name string) error {
+	return config.Edit(m.File, func(u *config.User) { u.S3.Target = name })
 }

@@ -16,7 +16,7 @@ type AccessKey struct {
 }
 
 // SetAccess replaces the access keys. Without any, nobody has access.
-func (p *Proxy) SetAccess(keys []AccessKey) {
+func (p *Endpoint) SetAccess(keys []AccessKey) {
 	access := make(map[string]AccessKey, len(keys))
 	for _, k := range keys {
 		access[k.ID] = k
@@ -42,7 +42,7 @@ func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: 
 
 // authenticate verifies the signature of a request, and the rights of its access key. It does not read the body, except
 // for the fields of an upload form.
-func (p *Proxy) authenticate(rq *request) error {
+func (p *Endpoint) authenticate(rq *request) error {
 	access := *p.access.Load()
 	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
 	var signed sign.Signed

@@ -17,7 +17,7 @@ const privateACL = `<Owner><ID>%[1]s</ID><DisplayName>%[1]s</DisplayName></Owner
 	`<Permission>FULL_CONTROL</Permission></Grant></AccessControlList>`
 
 // getACL answers that a bucket or an object is private.
-func (p *Proxy) getACL(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
 	if err := findSubject(w.Header(), rq); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (p *Proxy) getACL(w http.ResponseWriter, rq *request) error {
 
 // putACL accepts an ACL that gives access only to the owner, and changes nothing. [s3.CheckFeatures] has checked an ACL
 // in the headers.
-func (p *Proxy) putACL(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
 	var in s3.AccessControlPolicy
 	if err := readOptionalXML(rq, &in); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 )
 
 // getAttributes returns the attributes that the header x-amz-object-attributes names.
-func (p *Proxy) getAttributes(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
 	asked := s3.SplitList(rq.Header.Get("X-Amz-Object-Attributes"))
 	if len(asked) == 0 {
 		return s3.ErrInvalidRequest.WithMessage("The x-amz-object-attributes header specifying the attributes to be " +

@@ -497,7 +497,7 @@ func (l *lateKeys) Keys() (*seal.Keys, error) {
 // TestLateKeys: without the key, requests fail. With the key, they succeed without a restart.
 func TestLateKeys(t *testing.T) {
 	keys := &lateKeys{}
-	w := newWire(t, startGateway(t, func(c *Config) { c.Keys = keys }))
+	w := newWire(t, startEndpoint(t, func(c *Config) { c.Keys = keys }))
 	if a := w.do(call{method: "PUT", path: "/bucket"}); a.status != 503 {
 		t.Errorf("without keys: %d", a.status)
 	}
@@ -543,7 +543,7 @@ func TestUpstreamDown(t *testing.T) {
 // TestQuietLog: at level info, the log contains neither names nor secrets.
 func TestQuietLog(t *testing.T) {
 	core, lines := observer.New(zapcore.InfoLevel)
-	w := newWire(t, startGateway(t, func(c *Config) { c.Log = zap.New(core) }))
+	w := newWire(t, startEndpoint(t, func(c *Config) { c.Log = zap.New(core) }))
 	w.must(call{method: "PUT", path: "/canarybucket"}, 200)
 	w.must(call{method: "PUT", path: "/canarybucket/canarykey", body: []byte("canarybody"), header: header("X-Amz-Meta-Canary", "canarymeta")}, 200)
 	w.must(call{method: "GET", path: "/canarybucket/canarykey"}, 200)

@@ -14,7 +14,7 @@ import (
 const defaultRegion = "us-east-1"
 
 // listBuckets returns all buckets in one page.
-func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	out := s3.BucketList{Owner: rq.who.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
 		if rq.who.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
@@ -30,7 +30,7 @@ func (p *Proxy) listBuckets(w http.ResponseWriter, rq *request) error {
 }
 
 // createBucket accepts any region in the body, because the gateway answers for all regions.
-func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
 	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {
@@ -66,12 +66,12 @@ func (p *Proxy) createBucket(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-func (p *Proxy) headBucket(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
 	w.Header().Set("X-Amz-Bucket-Region", p.config.Region)
 	return nil
 }
 
-func (p *Proxy) deleteBucket(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
 	if errors.Is(err, objects.ErrNotEmpty) && rq.found.Versioning != "" {
 		err = s3.ErrBucketNotEmpty.WithMessage("The bucket you tried to delete is not empty. You must delete all versions in the bucket.")
@@ -79,7 +79,7 @@ func (p *Proxy) deleteBucket(w http.ResponseWriter, rq *request) error {
 	return err
 }
 
-func (p *Proxy) getBucketLocation(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 	var out s3.Location
 	if p.config.Region != defaultRegion {
 		out.Location = p.config.Region
@@ -87,11 +87,11 @@ func (p *Proxy) getBucketLocation(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Proxy) getBucketVersioning(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.found.Versioning})
 }
 
-func (p *Proxy) putBucketVersioning(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) putBucketVersioning(w http.ResponseWriter, rq *request) error {
 	var in s3.Versioning
 	if err := readXML(rq, &in); err != nil {
 		return err

@@ -17,7 +17,7 @@ type shell struct {
 	env []string
 }
 
-func newShell(t testing.TB, g *gateway) *shell {
+func newShell(t testing.TB, g *testEndpoint) *shell {
 	dir := t.TempDir()
 	s := &shell{t: t, dir: dir}
 	for _, v := range os.Environ() {
@@ -65,7 +65,7 @@ func TestBoto3(t *testing.T) {
 	for _, tls := range []bool{false, true} {
 		t.Run(map[bool]string{false: "http", true: "https"}[tls], func(t *testing.T) {
 			t.Parallel()
-			g := startGateway(t)
+			g := startEndpoint(t)
 			if tls {
 				g.restartTLS()
 			}

@@ -46,7 +46,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 }
 
 // copyObject lets the storage copy the encrypted object if possible; see copyVersion.
-func (p *Proxy) copyObject(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	wr, err := newWrite(rq)
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func openSource(rq *request, v *objects.Version, span s3.Span) (io.ReadCloser, e
 
 // uploadPartCopy makes a part from an object, or from a range of it. The content is encrypted again,
 // because each object has its own data key.
-func (p *Proxy) uploadPartCopy(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err

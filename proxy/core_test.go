@@ -217,7 +217,7 @@ func (l coreList) check(w *wire, bucket string) {
 
 // TestCore: behaviour that Ceph's s3-tests expect, except for features that the gateway does not have.
 func TestCore(t *testing.T) {
-	w := newWire(t, startGateway(t))
+	w := newWire(t, startEndpoint(t))
 	made := make(map[string]string)
 	for i, l := range coreLists {
 		bucket := made[l.keys]
@@ -244,7 +244,7 @@ func TestCoreOverMinIO(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWire(t, startGateway(t, func(c *Config) { c.Bucket = b }))
+	w := newWire(t, startEndpoint(t, func(c *Config) { c.Bucket = b }))
 	runCore(t, w, slices.DeleteFunc(slices.Clone(coreScripts), func(s coreScript) bool {
 		return !slices.Contains([]string{"multipart", "copy", "versions", "object"}, s.group)
 	}))

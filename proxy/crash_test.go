@@ -106,7 +106,7 @@ func TestKilledStartingUpload(t *testing.T) {
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGKILL {
 		t.Fatalf("it was not killed: %v\n%s", err, out)
 	}
-	g := startGateway(t, func(c *Config) {
+	g := startEndpoint(t, func(c *Config) {
 		if *c, err = crashConfig(dir, hex.EncodeToString(key[:])); err != nil {
 			t.Fatal(err)
 		}

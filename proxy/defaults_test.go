@@ -64,7 +64,7 @@ func TestCommonRequests(t *testing.T) {
 		parts = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{one}</ETag></Part>` +
 			`<Part><PartNumber>5</PartNumber><ETag>{two}</ETag></Part></CompleteMultipartUpload>`
 	)
-	runCore(t, newWire(t, startGateway(t)), []coreScript{
+	runCore(t, newWire(t, startEndpoint(t)), []coreScript{
 		{"acl", "everything is private", `
 			PUT {b}/key << x -> 200
 			GET {b}?acl -> 200 & has <Permission>FULL_CONTROL</Permission>

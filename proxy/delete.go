@@ -27,7 +27,7 @@ func remove(rq *request, key, id string, c s3.WriteCondition) (objects.Deleted, 
 	return rq.store.Delete(rq.Context(), d)
 }
 
-func (p *Proxy) deleteObject(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 	d, err := remove(rq, rq.key, rq.query.Get("versionId"), s3.WriteCondition{
 		Match: rq.Header.Get("If-Match"), Size: rq.Header.Get("X-Amz-If-Match-Size"), Modified: rq.Header.Get("X-Amz-If-Match-Last-Modified-Time"),
 	})
@@ -46,7 +46,7 @@ func (p *Proxy) deleteObject(w http.ResponseWriter, rq *request) error {
 
 // deleteObjects deletes many keys. The client must send a digest of the list, because a damaged list would delete other
 // objects.
-func (p *Proxy) deleteObjects(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 	want, err := s3.DeclaredChecksum(rq.Header)
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ func TestDetails(t *testing.T) {
 
 // TestRegion: a client may sign for any region, or ask for the region of the gateway.
 func TestRegion(t *testing.T) {
-	w := newWire(t, startGateway(t, func(c *Config) { c.Region = "eu-central-1" }))
+	w := newWire(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
 	w.must(call{method: "GET", path: "/"}, 200)
 	c, err := minio.New(w.g.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, "")})
 	if err != nil {

@@ -54,7 +54,7 @@ func TestSignedAsSent(t *testing.T) {
 	w.omit = "X-Amz-Content-Sha256"
 	w.get("/bucket/a")
 
-	h2 := httptest.NewUnstartedServer(w.g.Proxy)
+	h2 := httptest.NewUnstartedServer(w.g.Endpoint)
 	h2.EnableHTTP2 = true
 	h2.StartTLS()
 	defer h2.Close()

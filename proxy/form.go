@@ -43,7 +43,7 @@ type form struct {
 
 // verifyForm reads the fields of an upload form, verifies its signature, and checks the fields against its policy. It
 // returns the fields as headers, and makes the file the body of rq. So the request continues like a PUT.
-func (p *Proxy) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed, error) {
+func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed, error) {
 	f, err := p.readForm(rq)
 	if err != nil {
 		return sign.Signed{}, err
@@ -70,7 +70,7 @@ func (p *Proxy) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed, e
 }
 
 // readForm reads the fields that precede the file.
-func (p *Proxy) readForm(rq *request) (*form, error) {
+func (p *Endpoint) readForm(rq *request) (*form, error) {
 	defer p.unverifiedForms.Add(-1)
 	if p.unverifiedForms.Add(1) > maxUnverifiedForms {
 		return nil, s3.ErrSlowDown.WithMessage("Too many forms arrive at once. Please try again later.")
@@ -255,7 +255,7 @@ func formError(err error) error {
 }
 
 // postObject stores the file of an upload form.
-func (p *Proxy) postObject(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
 	o, err := storeBody(w.Header(), rq)
 	if err != nil {
 		return err

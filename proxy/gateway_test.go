@@ -30,9 +30,9 @@ type knownKeys struct{ keys *seal.Keys }
 
 func (u knownKeys) Keys() (*seal.Keys, error) { return u.keys, nil }
 
-// gateway is a running Proxy. It stores objects in a folder, unless a test sets another storage.
-type gateway struct {
-	*Proxy
+// testEndpoint is a running Endpoint. It stores objects in a folder, unless a test sets another storage.
+type testEndpoint struct {
+	*Endpoint
 	t        testing.TB
 	config   Config
 	url      string // http://127.0.0.1:PORT
@@ -40,9 +40,9 @@ type gateway struct {
 	server   *httptest.Server
 }
 
-// startGateway starts a gateway over a new folder. change may alter its
+// startEndpoint starts a gateway over a new folder. change may alter its
 // configuration.
-func startGateway(t testing.TB, change ...func(*Config)) *gateway {
+func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	t.Helper()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "upstream")
@@ -57,38 +57,38 @@ func startGateway(t testing.TB, change ...func(*Config)) *gateway {
 	for _, f := range change {
 		f(&c)
 	}
-	g := &gateway{t: t, config: c, upstream: path}
+	g := &testEndpoint{t: t, config: c, upstream: path}
 	g.start()
 	t.Cleanup(g.stop)
 	return g
 }
 
-func (g *gateway) start() {
+func (g *testEndpoint) start() {
 	g.t.Helper()
 	p, err := New(g.config)
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	g.Proxy = p
+	g.Endpoint = p
 	g.server = httptest.NewServer(p)
 	g.url = g.server.URL
 }
 
 // restartTLS starts the gateway again on an https address.
-func (g *gateway) restartTLS() {
+func (g *testEndpoint) restartTLS() {
 	g.t.Helper()
 	g.stop()
 	p, err := New(g.config)
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	g.Proxy = p
+	g.Endpoint = p
 	g.server = httptest.NewTLSServer(p)
 	g.url = g.server.URL
 }
 
 // stop stops the gateway like the daemon, which first waits for all requests.
-func (g *gateway) stop() {
+func (g *testEndpoint) stop() {
 	if g.server == nil {
 		return
 	}
@@ -102,16 +102,16 @@ func (g *gateway) stop() {
 }
 
 // restart stops the gateway and starts it again on the same state.
-func (g *gateway) restart() {
+func (g *testEndpoint) restart() {
 	g.t.Helper()
 	g.stop()
 	g.start()
 }
 
-func (g *gateway) addr() string { return g.server.Listener.Addr().(*net.TCPAddr).String() }
+func (g *testEndpoint) addr() string { return g.server.Listener.Addr().(*net.TCPAddr).String() }
 
 // client returns an S3 client of an independent library.
-func (g *gateway) client() *minio.Client {
+func (g *testEndpoint) client() *minio.Client {
 	g.t.Helper()
 	c, err := minio.New(g.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, ""), Region: "us-east-1"})
 	if err != nil {
@@ -121,7 +121,7 @@ func (g *gateway) client() *minio.Client {
 }
 
 // storedName is the name of an object in the storage, as FORMAT.md describes it.
-func (g *gateway) storedName(bucket, key, version string) string {
+func (g *testEndpoint) storedName(bucket, key, version string) string {
 	g.t.Helper()
 	keys, err := g.config.Keys.Keys()
 	if err != nil {
@@ -143,7 +143,7 @@ func (g *gateway) storedName(bucket, key, version string) string {
 }
 
 // fileWith returns the name in the storage that begins with prefix, or "" if there is none.
-func (g *gateway) fileWith(prefix string) (name string) {
+func (g *testEndpoint) fileWith(prefix string) (name string) {
 	g.t.Helper()
 	err := g.config.Bucket.List(g.t.Context(), prefix, "", func(info upstream.Info) error {
 		if name != "" || len(info.Name) != len(prefix)+16 {

@@ -80,7 +80,7 @@ func reading(rq *request, find func() (*objects.Version, error), read func(*obje
 }
 
 // getObject answers GET and HEAD.
-func (p *Proxy) getObject(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
 	return reading(rq, func() (*objects.Version, error) { return find(w.Header(), rq) }, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
 

@@ -36,7 +36,7 @@ func bucketInHost(host, domain string) string {
 
 // checkHost refuses a request whose host name is unknown, and begins with the name of an existing bucket. The client
 // may mean that bucket. Then the path is only the key, and the gateway would use another object or operation.
-func (p *Proxy) checkHost(rq *request) error {
+func (p *Endpoint) checkHost(rq *request) error {
 	host := rq.hostname()
 	own := host == p.config.Domain || strings.EqualFold(host, p.config.Host)
 	if own || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
@@ -62,7 +62,7 @@ func (p *Proxy) checkHost(rq *request) error {
 }
 
 // location returns the URL of the object that a POST has created.
-func (p *Proxy) location(rq *request) string {
+func (p *Endpoint) location(rq *request) string {
 	scheme := "http://"
 	if rq.TLS != nil || rq.Header.Get("X-Forwarded-Proto") == "https" {
 		scheme = "https://"

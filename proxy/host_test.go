@@ -170,7 +170,7 @@ func TestForgottenBody(t *testing.T) {
 	for name, succeed := range map[string]func(*answer){
 		"status":     func(a *answer) { a.WriteHeader(http.StatusNoContent) },
 		"content":    func(a *answer) { io.WriteString(a, "done") },
-		"keep-alive": func(a *answer) { new(Proxy).keepAlive(&request{answer: a}, nil) },
+		"keep-alive": func(a *answer) { new(Endpoint).keepAlive(&request{answer: a}, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {

@@ -69,7 +69,7 @@ func readCount(from interface{ Get(string) string }, name string, missing int) (
 }
 
 // listObjects answers version 1 of ListObjects.
-func (p *Proxy) listObjects(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "marker")
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func readToken(token string) (name string, err error) {
 }
 
 // listObjectsV2 answers version 2 of ListObjects.
-func (p *Proxy) listObjectsV2(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "start-after")
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func storageClass(headers map[string]string) string {
 	return "STANDARD"
 }
 
-func (p *Proxy) listVersions(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "key-marker")
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ type specimen struct {
 }
 
 // specimens returns one object of every kind.
-func specimens(t *testing.T, g *gateway, l *liar) []specimen {
+func specimens(t *testing.T, g *testEndpoint, l *liar) []specimen {
 	t.Helper()
 	c := g.client()
 	for _, bucket := range []string{"plain", "versions"} {
@@ -91,7 +91,7 @@ func specimens(t *testing.T, g *gateway, l *liar) []specimen {
 }
 
 // get reads the whole specimen.
-func (s *specimen) get(t *testing.T, g *gateway) ([]byte, error) {
+func (s *specimen) get(t *testing.T, g *testEndpoint) ([]byte, error) {
 	t.Helper()
 	core := minio.Core{Client: g.client()}
 	body, _, _, err := core.GetObject(t.Context(), s.bucket, s.key, minio.GetObjectOptions{VersionID: s.version})

@@ -15,7 +15,7 @@ import (
 	"coffer/upstream"
 )
 
-func (p *Proxy) uploadPart(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func uploadAlgorithm(u *index.Upload) s3.Algorithm {
 	return cmp.Or(s3.ParseAlgorithm(u.Algorithm), s3.DefaultAlgorithm)
 }
 
-func (p *Proxy) completeUpload(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 	wr, err := newWrite(rq) // only its conditions count: the upload has its attributes already
 	if err != nil {
 		return err

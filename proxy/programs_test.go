@@ -36,10 +36,10 @@ func (s *shell) same(file, original string, off, n int) {
 }
 
 // upstreams runs a test over a folder and over MinIO.
-func upstreams(t *testing.T, f func(t *testing.T, g *gateway)) {
+func upstreams(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Parallel()
-	t.Run("folder", func(t *testing.T) { t.Parallel(); f(t, startGateway(t)) })
-	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startGateway(t, overMinIO(t))) })
+	t.Run("folder", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t)) })
+	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, overMinIO(t))) })
 }
 
 // overMinIO starts a gateway that stores its objects in MinIO.
@@ -57,7 +57,7 @@ func overMinIO(t testing.TB) func(*Config) {
 
 // TestAWS: the gateway works with both major versions of the AWS command line, if they are installed.
 func TestAWS(t *testing.T) {
-	upstreams(t, func(t *testing.T, g *gateway) {
+	upstreams(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -91,7 +91,7 @@ func TestAWS(t *testing.T) {
 
 // TestRclone: rclone compares sizes and MD5, uses version 1 of ListObjects, and moves objects by copying them.
 func TestRclone(t *testing.T) {
-	upstreams(t, func(t *testing.T, g *gateway) {
+	upstreams(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -120,7 +120,7 @@ func TestRclone(t *testing.T) {
 // TestS3cmd: s3cmd encodes paths in its own way, checks the MD5 of parts, and deletes many objects with one request.
 func TestS3cmd(t *testing.T) {
 	t.Parallel()
-	g := startGateway(t)
+	g := startEndpoint(t)
 	s := newShell(t, g)
 	tree := filepath.Join(s.dir, "tree")
 	makeTree(t, tree)
@@ -163,7 +163,7 @@ func TestRestic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	upstreams(t, func(t *testing.T, g *gateway) {
+	upstreams(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -183,7 +183,7 @@ func TestRestic(t *testing.T) {
 // TestS5cmd: s5cmd sends many requests at once. "make tools" builds it.
 func TestS5cmd(t *testing.T) {
 	t.Parallel()
-	g := startGateway(t)
+	g := startEndpoint(t)
 	s := newShell(t, g)
 	tree := filepath.Join(s.dir, "tree")
 	makeTree(t, tree)
@@ -211,7 +211,7 @@ func TestS5cmd(t *testing.T) {
 // builds it.
 func TestMC(t *testing.T) {
 	t.Parallel()
-	g := startGateway(t)
+	g := startEndpoint(t)
 	s := newShell(t, g)
 	tree := filepath.Join(s.dir, "tree")
 	makeTree(t, tree)
@@ -248,7 +248,7 @@ func TestMC(t *testing.T) {
 // TestS3fs: a file system on the bucket renames by copying and writes in parts.
 func TestS3fs(t *testing.T) {
 	t.Parallel()
-	g := startGateway(t)
+	g := startEndpoint(t)
 	s := newShell(t, g)
 	s.run("aws", "s3", "mb", "s3://mount")
 	password := filepath.Join(s.dir, "passwd")

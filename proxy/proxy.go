@@ -51,8 +51,8 @@ type Config struct {
 	Metrics prometheus.Registerer // nil registers nothing
 }
 
-// Proxy is the gateway: an [http.Handler].
-type Proxy struct {
+// Endpoint is the gateway: an [http.Handler].
+type Endpoint struct {
 	config  Config
 	access  atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
 	log     *zap.Logger
@@ -80,7 +80,7 @@ type Proxy struct {
 }
 
 // New checks the configuration. It does not open the store. Run or the first request opens it.
-func New(c Config) (*Proxy, error) {
+func New(c Config) (*Endpoint, error) {
 	if c.Bucket == nil || c.Keys == nil || c.StateDir == "" {
 		return nil, errors.New("gateway: Bucket, Keys and StateDir are required")
 	}
@@ -91,7 +91,7 @@ func New(c Config) (*Proxy, error) {
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
-	p := &Proxy{
+	p := &Endpoint{
 		config: c, log: c.Log, metrics: newMetrics(c.Metrics), lateAfter: lateAfter, admit: newAdmission(maxRequests),
 	}
 	p.SetAccess(c.Access)
@@ -101,7 +101,7 @@ func New(c Config) (*Proxy, error) {
 
 // Run opens the store as soon as the target answers, and calls [objects.Store.Tidy] every minute. When ctx is done, it
 // waits for running requests, closes the store and returns nil. Later requests fail with 503.
-func (p *Proxy) Run(ctx context.Context) error {
+func (p *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	for {
@@ -121,7 +121,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 // follow closes the store if another gateway has used the target, or if the index is damaged. The next request opens it
 // again.
-func (p *Proxy) follow(ctx context.Context) {
+func (p *Endpoint) follow(ctx context.Context) {
 	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckTerm(ctx), objects.ErrTerm) {
 		return
 	}
@@ -132,7 +132,7 @@ func (p *Proxy) follow(ctx context.Context) {
 	}
 }
 
-func (p *Proxy) closeStore() error {
+func (p *Endpoint) closeStore() error {
 	if s := p.open.Swap(nil); s != nil {
 		return s.Close()
 	}
@@ -141,7 +141,7 @@ func (p *Proxy) closeStore() error {
 
 // store returns the open store. The first call opens it. This takes long if the index must be rebuilt, so it continues
 // after ctx is done. After an error, the next call tries again.
-func (p *Proxy) store(ctx context.Context) (*objects.Store, error) {
+func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
 	if s := p.open.Load(); s != nil {
 		return s, nil
 	}
@@ -154,7 +154,7 @@ func (p *Proxy) store(ctx context.Context) (*objects.Store, error) {
 }
 
 // openStore opens the store, unless another call has opened it or the gateway closes.
-func (p *Proxy) openStore() error {
+func (p *Endpoint) openStore() error {
 	if p.ending.Err() != nil {
 		return s3.ErrServiceUnavailable.WithMessage("The gateway is shutting down.")
 	}
@@ -175,7 +175,7 @@ func (p *Proxy) openStore() error {
 }
 
 // close closes the store. It cannot be opened again.
-func (p *Proxy) close() error {
+func (p *Endpoint) close() error {
 	p.end()
 	p.life.Lock()
 	defer p.life.Unlock()

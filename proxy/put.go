@@ -9,7 +9,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-func (p *Proxy) putObject(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) putObject(w http.ResponseWriter, rq *request) error {
 	_, err := storeBody(w.Header(), rq)
 	return err
 }

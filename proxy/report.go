@@ -15,7 +15,7 @@ type Result struct {
 
 // report passes the result of a request to [Config].Report. Mistakes of clients say nothing about the storage, and
 // neither do answers from the index.
-func (p *Proxy) report(rq *request, err error) {
+func (p *Endpoint) report(rq *request, err error) {
 	if p.config.Report == nil {
 		return
 	}

@@ -77,7 +77,7 @@ func (a *answer) Write(b []byte) (int, error) {
 
 // ServeHTTP answers one S3 request. If something fails after the first byte of the response, it panics with
 // [http.ErrAbortHandler] to close the connection.
-func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
 	continueEmpty(w, r)
 	received := &clientBody{ReadCloser: r.Body, ended: r.ContentLength == 0}
@@ -127,7 +127,7 @@ func newRequestID() string {
 }
 
 // serve takes a request through the steps that all operations share, and then calls its handler.
-func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
+func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
 	if rq.Method == http.MethodOptions {
 		return preflight(w, rq)
 	}
@@ -181,7 +181,7 @@ func (p *Proxy) serve(w http.ResponseWriter, rq *request) (err error) {
 }
 
 // account counts and logs a response. It logs bucket and key only for errors of the gateway or the storage.
-func (p *Proxy) account(a *answer, rq *request, took time.Duration, err error) {
+func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
 	level := zap.InfoLevel
 	if a.status >= 500 && a.status != http.StatusNotImplemented {

@@ -45,7 +45,7 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 // keepAlive runs work for a request whose response is XML. If work takes long, keepAlive begins the response and sends
 // white space, like S3. The status is then 200, so a later error is sent as an Error element. The caller has set the
 // headers of the result, which work must not change.
-func (p *Proxy) keepAlive(rq *request, work func() error) error {
+func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 	rq.answer.demandWholeBody()
 
 	stop := make(chan struct{})
@@ -81,7 +81,7 @@ func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
 
 // sendError tells the client what failed. If a part of the response is already sent, the connection must be closed
 // instead, so that the client does not take the part for a complete response.
-func (p *Proxy) sendError(a *answer, rq *request, err error) *s3.Error {
+func (p *Endpoint) sendError(a *answer, rq *request, err error) *s3.Error {
 	e := errorResponse(err)
 	if e.Code == s3.ErrCorrupt.Code {
 		p.metrics.corrupt.Inc()

@@ -18,12 +18,12 @@ type operation struct {
 	name   string
 	write  bool // needs the right to write
 	body   bool // the handler reads the body; without this, a request with a body is refused
-	proof  bool // a success proves that the storage works; see [Proxy.report]
+	proof  bool // a success proves that the storage works; see [Endpoint.report]
 	handle handler
 }
 
 // handler answers a request that is verified and authorized.
-type handler func(*Proxy, http.ResponseWriter, *request) error
+type handler func(*Endpoint, http.ResponseWriter, *request) error
 
 // reads returns an operation that changes nothing.
 func reads(name string, handle handler) *operation {
@@ -55,50 +55,50 @@ const (
 
 // routes are the operations by method, level and the query parameter that selects them.
 var routes = map[string]*operation{
-	"GET " + onService: reads("ListBuckets", (*Proxy).listBuckets),
+	"GET " + onService: reads("ListBuckets", (*Endpoint).listBuckets),
 
-	"PUT " + onBucket:                 receives("CreateBucket", (*Proxy).createBucket).withProof(),
-	"HEAD " + onBucket:                reads("HeadBucket", (*Proxy).headBucket),
-	"DELETE " + onBucket:              writes("DeleteBucket", (*Proxy).deleteBucket),
-	"POST " + onBucket:                receives("PostObject", (*Proxy).postObject).withProof(),
-	"GET " + onBucket:                 reads("ListObjects", (*Proxy).listObjects),
-	"GET " + onBucket + "?list-type":  reads("ListObjectsV2", (*Proxy).listObjectsV2),
-	"GET " + onBucket + "?versions":   reads("ListObjectVersions", (*Proxy).listVersions),
-	"GET " + onBucket + "?uploads":    reads("ListMultipartUploads", (*Proxy).listUploads),
-	"POST " + onBucket + "?delete":    receives("DeleteObjects", (*Proxy).deleteObjects),
-	"GET " + onBucket + "?location":   reads("GetBucketLocation", (*Proxy).getBucketLocation),
-	"GET " + onBucket + "?versioning": reads("GetBucketVersioning", (*Proxy).getBucketVersioning),
-	"PUT " + onBucket + "?versioning": receives("PutBucketVersioning", (*Proxy).putBucketVersioning),
-	"GET " + onBucket + "?acl":        reads("GetBucketAcl", (*Proxy).getACL),
-	"PUT " + onBucket + "?acl":        receives("PutBucketAcl", (*Proxy).putACL),
-	"GET " + onBucket + "?cors":       reads("GetBucketCors", (*Proxy).getCORS),
-	"GET " + onBucket + "?tagging":    reads("GetBucketTagging", (*Proxy).getBucketTagging),
-	"PUT " + onBucket + "?tagging":    receives("PutBucketTagging", (*Proxy).putBucketTagging),
-	"DELETE " + onBucket + "?tagging": writes("DeleteBucketTagging", (*Proxy).deleteBucketTagging),
+	"PUT " + onBucket:                 receives("CreateBucket", (*Endpoint).createBucket).withProof(),
+	"HEAD " + onBucket:                reads("HeadBucket", (*Endpoint).headBucket),
+	"DELETE " + onBucket:              writes("DeleteBucket", (*Endpoint).deleteBucket),
+	"POST " + onBucket:                receives("PostObject", (*Endpoint).postObject).withProof(),
+	"GET " + onBucket:                 reads("ListObjects", (*Endpoint).listObjects),
+	"GET " + onBucket + "?list-type":  reads("ListObjectsV2", (*Endpoint).listObjectsV2),
+	"GET " + onBucket + "?versions":   reads("ListObjectVersions", (*Endpoint).listVersions),
+	"GET " + onBucket + "?uploads":    reads("ListMultipartUploads", (*Endpoint).listUploads),
+	"POST " + onBucket + "?delete":    receives("DeleteObjects", (*Endpoint).deleteObjects),
+	"GET " + onBucket + "?location":   reads("GetBucketLocation", (*Endpoint).getBucketLocation),
+	"GET " + onBucket + "?versioning": reads("GetBucketVersioning", (*Endpoint).getBucketVersioning),
+	"PUT " + onBucket + "?versioning": receives("PutBucketVersioning", (*Endpoint).putBucketVersioning),
+	"GET " + onBucket + "?acl":        reads("GetBucketAcl", (*Endpoint).getACL),
+	"PUT " + onBucket + "?acl":        receives("PutBucketAcl", (*Endpoint).putACL),
+	"GET " + onBucket + "?cors":       reads("GetBucketCors", (*Endpoint).getCORS),
+	"GET " + onBucket + "?tagging":    reads("GetBucketTagging", (*Endpoint).getBucketTagging),
+	"PUT " + onBucket + "?tagging":    receives("PutBucketTagging", (*Endpoint).putBucketTagging),
+	"DELETE " + onBucket + "?tagging": writes("DeleteBucketTagging", (*Endpoint).deleteBucketTagging),
 
-	"GET " + onObject:                  reads("GetObject", (*Proxy).getObject).withProof(),
-	"GET " + onObject + "?partNumber":  reads("GetObject", (*Proxy).getObject).withProof(),
-	"HEAD " + onObject:                 reads("HeadObject", (*Proxy).getObject),
-	"HEAD " + onObject + "?partNumber": reads("HeadObject", (*Proxy).getObject),
-	"PUT " + onObject:                  receives("PutObject", (*Proxy).putObject).withProof(),
-	"DELETE " + onObject:               writes("DeleteObject", (*Proxy).deleteObject),
-	"GET " + onObject + "?attributes":  reads("GetObjectAttributes", (*Proxy).getAttributes),
-	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Proxy).getACL),
-	"PUT " + onObject + "?acl":         receives("PutObjectAcl", (*Proxy).putACL),
-	"GET " + onObject + "?tagging":     reads("GetObjectTagging", (*Proxy).getTagging),
-	"PUT " + onObject + "?tagging":     receives("PutObjectTagging", (*Proxy).putTagging),
-	"DELETE " + onObject + "?tagging":  writes("DeleteObjectTagging", (*Proxy).deleteTagging),
-	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Proxy).createUpload),
-	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Proxy).uploadPart),
-	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Proxy).completeUpload).withProof(),
-	"DELETE " + onObject + "?uploadId": writes("AbortMultipartUpload", (*Proxy).abortUpload),
-	"GET " + onObject + "?uploadId":    reads("ListParts", (*Proxy).listParts),
+	"GET " + onObject:                  reads("GetObject", (*Endpoint).getObject).withProof(),
+	"GET " + onObject + "?partNumber":  reads("GetObject", (*Endpoint).getObject).withProof(),
+	"HEAD " + onObject:                 reads("HeadObject", (*Endpoint).getObject),
+	"HEAD " + onObject + "?partNumber": reads("HeadObject", (*Endpoint).getObject),
+	"PUT " + onObject:                  receives("PutObject", (*Endpoint).putObject).withProof(),
+	"DELETE " + onObject:               writes("DeleteObject", (*Endpoint).deleteObject),
+	"GET " + onObject + "?attributes":  reads("GetObjectAttributes", (*Endpoint).getAttributes),
+	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Endpoint).getACL),
+	"PUT " + onObject + "?acl":         receives("PutObjectAcl", (*Endpoint).putACL),
+	"GET " + onObject + "?tagging":     reads("GetObjectTagging", (*Endpoint).getTagging),
+	"PUT " + onObject + "?tagging":     receives("PutObjectTagging", (*Endpoint).putTagging),
+	"DELETE " + onObject + "?tagging":  writes("DeleteObjectTagging", (*Endpoint).deleteTagging),
+	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Endpoint).createUpload),
+	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Endpoint).uploadPart),
+	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Endpoint).completeUpload).withProof(),
+	"DELETE " + onObject + "?uploadId": writes("AbortMultipartUpload", (*Endpoint).abortUpload),
+	"GET " + onObject + "?uploadId":    reads("ListParts", (*Endpoint).listParts),
 }
 
 // copies are the operations that the header X-Amz-Copy-Source selects, by the operation without this header.
 var copies = map[string]*operation{
-	"PutObject":  writes("CopyObject", (*Proxy).copyObject).withProof(),
-	"UploadPart": writes("UploadPartCopy", (*Proxy).uploadPartCopy),
+	"PutObject":  writes("CopyObject", (*Endpoint).copyObject).withProof(),
+	"UploadPart": writes("UploadPartCopy", (*Endpoint).uploadPartCopy),
 }
 
 // subresources are the query parameters that select an operation, in the order in which they are checked. If routes has

@@ -21,7 +21,7 @@ const million = 1_000_000
 // BenchmarkMillionKeys times pages of 1000 keys in a bucket of a million: the first
 // one after the start, and all of them.
 func BenchmarkMillionKeys(b *testing.B) {
-	g := startGateway(b)
+	g := startEndpoint(b)
 	w := newWire(b, g)
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 	keys, err := g.config.Keys.Keys()
@@ -109,7 +109,7 @@ func ratio(b *testing.B, what string, value, limit float64) {
 // BenchmarkRebuild times how an index of 2000 small objects is built from a folder.
 func BenchmarkRebuild(b *testing.B) {
 	const objects = 2000
-	g := startGateway(b)
+	g := startEndpoint(b)
 	w := newWire(b, g)
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 	for i := range objects {

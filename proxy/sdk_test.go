@@ -22,7 +22,7 @@ func TestSDKs(t *testing.T) {
 		for _, host := range []string{"127.0.0.1", "s3.home.example"} {
 			t.Run(program+"/"+host, func(t *testing.T) {
 				t.Parallel()
-				g := startGateway(t, func(c *Config) { c.Domain = "s3.home.example" })
+				g := startEndpoint(t, func(c *Config) { c.Domain = "s3.home.example" })
 				s := newShell(t, g)
 				s.env = append(s.env, "AWS_REGION=eu-central-1", "AWS_DEFAULT_REGION=eu-central-1",
 					"AWS_ENDPOINT_URL="+strings.Replace(g.url, "127.0.0.1", host, 1),

@@ -58,7 +58,7 @@ func vectors(t testing.TB) []vector {
 }
 
 // example is a gateway that knows the access key of Amazon's documentation.
-func example(t testing.TB) *Proxy {
+func example(t testing.TB) *Endpoint {
 	t.Helper()
 	p, err := New(Config{
 		Bucket: newLiar(), Keys: knownKeys{}, StateDir: t.TempDir(),
@@ -73,7 +73,7 @@ func example(t testing.TB) *Proxy {
 var signedAt = time.Date(2013, 5, 24, 0, 0, 0, 0, time.UTC)
 
 // authenticateAll authenticates a request some time after it was signed, and reads its body to the end.
-func authenticateAll(t *testing.T, p *Proxy, r *http.Request, after time.Duration) (err error) {
+func authenticateAll(t *testing.T, p *Endpoint, r *http.Request, after time.Duration) (err error) {
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(signedAt.Add(after)))
 		rq := &request{Request: r, op: new(operation)}

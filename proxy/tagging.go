@@ -8,7 +8,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-func (p *Proxy) getTagging(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
 	v, err := find(w.Header(), rq)
 	if err != nil {
 		return err
@@ -22,7 +22,7 @@ func (p *Proxy) getTagging(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Proxy) putTagging(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) putTagging(w http.ResponseWriter, rq *request) error {
 	var in s3.Tagging
 	if err := readXML(rq, &in); err != nil {
 		return err
@@ -34,7 +34,7 @@ func (p *Proxy) putTagging(w http.ResponseWriter, rq *request) error {
 	return p.setTags(w.Header(), rq, tags)
 }
 
-func (p *Proxy) deleteTagging(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 	return p.setTags(w.Header(), rq, "")
 }
 
@@ -42,7 +42,7 @@ func (p *Proxy) deleteTagging(w http.ResponseWriter, rq *request) error {
 //
 // This copies the object, which may take longer than the client waits. keepAlive cannot help, because clients do not
 // look for an error in the body of this response. So the copy continues without the client, whose next try finds it.
-func (p *Proxy) setTags(h http.Header, rq *request, tags string) error {
+func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	return reading(rq, func() (*objects.Version, error) { return find(h, rq) }, func(v *objects.Version) error {
 		ctx, cancel := context.WithCancel(p.ending)
 		defer cancel()
@@ -58,7 +58,7 @@ func (p *Proxy) setTags(h http.Header, rq *request, tags string) error {
 	})
 }
 
-func (p *Proxy) getBucketTagging(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
 	if rq.found.Tags == "" {
 		return s3.ErrNoSuchTagSet
 	}
@@ -69,7 +69,7 @@ func (p *Proxy) getBucketTagging(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Proxy) putBucketTagging(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) putBucketTagging(w http.ResponseWriter, rq *request) error {
 	var in s3.Tagging
 	if err := readXML(rq, &in); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (p *Proxy) putBucketTagging(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-func (p *Proxy) deleteBucketTagging(_ http.ResponseWriter, rq *request) error {
+func (p *Endpoint) deleteBucketTagging(_ http.ResponseWriter, rq *request) error {
 	return rq.store.SetBucketTags(rq.Context(), rq.bucket, "")
 }
 

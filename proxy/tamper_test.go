@@ -208,9 +208,9 @@ func (l *liar) AbortMultipart(_ context.Context, name, id string) error {
 func (l *liar) ListMultipart(context.Context, string, func(upstream.Upload) error) error { return nil }
 
 // startLying starts a gateway over a liar.
-func startLying(t testing.TB) (*gateway, *liar) {
+func startLying(t testing.TB) (*testEndpoint, *liar) {
 	l := newLiar()
-	return startGateway(t, func(c *Config) { c.Bucket = l }), l
+	return startEndpoint(t, func(c *Config) { c.Bucket = l }), l
 }
 
 // randomBytes are always the same for one seed.
@@ -239,7 +239,7 @@ func read(t testing.TB, c *minio.Client, key string, off, n int64) ([]byte, erro
 }
 
 // victims creates objects of every kind, and returns their contents.
-func victims(t testing.TB, g *gateway) map[string][]byte {
+func victims(t testing.TB, g *testEndpoint) map[string][]byte {
 	t.Helper()
 	c := g.client()
 	if err := c.MakeBucket(t.Context(), "bucket", minio.MakeBucketOptions{}); err != nil {

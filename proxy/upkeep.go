@@ -18,7 +18,7 @@ type Damage struct {
 }
 
 // WithStore calls do with the open store. The context of do is done when the gateway closes.
-func (p *Proxy) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
+func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()
 	ctx, cancel := context.WithCancel(ctx)
@@ -34,7 +34,7 @@ func (p *Proxy) WithStore(ctx context.Context, do func(context.Context, *objects
 
 // Check compares the index with the target, and verifies the content of the versions that read selects. With giveUp, it
 // deletes lost objects and foreign files. It returns the damage that remains.
-func (p *Proxy) Check(ctx context.Context, read objects.Selection, giveUp bool) (damage Damage, err error) {
+func (p *Endpoint) Check(ctx context.Context, read objects.Selection, giveUp bool) (damage Damage, err error) {
 	err = p.WithStore(ctx, func(ctx context.Context, s *objects.Store) (err error) {
 		if err := s.Compare(ctx, read); err != nil {
 			return err
@@ -53,7 +53,7 @@ func (p *Proxy) Check(ctx context.Context, read objects.Selection, giveUp bool) 
 }
 
 // Damage returns the damage that is known, without waiting. There is none while the store is not open.
-func (p *Proxy) Damage() Damage {
+func (p *Endpoint) Damage() Damage {
 	if !p.life.TryRLock() {
 		return Damage{}
 	}
@@ -69,7 +69,7 @@ func (p *Proxy) Damage() Damage {
 }
 
 // LastSize returns [objects.Store.LastSize], or 0 while the store is not open.
-func (p *Proxy) LastSize() int64 {
+func (p *Endpoint) LastSize() int64 {
 	if s := p.open.Load(); s != nil {
 		return s.LastSize()
 	}
@@ -77,8 +77,8 @@ func (p *Proxy) LastSize() int64 {
 }
 
 // Freeze refuses all writes with an error that clients retry, and waits until the running ones have ended. Reads go on.
-// Writes stay refused until [Proxy.Thaw], also after an error.
-func (p *Proxy) Freeze(ctx context.Context) error {
+// Writes stay refused until [Endpoint.Thaw], also after an error.
+func (p *Endpoint) Freeze(ctx context.Context) error {
 	p.frozen.Store(true)
 	for p.writing.Load() > 0 {
 		select {
@@ -90,5 +90,5 @@ func (p *Proxy) Freeze(ctx context.Context) error {
 	return nil
 }
 
-// Thaw ends [Proxy.Freeze].
-func (p *Proxy) Thaw() { p.frozen.Store(false) }
+// Thaw ends [Endpoint.Freeze].
+func (p *Endpoint) Thaw() { p.frozen.Store(false) }

@@ -11,7 +11,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-func (p *Proxy) createUpload(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 	algorithm, kind, err := uploadChecksum(rq.Header)
 	if err != nil {
 		return err
@@ -52,12 +52,12 @@ func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
 	return "", "", s3.ErrInvalidRequest.WithMessage("The %s checksum type cannot be used with the %s checksum algorithm.", kind, strings.ToLower(a.String()))
 }
 
-func (p *Proxy) abortUpload(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) abortUpload(w http.ResponseWriter, rq *request) error {
 	return rq.store.AbortUpload(rq.Context(), rq.bucket, rq.key, rq.query.Get("uploadId"))
 }
 
 // listParts lists the acknowledged parts of an upload.
-func (p *Proxy) listParts(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	u, err := rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId"))
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (p *Proxy) listParts(w http.ResponseWriter, rq *request) error {
 }
 
 // listUploads lists the unfinished uploads of a bucket, by key and then by start.
-func (p *Proxy) listUploads(w http.ResponseWriter, rq *request) error {
+func (p *Endpoint) listUploads(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-uploads", "key-marker")
 	if err != nil {
 		return err

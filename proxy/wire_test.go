@@ -25,13 +25,13 @@ import (
 // wire is a client that signs requests itself, so that a test can change every byte.
 type wire struct {
 	t      testing.TB
-	g      *gateway
+	g      *testEndpoint
 	secret string
 	access string
 	omit   string // a header that is not among the signed headers
 }
 
-func newWire(t testing.TB, g *gateway) *wire {
+func newWire(t testing.TB, g *testEndpoint) *wire {
 	return &wire{t: t, g: g, access: testAccess, secret: testSecret}
 }
 
@@ -163,7 +163,7 @@ func (w *wire) get(path string) answered {
 }
 
 func newBucket(t testing.TB, change ...func(*Config)) *wire {
-	w := newWire(t, startGateway(t, change...))
+	w := newWire(t, startEndpoint(t, change...))
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 	return w
 }

@@ -31,11 +31,11 @@ import (
 	"coffer/proxy/sign"
 )
 
-// gatewayDrain is the time for running requests when the service stops.
-const gatewayDrain = time.Minute
+// endpointDrain is the time for running requests when the service stops.
+const endpointDrain = time.Minute
 
-// gateway runs the S3 endpoint. If its settings have a fault, the service still makes backups.
-type gateway struct {
+// endpointRunner runs the S3 endpoint. If its settings have a fault, the service still makes backups.
+type endpointRunner struct {
 	ports   *ports
 	metrics telemetry.Lease // of the running endpoint
 	log     *zap.Logger
@@ -50,8 +50,8 @@ type gateway struct {
 
 // endpoint is an S3 endpoint and the settings that it was started with.
 type endpoint struct {
-	*proxy.Proxy
-	settings config.Gateway // without Keys, which may change while the endpoint runs
+	*proxy.Endpoint
+	settings config.S3 // without Keys, which may change while the endpoint runs
 	target   *machine.Target
 	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
@@ -60,7 +60,7 @@ type endpoint struct {
 }
 
 // problems returns what the user should know.
-func (g *gateway) problems() (all []daemon.Problem) {
+func (g *endpointRunner) problems() (all []daemon.Problem) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	add := func(kind, general string, detail any, do string) {
@@ -91,7 +91,7 @@ func (g *gateway) problems() (all []daemon.Problem) {
 }
 
 // term implements [objects.Term] for a target.
-func (g *gateway) term(e *endpoint) objects.Term {
+func (g *endpointRunner) term(e *endpoint) objects.Term {
 	return func(ctx context.Context) (first, number uint64, err error) {
 		first, number, err = e.claim.Term(ctx)
 		g.mu.Lock()
@@ -127,8 +127,8 @@ func place(stateDir string) string {
 	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Device, folder.Inode)
 }
 
-func newGateway(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *gateway {
-	g := &gateway{ports: p, log: m.Log.Named("gateway"), end: func() {}, mover: mover}
+func newEndpointRunner(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *endpointRunner {
+	g := &endpointRunner{ports: p, log: m.Log.Named("gateway"), end: func() {}, mover: mover}
 	g.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	g.reload(m)
 	return g
@@ -136,7 +136,7 @@ func newGateway(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *
 
 // reload applies the settings. New access keys and certificates do not interrupt requests. After other
 // changes, the endpoint starts again. If the settings have a fault, it continues as before.
-func (g *gateway) reload(m *machine.Machine) {
+func (g *endpointRunner) reload(m *machine.Machine) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.fault = g.use(m); g.fault != nil {
@@ -144,12 +144,12 @@ func (g *gateway) reload(m *machine.Machine) {
 	}
 }
 
-func (g *gateway) use(m *machine.Machine) error {
+func (g *endpointRunner) use(m *machine.Machine) error {
 	c := m.Settings
-	if err := c.Gateway.Check(); err != nil {
+	if err := c.S3.Check(); err != nil {
 		return err
 	}
-	if c.Gateway.Listen == "" {
+	if c.S3.Listen == "" {
 		g.now = nil
 		g.end()
 		return nil
@@ -158,15 +158,15 @@ func (g *gateway) use(m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
-	target, err := m.Gateway()
+	target, err := m.EndpointTarget()
 	if err != nil {
 		return err
 	}
-	cert, err := certificate(c.Gateway)
+	cert, err := certificate(c.S3)
 	if err != nil {
 		return err
 	}
-	next := &endpoint{settings: c.Gateway, target: target}
+	next := &endpoint{settings: c.S3, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
 	e := g.now
@@ -184,27 +184,27 @@ func (g *gateway) use(m *machine.Machine) error {
 	return nil
 }
 
-func (g *gateway) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
+func (g *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
 	e.claim = target.Endpoint(place(c.StateDir))
-	e.Proxy, err = proxy.New(proxy.Config{
+	e.Endpoint, err = proxy.New(proxy.Config{
 		Bucket: target.ObjectStore(), Keys: e.claim, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
-		StateDir: gatewayDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
+		StateDir: endpointDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: g.log, Metrics: &g.metrics,
 	})
 	return err
 }
 
 // hostOf returns the host name at which coffer looks for the endpoint.
-func hostOf(c config.Gateway) string {
+func hostOf(c config.S3) string {
 	host, _, _ := net.SplitHostPort(c.Listen) // the settings are checked
 	return host
 }
 
-// gatewayDir returns the state folder of the endpoint.
-func gatewayDir(c *config.User) string { return filepath.Join(c.StateDir, "gateway") }
+// endpointDir returns the state folder of the endpoint.
+func endpointDir(c *config.User) string { return filepath.Join(c.StateDir, "gateway") }
 
 // certificate reads the TLS certificate of the endpoint. It returns nil if the settings contain none.
-func certificate(c config.Gateway) (*tls.Certificate, error) {
+func certificate(c config.S3) (*tls.Certificate, error) {
 	if c.TLSCert == "" {
 		return nil, nil
 	}
@@ -226,7 +226,7 @@ func certificate(c config.Gateway) (*tls.Certificate, error) {
 // accessKeys returns the access keys in c with their secrets.
 func accessKeys(c *config.User) ([]proxy.AccessKey, error) {
 	var keys []proxy.AccessKey
-	for _, k := range c.Gateway.Keys {
+	for _, k := range c.S3.Keys {
 		key, err := secret.Read(k.SecretFile)
 		if err == nil && len(key) < 8 {
 			err = errors.New("shorter than 8 characters")
@@ -240,7 +240,7 @@ func accessKeys(c *config.User) ([]proxy.AccessKey, error) {
 }
 
 // run serves the endpoint until ctx is done. After a change of the settings, it serves the new endpoint.
-func (g *gateway) run(ctx context.Context) (err error) {
+func (g *endpointRunner) run(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
 		round, end := context.WithCancel(ctx)
 		g.mu.Lock()
@@ -258,13 +258,13 @@ func (g *gateway) run(ctx context.Context) (err error) {
 }
 
 // serve serves e until ctx is done. Then it waits for running requests.
-func (g *gateway) serve(ctx context.Context, e *endpoint) error {
+func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	defer e.target.Hold()() // a program may store an object at any time
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var parts errgroup.Group
 	parts.Go(func() error {
 		defer end()
-		e.meet(ctx)
+		e.resolveKeys(ctx)
 		if switched := g.mover.rekeyEmpty(ctx, e); switched {
 			return nil
 		}
@@ -280,7 +280,7 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 		if all == nil {
 			return nil
 		}
-		l, s := all[0], serve.Server{Handler: e.Proxy, Drain: gatewayDrain}
+		l, s := all[0], serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
 		g.log.Info("gateway", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
@@ -304,7 +304,7 @@ func (g *gateway) serve(ctx context.Context, e *endpoint) error {
 }
 
 // current returns the endpoint, or an error if it is off.
-func (g *gateway) current() (*endpoint, error) {
+func (g *endpointRunner) current() (*endpoint, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.now == nil {
@@ -314,7 +314,7 @@ func (g *gateway) current() (*endpoint, error) {
 }
 
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
-func (g *gateway) url() string {
+func (g *endpointRunner) url() string {
 	e, err := g.current()
 	if err != nil {
 		return ""
@@ -329,10 +329,10 @@ func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {
 	return all, err
 }
 
-// meet asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
-func (e *endpoint) meet(ctx context.Context) {
+// resolveKeys asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
+func (e *endpoint) resolveKeys(ctx context.Context) {
 	ask := func(ctx context.Context) error {
-		_, err := e.target.MeetEndpoint(ctx)
+		_, err := e.target.ResolveEndpointKeys(ctx)
 		if err != nil {
 			e.health.noteOwn(proxy.Result{Err: err})
 		}

@@ -71,7 +71,7 @@ func (m *computer) certificate() *x509.CertPool {
 func TestTLS(t *testing.T) {
 	m := newMachine(t)
 	m.config.Folders = nil
-	m.config.Gateway.TLSCert, m.config.Gateway.TLSKey = m.Path("tls.crt"), m.Path("tls.key")
+	m.config.S3.TLSCert, m.config.S3.TLSKey = m.Path("tls.crt"), m.Path("tls.key")
 	m.writeConfig()
 	old := m.certificate()
 	p := m.start()
@@ -141,7 +141,7 @@ func TestBucketAsFolder(t *testing.T) {
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
 	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
 	must(t, err)
-	m.config.Gateway.Listen = free.Addr().String()
+	m.config.S3.Listen = free.Addr().String()
 	free.Close()
 	m.writeConfig()
 	p := m.start()
@@ -184,13 +184,13 @@ func TestBucketAsFolder(t *testing.T) {
 // TestGatewayFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
 func TestGatewayFollowsSettings(t *testing.T) {
 	m := newMachine(t)
-	on := m.config.Gateway
-	m.config.Gateway = config.Gateway{}
+	on := m.config.S3
+	m.config.S3 = config.S3{}
 	m.writeConfig()
 	p := m.start()
 	p.until("start", func(st daemon.Status) bool { return st.Endpoint == "" })
-	apply := func(g config.Gateway) {
-		m.config.Gateway = g
+	apply := func(g config.S3) {
+		m.config.S3 = g
 		m.writeConfig()
 		if now, err := p.ReloadSettings(t.Context()); err != nil || now.Error != "" || len(now.Restart) > 0 {
 			t.Fatalf("got %+v, %v", now, err)
@@ -205,7 +205,7 @@ func TestGatewayFollowsSettings(t *testing.T) {
 			t.Errorf("%s settings: buckets %q", name, got)
 		}
 	}
-	apply(config.Gateway{})
+	apply(config.S3{})
 	if st, err := p.Status(t.Context()); err != nil || st.Endpoint != "" {
 		t.Errorf("endpoint %q after it was turned off, %v", st.Endpoint, err)
 	}

@@ -163,7 +163,7 @@ func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 }
 
 // health describes the endpoint. It returns nil if the endpoint is off.
-func (g *gateway) health() *daemon.EndpointHealth {
+func (g *endpointRunner) health() *daemon.EndpointHealth {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -179,7 +179,7 @@ func (g *gateway) health() *daemon.EndpointHealth {
 }
 
 // testEndpoint serves [Client.TestEndpoint].
-func (g *gateway) testEndpoint(ctx context.Context) error {
+func (g *endpointRunner) testEndpoint(ctx context.Context) error {
 	e, err := g.listening(ctx)
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func (g *gateway) testEndpoint(ctx context.Context) error {
 }
 
 // listening waits until the endpoint with the newest settings has opened its port.
-func (g *gateway) listening(ctx context.Context) (*endpoint, error) {
+func (g *endpointRunner) listening(ctx context.Context) (*endpoint, error) {
 	for {
 		g.mu.Lock()
 		fault := g.fault

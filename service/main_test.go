@@ -61,7 +61,7 @@ func newMachine(t *testing.T) *computer {
 		StateDir: m.Path("state"), CacheDir: m.Path("cache"), Control: m.Path("control.sock"), Host: "laptop",
 		Targets: []config.Target{{Name: "disk", Path: m.Path("upstream")}},
 		Folders: []config.Folder{m.source("docs")},
-		Gateway: config.Gateway{Listen: "127.0.0.1:0", Keys: []config.GatewayKey{{AccessKey: "anna", SecretFile: m.Path("gateway.secret")}}},
+		S3:      config.S3{Listen: "127.0.0.1:0", Keys: []config.S3Key{{AccessKey: "anna", SecretFile: m.Path("gateway.secret")}}},
 		Metrics: config.Metrics{Listen: "127.0.0.1:0"},
 	}
 	m.writeConfig()
@@ -505,8 +505,8 @@ func TestReload(t *testing.T) {
 		t.Errorf("got %+v, %v", st, err)
 	}
 	// A missing secret does not prevent backups of a new folder.
-	good := m.config.Gateway.Keys
-	m.config.Gateway.Keys = []config.GatewayKey{{AccessKey: "bob", SecretFile: m.Path("none")}}
+	good := m.config.S3.Keys
+	m.config.S3.Keys = []config.S3Key{{AccessKey: "bob", SecretFile: m.Path("none")}}
 	m.config.Folders = append(m.config.Folders, m.source("music"))
 	m.writeConfig() // without SIGHUP
 	p.until("third folder", func(st daemon.Status) bool { return len(st.Folders) == 3 })
@@ -515,7 +515,7 @@ func TestReload(t *testing.T) {
 	if _, err := p.Backup(t.Context(), daemon.BackupRequest{Folders: []string{"~/films"}}, nil); err != nil {
 		t.Errorf("a backup just after the change: %v", err)
 	}
-	m.config.Gateway.Keys = good
+	m.config.S3.Keys = good
 	m.config.Metrics.Listen = "127.0.0.1:1"
 	m.writeConfig()
 	p.program.Signal(syscall.SIGHUP)
@@ -531,7 +531,7 @@ func TestExit(t *testing.T) {
 	p := m.start()
 	p.until("answer", func(daemon.Status) bool { return true })
 	other := *m.config
-	other.Gateway.Listen, other.Metrics.Listen = "", ""
+	other.S3.Listen, other.Metrics.Listen = "", ""
 	must(t, config.WriteUser(m.Path("second.toml"), &other))
 	other.StateDir = m.Path("elsewhere")
 	must(t, config.WriteUser(m.Path("elsewhere.toml"), &other))
@@ -566,7 +566,7 @@ func TestNewKey(t *testing.T) {
 	p.saved(time.Time{})
 	m, err := machine.Open(c.Path("coffer.toml"), machine.Options{})
 	must(t, err)
-	endpoint, err := m.Targets()[0].MeetEndpoint(t.Context())
+	endpoint, err := m.Targets()[0].ResolveEndpointKeys(t.Context())
 	must(t, err)
 	next, err := m.Ring.Next()
 	must(t, errors.Join(err, sheet.RecordKeyAlone(m.Settings.StateDir, next), m.Ring.UseNext(next, "laptop")))

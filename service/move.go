@@ -88,7 +88,7 @@ func (v *mover) update(change func(*MoveStatus)) MoveStatus {
 }
 
 // move serves [Client.MoveObjects].
-func (g *gateway) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
+func (g *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
 	e, err := g.current()
 	if err != nil {
 		return MoveStatus{}, err
@@ -152,7 +152,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 
 	// The switch must not fail because the service cannot change the settings.
 	if t.Name != e.target.Name {
-		if err := m.SetGatewayTarget(e.target.Name); err != nil {
+		if err := m.SetEndpointTarget(e.target.Name); err != nil {
 			return err
 		}
 	}
@@ -346,7 +346,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 		}
 	})
 	if err != nil {
-		v.service.gateway.log.Warn("moving the objects failed; it is tried again", zap.Error(err))
+		v.service.s3.log.Warn("moving the objects failed; it is tried again", zap.Error(err))
 	}
 	return err
 }
@@ -401,7 +401,7 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	if reloaded := v.service.ReloadSettings(); reloaded.Error != "" {
 		return upstream.WithHint(errors.New(reloaded.Error), "Correct the settings: coffer config edit")
 	}
-	if now, err := v.service.gateway.current(); err == nil && now == e {
+	if now, err := v.service.s3.current(); err == nil && now == e {
 		return upstream.WithHint(errors.New("the endpoint cannot start at its new place"), "coffer status")
 	}
 	return errSwitched
@@ -423,14 +423,14 @@ func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectPlace
 	if err != nil {
 		return err
 	}
-	log := v.service.gateway.log
+	log := v.service.s3.log
 	defer func() {
 		if err := claim.End(); err != nil {
 			log.Warn("the next start of the S3 endpoint may wait", zap.Error(err))
 		}
 	}()
 	copies, err := objects.Open(ctx, objects.Config{
-		Storage: t.ObjectStore(), Keys: keys, Dir: gatewayDir(m.Settings), Log: log, Term: claim.Term,
+		Storage: t.ObjectStore(), Keys: keys, Dir: endpointDir(m.Settings), Log: log, Term: claim.Term,
 	})
 	if err != nil {
 		return err
@@ -479,7 +479,7 @@ func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repos
 	if err != nil || role != machine.ObjectsMoved {
 		return err
 	}
-	return objects.Erase(ctx, t.ObjectStore(), repository, gatewayDir(t.Machine.Settings))
+	return objects.Erase(ctx, t.ObjectStore(), repository, endpointDir(t.Machine.Settings))
 }
 
 // eraseLeftovers deletes the files that moves have left behind at the targets.
@@ -513,7 +513,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 		return err
 	}
 	if role != machine.ObjectsInUse {
-		if err := objects.Erase(ctx, t.ObjectStore(), repository, gatewayDir(t.Machine.Settings)); err != nil {
+		if err := objects.Erase(ctx, t.ObjectStore(), repository, endpointDir(t.Machine.Settings)); err != nil {
 			return err
 		}
 

@@ -15,7 +15,7 @@ type ObjectDamage struct {
 }
 
 // checkObjects serves [Client.CheckObjects].
-func (g *gateway) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
+func (g *endpointRunner) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
 	e, err := g.current()
 	if err != nil {
 		return ObjectDamage{}, err
@@ -34,7 +34,7 @@ func (g *gateway) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage
 }
 
 // endpointAt returns the endpoint if it uses a target, and otherwise nil.
-func (g *gateway) endpointAt(target string) *endpoint {
+func (g *endpointRunner) endpointAt(target string) *endpoint {
 	if e, err := g.current(); err == nil && e.target.Name == target {
 		return e
 	}
@@ -42,7 +42,7 @@ func (g *gateway) endpointAt(target string) *endpoint {
 }
 
 // Size implements [machine.Objects].
-func (g *gateway) Size(ctx context.Context, target string) (int64, error) {
+func (g *endpointRunner) Size(ctx context.Context, target string) (int64, error) {
 	e := g.endpointAt(target)
 	if e == nil {
 		return 0, nil
@@ -57,7 +57,7 @@ func (g *gateway) Size(ctx context.Context, target string) (int64, error) {
 }
 
 // Read implements [machine.Objects].
-func (g *gateway) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
+func (g *endpointRunner) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
 	e := g.endpointAt(target)
 	if e == nil {
 		return machine.ObjectsRead{}, errors.New("the endpoint has stopped")

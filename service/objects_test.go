@@ -27,7 +27,7 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	m, err := machine.Open(c.Path("coffer.toml"), machine.Options{})
 	must(t, err)
 	must(t, m.Targets()[0].SyncKey(t.Context()))
-	g := newGateway(m, new(ports), prometheus.NewRegistry(), newMover(nil))
+	g := newEndpointRunner(m, new(ports), prometheus.NewRegistry(), newMover(nil))
 	m.Objects = g
 
 	server := httptest.NewServer(g.now)

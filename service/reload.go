@@ -52,7 +52,7 @@ func stateOf(files ...string) (state string) {
 
 // otherState identifies the gateway's certificate, the key in the state folder, and the targets that need it.
 func otherState(m *machine.Machine) string {
-	state := stateOf(m.Settings.Gateway.TLSCert, m.Settings.Gateway.TLSKey) + m.Ring.Profile().Store.String()
+	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Store.String()
 	for _, t := range m.Targets() {
 		state += fmt.Sprint(t.NeedsNewBackups())
 	}
@@ -71,7 +71,7 @@ func (s *service) ReloadSettings() daemon.Configured {
 	restart, err := s.reload()
 	m := s.Machine()
 	s.seen.Store(state + otherState(m))
-	s.gateway.reload(m) // also after a mistake in the file, because the certificate may be new
+	s.s3.reload(m) // also after a mistake in the file, because the certificate may be new
 	s.mu.Lock()
 	s.machine, s.mistake = m, err
 	s.mu.Unlock()

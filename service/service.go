@@ -35,7 +35,7 @@ import (
 // other parts.
 type service struct {
 	*daemon.Daemon // set by run
-	gateway        *gateway
+	s3             *endpointRunner
 	ports          ports
 	systemd        *telemetry.Notifier
 	level          zap.AtomicLevel // of the log
@@ -120,8 +120,8 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	ctx, s.stop = context.WithCancel(ctx)
 	defer s.stop()
 	g, ctx := errgroup.WithContext(ctx)
-	s.gateway = newGateway(m, &s.ports, s.metrics, newMover(s))
-	m.Objects = s.gateway
+	s.s3 = newEndpointRunner(m, &s.ports, s.metrics, newMover(s))
+	m.Objects = s.s3
 	s.Daemon = daemon.Start(ctx, daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
 	m.Log.Info("control socket", zap.String("path", c.Control))
 	s.systemd.Ready()
@@ -130,7 +130,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	answering, hangUp := context.WithCancel(context.Background()) // ends after the daemon, so that clients get its last events
 	g.Go(func() error { defer hangUp(); return s.Wait() })
 	g.Go(func() error { return control.Run(answering, socket) })
-	g.Go(func() error { return s.gateway.run(ctx) })
+	g.Go(func() error { return s.s3.run(ctx) })
 	g.Go(func() error { return s.servePage(ctx) })
 	g.Go(func() error { return s.serveMetrics(ctx) })
 	g.Go(func() error { return s.watchSettings(ctx, hup) })
@@ -144,8 +144,8 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 // Status describes the service at this moment.
 func (s *service) Status() daemon.Status {
 	st := s.Daemon.Status()
-	st.Endpoint = s.gateway.url()
-	st.EndpointHealth = s.gateway.health()
+	st.Endpoint = s.s3.url()
+	st.EndpointHealth = s.s3.health()
 	return st
 }
 

@@ -93,7 +93,7 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 		}
 		for _, repo := range repos {
 			c, err := a.checkRepository(ctx, m, t, repo, f)
-			if g := m.Settings.Gateway; g.Listen != "" && g.Target == t.Name && repo.InUse {
+			if g := m.Settings.S3; g.Listen != "" && g.Target == t.Name && repo.InUse {
 				damage, lost := a.checkObjects(ctx, m, f)
 				c.LostObjects = damage.Lost
 				c.ForeignFiles = damage.Foreign

@@ -76,7 +76,7 @@ func (a *app) configEdit(c *cobra.Command, _ []string) error {
 	}
 	u, err := config.LoadUser(a.configFile)
 	if err == nil {
-		err = u.Gateway.Check()
+		err = u.S3.Check()
 	}
 	if err != nil {
 		return hint(err, "Correct it: coffer config edit")
@@ -89,7 +89,7 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return a.explainSettings(err)
 	}
-	if err := u.Gateway.Check(); err != nil {
+	if err := u.S3.Check(); err != nil {
 		return hint(err, "Backups continue, but the S3 endpoint does not run. Correct it: coffer config edit")
 	}
 

@@ -176,7 +176,7 @@ func (a *app) readContainerSettings() (c containerSettings, err error) {
 		err := usagef("the container needs %s and %s", targetsVariable, bucketVariable)
 		return c, hint(err, "All variables: docker run --rm coffer coffer container --help")
 	}
-	if _, err := hasBucketKey(new(config.Gateway), c.bucket); err != nil {
+	if _, err := hasBucketKey(new(config.S3), c.bucket); err != nil {
 		return c, fmt.Errorf("%s: %w", bucketVariable, err)
 	}
 
@@ -316,18 +316,18 @@ func (a *app) addContainerTarget(ctx context.Context, m *machine.Machine, place 
 // openEndpointToContainers turns the endpoint on, and gives the bucket's access key its secret. It returns the machine
 // with the new settings.
 func (a *app) openEndpointToContainers(m *machine.Machine, c containerSettings) (*machine.Machine, error) {
-	hasKey, err := hasBucketKey(&m.Settings.Gateway, c.bucket)
+	hasKey, err := hasBucketKey(&m.Settings.S3, c.bucket)
 	if err != nil {
 		return nil, err
 	}
 
 	// Other containers arrive through the network interface of this one, so they look like other machines. The
 	// container's network and its published ports decide who can connect.
-	if m.Settings.Gateway.Listen == "" {
+	if m.Settings.S3.Listen == "" {
 		err := config.Edit(a.configFile, func(u *config.User) {
-			u.Gateway.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultGateway))
-			u.Gateway.Target = m.Settings.Gateway.Target
-			u.Gateway.AllowPlain = true
+			u.S3.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultS3Listen))
+			u.S3.Target = m.Settings.S3.Target
+			u.S3.AllowPlain = true
 		})
 		if err != nil {
 			return nil, err
@@ -440,7 +440,7 @@ func (a *app) recreateTarget(ctx context.Context, t *machine.Target) error {
 		return err
 	}
 	a.note("! %q was empty, and is set up again.", t.Name)
-	if t.Name == t.Machine.Settings.Gateway.Target {
+	if t.Name == t.Machine.Settings.S3.Target {
 		a.note("  It had the objects. Get them back from the last backup: coffer restore /s3/BUCKET")
 	}
 	return t.SyncKey(ctx)

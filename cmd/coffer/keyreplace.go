@@ -126,7 +126,7 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 			}
 		}
 	}
-	if m.Settings.Gateway.Listen != "" {
+	if m.Settings.S3.Listen != "" {
 		a.printText("  The S3 endpoint keeps the old key, also for new objects, until its objects are encrypted again.")
 	}
 }

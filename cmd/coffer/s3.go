@@ -26,7 +26,7 @@ import (
 
 func (a *app) s3Command() *cobra.Command {
 	var id, listen string
-	var key config.GatewayKey
+	var key config.S3Key
 	var readOnly, containers, here, yes bool
 	on := &cobra.Command{
 		Use: "on", Short: "Turn the S3 endpoint on",
@@ -39,7 +39,7 @@ With --containers, programs in Docker or Podman on this machine can use the endp
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if containers {
-				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.Gateway.Listen, config.DefaultGateway)))
+				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen)))
 			}
 			if here {
 				if err := forgetMove(ctx, m); err != nil {
@@ -107,8 +107,8 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	if err := a.prepareEndpoint(ctx, m, listen, yes); err != nil {
 		return err
 	}
-	g := &m.Settings.Gateway
-	var first config.GatewayKey
+	g := &m.Settings.S3
+	var first config.S3Key
 	if len(g.Keys) == 0 {
 		var err error
 		if first, err = a.saveAccessKey(m, first, newSecret()); err != nil {
@@ -136,7 +136,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 }
 
 // describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
-func describeEndpoint(g *config.Gateway) string {
+func describeEndpoint(g *config.S3) string {
 	lines := []string{
 		g.URL() + ".",
 		fmt.Sprintf("It stores objects only at %q, and needs this target all the time.", g.Target) +
@@ -157,19 +157,19 @@ func describeEndpoint(g *config.Gateway) string {
 // prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. It changes nothing
 // unless the port is free, and the target has stored and returned a test object.
 func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	if err := g.Check(); err != nil && listen == "" {
 		return hint(err, "Correct it: coffer config edit")
 	}
 	next := *m.Settings
-	next.Gateway.Listen = cmp.Or(listen, g.Listen, config.DefaultGateway)
-	if err := checkGateway(&next); err != nil {
+	next.S3.Listen = cmp.Or(listen, g.Listen, config.DefaultS3Listen)
+	if err := checkS3Settings(&next); err != nil {
 		return err
 	}
 
 	// The service itself may use the old port.
-	if portOf(next.Gateway.Listen) != portOf(g.Listen) && service.PortIsTaken(ctx, next.Gateway.Listen) {
-		err := usagef("another program uses %s", next.Gateway.Listen)
+	if portOf(next.S3.Listen) != portOf(g.Listen) && service.PortIsTaken(ctx, next.S3.Listen) {
+		err := usagef("another program uses %s", next.S3.Listen)
 		return hint(err, "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
 	}
 
@@ -179,7 +179,7 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 	if err := a.followMoves(ctx, m); err != nil {
 		return err
 	}
-	t, err := m.Gateway()
+	t, err := m.EndpointTarget()
 	if err != nil {
 		return err
 	}
@@ -190,8 +190,8 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 		return err
 	}
 
-	g.Listen = next.Gateway.Listen
-	return config.SetGateway(a.configFile, g.Listen)
+	g.Listen = next.S3.Listen
+	return config.SetS3Listen(a.configFile, g.Listen)
 }
 
 // searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
@@ -200,7 +200,7 @@ const searchTimeout = 30 * time.Second
 // findObjects chooses the target of an endpoint that is off, unless the settings name one. It prefers a target that an
 // endpoint has used, because the settings of a new machine may be from before "s3 on".
 func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	if g.Listen != "" || len(m.Targets()) == 1 {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 		return err
 	}
 	written, err := config.ParseUser(string(text))
-	if err != nil || written.Gateway.Target != "" {
+	if err != nil || written.S3.Target != "" {
 		return err
 	}
 
@@ -222,7 +222,7 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 		cancel()
 		if used {
 			g.Target = t.Name
-			return m.SetGatewayTarget(t.Name)
+			return m.SetEndpointTarget(t.Name)
 		}
 		if err != nil && t.Name != g.Target {
 			silent = append(silent, strconv.Quote(t.Name))
@@ -255,18 +255,18 @@ func portOf(address string) string {
 	return port
 }
 
-// checkGateway checks new settings of the S3 endpoint before they are saved.
-func checkGateway(next *config.User) error {
+// checkS3Settings checks new settings of the S3 endpoint before they are saved.
+func checkS3Settings(next *config.User) error {
 	complete, err := next.Completed("/")
 	if err == nil {
-		err = complete.Gateway.Check()
+		err = complete.S3.Check()
 	}
 	return wrongArgument(err)
 }
 
 // useEndpoint makes sure that no other machine's endpoint uses the same target.
 func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) error {
-	t, err := m.Gateway()
+	t, err := m.EndpointTarget()
 	if err != nil {
 		return nil // the settings of the endpoint have a fault, which the next steps report
 	}
@@ -324,14 +324,14 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 var errObjectsLost = upstream.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
 func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	if !yes && len(g.Keys) > 0 {
 		if err := a.confirmS3Off(ctx, g); err != nil {
 			return err
 		}
 	}
 
-	if err := config.SetGateway(a.configFile, ""); err != nil {
+	if err := config.SetS3Listen(a.configFile, ""); err != nil {
 		return err
 	}
 	for _, k := range g.Keys {
@@ -353,7 +353,7 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 }
 
 // confirmS3Off returns nil if the user wants to delete all access keys.
-func (a *app) confirmS3Off(ctx context.Context, g *config.Gateway) error {
+func (a *app) confirmS3Off(ctx context.Context, g *config.S3) error {
 	var names []string
 	for _, k := range g.Keys {
 		names = append(names, strconv.Quote(k.AccessKey))
@@ -390,11 +390,11 @@ func endpoint(ctx context.Context, u *config.User) (url string, serving bool) {
 	if st, err := service.NewClient(u.Control).Status(ctx); err == nil && st.Endpoint != "" {
 		return st.Endpoint, true
 	}
-	return u.Gateway.URL(), false
+	return u.S3.URL(), false
 }
 
 func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	if len(g.Keys) == 0 {
 		return hint(errors.New("the S3 endpoint is off"), "coffer s3 on")
 	}
@@ -412,7 +412,7 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 
 // accessOf returns what a program needs to use the access key id. It warns if the service does not run.
 func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Access, error) {
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	k, err := findKey(g, id)
 	if err != nil {
 		return s3Access{}, err
@@ -429,10 +429,10 @@ func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Ac
 	return s3Access{Endpoint: url, Region: g.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
 }
 
-func findKey(g *config.Gateway, id string) (config.GatewayKey, error) {
-	i := slices.IndexFunc(g.Keys, func(k config.GatewayKey) bool { return k.AccessKey == id })
+func findKey(g *config.S3, id string) (config.S3Key, error) {
+	i := slices.IndexFunc(g.Keys, func(k config.S3Key) bool { return k.AccessKey == id })
 	if i < 0 {
-		return config.GatewayKey{}, hint(usagef("there is no access key %q", id), "coffer s3 key list")
+		return config.S3Key{}, hint(usagef("there is no access key %q", id), "coffer s3 key list")
 	}
 	return g.Keys[i], nil
 }
@@ -443,8 +443,8 @@ type s3KeyAdded struct {
 	SecretFile string `json:"secret_file"` // the file that contains the secret key
 }
 
-func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.GatewayKey) error {
-	if err := m.Settings.Gateway.Check(); err != nil {
+func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.S3Key) error {
+	if err := m.Settings.S3.Check(); err != nil {
 		return hint(err, "Correct it: coffer config edit")
 	}
 	if err := a.findObjects(ctx, m); err != nil {
@@ -454,8 +454,8 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.Gateway
 	if err != nil {
 		return err
 	}
-	if m.Settings.Gateway.Listen == "" { // the first key turns the endpoint on
-		if err := config.SetGateway(a.configFile, config.DefaultGateway); err != nil {
+	if m.Settings.S3.Listen == "" { // the first key turns the endpoint on
+		if err := config.SetS3Listen(a.configFile, config.DefaultS3Listen); err != nil {
 			return err
 		}
 	}
@@ -471,33 +471,33 @@ func secretFileOf(accessKey string) string {
 }
 
 // saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
-func (a *app) saveAccessKey(m *machine.Machine, k config.GatewayKey, secret string) (config.GatewayKey, error) {
+func (a *app) saveAccessKey(m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
 	if k.AccessKey == "" {
 		k.AccessKey = "COFFER" + rand.Text()[:14]
 	}
 	k.SecretFile = secretFileOf(k.AccessKey)
-	if _, err := findKey(&m.Settings.Gateway, k.AccessKey); err == nil {
+	if _, err := findKey(&m.Settings.S3, k.AccessKey); err == nil {
 		return k, hint(usagef("there is an access key %q already", k.AccessKey), "coffer s3 key list")
 	}
 
 	// Check the name before it becomes part of a file name.
 	next := *m.Settings
-	next.Gateway.Keys = append(slices.Clone(next.Gateway.Keys), k)
-	if err := checkGateway(&next); err != nil {
+	next.S3.Keys = append(slices.Clone(next.S3.Keys), k)
+	if err := checkS3Settings(&next); err != nil {
 		return k, err
 	}
 
 	if err := machine.SaveSecret(a.configFile, k.SecretFile, secret); err != nil {
 		return k, err
 	}
-	if err := config.Add(a.configFile, &config.User{Gateway: config.Gateway{Keys: []config.GatewayKey{k}}}); err != nil {
+	if err := config.Add(a.configFile, &config.User{S3: config.S3{Keys: []config.S3Key{k}}}); err != nil {
 		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(a.configFile), k.SecretFile)))
 	}
 	return k, nil
 }
 
 // printAccessKey prints the name of a new access key, and how to use it.
-func (a *app) printAccessKey(k config.GatewayKey) error {
+func (a *app) printAccessKey(k config.S3Key) error {
 	label := ""
 	if isTerminal(a.out) { // a script reads only the key
 		label = tick + " New access key: "
@@ -518,18 +518,18 @@ func (a *app) evalLine(accessKey string) string {
 
 func (a *app) s3KeyList(m *machine.Machine) error {
 	t := a.table()
-	for _, k := range m.Settings.Gateway.Keys {
+	for _, k := range m.Settings.S3.Keys {
 		buckets := strings.Join(k.Buckets, " ")
 		if buckets == "" {
 			buckets = "all buckets"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", k.AccessKey, k.Rights, buckets)
 	}
-	return errors.Join(a.answer(m.Settings.Gateway.Keys), t.Flush())
+	return errors.Join(a.answer(m.Settings.S3.Keys), t.Flush())
 }
 
 func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) error {
-	k, err := findKey(&m.Settings.Gateway, id)
+	k, err := findKey(&m.Settings.S3, id)
 	if err != nil {
 		return err
 	}
@@ -544,7 +544,7 @@ func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) er
 }
 
 // removeSecret deletes the file with the secret of an access key, if coffer has created it.
-func (a *app) removeSecret(k config.GatewayKey) error {
+func (a *app) removeSecret(k config.S3Key) error {
 	if filepath.Dir(k.SecretFile) != filepath.Join(filepath.Dir(a.configFile), "secrets") {
 		return nil
 	}

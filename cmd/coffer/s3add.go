@@ -50,7 +50,7 @@ func (a *app) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 		return err
 	}
 
-	g := &m.Settings.Gateway
+	g := &m.Settings.S3
 	var targets []string
 	for _, t := range m.Targets() {
 		targets = append(targets, strconv.Quote(t.Name))
@@ -87,7 +87,7 @@ func (a *app) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 // addBucket creates a bucket, its access key and its backup, as far as they are missing. So it can continue after an
 // interruption. It returns the machine with the new settings.
 func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*machine.Machine, error) {
-	hasKey, err := hasBucketKey(&m.Settings.Gateway, name)
+	hasKey, err := hasBucketKey(&m.Settings.S3, name)
 	if err != nil {
 		return nil, err
 	}
@@ -111,8 +111,8 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 	}
 
 	// The program's own key creates the bucket, which shows that the printed settings work.
-	g := m.Settings.Gateway
-	g.Keys = slices.DeleteFunc(slices.Clone(g.Keys), func(k config.GatewayKey) bool { return k.AccessKey != name })
+	g := m.Settings.S3
+	g.Keys = slices.DeleteFunc(slices.Clone(g.Keys), func(k config.S3Key) bool { return k.AccessKey != name })
 	if err := bucket.Create(ctx, g, name); err != nil {
 		return nil, err
 	}
@@ -126,13 +126,13 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 }
 
 // bucketKey returns the access key that belongs to a bucket.
-func bucketKey(name string) config.GatewayKey {
-	return config.GatewayKey{AccessKey: name, Buckets: []string{name}}
+func bucketKey(name string) config.S3Key {
+	return config.S3Key{AccessKey: name, Buckets: []string{name}}
 }
 
 // hasBucketKey reports whether the access key of a bucket exists. It returns an error if the name is not valid, or if a
 // key of this name has other rights.
-func hasBucketKey(g *config.Gateway, name string) (bool, error) {
+func hasBucketKey(g *config.S3, name string) (bool, error) {
 	if err := bucket.CheckName(name); err != nil {
 		return false, usageError{err}
 	}
@@ -153,6 +153,6 @@ func backsUpBucket(u *config.User, name string) bool {
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.
-func urlInContainers(g *config.Gateway) string {
+func urlInContainers(g *config.S3) string {
 	return strings.Replace(g.URL(), "127.0.0.1", "host.docker.internal", 1)
 }

@@ -52,7 +52,7 @@ unfinished uploads end. The service does the work, and continues it after a rest
 
 // s3Move lets the service move the objects, and waits until it has ended.
 func (a *app) s3Move(ctx context.Context, m *machine.Machine, q service.MoveRequest) error {
-	if m.Settings.Gateway.Listen == "" {
+	if m.Settings.S3.Listen == "" {
 		return hint(errors.New("the S3 endpoint is off"), "coffer s3 on")
 	}
 
@@ -120,8 +120,8 @@ func (a *app) awaitMove(ctx context.Context, c *service.Client, s service.MoveSt
 
 // offerMove asks whether the objects of the S3 endpoint should get the new key now.
 func (a *app) offerMove(ctx context.Context, m *machine.Machine) error {
-	t, err := m.Gateway()
-	if err != nil || m.Settings.Gateway.Listen == "" || !t.EndpointHasOldKey() {
+	t, err := m.EndpointTarget()
+	if err != nil || m.Settings.S3.Listen == "" || !t.EndpointHasOldKey() {
 		return nil
 	}
 
@@ -138,7 +138,7 @@ func (a *app) offerMove(ctx context.Context, m *machine.Machine) error {
 func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 	// Each move leaves a place, and there is one for each target and key.
 	for range len(m.Targets()) * len(m.Ring.State().Own) {
-		t, err := m.Gateway()
+		t, err := m.EndpointTarget()
 		if err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 		if err != nil || next == nil {
 			return err
 		}
-		m.Settings.Gateway.Target = next.Name
+		m.Settings.S3.Target = next.Name
 	}
 	return nil
 }
@@ -182,7 +182,7 @@ func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) error {
 
 // forgetMove keeps the S3 endpoint at the target of the settings, even if objects have moved away or not arrived.
 func forgetMove(ctx context.Context, m *machine.Machine) error {
-	t, err := m.Gateway()
+	t, err := m.EndpointTarget()
 	if err != nil {
 		return err
 	}

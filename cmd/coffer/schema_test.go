@@ -29,7 +29,7 @@ var answers = map[string]any{
 	"forget": forgetResult{}, "heirs": heirsShown{}, "history": []history.Changed{}, "key": []wayIn{}, "key print": keyPrinted{}, "key replace": keyReplaced{}, "key try": passwordSet{},
 	"friends": friendsShown{}, "friends group": groupShown{}, "friends invite": invited{},
 	"password": passwordSet{}, "recover": recovered{}, "restore": restoreResult{},
-	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.GatewayKey{}, "setup": setupResult{}, "skip": []skipped{}, "status": status{},
+	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.S3Key{}, "setup": setupResult{}, "skip": []skipped{}, "status": status{},
 	"s3 add": s3BucketAdded{}, "s3 on": s3TurnedOn{},
 	"target": []target{}, "web": pageLink{}, "error": failure{},
 }

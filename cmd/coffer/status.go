@@ -144,7 +144,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 			fmt.Fprintf(t, "  %s\t%s\n", human.Line(x.Name), x.Kind())
 		}
 	}
-	if line := s.endpointLine(&m.Settings.Gateway); line != "" {
+	if line := s.endpointLine(&m.Settings.S3); line != "" {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
@@ -152,7 +152,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 }
 
 // endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
-func (s *status) endpointLine(g *config.Gateway) string {
+func (s *status) endpointLine(g *config.S3) string {
 	switch {
 	case s.Service == nil && g.Listen != "":
 		return "The S3 endpoint does not run."
@@ -190,7 +190,7 @@ func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
 		}
 
 		stored := state.Used
-		if endpoint := s.Service.EndpointHealth; endpoint != nil && m.Settings.Gateway.Target == t.Name {
+		if endpoint := s.Service.EndpointHealth; endpoint != nil && m.Settings.S3.Target == t.Name {
 			stored += endpoint.Bytes
 		}
 		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, stored)

@@ -89,7 +89,7 @@ func (w *world) moveObjects(n int) {
 	if r.status != exitOK {
 		w.coffer("s3", "move", "--cancel")
 	}
-	b.disk = w.drive(w.settings().Gateway.Target)
+	b.disk = w.drive(w.settings().S3.Target)
 	if r.status == exitOK && b.disk != to {
 		w.complain("s3 move succeeds, but the objects stay", "%s", r)
 	}
@@ -111,16 +111,16 @@ func (w *world) useEndpoint() bool {
 	// The sockets of the simulation have no IP addresses. A new machine may have settings from before the endpoint came
 	// to its disk, so the user names it.
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
-		u.Gateway.AllowPlain = true
+		u.S3.AllowPlain = true
 		for _, t := range u.Targets {
 			if b.disk != nil && t.Disk == b.disk.name {
-				u.Gateway.Target = t.Name
+				u.S3.Target = t.Name
 			}
 		}
 	}))
 	w.startService()
 
-	disk := w.drive(w.settings().Gateway.Target)
+	disk := w.drive(w.settings().S3.Target)
 	r := w.coffer("s3", "on", "--yes")
 	w.requireCause(r, !disk.plugged || disk.full)
 	if r.status != exitOK {
@@ -210,13 +210,13 @@ func (w *world) loseEndpoint() {
 
 // holdsObjects reports whether a disk has the objects, or the settings say so. The user cannot remove such a target.
 func (w *world) holdsObjects(d *drive) bool {
-	g := w.settings().Gateway
+	g := w.settings().S3
 	return d == w.bucket.disk || (g.Listen != "" && d == w.drive(g.Target))
 }
 
 // explainsEndpointFault reports whether the story keeps the endpoint of this machine from working.
 func (w *world) explainsEndpointFault() bool {
-	g := w.settings().Gateway
+	g := w.settings().S3
 	if g.Listen == "" {
 		return false
 	}

@@ -67,7 +67,7 @@ path = "~/Documents"
 		Targets: []Target{{Name: "disk", Path: "/srv/backup"}},
 		Folders: []Folder{{Name: "~/Documents", Path: "/home/anna/Documents", Quiet: Duration(5 * time.Second),
 			MaxWait: Duration(5 * time.Minute), Scan: Duration(time.Hour)}},
-		Gateway:     Gateway{Target: "disk", Region: "us-east-1"},
+		S3:          S3{Target: "disk", Region: "us-east-1"},
 		Keep:        Keep{Within: Duration(2 * day), Daily: 30, Weekly: 52, Monthly: 1200},
 		Maintenance: Maintenance{Prune: Interval(day), Check: Interval(week), Rehearse: Interval(week), Download: 10e9},
 		Notify:      Notify{After: Duration(10 * time.Minute), Remind: Interval(3 * day)},
@@ -150,7 +150,7 @@ func TestFaults(t *testing.T) {
 			file := write(t, tt.text)
 			u, err := LoadUser(file)
 			if err == nil {
-				err = u.Gateway.Check()
+				err = u.S3.Check()
 			}
 			var e *Error
 			if !errors.As(err, &e) {
@@ -307,7 +307,7 @@ func TestGatewayFault(t *testing.T) {
 	if err := Add(file, &User{Folders: []Folder{{Path: "/a"}}}); err != nil {
 		t.Error(err)
 	}
-	if u, err := LoadUser(file); err != nil || u.Gateway.Check() == nil {
+	if u, err := LoadUser(file); err != nil || u.S3.Check() == nil {
 		t.Errorf("got %+v, %v", u, err)
 	}
 }

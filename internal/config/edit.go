@@ -48,11 +48,11 @@ func Edit(file string, change func(*User)) error {
 		u.Folders[i].Name = f.Name
 	}
 	change(u)
-	if g := before.Gateway; before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
+	if g := before.S3; before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
 		if g.Listen != "" {
 			return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", g.Target)
 		}
-		u.Gateway.Target = ""
+		u.S3.Target = ""
 	}
 	if _, err := u.Completed(d.dir); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (u *User) Encode() (string, error) {
 func Add(file string, more *User) error {
 	return Edit(file, func(u *User) {
 		u.Folders, u.Targets = append(u.Folders, more.Folders...), append(u.Targets, more.Targets...)
-		u.Gateway.Keys = append(u.Gateway.Keys, more.Gateway.Keys...)
+		u.S3.Keys = append(u.S3.Keys, more.S3.Keys...)
 	})
 }
 
@@ -143,7 +143,7 @@ func Remove(file, array, name string) error {
 		case "target":
 			u.Targets = slices.DeleteFunc(u.Targets, func(t Target) bool { return t.Name == name })
 		default:
-			u.Gateway.Keys = slices.DeleteFunc(u.Gateway.Keys, func(k GatewayKey) bool { return k.AccessKey == name })
+			u.S3.Keys = slices.DeleteFunc(u.S3.Keys, func(k S3Key) bool { return k.AccessKey == name })
 		}
 	})
 }
@@ -157,16 +157,16 @@ func SetAccessKey(file string, t Target) error {
 	})
 }
 
-// SetGateway sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
+// SetS3Listen sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
 // longer matters. If listen is "", it removes the access keys, the backups of buckets, and all other settings of the
 // gateway. Only the target stays, so that the gateway finds its objects when it is turned on again.
-func SetGateway(file, listen string) error {
+func SetS3Listen(file, listen string) error {
 	return Edit(file, func(u *User) {
-		if u.Gateway.Listen = listen; listen == "" {
-			u.Gateway = Gateway{Target: u.Gateway.Target}
+		if u.S3.Listen = listen; listen == "" {
+			u.S3 = S3{Target: u.S3.Target}
 			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Bucket != "" })
-		} else if u.Gateway.Target == "" {
-			u.Gateway.Target = u.Targets[0].Name
+		} else if u.S3.Target == "" {
+			u.S3.Target = u.Targets[0].Name
 		}
 	})
 }

@@ -45,7 +45,7 @@ func TestEditKeepsValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		after := load(t, file)
-		before.Gateway.fault, after.Gateway.fault = nil, nil // they contain line numbers
+		before.S3.fault, after.S3.fault = nil, nil // they contain line numbers
 		if !reflect.DeepEqual(after, before) || strings.Contains(content(file), "scan") && !strings.Contains(text, "scan") {
 			t.Errorf("%s\nbecame\n%s", text, content(file))
 		}
@@ -104,12 +104,12 @@ func TestEditAsRoot(t *testing.T) {
 // The gateway keeps its target if the user changes the order of the targets.
 func TestSetGateway(t *testing.T) {
 	file := write(t, minimal+"[[gateway.key]]\naccess_key = 'one'\nsecret_file = '/s'\n")
-	if err := SetGateway(file, DefaultGateway); err != nil || !strings.Contains(content(file), "target = 'disk'") {
+	if err := SetS3Listen(file, DefaultS3Listen); err != nil || !strings.Contains(content(file), "target = 'disk'") {
 		t.Errorf("%v\n%s", err, content(file))
 	}
 
 	more := &User{Targets: []Target{{Name: "b", Path: "/b"}}, Folders: []Folder{{Bucket: "photos"}}}
-	err := errors.Join(Add(file, more), SetGateway(file, ""))
+	err := errors.Join(Add(file, more), SetS3Listen(file, ""))
 	got := content(file)
 	if err != nil || !strings.HasSuffix(got, "[gateway]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
 		t.Errorf("after the gateway was turned off: %v\n%s", err, got)

@@ -26,7 +26,7 @@ type User struct {
 	Schedule []string `toml:"schedule,omitempty"` // back up only at these times, such as "02:30" or "Mon..Fri 20:15"; default: when files change
 	Keep     Keep     `toml:"keep,omitzero"`      // which backups are kept
 	Limits   []Limit  `toml:"limit,omitempty"`    // speed to and from all buckets and servers together, by time of day
-	Gateway  Gateway  `toml:"gateway,omitzero"`
+	S3       S3       `toml:"gateway,omitzero"`
 
 	Maintenance Maintenance `toml:"maintenance,omitzero"`
 	Notify      Notify      `toml:"notify,omitzero"`
@@ -38,29 +38,29 @@ type User struct {
 	Metrics     Metrics     `toml:"metrics,omitzero"`
 }
 
-// DefaultGateway is the default of [Gateway.Listen].
-const DefaultGateway = "127.0.0.1:9421"
+// DefaultS3Listen is the default of [S3.Listen].
+const DefaultS3Listen = "127.0.0.1:9421"
 
-// Gateway is the local S3 endpoint.
-type Gateway struct {
-	Target     string       `toml:"target,omitempty"`      // name of the target that stores the objects; default: the first
-	Listen     string       `toml:"listen,omitempty"`      // host:port; default 127.0.0.1:9421 if there is a key
-	TLSCert    string       `toml:"tls_cert,omitempty"`    // PEM file with the certificate and its intermediates; read again when it changes; "": no TLS
-	TLSKey     string       `toml:"tls_key,omitempty"`     // PEM file (0600) with its private key
-	AllowPlain bool         `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
-	Region     string       `toml:"region,omitempty"`      // region that the endpoint reports; default "us-east-1"
-	Domain     string       `toml:"domain,omitempty"`      // host name of the endpoint; allows BUCKET.DOMAIN
-	Keys       []GatewayKey `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
+// S3 is the local S3 endpoint.
+type S3 struct {
+	Target     string  `toml:"target,omitempty"`      // name of the target that stores the objects; default: the first
+	Listen     string  `toml:"listen,omitempty"`      // host:port; default 127.0.0.1:9421 if there is a key
+	TLSCert    string  `toml:"tls_cert,omitempty"`    // PEM file with the certificate and its intermediates; read again when it changes; "": no TLS
+	TLSKey     string  `toml:"tls_key,omitempty"`     // PEM file (0600) with its private key
+	AllowPlain bool    `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
+	Region     string  `toml:"region,omitempty"`      // region that the endpoint reports; default "us-east-1"
+	Domain     string  `toml:"domain,omitempty"`      // host name of the endpoint; allows BUCKET.DOMAIN
+	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
 
 	fault error // see Check
 }
 
 // Check returns the first wrong value in the settings of the gateway. [LoadUser] does not return this mistake, so
 // backups continue without the gateway.
-func (g *Gateway) Check() error { return g.fault }
+func (g *S3) Check() error { return g.fault }
 
 // URL returns the address of the gateway for programs on this machine.
-func (g *Gateway) URL() string {
+func (g *S3) URL() string {
 	scheme, address := "http://", g.Listen
 	if g.TLSCert != "" {
 		scheme = "https://"
@@ -73,13 +73,13 @@ func (g *Gateway) URL() string {
 
 // Everywhere reports whether the gateway listens on all addresses of this machine. Then containers can use it.
 // Other machines still need TLS or AllowPlain.
-func (g *Gateway) Everywhere() bool {
+func (g *S3) Everywhere() bool {
 	host, _, err := net.SplitHostPort(g.Listen)
 	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
-// GatewayKey gives an S3 program access.
-type GatewayKey struct {
+// S3Key gives an S3 program access.
+type S3Key struct {
 	AccessKey  string   `toml:"access_key" json:"access_key"`     // 3 to 128 letters, digits, "-", "_", "."; public
 	SecretFile string   `toml:"secret_file" json:"secret_file"`   // file (0600) with the secret key, at least 8 characters
 	Buckets    []string `toml:"buckets,omitempty" json:"buckets"` // buckets that the program may use; "*" at the end matches anything; default: all
@@ -169,7 +169,7 @@ func (u *User) complete(d *document) {
 			d.fail(fmt.Sprintf("limit[%d].to", i), "this is also the value of from")
 		}
 	}
-	u.completeGateway(document{file: d.file, text: d.text, dir: d.dir})
+	u.completeS3(document{file: d.file, text: d.text, dir: d.dir})
 	if n := len(u.Heirs.People); n != 0 && n != 3 {
 		d.fail("heirs.people", "needs three people, not %d", n)
 	}
@@ -185,9 +185,9 @@ func (u *User) complete(d *document) {
 	}
 }
 
-// completeGateway has a document of its own, because its mistakes are for [Gateway.Check].
-func (u *User) completeGateway(d document) {
-	g := &u.Gateway
+// completeS3 has a document of its own, because its mistakes are for [S3.Check].
+func (u *User) completeS3(d document) {
+	g := &u.S3
 	g.Keys = slices.Clone(g.Keys)
 	if len(u.Targets) > 0 {
 		g.Target = cmp.Or(g.Target, u.Targets[0].Name)
@@ -200,7 +200,7 @@ func (u *User) completeGateway(d document) {
 		d.fail("gateway.domain", `%q: want a host name without a port, such as "s3.example.org"`, g.Domain)
 	}
 	if len(g.Keys) > 0 {
-		g.Listen = cmp.Or(g.Listen, DefaultGateway)
+		g.Listen = cmp.Or(g.Listen, DefaultS3Listen)
 	}
 	d.address("gateway.listen", g.Listen)
 	d.path("gateway.tls_cert", &g.TLSCert)

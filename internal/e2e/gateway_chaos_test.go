@@ -226,7 +226,7 @@ func (c *gatewayChaos) move() {
 	moved := func() bool {
 		settings, err := config.LoadUser(c.Path("coffer.toml"))
 		must(c.t, err)
-		return settings.Gateway.Target == "second"
+		return settings.S3.Target == "second"
 	}
 
 	// After the first kill, the service must continue by itself.

@@ -245,7 +245,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	service.Kill()
 
 	// A kill may come before the settings are changed.
-	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) { u.Gateway.Target = u.Targets[0].Name }))
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) { u.S3.Target = u.Targets[0].Name }))
 	service = m.Start("cofferd")
 	expectObject(t, c, "dog", second)
 	service.Kill()
@@ -323,7 +323,7 @@ func TestMachineLostDuringMove(t *testing.T) {
 	heir := newMachine(t)
 	heir.Must("coffer", "recover", "--yes", "--no-files", "--target", first, "--paper-key", m.Path("key"))
 	use := func(target int) {
-		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.User) { u.Gateway.Target = u.Targets[target].Name }))
+		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.User) { u.S3.Target = u.Targets[target].Name }))
 	}
 	use(1)
 	heir.says(1, []string{"unfinished move", "coffer s3 on --here"}, "s3", "on", "--yes")

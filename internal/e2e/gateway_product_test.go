@@ -93,8 +93,8 @@ func TestEndpointOnEarnsItsTick(t *testing.T) {
 	m.says(0, []string{`"pending": true`}, "s3", "on", "--json")
 
 	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) {
-		u.Gateway.TLSCert = "missing.crt"
-		u.Gateway.TLSKey = "missing.key"
+		u.S3.TLSCert = "missing.crt"
+		u.S3.TLSKey = "missing.key"
 	}))
 	m.Start("cofferd")
 	m.answers()

@@ -16,7 +16,7 @@ func TestTwoEndpoints(t *testing.T) {
 		anna.setUpS3(up.target)
 		anna.Must("coffer", "backup")
 		ben.Must("coffer", "recover", "--yes", "--no-files", "--target", up.target, "--paper-key", anna.Path("key"))
-		must(t, config.SetGateway(ben.Path("coffer.toml"), testuser.FreeAddress(t)))
+		must(t, config.SetS3Listen(ben.Path("coffer.toml"), testuser.FreeAddress(t)))
 		anna.serveS3("photos")
 		ben.Start("cofferd")
 		store := func(m *machine, key string) error { return putObject(t, m.s3Client(), "photos", key, m.Home) }

@@ -38,7 +38,7 @@ type dir struct {
 }
 
 // Open returns a bucket as a source of backups.
-func Open(ctx context.Context, g config.Gateway, name string) (scan.Dir, error) {
+func Open(ctx context.Context, g config.S3, name string) (scan.Dir, error) {
 	c, err := connect(ctx, g, name, false)
 	if err != nil {
 		return nil, err

@@ -41,7 +41,7 @@ func must[T any](v T, err error) T {
 }
 
 // endpoint starts an S3 endpoint with TLS. Only its second access key opens all buckets.
-func endpoint(t *testing.T, target *folder.Bucket) (*proxy.Proxy, config.Gateway) {
+func endpoint(t *testing.T, target *folder.Bucket) (*proxy.Endpoint, config.S3) {
 	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewStoreID())
 	p := must(proxy.New(proxy.Config{
 		Bucket: target, Keys: fixed{keys}, StateDir: dir,
@@ -52,9 +52,9 @@ func endpoint(t *testing.T, target *folder.Bucket) (*proxy.Proxy, config.Gateway
 	secret, cert := filepath.Join(dir, "secret"), filepath.Join(dir, "cert")
 	must(0, os.WriteFile(secret, []byte("password"), 0o600))
 	must(0, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	return p, config.Gateway{
+	return p, config.S3{
 		Listen: server.Listener.Addr().String(), Region: "us-east-1", TLSCert: cert,
-		Keys: []config.GatewayKey{{AccessKey: "notes", SecretFile: secret}, {AccessKey: "all", SecretFile: secret}},
+		Keys: []config.S3Key{{AccessKey: "notes", SecretFile: secret}, {AccessKey: "all", SecretFile: secret}},
 	}
 }
 

@@ -33,7 +33,7 @@ type client struct {
 }
 
 // connect returns a client with the first access key that may read the bucket, or with write, also change it.
-func connect(ctx context.Context, g config.Gateway, bucket string, write bool) (*client, error) {
+func connect(ctx context.Context, g config.S3, bucket string, write bool) (*client, error) {
 	address, err := url.Parse(g.URL())
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 )
 
 // Create creates a bucket, unless it exists. It uses the first access key of g that may change the bucket.
-func Create(ctx context.Context, g config.Gateway, name string) error {
+func Create(ctx context.Context, g config.S3, name string) error {
 	c, err := connect(ctx, g, name, true)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ const (
 // Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces only objects that
 // are lost. It returns the number of objects that it has written, and the objects that the backup lacks or has
 // only in damaged form.
-func Restore(ctx context.Context, g config.Gateway, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, failed []backup.FileError, err error) {
+func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, failed []backup.FileError, err error) {
 	c, err := connect(ctx, g, name, true)
 	if err != nil {
 		return 0, nil, err

@@ -115,7 +115,7 @@ func (f *findings) secrets() {
 	for _, up := range u.Targets {
 		files = append(files, up.AccessKeyFile, up.SecretKeyFile)
 	}
-	for _, k := range u.Gateway.Keys {
+	for _, k := range u.S3.Keys {
 		files = append(files, k.SecretFile)
 	}
 	bad := 0
@@ -188,7 +188,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
-	if t, err := m.Gateway(); err == nil && m.Settings.Gateway.Listen != "" && t.EndpointHasOldKey() {
+	if t, err := m.EndpointTarget(); err == nil && m.Settings.S3.Listen != "" && t.EndpointHasOldKey() {
 		f.Warn("endpoint key", "Encrypt its objects with the new key: coffer s3 move",
 			"the S3 endpoint still has the old key, which also opens its new objects")
 	}

@@ -391,7 +391,7 @@ func TestEndpointWithOldKey(t *testing.T) {
 	target := w.open("A").Targets()[0]
 	_, err := target.Bucket().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
-	if _, err := target.MeetEndpoint(t.Context()); err != nil || !target.EndpointHasOldKey() {
+	if _, err := target.ResolveEndpointKeys(t.Context()); err != nil || !target.EndpointHasOldKey() {
 		t.Errorf("the old key is not noticed: %v", err)
 	}
 }
@@ -407,7 +407,7 @@ func TestEndpointWithLostClaim(t *testing.T) {
 	_, err := target.Bucket().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 
-	keys, err := target.MeetEndpoint(t.Context())
+	keys, err := target.ResolveEndpointKeys(t.Context())
 	w.must(err)
 	if keys.Store() != old {
 		t.Errorf("the endpoint uses %s, but the objects are in %s", keys.Store(), old)

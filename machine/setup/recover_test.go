@@ -36,7 +36,7 @@ func TestImportTargets(t *testing.T) {
 	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), places: []*place{{Target: config.Target{URL: "https://h/b"}}}}
 	u, err := r.importSettings([]byte(`{"settings": "gateway.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
-	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.Gateway.Target != "disk" {
+	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.S3.Target != "disk" {
 		t.Errorf("got %+v, %v", u, err)
 	}
 }
