@@ -102,13 +102,13 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	return e.t.readClaimsOf(ctx, keys)
 }
 
-// Term returns the number of the term in which only this process writes S3 objects. Since the term first, nobody else
+// Epoch returns the number of the term in which only this process writes S3 objects. Since the term first, nobody else
 // has written any.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
 // [ErrMoved] if the objects are at another place, and [ErrUnfinishedCopy] if a move here is unfinished.
-func (e *Endpoint) Term(ctx context.Context) (first, number uint64, err error) {
+func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
 		return 0, 0, err
 	}

@@ -48,7 +48,7 @@ func testEndpointTerm(t *testing.T) {
 	expect := func(what string, e *Endpoint, want string) {
 		t.Helper()
 		start := time.Now()
-		first, number, err := e.Term(t.Context())
+		first, number, err := e.Epoch(t.Context())
 		got := fmt.Sprint(first, " ", number, " ", time.Since(start), " ", err)
 		if errors.Is(err, ErrOtherEndpoint) {
 			got = "refused"
@@ -125,7 +125,7 @@ func TestNewerClaim(t *testing.T) {
 	_, err := target.bucket.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 
-	_, _, err = target.Endpoint("here").Term(t.Context())
+	_, _, err = target.Endpoint("here").Epoch(t.Context())
 	if !errors.Is(err, keyring.ErrVersion) || !errors.Is(target.UseEndpoint(t.Context(), true), keyring.ErrVersion) {
 		t.Errorf("got %v", err)
 	}
@@ -143,12 +143,12 @@ func TestUnfinishedCopy(t *testing.T) {
 	name := upstream.ObjectsFolder(c.keys.Store()) + "copy"
 	_, err = target.bucket.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
 	testfiles.Must(t, err)
-	_, _, err = target.Endpoint("here").Term(t.Context())
+	_, _, err = target.Endpoint("here").Epoch(t.Context())
 	if !errors.Is(err, ErrUnfinishedCopy) || !errors.Is(target.UseEndpoint(t.Context(), true), ErrUnfinishedCopy) {
 		t.Errorf("got %v", err)
 	}
 
 	testfiles.Must(t, target.ForgetMove(t.Context()))
-	_, _, err = target.Endpoint("here").Term(t.Context())
+	_, _, err = target.Endpoint("here").Epoch(t.Context())
 	testfiles.Must(t, err)
 }

@@ -201,7 +201,7 @@ func (e *Endpoint) LeftAt(ctx context.Context, t *Target) (seal.StoreID, error) 
 // BeginMove claims the objects with keys at the target t for a copy of the objects of e. The caller has made sure that
 // no objects are in use there.
 func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*Endpoint, error) {
-	_, number, err := e.Term(ctx)
+	_, number, err := e.Epoch(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ var responses = []struct {
 	{objects.ErrNotEmpty, s3.ErrBucketNotEmpty},
 	{objects.ErrVersioning, s3.ErrVersioningBegan},
 	{objects.ErrStateFull, errStateFull},
-	{objects.ErrTerm, s3.ErrServiceUnavailable.WithMessage("Another machine's S3 endpoint uses this target. \"coffer status\" says more.")},
+	{objects.ErrEpoch, s3.ErrServiceUnavailable.WithMessage("Another machine's S3 endpoint uses this target. \"coffer status\" says more.")},
 
 	{upstream.ErrOtherTarget, s3.ErrServiceUnavailable.WithMessage("Another disk is in the place of the target.")},
 	{upstream.ErrUnavailable, s3.ErrSlowDown},

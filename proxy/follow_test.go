@@ -17,10 +17,10 @@ func TestFollowDuringUpload(t *testing.T) {
 	for _, c := range []struct {
 		err    error
 		status int
-	}{{context.DeadlineExceeded, http.StatusOK}, {objects.ErrTerm, http.StatusServiceUnavailable}} {
+	}{{context.DeadlineExceeded, http.StatusOK}, {objects.ErrEpoch, http.StatusServiceUnavailable}} {
 		var fails atomic.Bool
 		w := newBucket(t, func(config *Config) {
-			config.Term = func(context.Context) (_, _ uint64, err error) {
+			config.Epoch = func(context.Context) (_, _ uint64, err error) {
 				if fails.Load() {
 					err = c.err
 				}

@@ -37,7 +37,7 @@ type Keys interface {
 type Config struct {
 	Bucket   upstream.ObjectStore // required: where the encrypted objects are stored
 	Keys     Keys                 // required
-	Term     objects.Term         // nil: nobody else writes to Bucket
+	Epoch    objects.Epoch        // nil: nobody else writes to Bucket
 	StateDir string               // required: folder for the index and the spool
 	Access   []AccessKey          // keys of programs; see SetAccess
 
@@ -122,7 +122,7 @@ func (p *Endpoint) Run(ctx context.Context) error {
 // follow closes the store if another gateway has used the target, or if the index is damaged. The next request opens it
 // again.
 func (p *Endpoint) follow(ctx context.Context) {
-	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckTerm(ctx), objects.ErrTerm) {
+	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckEpoch(ctx), objects.ErrEpoch) {
 		return
 	}
 	p.life.Lock() // waits for running requests
@@ -166,7 +166,7 @@ func (p *Endpoint) openStore() error {
 		return s3.ErrSlowDown.WithCause(err)
 	}
 	s, err := objects.Open(p.ending, objects.Config{
-		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir, Log: p.log, Term: p.config.Term,
+		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
 	})
 	if err == nil {
 		p.open.Store(s)

@@ -90,10 +90,10 @@ func (g *endpointRunner) problems() (all []daemon.Problem) {
 	return append(all, g.mover.problems(g.now)...)
 }
 
-// term implements [objects.Term] for a target.
-func (g *endpointRunner) term(e *endpoint) objects.Term {
+// epoch implements [objects.Term] for a target.
+func (g *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	return func(ctx context.Context) (first, number uint64, err error) {
-		first, number, err = e.claim.Term(ctx)
+		first, number, err = e.claim.Epoch(ctx)
 		g.mu.Lock()
 		defer g.mu.Unlock()
 
@@ -103,13 +103,13 @@ func (g *endpointRunner) term(e *endpoint) objects.Term {
 		}
 		g.other = nil
 		if errors.Is(err, machine.ErrOtherEndpoint) {
-			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrTerm, err)
+			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
 		if errors.Is(err, machine.ErrMoved) {
 			if !e.moved.Swap(true) {
 				g.mover.wake()
 			}
-			return 0, 0, fmt.Errorf("%w: %w", objects.ErrTerm, err)
+			return 0, 0, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
 		e.health.noteOwn(proxy.Result{Err: err})
 		return first, number, err
@@ -187,7 +187,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 func (g *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
-		Bucket: target.ObjectStore(), Keys: e.claim, Term: g.term(e), Access: keys, Report: e.health.noteRequest,
+		Bucket: target.ObjectStore(), Keys: e.claim, Epoch: g.epoch(e), Access: keys, Report: e.health.noteRequest,
 		StateDir: endpointDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: g.log, Metrics: &g.metrics,
 	})

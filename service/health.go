@@ -93,7 +93,7 @@ func (h *health) succeed(write bool) {
 }
 
 // isOutage reports whether err means that the endpoint can neither read nor write now.
-func isOutage(err error) bool { return isSilence(err) || errors.Is(err, objects.ErrTerm) }
+func isOutage(err error) bool { return isSilence(err) || errors.Is(err, objects.ErrEpoch) }
 
 // isSilence reports whether err means that the target is offline or unplugged.
 func isSilence(err error) bool {
@@ -146,7 +146,7 @@ func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 	err = t.Explain(err)
 	remedy = upstream.Hint(err)
 	switch {
-	case errors.Is(err, objects.ErrTerm):
+	case errors.Is(err, objects.ErrEpoch):
 		return "another machine's endpoint uses its target", ""
 	case errors.Is(err, machine.ErrOtherTarget):
 		return fmt.Sprintf("another target is at the address of %q", t.Name), ""
@@ -192,7 +192,7 @@ func (g *endpointRunner) testEndpoint(ctx context.Context) error {
 	}
 
 	// The endpoint works only if it has the claim. This waits for a takeover, and ends the report of the other machine.
-	_, _, err = g.term(e)(ctx)
+	_, _, err = g.epoch(e)(ctx)
 	return err
 }
 

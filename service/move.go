@@ -245,7 +245,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 // findLeftovers makes the files leftovers that moves without a plan have left, such as those of a lost machine.
 func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
 	// The machine that has the endpoint may be in the middle of a move.
-	if _, _, err := e.claim.Term(ctx); err != nil {
+	if _, _, err := e.claim.Epoch(ctx); err != nil {
 		return err
 	}
 
@@ -342,7 +342,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 		if err != nil {
 			s.Error = err.Error()
 			s.Hint = upstream.Hint(err)
-			s.displaced = errors.Is(err, objects.ErrTerm) || errors.Is(err, machine.ErrOtherEndpoint)
+			s.displaced = errors.Is(err, objects.ErrEpoch) || errors.Is(err, machine.ErrOtherEndpoint)
 		}
 	})
 	if err != nil {
@@ -430,7 +430,7 @@ func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectPlace
 		}
 	}()
 	copies, err := objects.Open(ctx, objects.Config{
-		Storage: t.ObjectStore(), Keys: keys, Dir: endpointDir(m.Settings), Log: log, Term: claim.Term,
+		Storage: t.ObjectStore(), Keys: keys, Dir: endpointDir(m.Settings), Log: log, Epoch: claim.Epoch,
 	})
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func (g *endpointRunner) Size(ctx context.Context, target string) (int64, error)
 	}
 
 	read, err := e.measure(ctx, objects.All)
-	if errors.Is(err, objects.ErrTerm) {
+	if errors.Is(err, objects.ErrEpoch) {
 		// The machine that has the objects checks them.
 		return 0, nil
 	}

@@ -363,7 +363,7 @@ func TestRoleOfMovedObjects(t *testing.T) {
 		place, err := target.NewestPlace(ctx)
 		w.must(err)
 		e := target.Endpoint("here")
-		_, _, err = e.Term(ctx)
+		_, _, err = e.Epoch(ctx)
 		w.must(err)
 		endpoints = append(endpoints, e)
 		places = append(places, place)

@@ -70,7 +70,7 @@ type head struct {
 	Store  [16]byte `cbor:"2,keyasint"`
 	Salt   [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
 	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the storage
-	Term   uint64   `cbor:"5,keyasint"` // the first of the latest terms in which only this index was used
+	Epoch  uint64   `cbor:"5,keyasint"` // the first of the latest terms in which only this index was used
 }
 
 var (
@@ -101,7 +101,7 @@ func Path(dir string, id seal.StoreID) string { return filepath.Join(dir, "index
 
 // Open opens the index in the folder dir, or creates it. If the index is new or from another term, complete is false.
 // Then the caller must compare it with the storage, and call [Index.Complete].
-func Open(dir string, keys *seal.Keys, term uint64) (ix *Index, complete bool, err error) {
+func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: Path(dir, keys.Store()), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
 		return nil, false, fmt.Errorf("opening the gateway's index: %w", err)
@@ -128,7 +128,7 @@ func Open(dir string, keys *seal.Keys, term uint64) (ix *Index, complete bool, e
 	if ix.aead, err = rowCipher(keys, ix.head.Salt); err != nil {
 		return nil, false, err
 	}
-	ix.head.Built, ix.head.Term = ix.head.Built && ix.head.Term == term, term
+	ix.head.Built, ix.head.Epoch = ix.head.Built && ix.head.Epoch == epoch, epoch
 	if err := errors.Join(ix.writeHead(), ix.load()); err != nil {
 		return nil, false, err
 	}

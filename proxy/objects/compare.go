@@ -337,7 +337,7 @@ func (s *Store) GiveUp(ctx context.Context) error {
 
 // deleteForeign deletes a foreign file, unless a write has used its name since the comparison.
 func (s *Store) deleteForeign(ctx context.Context, name string) error {
-	if err := s.CheckTerm(ctx); err != nil {
+	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
 	at, generation, err := s.parseName(ctx, name)

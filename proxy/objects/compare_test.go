@@ -82,7 +82,7 @@ func (s *testStore) expect(what, want string) {
 
 // in opens the store in a term, with the state folder dir.
 func (s *testStore) in(dir string, first, number uint64) {
-	s.config.Dir, s.config.Term = dir, func(context.Context) (uint64, uint64, error) { return first, number, nil }
+	s.config.Dir, s.config.Epoch = dir, func(context.Context) (uint64, uint64, error) { return first, number, nil }
 	s.reopen(false)
 }
 

@@ -64,7 +64,7 @@ func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bo
 // sweep deletes files of a location in their order. After an error, it remembers the remaining ones as strays.
 func (s *Store) sweep(ctx context.Context, at location, generations []uint64) error {
 	for i, generation := range generations {
-		err := s.CheckTerm(ctx)
+		err := s.CheckEpoch(ctx)
 		if err == nil {
 			err = s.storage.Delete(ctx, at.file(generation))
 		}

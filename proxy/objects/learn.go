@@ -147,7 +147,7 @@ func (s *Store) learnUnreadable(at location, found *survey, f file, how look) er
 	if err != nil {
 		return err
 	}
-	plausible := rival == nil && f.generation>>termBits <= s.term.number
+	plausible := rival == nil && f.generation>>epochBits <= s.epoch.number
 	isNewest := f.generation > found.deleted && (found.known == nil || f.generation > found.known.Generation)
 	if !how.takeover || !plausible || !isNewest {
 		s.leaveForeign(at.file(f.generation), how)
@@ -229,7 +229,7 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 		if err == nil {
 			continue
 		}
-		if errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrTerm) || ctx.Err() != nil {
+		if errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrEpoch) || ctx.Err() != nil {
 			return err
 		}
 		s.leaveForeign(at.file(generation), how)
@@ -240,7 +240,7 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 // mark records whether a version is lost.
 func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost bool, stamp string) error {
 	if lost {
-		if err := s.CheckTerm(ctx); err != nil { // another gateway may have deleted it
+		if err := s.CheckEpoch(ctx); err != nil { // another gateway may have deleted it
 			return err
 		}
 	}

@@ -242,7 +242,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	if copied, err := dst.has(v.at, v.Object); err != nil || copied {
 		return err
 	}
-	if err := s.CheckTerm(ctx); err != nil {
+	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
 	at, err := dst.locate(v.at.bucket, v.at.key, v.at.version)

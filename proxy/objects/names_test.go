@@ -20,7 +20,7 @@ func FuzzStoredName(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		f.Add(at.file(1 << termBits))
+		f.Add(at.file(1 << epochBits))
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		at, generation, err := s.parseName(t.Context(), name)

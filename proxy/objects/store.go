@@ -61,13 +61,13 @@ type Config struct {
 	Keys    *seal.Keys
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
-	Term    Term // nil: nobody else writes to the storage
+	Epoch   Epoch // nil: nobody else writes to the storage
 }
 
-// Term returns the number of the current term. During a term, only this gateway writes to the storage. Each term has a
+// Epoch returns the number of the current term. During a term, only this gateway writes to the storage. Each term has a
 // higher number than all before it. No other gateway has written since the term first. If another gateway writes now,
 // Term returns an error. Two gateways would replace each other's objects, because neither index has those of the other.
-type Term func(ctx context.Context) (first, number uint64, err error)
+type Epoch func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.
 type Store struct {
@@ -77,7 +77,7 @@ type Store struct {
 	dir     string
 	log     *zap.Logger
 	locks   keyLocks
-	term    term
+	epoch   epochGuard
 
 	// buckets has a *sync.RWMutex for each bucket by name. Writers of objects hold it for reading, the removal
 	// of the bucket for writing.
@@ -99,9 +99,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
 	}
 	var first, number uint64
-	if c.Term != nil {
+	if c.Epoch != nil {
 		var err error
-		if first, number, err = c.Term(ctx); err != nil {
+		if first, number, err = c.Epoch(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -110,9 +110,9 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log, opened: time.Now().Round(0)}
-	s.term.ask, s.term.first, s.term.fresh = c.Term, first, termTime
-	s.term.number = number
-	ix.Seen(number << termBits)
+	s.epoch.ask, s.epoch.first, s.epoch.fresh = c.Epoch, first, epochCheckInterval
+	s.epoch.number = number
+	ix.Seen(number << epochBits)
 	if !complete && number > 1 {
 		err = ix.SetTakeover(s.opened)
 	}

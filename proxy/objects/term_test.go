@@ -51,8 +51,8 @@ func TestTermEndsLongWrites(t *testing.T) {
 	}
 	s.storage = slow{s.storage}
 	var began atomic.Int64
-	s.term.fresh = 100 * time.Millisecond
-	s.term.ask = func(context.Context) (first, number uint64, err error) {
+	s.epoch.fresh = 100 * time.Millisecond
+	s.epoch.ask = func(context.Context) (first, number uint64, err error) {
 		if time.Now().UnixNano()-began.Load() > int64(500*time.Millisecond) {
 			first = 1 // the other gateway has the storage now
 		}
@@ -75,7 +75,7 @@ func TestTermEndsLongWrites(t *testing.T) {
 		},
 	} {
 		began.Store(time.Now().UnixNano())
-		if err := write(); !errors.Is(err, ErrTerm) {
+		if err := write(); !errors.Is(err, ErrEpoch) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := s.get("key"); string(got) != "key" {

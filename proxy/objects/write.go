@@ -103,16 +103,16 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 // the client is gone.
 func (s *Store) write(ctx context.Context, at location, generation uint64, do func(context.Context) error,
 	keep func(*index.Change)) error {
-	if err := s.CheckTerm(ctx); err != nil {
+	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
 	in := index.Intent{Name: at.Name(), File: generation}
 	if err := s.ix.Begin(at.name, in); err != nil {
 		return err
 	}
-	err := s.inTerm(ctx, do)
+	err := s.inEpoch(ctx, do)
 	if err == nil {
-		err = s.CheckTerm(ctx) // if another gateway has taken over during a long write, its index may lack this object
+		err = s.CheckEpoch(ctx) // if another gateway has taken over during a long write, its index may lack this object
 	}
 	if err != nil {
 		s.ix.Unsure(at.name, in)
