@@ -11,10 +11,10 @@ import (
 
 // Change is a set of rows that become durable together. Commit returns the first error of all methods.
 type Change struct {
-	ix      *Index
-	b       *pebble.Batch
-	settled []string
-	err     error
+	ix       *Index
+	b        *pebble.Batch
+	resolved []string
+	err      error
 }
 
 // Change begins a change, which the caller must commit.
@@ -96,10 +96,10 @@ func (c *Change) DropUpload(bucket, key, id string, parts []Part) {
 	}
 }
 
-// Settle removes the intent of a write whose result is known now.
-func (c *Change) Settle(name string) {
+// Resolve removes the intent of a write whose result is known now.
+func (c *Change) Resolve(name string) {
 	c.delete(intentKey(name))
-	c.settled = append(c.settled, name)
+	c.resolved = append(c.resolved, name)
 }
 
 // Commit makes the change durable. The change must not be used afterwards.
@@ -117,10 +117,10 @@ func (c *Change) finish(o *pebble.WriteOptions) error {
 	if err := c.b.Commit(o); err != nil {
 		return fmt.Errorf("writing the gateway's index: %w", err)
 	}
-	if len(c.settled) > 0 {
+	if len(c.resolved) > 0 {
 		c.ix.mu.Lock()
 		defer c.ix.mu.Unlock()
-		for _, name := range c.settled {
+		for _, name := range c.resolved {
 			delete(c.ix.intents, name)
 		}
 	}
@@ -134,23 +134,23 @@ func (ix *Index) Begin(name string, in Intent) error {
 	return c.Commit()
 }
 
-// Unsure records that the result of a write is unknown: it failed, but the storage may have accepted it.
-func (ix *Index) Unsure(name string, in Intent) {
+// MarkUnresolved records that the result of a write is unknown: it failed, but the storage may have accepted it.
+func (ix *Index) MarkUnresolved(name string, in Intent) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.intents[name] = in
 }
 
-// Unsettled returns the intent at a name in the storage, if its write has ended with an unknown result.
-func (ix *Index) Unsettled(name string) (Intent, bool) {
+// Unresolved returns the intent at a name in the storage, if its write has ended with an unknown result.
+func (ix *Index) Unresolved(name string) (Intent, bool) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	in, ok := ix.intents[name]
 	return in, ok
 }
 
-// AllUnsettled returns the intents of writes with an unknown result that match accepts, by their names in the storage.
-func (ix *Index) AllUnsettled(match func(Intent) bool) map[string]Intent {
+// AllUnresolved returns the intents of writes with an unknown result that match accepts, by their names in the storage.
+func (ix *Index) AllUnresolved(match func(Intent) bool) map[string]Intent {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	found := make(map[string]Intent)

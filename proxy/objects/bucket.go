@@ -211,5 +211,5 @@ func (s *Store) prepareListing(ctx context.Context, bucket string) error {
 	if _, err := s.ix.Bucket(bucket); err != nil {
 		return err
 	}
-	return s.settleListing(ctx, bucket)
+	return s.resolveBeforeListing(ctx, bucket)
 }

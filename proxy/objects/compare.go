@@ -42,13 +42,13 @@ func (s Selection) has(name string) bool {
 // versions that read selects. Afterwards, each file is sound, belongs to a version in [Store.Lost], or is in
 // [Store.Foreign]. If the settings of a bucket are lost, Compare writes them again.
 func (s *Store) Compare(ctx context.Context, read Selection) error {
-	return s.compare(ctx, look{read: read})
+	return s.compare(ctx, reconcileOptions{read: read})
 }
 
 // comparison is one comparison of the index with the storage.
 type comparison struct {
 	*Store
-	how  look
+	how  reconcileOptions
 	seed maphash.Seed
 
 	// unlisted has the hashes of the versions that the listing has not shown yet; true if they need no request.
@@ -64,7 +64,7 @@ type listedBucket struct {
 }
 
 // compare lists the storage. It sends a request only for objects that look different than in the last listing.
-func (s *Store) compare(ctx context.Context, how look) error {
+func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	start := time.Now().Round(0)
 	var mu sync.Mutex
 	var foreign []string
@@ -103,10 +103,10 @@ func (c *comparison) run(ctx context.Context) error {
 		return err
 	}
 
-	if err := c.learnListing(ctx); err != nil {
+	if err := c.reconcileListing(ctx); err != nil {
 		return err
 	}
-	if err := c.learnUnlisted(ctx); err != nil {
+	if err := c.reconcileUnlisted(ctx); err != nil {
 		return err
 	}
 	if err := c.mendBuckets(ctx); err != nil {
@@ -137,12 +137,12 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	})
 }
 
-// learnListing learns the files that the storage lists. Those of one location are neighbours in the listing.
-func (c *comparison) learnListing(ctx context.Context) error {
+// reconcileListing learns the files that the storage lists. Those of one location are neighbours in the listing.
+func (c *comparison) reconcileListing(ctx context.Context) error {
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
 
-	return c.parallel(ctx, how, func(learn func(location, []file) error) error {
+	return c.parallel(ctx, how, func(reconcile func(location, []file) error) error {
 		var current location
 		var files []file
 		flush := func() error {
@@ -151,7 +151,7 @@ func (c *comparison) learnListing(ctx context.Context) error {
 			if len(collected) == 0 {
 				return nil
 			}
-			return learn(current, collected)
+			return reconcile(current, collected)
 		}
 
 		err := c.storage.List(ctx, c.prefix(), "", func(info upstream.Info) error {
@@ -201,15 +201,15 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	return at, f, true, nil
 }
 
-// learnUnlisted asks for each version that the listing lacks, because a storage may list late.
-func (c *comparison) learnUnlisted(ctx context.Context) error {
-	return c.parallel(ctx, c.how, func(learn func(location, []file) error) error {
+// reconcileUnlisted asks for each version that the listing lacks, because a storage may list late.
+func (c *comparison) reconcileUnlisted(ctx context.Context) error {
+	return c.parallel(ctx, c.how, func(reconcile func(location, []file) error) error {
 		return c.eachVersion(func(at location, o *index.Object) error {
 			c.bytes += o.Sealed
 			b := c.bucket(at.bucket)
 			b.hasVersions = b.hasVersions || at.version != ""
 			if _, unlisted := c.unlisted[c.hash(at.file(o.Envelope), o.Stamp)]; unlisted {
-				return learn(at, nil)
+				return reconcile(at, nil)
 			}
 			return nil
 		})
@@ -217,11 +217,11 @@ func (c *comparison) learnUnlisted(ctx context.Context) error {
 }
 
 // parallel calls each, and waits for its calls of learn, which run in the background.
-func (s *Store) parallel(ctx context.Context, how look, each func(learn func(location, []file) error) error) error {
+func (s *Store) parallel(ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	err := each(func(at location, files []file) error {
-		g.Go(func() error { return s.locked(ctx, at, func() error { return s.learn(ctx, at, files, how) }) })
+		g.Go(func() error { return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, files, how) }) })
 		return context.Cause(ctx)
 	})
 	if failed := g.Wait(); failed != nil {
@@ -251,7 +251,7 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 	}
 	how := c.how
 	how.takeover = how.takeover && empty
-	found, err := c.learnBucket(ctx, at, listed.settings, how)
+	found, err := c.reconcileBucket(ctx, at, listed.settings, how)
 	if err != nil {
 		return err
 	}

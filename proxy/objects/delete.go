@@ -33,7 +33,7 @@ func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
 		return Deleted{}, err
 	}
 	if d.Check != nil { // Check must see the result of earlier writes
-		if err := s.settleKey(ctx, d.Bucket, d.Key); err != nil {
+		if err := s.resolveKey(ctx, d.Bucket, d.Key); err != nil {
 			return Deleted{}, err
 		}
 	}
@@ -77,7 +77,7 @@ func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
 // deleteVersion deletes the version at a location and returns it. The deletion also covers writes that the index does
 // not know, because it is older than the storage, or because a failed write arrives late.
 func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, error) {
-	if err := s.settle(ctx, at); err != nil {
+	if err := s.resolve(ctx, at); err != nil {
 		return nil, err
 	}
 	o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))

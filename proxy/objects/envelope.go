@@ -58,8 +58,8 @@ func (s *Store) openEnvelope(at location, info upstream.Info) (seal.Envelope, er
 	return e, nil
 }
 
-// record returns what the footer of an object contains.
-func record(at location, o *index.Object) seal.Record {
+// footerRecord returns what the footer of an object contains.
+func footerRecord(at location, o *index.Object) seal.Record {
 	headers := maps.Clone(o.Headers)
 	if o.Generation != o.Envelope {
 		if headers == nil {

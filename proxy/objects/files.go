@@ -76,16 +76,16 @@ func (s *Store) sweep(ctx context.Context, at location, generations []uint64) er
 	return nil
 }
 
-// learnStrays learns the strays of each location whose last stray is from before a time, and forgets them. It also
+// reconcileStrays learns the strays of each location whose last stray is from before a time, and forgets them. It also
 // looks for younger strays of deleted versions, because a new index would take such a file for the current one.
-func (s *Store) learnStrays(ctx context.Context, before time.Time) error {
+func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	var failures error
 	for at, of := range s.strays.snapshot() {
 		var err error
 		if of.last.Before(before) {
 			err = s.locked(ctx, at, func() error { return s.finishStrays(ctx, at) })
 		} else {
-			err = s.learnBuried(ctx, at, of.files)
+			err = s.reconcileBuried(ctx, at, of.files)
 		}
 		if err != nil {
 			failures = fmt.Errorf("looking for the files of failed requests: %w", err)
@@ -100,21 +100,21 @@ func (s *Store) learnStrays(ctx context.Context, before time.Time) error {
 // finishStrays learns the strays of a location for the last time. The caller holds its lock.
 func (s *Store) finishStrays(ctx context.Context, at location) error {
 	files := s.strays.take(at)
-	err := s.learn(ctx, at, files, look{})
+	err := s.reconcile(ctx, at, files, reconcileOptions{})
 	if err != nil {
 		s.strays.add(at, withFiles(nil, files)...)
 	}
 	return err
 }
 
-// learnBuried deletes those of the files that have arrived although their version was deleted afterwards.
-func (s *Store) learnBuried(ctx context.Context, at location, files []file) error {
+// reconcileBuried deletes those of the files that have arrived although their version was deleted afterwards.
+func (s *Store) reconcileBuried(ctx context.Context, at location, files []file) error {
 	deleted, err := s.ix.Deletion(at.Name())
 	buried := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
 	if err != nil || len(buried) == 0 {
 		return err
 	}
-	return s.locked(ctx, at, func() error { return s.learn(ctx, at, buried, look{}) })
+	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, buried, reconcileOptions{}) })
 }
 
 // strays are files that the storage may have although the index does not use them, because a write or a deletion has

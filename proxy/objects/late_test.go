@@ -234,7 +234,7 @@ func TestReplacedFileStays(t *testing.T) {
 		s.faults.Reset()
 
 		if next == "an hour" {
-			s.must(s.learnStrays(t.Context(), time.Now().Add(LateAfter)))
+			s.must(s.reconcileStrays(t.Context(), time.Now().Add(LateAfter)))
 			s.expectFiles(next, 2)
 			continue
 		}

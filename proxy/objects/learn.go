@@ -18,8 +18,8 @@ import (
 // smallSealed is the largest encrypted object that is fetched as a whole when only its description is needed.
 const smallSealed = 128 << 10
 
-// look says why and how [Store.learn] looks at the files of a location.
-type look struct {
+// reconcileOptions says why and how [Store.learn] looks at the files of a location.
+type reconcileOptions struct {
 	deleted  bool // this gateway has tried to delete the object
 	takeover bool // another gateway may have written or deleted it
 	rebuild  bool // the index does not have it
@@ -37,7 +37,7 @@ type survey struct {
 	unreadable []file        // files that do not open, except that of known
 }
 
-// learn compares one version in the index with its file, and with the given files of its location. It is the only way
+// reconcile compares one version in the index with its file, and with the given files of its location. It is the only way
 // by which the index learns from the storage:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
@@ -46,9 +46,9 @@ type survey struct {
 //   - It deletes older files, unless the version is lost.
 //
 // The caller holds the lock of the key, or of the bucket.
-func (s *Store) learn(ctx context.Context, at location, files []file, how look) error {
+func (s *Store) reconcile(ctx context.Context, at location, files []file, how reconcileOptions) error {
 	if at.key == "" {
-		_, err := s.learnBucket(ctx, at, files, how)
+		_, err := s.reconcileBucket(ctx, at, files, how)
 		return err
 	}
 
@@ -57,12 +57,12 @@ func (s *Store) learn(ctx context.Context, at location, files []file, how look) 
 		return err
 	}
 	for _, f := range found.unreadable {
-		if err := s.learnUnreadable(at, &found, f, how); err != nil {
+		if err := s.reconcileUnreadable(at, &found, f, how); err != nil {
 			return err
 		}
 	}
 	if found.known != nil {
-		if err := s.learnKnown(ctx, at, &found, files, how); err != nil {
+		if err := s.reconcileKnown(ctx, at, &found, files, how); err != nil {
 			return err
 		}
 	}
@@ -74,17 +74,17 @@ func (s *Store) learn(ctx context.Context, at location, files []file, how look) 
 	return s.sweepOutdated(ctx, at, found.outdated, how)
 }
 
-// learnListed is like learn, for all files that the storage lists for a location.
-func (s *Store) learnListed(ctx context.Context, at location) error {
+// reconcileListed is like learn, for all files that the storage lists for a location.
+func (s *Store) reconcileListed(ctx context.Context, at location) error {
 	files, err := s.listFiles(ctx, at)
 	if err != nil {
 		return err
 	}
-	return s.learn(ctx, at, files, look{})
+	return s.reconcile(ctx, at, files, reconcileOptions{})
 }
 
 // adopt opens the files that the index does not know, and adds the newest one to the index.
-func (s *Store) adopt(ctx context.Context, at location, files []file, how look) (found survey, err error) {
+func (s *Store) adopt(ctx context.Context, at location, files []file, how reconcileOptions) (found survey, err error) {
 	// The search takes long for a key with many versions.
 	if !how.rebuild {
 		found.known, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
@@ -139,9 +139,9 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how look) 
 	return found, nil
 }
 
-// learnUnreadable decides about a file that does not open. If it may be the newest write of another gateway, it becomes
+// reconcileUnreadable decides about a file that does not open. If it may be the newest write of another gateway, it becomes
 // a lost version. Otherwise, it is foreign.
-func (s *Store) learnUnreadable(at location, found *survey, f file, how look) error {
+func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reconcileOptions) error {
 	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current term.
 	rival, err := s.ix.Object(at.bucket, at.key, f.generation)
 	if err != nil {
@@ -166,15 +166,15 @@ func (s *Store) learnUnreadable(at location, found *survey, f file, how look) er
 	return c.CommitLater()
 }
 
-func (s *Store) leaveForeign(name string, how look) {
+func (s *Store) leaveForeign(name string, how reconcileOptions) {
 	s.log.Warn("a file in the storage belongs to no object", zap.String("name", name))
 	if how.foreign != nil {
 		how.foreign(name)
 	}
 }
 
-// learnKnown checks the file of the version in the index. It marks the version as sound or lost, or drops it.
-func (s *Store) learnKnown(ctx context.Context, at location, found *survey, files []file, how look) error {
+// reconcileKnown checks the file of the version in the index. It marks the version as sound or lost, or drops it.
+func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, files []file, how reconcileOptions) error {
 	o := found.known
 	var stamp string
 	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.Envelope }); i >= 0 {
@@ -223,7 +223,7 @@ func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) err
 
 // sweepOutdated deletes files that were replaced or deleted. If the storage refuses this, they are foreign, so that the
 // objects can still be used.
-func (s *Store) sweepOutdated(ctx context.Context, at location, generations []uint64, how look) error {
+func (s *Store) sweepOutdated(ctx context.Context, at location, generations []uint64, how reconcileOptions) error {
 	for _, generation := range generations {
 		err := s.sweep(ctx, at, []uint64{generation})
 		if err == nil {
@@ -266,8 +266,8 @@ type bucketSurvey struct {
 	damaged []uint64      // other files, which do not open
 }
 
-// learnBucket is like learn, for the settings of a bucket. It leaves the repair to its caller.
-func (s *Store) learnBucket(ctx context.Context, at location, files []file, how look) (found bucketSurvey, err error) {
+// reconcileBucket is like learn, for the settings of a bucket. It leaves the repair to its caller.
+func (s *Store) reconcileBucket(ctx context.Context, at location, files []file, how reconcileOptions) (found bucketSurvey, err error) {
 	found.known, err = s.ix.Bucket(at.bucket)
 	if err != nil && !errors.Is(err, index.ErrNoBucket) {
 		return found, err

@@ -84,7 +84,7 @@ func (s *Store) CheckSound(ctx context.Context) error { return s.checkSound(ctx,
 
 // checkSound is like CheckSound, and also verifies the content of the versions that read selects.
 func (s *Store) checkSound(ctx context.Context, read Selection) error {
-	if err := s.settleSome(ctx, func(index.Intent) bool { return true }); err != nil {
+	if err := s.resolveMatching(ctx, func(index.Intent) bool { return true }); err != nil {
 		return err
 	}
 	if err := s.Compare(ctx, read); err != nil {
@@ -358,7 +358,7 @@ func sealCopy(
 		if _, err := io.Copy(sw, content); err != nil {
 			return err
 		}
-		sw.SetRecord(record(at, o))
+		sw.SetRecord(footerRecord(at, o))
 		if err := sw.Close(); err != nil {
 			return err
 		}
@@ -384,7 +384,7 @@ func sealCopy(
 	if _, err := io.Copy(io.Discard, content); err != nil {
 		return err
 	}
-	footer, err := key.Footer(parts, record(at, o))
+	footer, err := key.Footer(parts, footerRecord(at, o))
 	if err != nil {
 		return err
 	}

@@ -239,7 +239,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 	}
 	o.ETag = fmt.Sprintf("%s-%d", hex.EncodeToString(sums.Sum(nil)), len(chosen.Parts))
 	// An earlier call may have completed the upload in the storage without learning the result.
-	if err := s.settleKey(ctx, w.Bucket, w.Key); err != nil {
+	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 		return nil, err
 	}
 	now, err := s.ix.Version(w.Bucket, w.Key, index.VersionID(u.Object.Version))
@@ -254,7 +254,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 // join sends the footer and makes the object visible. If the last part is in the spool, join sends it together with the
 // footer.
 func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index.Object, key *seal.ObjectKey, parts []index.Part, table []seal.Part) error {
-	footer, err := key.Footer(table, record(at, o))
+	footer, err := key.Footer(table, footerRecord(at, o))
 	if err != nil {
 		return err
 	}

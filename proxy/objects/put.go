@@ -66,7 +66,7 @@ func (w *Write) Version() string { return w.version }
 
 // Begin prepares a write. It fails if there is no such bucket.
 func (s *Store) Begin(ctx context.Context, w *Write) error {
-	if err := s.settleKey(ctx, w.Bucket, ""); err != nil { // an unfinished removal of the bucket may have succeeded
+	if err := s.resolveKey(ctx, w.Bucket, ""); err != nil { // an unfinished removal of the bucket may have succeeded
 		return err
 	}
 	b, err := s.ix.Bucket(w.Bucket)
@@ -84,7 +84,7 @@ func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers
 func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
 	if w.Check != nil {
-		if err := s.settleKey(ctx, w.Bucket, w.Key); err != nil {
+		if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 			return nil, err
 		}
 		newest, err := s.ix.Newest(w.Bucket, w.Key)
@@ -124,7 +124,7 @@ func (s *Store) putSmall(ctx context.Context, w *Write, at location, b Body, o *
 func (s *Store) putSealed(
 	ctx context.Context, at location, o *index.Object, sw *seal.Writer, sealed *bytes.Buffer,
 ) error {
-	sw.SetRecord(record(at, o))
+	sw.SetRecord(footerRecord(at, o))
 	if err := sw.Close(); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 	finish(o, b.Digests())
 	err = s.replace(ctx, w, at, o, nil, func(ctx context.Context) error {
 		defer context.AfterFunc(ctx, stop)()
-		sw.SetRecord(record(at, o))
+		sw.SetRecord(footerRecord(at, o))
 		if err := sw.Close(); err != nil {
 			return up.abort(err)
 		}
@@ -197,7 +197,7 @@ func streamSize(b Body, o *index.Object, at location) (int64, error) {
 	like := *o // the final footer has the same length as the footer of this copy
 	finish(&like, b.Digests())
 	like.Generation = o.Envelope + 1
-	footer, err := seal.FooterSize(record(at, &like))
+	footer, err := seal.FooterSize(footerRecord(at, &like))
 	return seal.SealedSize(b.Size()) + int64(footer), err
 }
 

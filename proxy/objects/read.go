@@ -27,7 +27,7 @@ func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, err
 	if err != nil {
 		return nil, err
 	}
-	if err := s.settleKey(ctx, bucket, key); err != nil {
+	if err := s.resolveKey(ctx, bucket, key); err != nil {
 		return nil, err
 	}
 	var o *index.Object
@@ -68,7 +68,7 @@ func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bo
 	err = s.locked(ctx, v.at, func() error {
 		known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
 		if err == nil && known != nil && known.Same(v.Object) && errors.Is(failed, upstream.ErrNotExist) {
-			if err := s.learnListed(ctx, v.at); err != nil {
+			if err := s.reconcileListed(ctx, v.at); err != nil {
 				return err
 			}
 			known, err = s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())

@@ -117,7 +117,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		err = ix.SetTakeover(s.opened)
 	}
 	if !complete && err == nil {
-		err = s.compare(ctx, look{takeover: true})
+		err = s.compare(ctx, reconcileOptions{takeover: true})
 	}
 	if err == nil {
 		err = s.cleanSpool()
@@ -137,8 +137,8 @@ func (s *Store) Close() error { return s.ix.Close() }
 // Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads. In
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
-	err := errors.Join(s.settleSome(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
-	err = errors.Join(err, s.learnStrays(ctx, time.Now().Add(-LateAfter)))
+	err := errors.Join(s.resolveMatching(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
+	err = errors.Join(err, s.reconcileStrays(ctx, time.Now().Add(-LateAfter)))
 	if now := time.Now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
 		daily := errors.Join(s.Compare(ctx, nil), s.sweepUploads(ctx))
 		err = errors.Join(err, daily)

@@ -65,7 +65,7 @@ func (s *Store) CheckEpoch(ctx context.Context) error {
 		return nil
 	}
 	_, err, _ := s.epoch.asking.Do("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout) // other callers wait, too
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout) // other callers wait, too
 		defer cancel()
 		now := time.Now().UnixNano()
 		first, _, err := s.epoch.ask(ctx)

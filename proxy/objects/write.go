@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	settleTimeout  = 10 * time.Second // right after a write failed
+	resolveTimeout = 10 * time.Second // right after a write failed
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
@@ -32,11 +32,11 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 	if err != nil {
 		return err
 	}
-	if err := s.settle(ctx, at); err != nil {
+	if err := s.resolve(ctx, at); err != nil {
 		return err
 	}
 	if w.Absent && !s.compared.Load() {
-		if err := s.learnListed(ctx, at); err != nil {
+		if err := s.reconcileListed(ctx, at); err != nil {
 			return err
 		}
 	}
@@ -115,22 +115,22 @@ func (s *Store) write(ctx context.Context, at location, generation uint64, do fu
 		err = s.CheckEpoch(ctx) // if another gateway has taken over during a long write, its index may lack this object
 	}
 	if err != nil {
-		s.ix.Unsure(at.name, in)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+		s.ix.MarkUnresolved(at.name, in)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
 		defer cancel()
-		_ = s.settle(ctx, at) // if this fails, the write is settled before the name is used again
+		_ = s.resolve(ctx, at) // if this fails, the write is settled before the name is used again
 		return err
 	}
 	c := s.ix.Change()
 	keep(c)
-	c.Settle(at.name)
+	c.Resolve(at.name)
 	return c.Commit()
 }
 
-// settle asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
+// resolve asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
 // the key, or of the bucket.
-func (s *Store) settle(ctx context.Context, at location) error {
-	in, ok := s.ix.Unsettled(at.name)
+func (s *Store) resolve(ctx context.Context, at location) error {
+	in, ok := s.ix.Unresolved(at.name)
 	if !ok {
 		return nil
 	}
@@ -142,12 +142,12 @@ func (s *Store) settle(ctx context.Context, at location) error {
 		// If the file is missing now, it may still arrive.
 		s.strays.add(at, in.File)
 	}
-	if err := s.learn(ctx, at, files, look{deleted: in.File == 0}); err != nil {
+	if err := s.reconcile(ctx, at, files, reconcileOptions{deleted: in.File == 0}); err != nil {
 		return fmt.Errorf("settling an unfinished write: %w", err)
 	}
 
 	c := s.ix.Change()
-	c.Settle(at.name)
+	c.Resolve(at.name)
 	return c.Commit()
 }
 
@@ -158,31 +158,31 @@ func (s *Store) locked(ctx context.Context, at location, do func() error) error 
 		return err
 	}
 	defer unlock()
-	if err := s.settle(ctx, at); err != nil {
+	if err := s.resolve(ctx, at); err != nil {
 		return err
 	}
 	return do()
 }
 
-// settleKey settles the unfinished writes of one key, "" for the bucket itself. Usually there are none.
-func (s *Store) settleKey(ctx context.Context, bucket, key string) error {
-	return s.settleSome(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
+// resolveKey settles the unfinished writes of one key, "" for the bucket itself. Usually there are none.
+func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
+	return s.resolveMatching(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
 }
 
-// settleListing settles the unfinished writes of a bucket before it is listed. If the storage does not answer, the
+// resolveBeforeListing settles the unfinished writes of a bucket before it is listed. If the storage does not answer, the
 // listing ignores these writes. This is correct, because no client was told that they succeeded.
-func (s *Store) settleListing(ctx context.Context, bucket string) error {
+func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
 	within, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()
-	err := s.settleSome(within, func(in index.Intent) bool { return in.Bucket == bucket })
+	err := s.resolveMatching(within, func(in index.Intent) bool { return in.Bucket == bucket })
 	if errors.Is(err, upstream.ErrUnavailable) || within.Err() != nil {
 		return ctx.Err()
 	}
 	return err
 }
 
-func (s *Store) settleSome(ctx context.Context, some func(index.Intent) bool) error {
-	waiting := s.ix.AllUnsettled(some)
+func (s *Store) resolveMatching(ctx context.Context, some func(index.Intent) bool) error {
+	waiting := s.ix.AllUnresolved(some)
 	for _, name := range slices.Sorted(maps.Keys(waiting)) {
 		in := waiting[name]
 		if err := s.locked(ctx, location{in.Bucket, in.Key, in.Version, name}, func() error { return nil }); err != nil {
