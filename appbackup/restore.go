@@ -144,7 +144,7 @@ func (c *call) candidates(complete []*backup.Snapshot, before time.Time) (all []
 
 // isDamage reports whether the content of the drive has caused an error, and not a request or this phone.
 func isDamage(err error) bool {
-	kinds := []error{backup.ErrBadSnapshot, backup.ErrRollback, backup.ErrNeverSaved, snapshot.ErrBadRemoval}
+	kinds := []error{backup.ErrBadSnapshot, backup.ErrRollback, backup.ErrNeverSaved, snapshot.ErrBadTombstone}
 	return store.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 

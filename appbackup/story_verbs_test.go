@@ -111,7 +111,7 @@ func (w *storyWorld) heal() {
 
 func (w *storyWorld) late(variant int) {
 	parts := [][]string{nil, nil, {"snapshots/"}, {"packs/"}, {"index/"}, {"phones/"}, {"phones/", "snapshots/"},
-		{"removals/"}, {"packs/", "phones/"}}
+		{"tombstones/"}, {"packs/", "phones/"}}
 	if variant >= len(parts) {
 		w.drive.late = nil
 		return

@@ -8,7 +8,7 @@
 //	packs/xx/NAME   segments of chunks, then a footer that describes them
 //	index/NAME      which chunks are in which packs; can be rebuilt from the packs
 //	snapshots/NAME  one backup: time, machine, source, the id of the root directory
-//	removals/NAME   names of packs and snapshots that count as deleted
+//	tombstones/NAME   names of packs and snapshots that count as deleted
 //
 // This package makes backups (create.go) and restores them. Package snapshot lists, publishes and forgets them. Package
 // browse reads their files, package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md
@@ -126,7 +126,7 @@ func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Repo
 	}
 	ctx = retry.Long(ctx)
 	o.To = filepath.ToSlash(o.To)
-	if err := r.NoteRemovals(ctx); err != nil { // so that Restore avoids packs that a prune will delete
+	if err := r.NoteTombstones(ctx); err != nil { // so that Restore avoids packs that a prune will delete
 		r.Log.Warn("some packs may be about to be removed", zap.Error(err))
 	}
 	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, Place: s.Place(), Single: s.Single}, o)

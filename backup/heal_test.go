@@ -331,7 +331,7 @@ func TestFullHome(t *testing.T) {
 	f.sound(f.src)
 }
 
-// Snapshots and removals that are damaged are written again by a machine that has read them.
+// Snapshots and tombstones that are damaged are written again by a machine that has read them.
 func TestRepairFromCache(t *testing.T) {
 	f := newFixture(t)
 	f.fill()
@@ -346,7 +346,7 @@ func TestRepairFromCache(t *testing.T) {
 	damaged := 0
 	for name, b := range f.all() {
 		switch folder := folderOf(name); {
-		case folder == "removals":
+		case folder == "tombstones":
 			f.put(name, b[:len(b)/2])
 			damaged++
 		case folder == "snapshots" && !strings.HasSuffix(name, old.ID):
@@ -361,15 +361,15 @@ func TestRepairFromCache(t *testing.T) {
 	r, err := Open(strange)
 	must(t, err)
 	if _, _, err := r.Backup(t.Context(), BackupOptions{Source: "other", Path: f.src, Host: "x"}); !errors.Is(err, snapshot.ErrUnconfirmed) {
-		t.Errorf("a backup despite a damaged removal: got %v, want snapshot.ErrUnconfirmed", err)
+		t.Errorf("a backup despite a damaged tombstone: got %v, want snapshot.ErrUnconfirmed", err)
 	}
 	rep, err := f.reopen().Repair(t.Context(), maintenance.RepairOptions{})
 	if err != nil || len(rep.Cached) != damaged || len(rep.Lost) > 0 {
 		t.Errorf("%+v, %v; %d were damaged", rep, err, damaged)
 	}
 	f.sound(f.src)
-	if n := f.count(store.RemovalDir); n != 1 {
-		t.Errorf("%d removals", n)
+	if n := f.count(store.TombstoneDir); n != 1 {
+		t.Errorf("%d tombstones", n)
 	}
 }
 

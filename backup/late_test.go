@@ -44,7 +44,7 @@ type lateBucket struct{ Bucket }
 func (lateBucket) ListsLate() bool { return true }
 
 // On a cloud drive, no clock that is wrong or jumps lets a prune delete at once: neither the clock of the machine that
-// wrote the removal, nor the clock of the machine that prunes.
+// wrote the tombstone, nor the clock of the machine that prunes.
 func TestWaitForOwnClock(t *testing.T) {
 	f := newFixture(t)
 	f.conf.Bucket = lateBucket{f.bucket}

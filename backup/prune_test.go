@@ -109,7 +109,7 @@ func TestForget(t *testing.T) {
 		t.Errorf("an unknown id: got %v, want ErrNotExist", err)
 	}
 	rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 2}, DryRun: true})
-	if err != nil || len(rep.Removed) != 2 || f.count(store.RemovalDir) != 0 {
+	if err != nil || len(rep.Removed) != 2 || f.count(store.TombstoneDir) != 0 {
 		t.Errorf("dry run: %d removed, %v", len(rep.Removed), err)
 	}
 	// Another machine forgets a snapshot. The first machine must not report a rollback.
@@ -277,7 +277,7 @@ func TestPruneFullOfNeeded(t *testing.T) {
 	f.sound(f.src)
 }
 
-// Prune deletes unneeded packs a day after a removal has named them. If a later backup needs one of their chunks,
+// Prune deletes unneeded packs a day after a tombstone has named them. If a later backup needs one of their chunks,
 // prune copies the chunk first.
 func TestPrune(t *testing.T) {
 	f := newFixture(t)
@@ -316,7 +316,7 @@ func TestPrune(t *testing.T) {
 	}
 }
 
-// Prune merges the packs, index objects and removals of many small backups.
+// Prune merges the packs, index objects and tombstones of many small backups.
 func TestPruneMerges(t *testing.T) {
 	f := newFixture(t)
 	const backups = 40
@@ -333,7 +333,7 @@ func TestPruneMerges(t *testing.T) {
 		f.age(25 * time.Hour)
 		f.prune()
 	}
-	for dir, most := range map[string]int{store.PackDir: 3, store.IndexDir: 4, store.SnapshotDir: 1, store.RemovalDir: 4} {
+	for dir, most := range map[string]int{store.PackDir: 3, store.IndexDir: 4, store.SnapshotDir: 1, store.TombstoneDir: 4} {
 		if n := f.count(dir); n > most {
 			t.Errorf("%d objects in %s after %d backups, want at most %d", n, dir, backups, most)
 		}
@@ -375,7 +375,7 @@ func TestPruneRefuses(t *testing.T) {
 	s, _ = f.backup()
 	whole := f.all()
 	for name, b := range whole {
-		harmed := map[string]error{"snapshots": ErrBadSnapshot, "removals": snapshot.ErrBadRemoval}[folderOf(name)]
+		harmed := map[string]error{"snapshots": ErrBadSnapshot, "tombstones": snapshot.ErrBadTombstone}[folderOf(name)]
 		if harmed == nil || folderOf(name) == "snapshots" && name != store.SnapshotDir+s.ID {
 			continue // forgotten
 		}

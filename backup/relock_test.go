@@ -64,8 +64,8 @@ func TestRelock(t *testing.T) {
 	if want := f.count(store.PackDir) - marked.Marked; packs != want {
 		t.Errorf("%d packs were locked again, want %d", packs, want)
 	}
-	if removals := f.count(store.RemovalDir); removals != 2 {
-		t.Errorf("%d removals", removals)
+	if tombstones := f.count(store.TombstoneDir); tombstones != 2 {
+		t.Errorf("%d tombstones", tombstones)
 	}
 	b.err = errors.New("hidden by a thief")
 	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, b.err) {
@@ -73,7 +73,7 @@ func TestRelock(t *testing.T) {
 	}
 	b.err = nil
 	clear(b.extended)
-	f.put(store.RemovalDir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
+	f.put(store.TombstoneDir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
 	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); err == nil || len(b.extended) == 0 {
 		t.Errorf("a prune that must fail extends %d locks: %v", len(b.extended), err)
 	}

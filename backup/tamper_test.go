@@ -90,7 +90,7 @@ func TestTampering(t *testing.T) {
 		}
 		f.put(name, b)
 	}
-	for _, kind := range []string{"packs", "index", "snapshots", "removals"} {
+	for _, kind := range []string{"packs", "index", "snapshots", "tombstones"} {
 		if kinds[kind] == 0 {
 			t.Errorf("the repository has no objects in %s to tamper with", kind)
 		}
@@ -113,8 +113,8 @@ func (f *fixture) harmed(name, what string) {
 	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
 	named := slices.ContainsFunc(rep.Problems, func(p maintenance.Problem) bool { return p.Object == name })
 	taken := slices.ContainsFunc(rep.Rollbacks, func(s string) bool { return what == "gone" })
-	// If an index object is deleted, its chunks are unknown. If a removal is deleted, nobody notices.
-	unknown := what == "gone" && (folderOf(name) == "index" && len(rep.Problems) > 0 || folderOf(name) == "removals")
+	// If an index object is deleted, its chunks are unknown. If a tombstone is deleted, nobody notices.
+	unknown := what == "gone" && (folderOf(name) == "index" && len(rep.Problems) > 0 || folderOf(name) == "tombstones")
 	if err != nil || !named && !taken && !unknown {
 		f.tb.Errorf("%s %s: check found %+v %v, %v", name, what, rep.Problems, rep.Rollbacks, err)
 	}

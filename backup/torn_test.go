@@ -46,7 +46,7 @@ func skipUnchanged(o *BackupOptions) { o.SkipUnchanged = true }
 // A NAS that loses power may tear objects that it has confirmed. The next backup must store their data again, also if
 // no file has changed.
 func TestTornObjects(t *testing.T) {
-	for _, prefix := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.RemovalDir, ""} {
+	for _, prefix := range []string{store.PackDir, store.IndexDir, store.SnapshotDir, store.TombstoneDir, ""} {
 		for _, part := range []float64{0, 0.5} {
 			t.Run(fmt.Sprint(prefix, part), func(t *testing.T) {
 				f := newFixture(t)
@@ -89,8 +89,8 @@ func TestInterruptedWrites(t *testing.T) {
 		{during: store.PackDir},
 		{during: store.IndexDir},
 		{during: store.SnapshotDir},
-		{during: store.RemovalDir},
-		{during: store.RemovalDir, leaves: "a part"},
+		{during: store.TombstoneDir},
+		{during: store.TombstoneDir, leaves: "a part"},
 	} {
 		dir := stick.during
 		stick.Bucket = f.bucket
@@ -98,7 +98,7 @@ func TestInterruptedWrites(t *testing.T) {
 		f.conf.Bucket = stick
 		f.reopen()
 		_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
-		if dir == store.RemovalDir {
+		if dir == store.TombstoneDir {
 			err = f.repo.Remove(t.Context(), []pack.Name{pack.NewName(nil)}, nil)
 		}
 		if !errors.Is(err, upstream.ErrUnavailable) {

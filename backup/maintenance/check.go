@@ -118,7 +118,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	defer report.Every(o.Progress, x.progress)()
 	defer m.st.DropSegments()
 	ctx = retry.Long(ctx)
-	before, _ := m.cat.ReadRemovals(ctx) // run reads them again, and returns the error
+	before, _ := m.cat.ReadTombstones(ctx) // run reads them again, and returns the error
 	for range 5 {
 		c := m.newChecker(x)
 		rep, err = c.run(ctx)
@@ -133,12 +133,12 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 			break
 		}
 
-		after, rerr := m.cat.ReadRemovals(ctx)
-		if rerr != nil && !errors.Is(rerr, snapshot.ErrBadRemoval) { // an unplugged disk is not damaged
+		after, rerr := m.cat.ReadTombstones(ctx)
+		if rerr != nil && !errors.Is(rerr, snapshot.ErrBadTombstone) { // an unplugged disk is not damaged
 			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", rerr)
 		}
-		// Try again if a prune has written a removal or deleted an index object meanwhile.
-		if !slices.ContainsFunc(after, func(x *snapshot.Removal) bool { return !slices.Contains(before, x) }) && !errors.Is(err, store.ErrNotExist) {
+		// Try again if a prune has written a tombstone or deleted an index object meanwhile.
+		if !slices.ContainsFunc(after, func(x *snapshot.Tombstone) bool { return !slices.Contains(before, x) }) && !errors.Is(err, store.ErrNotExist) {
 			break
 		}
 		before = after
@@ -192,10 +192,10 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	return rep, ctx.Err()
 }
 
-// badDocuments reads all removals and snapshots from the storage, not from the cache. It calls fn for those that do not
+// badDocuments reads all tombstones and snapshots from the storage, not from the cache. It calls fn for those that do not
 // open.
 func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pack.Name, err error) error) error {
-	for _, dir := range []string{store.RemovalDir, store.SnapshotDir} {
+	for _, dir := range []string{store.TombstoneDir, store.SnapshotDir} {
 		names, err := m.st.ListNames(ctx, dir)
 		if err != nil {
 			return err

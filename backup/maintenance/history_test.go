@@ -129,7 +129,7 @@ func TestDeletedByOthers(t *testing.T) {
 	owner.Accept()
 	reports(0)
 
-	before := s.bucket.State() // a backup is deleted without a removal, and comes back
+	before := s.bucket.State() // a backup is deleted without a tombstone, and comes back
 	must(t, s.bucket.Delete(t.Context(), store.SnapshotDir+last.ID))
 	reports(1)
 	s.bucket.Restore(before)

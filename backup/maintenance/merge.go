@@ -9,7 +9,7 @@ import (
 )
 
 // merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
-// is stuck, it then merges small removals, and small or outdated index objects. A later pass deletes the originals.
+// is stuck, it then merges small tombstones, and small or outdated index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
 	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
 		n, _ := p.table.Number(rec.Name)
@@ -18,26 +18,26 @@ func (p *pruner) merge(ctx context.Context) error {
 	if _, err := p.describe(ctx, needed); err != nil || p.stuck {
 		return err
 	}
-	if err := p.mergeRemovals(ctx); err != nil {
+	if err := p.mergeTombstones(ctx); err != nil {
 		return err
 	}
 	return p.mergeIndexes(ctx)
 }
 
-// Removals with fewer names than smallRemoval are merged. Larger ones stay, because each merge would write the names of
+// Tombstones with fewer names than smallTombstone are merged. Larger ones stay, because each merge would write the names of
 // many years again.
-const smallRemoval = 1 << 16
+const smallTombstone = 1 << 16
 
-func (p *pruner) mergeRemovals(ctx context.Context) error {
+func (p *pruner) mergeTombstones(ctx context.Context) error {
 	replaced := make(map[pack.Name]bool)
-	for _, x := range p.removals {
+	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {
 			replaced[n] = true
 		}
 	}
 	var names, merged []pack.Name
-	for _, x := range p.removals {
-		if !replaced[x.Name] && len(x.Names) < smallRemoval {
+	for _, x := range p.tombstones {
+		if !replaced[x.Name] && len(x.Names) < smallTombstone {
 			names, merged = append(names, x.Names...), append(merged, x.Name)
 		}
 	}
@@ -47,7 +47,7 @@ func (p *pruner) mergeRemovals(ctx context.Context) error {
 	return p.m.cat.Remove(ctx, names, merged)
 }
 
-// isDeleted reports whether a removal names a pack, and the pack does not exist any more.
+// isDeleted reports whether a tombstone names a pack, and the pack does not exist any more.
 func (p *pruner) isDeleted(name pack.Name) bool {
 	_, exists := p.packs[name]
 	return !exists && p.m.st.Removed(name)

@@ -90,19 +90,19 @@ type pruner struct {
 	*survey
 	wait  time.Duration
 	clock func() time.Time
-	now   time.Time // when the removals had been read
-	many  int       // merge small packs, index objects or removals only if there are this many
+	now   time.Time // when the tombstones had been read
+	many  int       // merge small packs, index objects or tombstones only if there are this many
 	rep   *PruneReport
 
-	removals map[pack.Name]*snapshot.Removal // removals that this pass read first
-	due      []pack.Name                     // packs and snapshots that this pass may delete, sorted
-	snaps    *snapshot.Listing
-	used     slots              // the best place of each needed chunk
-	needed   []usage            // by number of the pack
-	stuck    bool               // a needed chunk is lost, or could not be copied
-	held     map[pack.Name]bool // packs that contain such a chunk
-	copied   int64              // bytes
-	full     error              // not nil: there was no space to copy or merge something
+	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
+	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
+	snaps      *snapshot.Listing
+	used       slots              // the best place of each needed chunk
+	needed     []usage            // by number of the pack
+	stuck      bool               // a needed chunk is lost, or could not be copied
+	held       map[pack.Name]bool // packs that contain such a chunk
+	copied     int64              // bytes
+	full       error              // not nil: there was no space to copy or merge something
 }
 
 // usage says how much of a pack is needed.
@@ -131,7 +131,7 @@ func (p *pruner) mendTorn(ctx context.Context) error {
 
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readRemovals, p.readSnapshots, p.readIndex, p.mendTorn, p.use, p.rescue, p.delete} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.mendTorn, p.use, p.rescue, p.delete} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -148,19 +148,19 @@ func (p *pruner) close() {
 	p.rep.Problems = p.report(p.rep.Problems)
 }
 
-// readRemovals reads the removals that this pass may carry out.
-func (p *pruner) readRemovals(ctx context.Context) error {
-	all, err := p.m.cat.ReadRemovals(ctx)
+// readTombstones reads the tombstones that this pass may carry out.
+func (p *pruner) readTombstones(ctx context.Context) error {
+	all, err := p.m.cat.ReadTombstones(ctx)
 	if err != nil {
 		return err
 	}
-	// Read the clock after the removals. Otherwise, if the machine slept in between, a new removal would seem to come
-	// from the future, and count as old. Read the clock before the snapshots, so that a removal counts as old only if
+	// Read the clock after the tombstones. Otherwise, if the machine slept in between, a new tombstone would seem to come
+	// from the future, and count as old. Read the clock before the snapshots, so that a tombstone counts as old only if
 	// it was old when the snapshots were listed.
 	p.now = p.clock()
-	p.removals = make(map[pack.Name]*snapshot.Removal, len(all))
+	p.tombstones = make(map[pack.Name]*snapshot.Tombstone, len(all))
 	for _, x := range all {
-		p.removals[x.Name] = x
+		p.tombstones[x.Name] = x
 		if p.old(x.Written) {
 			p.due = append(p.due, x.Names...)
 		}
@@ -169,8 +169,8 @@ func (p *pruner) readRemovals(ctx context.Context) error {
 	return nil
 }
 
-// readSnapshots reads all removals again, and then the snapshots. The first list may lack a removal that was written
-// during the listing, although it contains a newer removal. The second list contains both.
+// readSnapshots reads all tombstones again, and then the snapshots. The first list may lack a tombstone that was written
+// during the listing, although it contains a newer tombstone. The second list contains both.
 func (p *pruner) readSnapshots(ctx context.Context) (err error) {
 	if p.snaps, err = p.m.cat.Listing(ctx); err != nil {
 		return err
@@ -186,8 +186,8 @@ func (p *pruner) readIndex(ctx context.Context) error {
 	return p.readFooters(ctx)
 }
 
-// old reports whether the waiting period of a removal is over. A time in the future comes from a wrong clock. It counts
-// as old, because the removal could otherwise wait for years. Without a waiting period, the clock does not matter.
+// old reports whether the waiting period of a tombstone is over. A time in the future comes from a wrong clock. It counts
+// as old, because the tombstone could otherwise wait for years. Without a waiting period, the clock does not matter.
 func (p *pruner) old(t time.Time) bool {
 	age := p.now.Sub(t)
 	return p.wait == 0 || age >= p.wait || age < -time.Hour
@@ -260,9 +260,9 @@ func (p *pruner) rescue(ctx context.Context) error {
 	return p.copy(ctx, removed)
 }
 
-// delete deletes the packs and snapshots whose removals are old enough. Then it deletes removals and index objects that
+// delete deletes the packs and snapshots whose tombstones are old enough. Then it deletes tombstones and index objects that
 // were merged into newer ones. While a needed chunk is not in a valid pack, it deletes nothing that may contain the
-// chunk, and no removal, because a running backup must learn of the loss.
+// chunk, and no tombstone, because a running backup must learn of the loss.
 func (p *pruner) delete(ctx context.Context) error {
 	var names []string
 	for n, i := range p.packs {
@@ -284,13 +284,13 @@ func (p *pruner) delete(ctx context.Context) error {
 	return upstream.DeleteAll(ctx, p.m.st.Bucket(), names)
 }
 
-// merged returns the removals and index objects that were merged into newer ones, if the newer ones are old enough.
+// merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
 func (p *pruner) merged() (names []string) {
-	for _, x := range p.removals {
+	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {
-			if p.removals[n] != nil && p.old(x.Written) {
-				names = append(names, store.RemovalDir+n.String())
-				delete(p.removals, n)
+			if p.tombstones[n] != nil && p.old(x.Written) {
+				names = append(names, store.TombstoneDir+n.String())
+				delete(p.tombstones, n)
 			}
 		}
 	}
@@ -307,7 +307,7 @@ func (p *pruner) merged() (names []string) {
 	return names
 }
 
-// replace copies the needed chunks of packs that waste space, and then writes a removal that names these packs. It also
+// replace copies the needed chunks of packs that waste space, and then writes a tombstone that names these packs. It also
 // removes old checkpoints. A later pass deletes these packs and checkpoints.
 func (p *pruner) replace(ctx context.Context) error {
 	chosen := p.choose()
@@ -365,11 +365,11 @@ func (p *pruner) choose() map[pack.Name]bool {
 	return chosen
 }
 
-// dropRemoval deletes a removal that no machine can read. The packs that it names then count as valid again. So data
+// dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So data
 // may be lost if another prune is running, or is paused on a sleeping machine.
-func (m *Maintainer) dropRemoval(ctx context.Context, n pack.Name) error {
-	if err := m.st.Bucket().Delete(ctx, store.RemovalDir+n.String()); err != nil {
-		return fmt.Errorf("dropping a removal: %w", err)
+func (m *Maintainer) dropTombstone(ctx context.Context, n pack.Name) error {
+	if err := m.st.Bucket().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
+		return fmt.Errorf("dropping a tombstone: %w", err)
 	}
 	return nil
 }

@@ -15,14 +15,14 @@ import (
 const relockers = 8
 
 // Relock extends the locks of all objects except removed packs and snapshots, if the storage locks objects (see
-// [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Removals are locked as well:
+// [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as well:
 // without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {
 	l := m.st.Bucket().Locker()
 	if l == nil {
 		return nil
 	}
-	if err := m.cat.NoteRemovals(ctx); err != nil {
+	if err := m.cat.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	g, gctx := errgroup.WithContext(ctx)

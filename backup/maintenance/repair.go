@@ -20,7 +20,7 @@ type RepairOptions struct {
 	ReadData bool                // read all data; otherwise, only packs that are missing or have a wrong length are found
 	Part     Part                // with ReadData: the packs to read
 	Others   []*snapshot.Catalog // other targets of the same backup key, which may have copies of damaged data
-	GiveUp   bool                // delete unreadable snapshots and removals, and lost files in other snapshots; no prune may run meanwhile
+	GiveUp   bool                // delete unreadable snapshots and tombstones, and lost files in other snapshots; no prune may run meanwhile
 	Progress func(report.Progress)
 }
 
@@ -30,7 +30,7 @@ type RepairReport struct {
 	Packs   int                  `json:"packs"`   // packs that were missing in the index, and were added from their footers
 	Lost    []Problem            `json:"lost"`    // unreadable objects of which no copy was found
 	Again   []string             `json:"again"`   // damaged or missing packs, which were removed
-	Cached  []string             `json:"cached"`  // damaged snapshots and removals that were replaced from the cache
+	Cached  []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
 	Healed  int                  `json:"healed"`  // chunks of damaged packs that were found elsewhere
 	Chunks  int                  `json:"chunks"`  // lost chunks; the next backup stores those that its source still has
 	GivenUp []*snapshot.Snapshot `json:"givenUp"` // copies of snapshots, without the lost files
@@ -49,9 +49,9 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	return rep, nil
 }
 
-// repairDocuments replaces damaged removals and snapshots by the copies in the cache.
+// repairDocuments replaces damaged tombstones and snapshots by the copies in the cache.
 func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	if err := m.cat.NoteRemovals(ctx); err != nil {
+	if err := m.cat.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	return m.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
@@ -66,8 +66,8 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrBroken):
 			rep.Lost = append(rep.Lost, Problem{Object: name, Err: err.Error()})
 			return nil
-		case dir == store.RemovalDir:
-			return m.dropRemoval(ctx, n)
+		case dir == store.TombstoneDir:
+			return m.dropTombstone(ctx, n)
 		}
 		return m.cat.Drop(ctx, &snapshot.Snapshot{Name: n}) // a prune stops at an unreadable snapshot
 	})
@@ -78,7 +78,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
 	c := m.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData, Part: o.Part}, started: time.Now()})
 	defer report.Every(o.Progress, c.progress)()
-	if err := m.cat.NoteRemovals(ctx); err != nil {
+	if err := m.cat.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{c.take, c.readFooters, c.readPacks} {

@@ -16,25 +16,25 @@ import (
 // A schedule returns whether the data is still there.
 func TestRules(t *testing.T) {
 	for name, schedule := range map[string]func(s *scene, rule bool) bool{
-		"a writer looks after it has written the snapshot":             lookAfterwards,
-		"a writer looks whether its own snapshot was removed":          lookForOwnRemoval,
-		"a writer requests its snapshot by name":                       readBack,
-		"a writer lists the index again":                               listIndexAgain,
-		"a prune reads removals before snapshots":                      removalsFirst,
-		"a prune does not delete what it names":                        twoPasses,
-		"a prune copies what removed packs have":                       copyBeforeDelete,
-		"a prune keeps packs that it could not copy":                   keepStuck,
-		"a prune keeps removals while a chunk is lost":                 keepRemovals,
-		"a prune reads removals again after those that it carries out": readTwice,
-		"a prune ends if a snapshot is damaged":                        damagedSnapshot,
-		"a prune ends if a snapshot is missing":                        missingSnapshot,
-		"a prune counts only packs of this target":                     otherTarget,
-		"a removal is never revoked":                                   neverRevoked,
-		"a removal outlives its packs":                                 outlives,
-		"a removal that does not open is not dropped":                  dropped,
-		"a removal waits a day where lists are late":                   lateLists,
-		"a new version is confirmed before the old one goes":           versions,
-		"retention keeps what this machine did not write":              strangers,
+		"a writer looks after it has written the snapshot":               lookAfterwards,
+		"a writer looks whether its own snapshot was removed":            lookForOwnTombstone,
+		"a writer requests its snapshot by name":                         readBack,
+		"a writer lists the index again":                                 listIndexAgain,
+		"a prune reads tombstones before snapshots":                      tombstonesFirst,
+		"a prune does not delete what it names":                          twoPasses,
+		"a prune copies what removed packs have":                         copyBeforeDelete,
+		"a prune keeps packs that it could not copy":                     keepStuck,
+		"a prune keeps tombstones while a chunk is lost":                 keepTombstones,
+		"a prune reads tombstones again after those that it carries out": readTwice,
+		"a prune ends if a snapshot is damaged":                          damagedSnapshot,
+		"a prune ends if a snapshot is missing":                          missingSnapshot,
+		"a prune counts only packs of this target":                       otherTarget,
+		"a tombstone is never revoked":                                   neverRevoked,
+		"a tombstone outlives its packs":                                 outlives,
+		"a tombstone that does not open is not dropped":                  dropped,
+		"a tombstone waits a day where lists are late":                   lateLists,
+		"a new version is confirmed before the old one goes":             versions,
+		"retention keeps what this machine did not write":                strangers,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if !schedule(newScene(t), true) {
@@ -68,7 +68,7 @@ func lookAfterwards(s *scene, rule bool) bool {
 }
 
 // Another machine forgets the snapshot before its writer reports it as saved.
-func lookForOwnRemoval(s *scene, rule bool) bool {
+func lookForOwnTombstone(s *scene, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	remove := func() {
 		all, err := x.Snapshots(s.t.Context())
@@ -77,7 +77,7 @@ func lookForOwnRemoval(s *scene, rule bool) bool {
 		must(s.t, err)
 	}
 	if rule {
-		w.before("list removals/", func() { w.before("list removals/", remove) }) // the second is from look
+		w.before("list tombstones/", func() { w.before("list tombstones/", remove) }) // the second is from look
 		return s.intact(w.save(1))
 	}
 	p := w.begin()
@@ -128,7 +128,7 @@ func overtaken(s *scene) *snapshot.Snapshot {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
-	x.before("put removals/", func() { saved = w.save(1) })
+	x.before("put tombstones/", func() { saved = w.save(1) })
 	x.prunes()
 	return saved
 }
@@ -139,14 +139,14 @@ func copyBeforeDelete(s *scene, rule bool) bool {
 		y.prunes()
 		return s.intact(saved)
 	}
-	y.steps(y.pass(), (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).delete)
+	y.steps(y.pass(), (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).delete)
 	return s.intact(saved)
 }
 
 func keepStuck(s *scene, rule bool) bool {
 	saved, y := overtaken(s), s.machine()
 	p := y.pass()
-	y.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
 	y.port.broken = make(map[string]bool) // for a while, packs cannot be read
 	for n := range s.packs() {
 		y.port.broken[store.PackName(n)] = true
@@ -162,20 +162,20 @@ func keepStuck(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-// A prune deletes a pack just before a backup reads the removal that names it. Another prune finds the chunk nowhere.
-// If it deleted the removal, the backup would never learn of the loss.
-func keepRemovals(s *scene, rule bool) bool {
+// A prune deletes a pack just before a backup reads the tombstone that names it. Another prune finds the chunk nowhere.
+// If it deleted the tombstone, the backup would never learn of the loss.
+func keepTombstones(s *scene, rule bool) bool {
 	w, x, y, z := s.machine(), s.machine(), s.machine(), s.machine()
 	s.machine().orphan(1)
 	b := w.begin()
 	x.prunes() // names the pack
 	snap := w.store(1, 2)
 	early, late := y.pass(), z.pass()
-	y.steps(early, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
-	w.before("get "+store.RemovalDir, func() {
+	y.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	w.before("get "+store.TombstoneDir, func() {
 		early.many = 1
-		y.steps(early, (*pruner).delete, (*pruner).mergeRemovals)
-		z.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		y.steps(early, (*pruner).delete, (*pruner).mergeTombstones)
+		z.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
 		late.stuck = late.stuck && rule
 		z.steps(late, (*pruner).delete)
 	})
@@ -183,13 +183,13 @@ func keepRemovals(s *scene, rule bool) bool {
 }
 
 // A backup relies on an old pack. Two prunes have listed the snapshots before the backup writes its own snapshot. One
-// prune names the pack in a removal, and the other prune reads this removal.
-func removalsFirst(s *scene, rule bool) bool {
+// prune names the pack in a tombstone, and the other prune reads this tombstone.
+func tombstonesFirst(s *scene, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
 	others := func() {
-		x.before("put removals/", func() { saved = w.save(1) })
+		x.before("put tombstones/", func() { saved = w.save(1) })
 		x.prunes()
 	}
 	if rule {
@@ -200,7 +200,7 @@ func removalsFirst(s *scene, rule bool) bool {
 	p := y.pass()
 	y.steps(p, (*pruner).readSnapshots)
 	others()
-	y.steps(p, (*pruner).readRemovals, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	y.steps(p, (*pruner).readTombstones, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)
 }
 
@@ -208,9 +208,9 @@ func twoPasses(s *scene, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
-	x.before("put removals/", func() { saved = w.save(1) })
+	x.before("put tombstones/", func() { saved = w.save(1) })
 	p := x.pass()
-	x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).replace)
+	x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).replace)
 	if !rule {
 		for n := range p.packs {
 			if x.Store.Removed(n) {
@@ -223,8 +223,8 @@ func twoPasses(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-// Two packs contain the same chunk. While a prune lists the removals, an old removal names the first pack, and a new
-// removal names the second. The list contains only the new removal. A concurrent prune sees only the old removal.
+// Two packs contain the same chunk. While a prune lists the tombstones, an old tombstone names the first pack, and a new
+// tombstone names the second. The list contains only the new tombstone. A concurrent prune sees only the old tombstone.
 func readTwice(s *scene, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	a := w.orphan(1)
@@ -235,18 +235,18 @@ func readTwice(s *scene, rule bool) bool {
 	interrupt := func() {
 		s.named(0x00, a)
 		early = x.pass()
-		x.steps(early, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		x.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
 		s.named(0xff, b)
 	}
 	late := y.pass()
-	y.before("listed removals/", interrupt)
+	y.before("listed tombstones/", interrupt)
 	if rule {
-		y.steps(late, (*pruner).readRemovals, (*pruner).readSnapshots)
+		y.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots)
 	} else {
 		y.port.do = nil
 		y.steps(late, (*pruner).readSnapshots)
-		y.before("listed removals/", interrupt)
-		y.steps(late, (*pruner).readRemovals)
+		y.before("listed tombstones/", interrupt)
+		y.steps(late, (*pruner).readTombstones)
 	}
 	y.steps(late, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
 	x.steps(early, (*pruner).delete)
@@ -265,16 +265,16 @@ func (m *machine) copyOf(seed int, first pack.Name) pack.Name {
 	return m.orphan(seed)
 }
 
-// named writes a removal of the given packs. The own name of the removal begins with a byte close to near. So a test
+// named writes a tombstone of the given packs. The own name of the tombstone begins with a byte close to near. So a test
 // can choose its place in a list, which is ordered by name.
 func (s *scene) named(near byte, names ...pack.Name) {
 	s.t.Helper()
 	r := s.machine()
-	x := snapshot.Removal{Names: names}
+	x := snapshot.Tombstone{Names: names}
 	for {
-		n, sealed := r.Store.SealDoc(store.RemovalDir, x.Encode())
+		n, sealed := r.Store.SealDoc(store.TombstoneDir, x.Encode())
 		if d := int(n[0]) - int(near); d < 40 && d > -40 {
-			must(s.t, r.Store.PutSealed(s.t.Context(), store.RemovalDir+n.String(), sealed))
+			must(s.t, r.Store.PutSealed(s.t.Context(), store.TombstoneDir+n.String(), sealed))
 			return
 		}
 	}
@@ -286,7 +286,7 @@ func damagedSnapshot(s *scene, rule bool) bool {
 	x.port.broken = map[string]bool{store.SnapshotDir + saved.ID: true}
 	for range 2 {
 		p := x.pass()
-		x.steps(p, (*pruner).readRemovals)
+		x.steps(p, (*pruner).readTombstones)
 		err := p.readSnapshots(s.t.Context())
 		if !errors.Is(err, snapshot.ErrBadSnapshot) {
 			s.t.Fatal(err)
@@ -321,7 +321,7 @@ func missingSnapshot(s *scene, rule bool) bool {
 func otherTarget(s *scene, rule bool) bool {
 	saved, y := overtaken(s), s.machine()
 	p := y.pass()
-	y.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex)
+	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex)
 	if !rule {
 		other := &scene{t: s.t, bucket: testbucket.New(), keys: s.keys}
 		m := other.machine()
@@ -336,27 +336,27 @@ func otherTarget(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-// A prune reads a removal and pauses. Then the removal is deleted, and a backup relies on the pack that it named.
+// A prune reads a tombstone and pauses. Then the tombstone is deleted, and a backup relies on the pack that it named.
 func neverRevoked(s *scene, rule bool) bool {
 	w, x, z := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	x.prunes() // names the pack
 	p := z.pass()
-	z.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
 	if !rule {
-		s.deleteRemovals()
+		s.deleteTombstones()
 	}
 	saved := s.machine().save(1)
 	z.steps(p, (*pruner).delete)
 	return s.intact(saved)
 }
 
-func (s *scene) deleteRemovals() {
+func (s *scene) deleteTombstones() {
 	m := s.machine()
-	found, err := m.Store.ListNames(s.t.Context(), store.RemovalDir)
+	found, err := m.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
 	for _, n := range found {
-		must(s.t, s.bucket.Delete(s.t.Context(), store.RemovalDir+n.String()))
+		must(s.t, s.bucket.Delete(s.t.Context(), store.TombstoneDir+n.String()))
 	}
 }
 
@@ -371,7 +371,7 @@ func outlives(s *scene, rule bool) bool {
 		s.t.Fatal("the pack was not deleted")
 	}
 	if !rule {
-		s.deleteRemovals()
+		s.deleteTombstones()
 	}
 	return s.intact(service.save(1))
 }
@@ -381,11 +381,11 @@ func dropped(s *scene, rule bool) bool {
 	w.orphan(1)
 	x.prunes()
 	p := z.pass()
-	z.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
-	found, err := x.Store.ListNames(s.t.Context(), store.RemovalDir)
+	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	found, err := x.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
-	for _, n := range found { // damage each removal; no machine has it in its cache
-		s.bucket.Objects[store.RemovalDir+n.String()][100] ^= 1
+	for _, n := range found { // damage each tombstone; no machine has it in its cache
+		s.bucket.Objects[store.TombstoneDir+n.String()][100] ^= 1
 	}
 	rep, err := s.machine().Repair(s.t.Context(), RepairOptions{GiveUp: !rule})
 	if err != nil || rule != (len(rep.Lost) > 0) {
@@ -413,7 +413,7 @@ func lateLists(s *scene, rule bool) bool {
 		wait = snapshot.Waiting
 	}
 	p := y.newPass(wait, &PruneReport{})
-	y.steps(p, (*pruner).readRemovals)
+	y.steps(p, (*pruner).readTombstones)
 	y.port.stale = old // a late list, which does not contain the snapshot yet
 	y.steps(p, (*pruner).readSnapshots)
 	y.port.stale = nil
@@ -422,7 +422,7 @@ func lateLists(s *scene, rule bool) bool {
 }
 
 func overtakenBy(s *scene, w, x *machine) (saved *snapshot.Snapshot) {
-	x.before("put removals/", func() { saved = w.save(1) })
+	x.before("put tombstones/", func() { saved = w.save(1) })
 	x.prunes()
 	return saved
 }

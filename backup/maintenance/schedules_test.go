@@ -165,7 +165,7 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 			s.bucket.Objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
 			x := s.machine()
 			p := x.pass()
-			x.steps(p, (*pruner).readRemovals, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
 			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
 			must(t, x.Remove(t.Context(), []pack.Name{preferred}, nil))
 		default: // as after a killed backup

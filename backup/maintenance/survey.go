@@ -52,7 +52,7 @@ func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, er
 		problems: make(map[string]*Problem), damaged: make(map[pack.Name]bool)}
 }
 
-// take builds the table. The caller has read the removals. take lists index objects before packs, because a backup
+// take builds the table. The caller has read the tombstones. take lists index objects before packs, because a backup
 // writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
 // deleted.
 func (v *survey) take(ctx context.Context) error {

@@ -42,7 +42,7 @@ type world struct {
 	objects  []*worldObject // also deleted ones, for late lists
 	late     []func()       // requests that timed out, but take effect later
 	step     int
-	named    map[pack.Name]time.Time // when a removal first named it
+	named    map[pack.Name]time.Time // when a tombstone first named it
 	promises map[pack.Name]*promise  // snapshots that were reported as saved
 	trees    map[chunk.ID][]chunk.ID // what snapshots need, by root
 	files    []int                   // seeds of the files on the disk
@@ -57,7 +57,7 @@ type worldKind struct {
 	name     string
 	lag      time.Duration // maximum age of lists
 	wait     time.Duration // waiting period of prunes
-	merge    bool          // removals and index objects are merged whenever there are two
+	merge    bool          // tombstones and index objects are merged whenever there are two
 	careless bool          // prunes do not copy needed chunks. The test must then find lost data.
 }
 
@@ -78,7 +78,7 @@ type worldMachine struct {
 	w     *world
 	id    int
 	repo  *repo
-	asked time.Time // when it last began to read removals
+	asked time.Time // when it last began to read tombstones
 
 	turns   chan chan bool
 	waiting []chan bool   // requests that wait for their turn
@@ -161,12 +161,12 @@ func (w *world) put(name string, data []byte) {
 			panic(err)
 		}
 		rec.Each(func(_ int, _ uint32, c pack.Chunk) { o.chunks = append(o.chunks, c.ID) })
-	case strings.HasPrefix(name, store.RemovalDir):
+	case strings.HasPrefix(name, store.TombstoneDir):
 		payload, err := w.judge.Store.OpenDoc(name, data)
 		if err != nil {
 			panic(err)
 		}
-		x, err := snapshot.DecodeRemoval(n, payload)
+		x, err := snapshot.DecodeTombstone(n, payload)
 		if err != nil {
 			panic(err)
 		}
@@ -206,7 +206,7 @@ func (m *worldMachine) Head(ctx context.Context, name string) (upstream.Info, er
 
 // List returns one page of two objects with each request. Each page may be late.
 func (m *worldMachine) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	if prefix == store.RemovalDir {
+	if prefix == store.TombstoneDir {
 		m.w.mu.Lock()
 		m.asked = m.w.clock
 		m.w.mu.Unlock()
@@ -274,7 +274,7 @@ func (w *world) audit() {
 	}
 }
 
-// promise records that s was reported as saved. It does nothing if a removal that this machine may not have read names
+// promise records that s was reported as saved. It does nothing if a tombstone that this machine may not have read names
 // s, because the owner may have forgotten s.
 func (m *worldMachine) promise(s *snapshot.Snapshot) {
 	w := m.w
@@ -350,7 +350,7 @@ func (m *worldMachine) prune(ctx context.Context) {
 		return
 	}
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readRemovals, p.readSnapshots, p.readIndex, p.use, p.delete, p.replace} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.use, p.delete, p.replace} {
 		if step(ctx) != nil {
 			return
 		}

@@ -34,9 +34,9 @@ type Catalog struct {
 	Store *store.Store
 	*Memory
 
-	removals struct {
+	tombstones struct {
 		sync.Mutex
-		read map[pack.Name]*Removal
+		read map[pack.Name]*Tombstone
 	}
 }
 
@@ -71,9 +71,9 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel() // so that a snapshot outside the cache is not fetched
-	for _, n := range c.Store.KeptNames("removals") {
-		if b, err := c.Store.CachedDoc(ctx, store.RemovalDir, n); err == nil {
-			if x, err := DecodeRemoval(n, b); err == nil {
+	for _, n := range c.Store.KeptNames("tombstones") {
+		if b, err := c.Store.CachedDoc(ctx, store.TombstoneDir, n); err == nil {
+			if x, err := DecodeTombstone(n, b); err == nil {
 				c.Store.Remove(x.Names)
 			}
 		}
@@ -88,13 +88,13 @@ func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
 
 // Listing contains the snapshots of a target, by their state.
 type Listing struct {
-	Counted   []*Snapshot             // no removal names them
-	Removed   []pack.Name             // still there, but a removal names them
+	Counted   []*Snapshot             // no tombstone names them
+	Removed   []pack.Name             // still there, but a tombstone names them
 	Damaged   []BadObject             // snapshots that cannot be decrypted or parsed
 	Missing   []SeenObject            // snapshots that this machine has seen, and that are gone
 	stored    map[pack.Name]time.Time // when the storage received each listed snapshot
 	unread    []unread                // describes Damaged and Missing
-	unchecked error                   // not nil: a removal cannot be read, so it is unknown which snapshots count
+	unchecked error                   // not nil: a tombstone cannot be read, so it is unknown which snapshots count
 }
 
 // BadObject is an object that does not open, and why.
@@ -130,7 +130,7 @@ func also(err, second error) error {
 // Listing reads all snapshots, and finds those that this machine has seen and that are missing now.
 func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	l := &Listing{stored: make(map[pack.Name]time.Time)}
-	if _, l.unchecked = c.ReadRemovals(ctx); l.unchecked != nil && !errors.Is(l.unchecked, ErrBadRemoval) {
+	if _, l.unchecked = c.ReadTombstones(ctx); l.unchecked != nil && !errors.Is(l.unchecked, ErrBadTombstone) {
 		return nil, l.unchecked
 	}
 	var counting []pack.Name
@@ -235,7 +235,7 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 			return err
 		}
 	}
-	if err := c.NoteRemovals(ctx); err != nil {
+	if err := c.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	var names []pack.Name

@@ -35,7 +35,7 @@ func (p *Publisher) join(ctx context.Context) error {
 		if err := p.c.awaitChanges(ctx); err != nil {
 			return err
 		}
-		if err := p.c.NoteRemovals(ctx); err != nil {
+		if err := p.c.NoteTombstones(ctx); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	// ErrUnconfirmed means that a snapshot was stored, but a removal cannot be read. That removal may name data of the
+	// ErrUnconfirmed means that a snapshot was stored, but a tombstone cannot be read. That tombstone may name data of the
 	// snapshot, which would then be deleted. Another backup would have the same problem.
 	ErrUnconfirmed = errors.New("the backup is stored, but not confirmed")
 
@@ -47,7 +47,7 @@ type Publisher struct {
 	later      time.Duration // for the next snapshot; see [Snapshot.Order]
 }
 
-// Begin reads the removals, the snapshots and the index, and mends torn objects. It also calls
+// Begin reads the tombstones, the snapshots and the index, and mends torn objects. It also calls
 // [store.Store.ComparePacks].
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	p := &Publisher{c: c, drafts: -1} // a checkpoint may contain directories that the run has not read
@@ -75,7 +75,7 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	return p, p.join(ctx)
 }
 
-// readAll reads the removals first, because they decide which snapshots and packs count.
+// readAll reads the tombstones first, because they decide which snapshots and packs count.
 func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
 	c := p.c
 	l, err := c.Listing(ctx)
@@ -126,7 +126,7 @@ func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
 }
 
 // Publish writes s, and then checks that valid packs contain all its data. Afterwards, the data is safe: a prune first
-// names packs in a removal. Only a later prune deletes these packs, and that prune sees the snapshot. FORMAT.md
+// names packs in a tombstone. Only a later prune deletes these packs, and that prune sees the snapshot. FORMAT.md
 // contains the proof.
 func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 	if s.history == (pack.Name{}) {
@@ -138,7 +138,7 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 			return err
 		}
 		whole, missing, err := p.look(ctx, s)
-		if errors.Is(err, ErrBadRemoval) {
+		if errors.Is(err, ErrBadTombstone) {
 			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 		}
 		if err != nil && !errors.Is(err, ErrOvertaken) {
@@ -189,11 +189,11 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	return nil
 }
 
-// look reports whether the snapshot exists, no removal names it, and valid packs contain all its chunks. Otherwise, it
+// look reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks. Otherwise, it
 // also returns the missing chunks, if there are any.
 func (p *Publisher) look(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
 	c := p.c
-	if _, err := c.ReadRemovals(ctx); err != nil {
+	if _, err := c.ReadTombstones(ctx); err != nil {
 		return false, nil, err
 	}
 	if err := c.Store.Refresh(ctx); err != nil {

@@ -22,7 +22,7 @@ func (s nameSet) has(n pack.Name) bool {
 	return ok
 }
 
-// Remove notes the names in a removal. Packs with these names are not valid from now on.
+// Remove notes the names in a tombstone. Packs with these names are not valid from now on.
 func (s *Store) Remove(names []pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *Store) Find(rec *pack.Record) {
 	s.table.Add(rec, table.Lost)
 }
 
-// Removed reports whether a removal names this pack or snapshot.
+// Removed reports whether a tombstone names this pack or snapshot.
 func (s *Store) Removed(n pack.Name) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -16,7 +16,7 @@ import (
 )
 
 // A document is a small object that is read whole: an index object, a snapshot or a
-// removal. Before sealing it is
+// tombstone. Before sealing it is
 //
 //	0   1   version, 1
 //	1   1   compression of the payload: 0 none, 1 zstd
@@ -85,13 +85,13 @@ func (s *Store) PutDoc(ctx context.Context, dir string, payload []byte) (n pack.
 	return n, sealed, s.PutSealed(ctx, dir+n.String(), sealed)
 }
 
-// PutSealed writes a sealed document, unless a reader would refuse it. On a full disk, only a removal may use the
-// reserved space: a prune must write a removal before it can delete packs.
+// PutSealed writes a sealed document, unless a reader would refuse it. On a full disk, only a tombstone may use the
+// reserved space: a prune must write a tombstone before it can delete packs.
 func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error {
 	if _, err := s.OpenDoc(name, sealed); err != nil {
 		return fmt.Errorf("writing %d bytes that a reader would refuse: %v", len(sealed), err)
 	}
-	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, RemovalDir)}
+	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
 	done := s.noteWriting(name, sealed)
 	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)

@@ -33,7 +33,7 @@ func TestLargeDocuments(t *testing.T) {
 	if err != nil || records != len(x.Records) {
 		t.Errorf("%d records: %v", records, err)
 	}
-	if _, _, err := s.PutDoc(t.Context(), RemovalDir, make([]byte, pack.MaxPlain+1)); err == nil {
+	if _, _, err := s.PutDoc(t.Context(), TombstoneDir, make([]byte, pack.MaxPlain+1)); err == nil {
 		t.Error("a document was stored that no reader accepts")
 	}
 }

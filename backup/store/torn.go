@@ -88,7 +88,7 @@ func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
 }
 
 // MendForBackup is like [Store.MendTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
-// cached index object, because the backup would build on it. A removal only makes a writer store more.
+// cached index object, because the backup would build on it. A tombstone only makes a writer store more.
 func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
 	return s.mendTorn(ctx, func(object string, n pack.Name) bool {
 		if object != IndexDir+n.String() {

@@ -28,7 +28,7 @@ type State uint8
 
 const (
 	Valid   State = iota
-	Removed       // a removal names the pack, which may still exist
+	Removed       // a tombstone names the pack, which may still exist
 	Lost          // the pack is missing or damaged, or no index object describes it
 )
 

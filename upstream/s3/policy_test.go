@@ -82,8 +82,8 @@ func TestAppendOnlyPolicy(t *testing.T) {
 		t.Errorf("stored: %q", names)
 	}
 
-	if _, err := b.Put(t.Context(), "repo/removals/1", bytes.NewReader(data[:10]), 10, upstream.PutOptions{}); !denied(err) {
-		t.Errorf("a removal was started: %v", err)
+	if _, err := b.Put(t.Context(), "repo/tombstones/1", bytes.NewReader(data[:10]), 10, upstream.PutOptions{}); !denied(err) {
+		t.Errorf("a tombstone was started: %v", err)
 	}
 	if err := b.Delete(t.Context(), "repo/pack"); !denied(err) {
 		t.Errorf("an object was hidden: %v", err)

@@ -238,7 +238,7 @@ type pipe struct {
 	io.WriteCloser
 }
 
-// A removal can be written to a full disk, so that space can be freed. The test uses a real disk of 24
+// A tombstone can be written to a full disk, so that space can be freed. The test uses a real disk of 24
 // MiB.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
@@ -266,10 +266,10 @@ func TestFullDisk(t *testing.T) {
 	if !errors.Is(err, upstream.ErrFull) || stored < 5 {
 		t.Fatalf("after %d packs: got %v, want ErrFull", stored, err)
 	}
-	removal := buckettest.Bytes(3 << 20)
-	buckettest.Put(t, b, "removal", removal, upstream.PutOptions{Reserve: true})
-	if got, _ := buckettest.Get(t, b, "removal", 0, -1); !bytes.Equal(got, removal) {
-		t.Error("the removal is damaged")
+	tombstone := buckettest.Bytes(3 << 20)
+	buckettest.Put(t, b, "tombstone", tombstone, upstream.PutOptions{Reserve: true})
+	if got, _ := buckettest.Get(t, b, "tombstone", 0, -1); !bytes.Equal(got, tombstone) {
+		t.Error("the tombstone is damaged")
 	}
 	if err := errors.Join(b.Close(), cmd.Wait()); err != nil {
 		t.Error(err)
