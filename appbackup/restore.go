@@ -68,7 +68,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("continuing the history of the backups: %w", err)
 		}
 		if !lostFiles {
-			c.repo.Settle(chosen)
+			c.repo.MarkReconciled(chosen)
 		}
 		if err := c.takeOver(ctx); err != nil {
 			return err

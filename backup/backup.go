@@ -129,7 +129,7 @@ func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Repo
 	if err := r.NoteTombstones(ctx); err != nil { // so that Restore avoids packs that a prune will delete
 		r.Log.Warn("some packs may be about to be removed", zap.Error(err))
 	}
-	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, Place: s.Place(), Single: s.Single}, o)
+	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, Place: s.TopDir(), Single: s.Single}, o)
 	r.metrics.restored.Add(float64(rep.Bytes))
 	return rep, err
 }

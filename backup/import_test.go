@@ -117,8 +117,8 @@ func TestImportResticPaths(t *testing.T) {
 	}
 	for i, want := range []string{f.src + "/dir/file", f.src + "/single"} {
 		s := rep.Snapshots[i]
-		if all, err := f.repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.Place()+"/"+all[0].Name != want {
-			t.Errorf("%s contains %v, want only %s; %v", s.Place(), all, want, err)
+		if all, err := f.repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.TopDir()+"/"+all[0].Name != want {
+			t.Errorf("%s contains %v, want only %s; %v", s.TopDir(), all, want, err)
 		}
 	}
 }

@@ -132,7 +132,7 @@ func TestCommandNextToService(t *testing.T) {
 	})
 	listing, err := f.repo.Listing(t.Context())
 	must(t, err)
-	if err := listing.Problem(); err != nil {
+	if err := listing.Err(); err != nil {
 		t.Error(err)
 	}
 }

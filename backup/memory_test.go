@@ -22,7 +22,7 @@ func describePhotos(t *testing.T, st *store.Store) (samples []pack.Chunk) {
 		var x pack.Index
 		var c pack.Chunk
 		for range 500 {
-			rec := &pack.Record{Size: 24 << 20}
+			rec := &pack.Manifest{Size: 24 << 20}
 			random.Read(rec.Name[:])
 			for range 21 {
 				c.Len = 1 << 20

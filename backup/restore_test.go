@@ -238,7 +238,7 @@ func TestPlaceOfNamesake(t *testing.T) {
 	s, _ := f.backup()
 	s, err := withID(t.Context(), f.repo, s.ID)
 	must(t, err)
-	if at := s.Place(); at != f.src {
+	if at := s.TopDir(); at != f.src {
 		t.Errorf("%s was at %s", f.src, at)
 	}
 }

@@ -37,7 +37,7 @@ func describeMany(t *testing.T, st *store.Store, chunks int) {
 	for chunks > 0 {
 		var x pack.Index
 		for len(x.Records) < 90 && chunks > 0 {
-			rec := &pack.Record{Size: 24 << 20, Segments: make([]pack.Segment, 24)}
+			rec := &pack.Manifest{Size: 24 << 20, Segments: make([]pack.Segment, 24)}
 			random(rec.Name[:])
 			for i := range rec.Segments {
 				s := &rec.Segments[i]

@@ -49,7 +49,7 @@ func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader
 }
 
 func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*Snapshot, Report, error) {
-	r.Store.Doubt(o.Doubted)
+	r.Store.SuspectLoss(o.Doubted)
 	run, err := r.Begin(ctx)
 	if err != nil {
 		return nil, Report{}, err

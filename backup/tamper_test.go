@@ -111,7 +111,7 @@ func (f *fixture) harmed(name, what string) {
 		return
 	}
 	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
-	named := slices.ContainsFunc(rep.Problems, func(p maintenance.Problem) bool { return p.Object == name })
+	named := slices.ContainsFunc(rep.Problems, func(p maintenance.ObjectProblem) bool { return p.Object == name })
 	taken := slices.ContainsFunc(rep.Rollbacks, func(s string) bool { return what == "gone" })
 	// If an index object is deleted, its chunks are unknown. If a tombstone is deleted, nobody notices.
 	unknown := what == "gone" && (folderOf(name) == "index" && len(rep.Problems) > 0 || folderOf(name) == "tombstones")

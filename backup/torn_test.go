@@ -53,7 +53,7 @@ func TestTornObjects(t *testing.T) {
 				f.write("photo", random(1, 100<<10))
 				f.settle()
 				f.backup()
-				must(t, f.repo.Remove(t.Context(), []pack.Name{pack.NewName(nil)}, nil))
+				must(t, f.repo.WriteTombstone(t.Context(), []pack.Name{pack.NewName(nil)}, nil))
 
 				f.tear(prefix, part)
 				f.reopen()
@@ -99,7 +99,7 @@ func TestInterruptedWrites(t *testing.T) {
 		f.reopen()
 		_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 		if dir == store.TombstoneDir {
-			err = f.repo.Remove(t.Context(), []pack.Name{pack.NewName(nil)}, nil)
+			err = f.repo.WriteTombstone(t.Context(), []pack.Name{pack.NewName(nil)}, nil)
 		}
 		if !errors.Is(err, upstream.ErrUnavailable) {
 			t.Fatalf("%s: %v", dir, err)

@@ -97,7 +97,7 @@ func Keep(dir string, id chunk.ID, node []byte) {
 	if err != nil {
 		return
 	}
-	_, err = f.Write(append(recordHead(id, node), node...))
+	_, err = f.Write(append(entryHeader(id, node), node...))
 	info, serr := f.Stat()
 	if errors.Join(err, serr, f.Close()) != nil || info.Size() > mostKept { // readers find nothing after an incomplete record
 		os.Remove(path)

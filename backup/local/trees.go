@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	treeRecord = 32 + 4 // a cache is a sequence of records: id 32, length 4 (little-endian), node
-	unfinished = ".new" // suffix of a cache that is being written
+	entryHeaderSize = 32 + 4 // a cache is a sequence of records: id 32, length 4 (little-endian), node
+	unfinished      = ".new" // suffix of a cache that is being written
 )
 
-func recordHead(id chunk.ID, node []byte) []byte {
+func entryHeader(id chunk.ID, node []byte) []byte {
 	return binary.LittleEndian.AppendUint32(id[:], uint32(len(node)))
 }
 
@@ -28,12 +28,12 @@ func recordHead(id chunk.ID, node []byte) []byte {
 type Trees struct {
 	f   *os.File // nil if there is no cache
 	end int64    // of the records in at
-	at  map[chunk.ID]place
+	at  map[chunk.ID]extent
 	sum func([]byte) chunk.ID
 }
 
-// place is where a record is in the file.
-type place struct {
+// extent is where a record is in the file.
+type extent struct {
 	off int64
 	n   uint32 // bytes of the node
 }
@@ -41,7 +41,7 @@ type place struct {
 // OpenTrees opens the cache at path. If it is missing or damaged, the result is empty. sum computes
 // the id of a node.
 func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
-	p := &Trees{sum: sum, at: make(map[chunk.ID]place)}
+	p := &Trees{sum: sum, at: make(map[chunk.ID]extent)}
 	p.f, _ = os.OpenInRoot(filepath.Split(path)) // after os.Open, Windows would not let Commit rename the file
 	p.grow(path)
 	return p
@@ -56,19 +56,19 @@ func (p *Trees) grow(path string) bool {
 	}
 	var buffer [4 << 10]byte // small, because most of the file is skipped
 	var b []byte             // the file from p.end on
-	for p.end+treeRecord <= open.Size() {
-		if len(b) < treeRecord {
+	for p.end+entryHeaderSize <= open.Size() {
+		if len(b) < entryHeaderSize {
 			n, _ := p.f.ReadAt(buffer[:], p.end)
-			if b = buffer[:n]; n < treeRecord {
+			if b = buffer[:n]; n < entryHeaderSize {
 				break
 			}
 		}
 		n := binary.LittleEndian.Uint32(b[32:])
-		length := treeRecord + int64(n)
+		length := entryHeaderSize + int64(n)
 		if p.end+length > open.Size() {
 			break
 		}
-		p.at[chunk.ID(b)] = place{p.end, n}
+		p.at[chunk.ID(b)] = extent{p.end, n}
 		p.end, b = p.end+length, b[min(length, int64(len(b))):]
 	}
 	return true
@@ -81,7 +81,7 @@ func (p *Trees) Node(id chunk.ID) []byte {
 		return nil
 	}
 	data := make([]byte, at.n)
-	if _, err := p.f.ReadAt(data, at.off+treeRecord); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
+	if _, err := p.f.ReadAt(data, at.off+entryHeaderSize); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
 		return nil
 	}
 	return data
@@ -101,14 +101,14 @@ type TreeWriter struct {
 	path string
 	f    *os.File
 	w    *bufio.Writer
-	seen map[chunk.ID]place
+	seen map[chunk.ID]extent
 	end  int64 // number of bytes that were added
 	err  error
 }
 
 // NewTreeWriter begins a cache at path. With an empty path, it keeps nothing.
 func NewTreeWriter(path string) *TreeWriter {
-	t := &TreeWriter{path: path, seen: make(map[chunk.ID]place)}
+	t := &TreeWriter{path: path, seen: make(map[chunk.ID]extent)}
 	if path == "" {
 		return t
 	}
@@ -129,9 +129,9 @@ func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	if _, ok := t.seen[id]; ok {
 		return
 	}
-	t.seen[id] = place{t.end, uint32(len(node))}
-	t.end += treeRecord + int64(len(node))
-	t.w.Write(recordHead(id, node))
+	t.seen[id] = extent{t.end, uint32(len(node))}
+	t.end += entryHeaderSize + int64(len(node))
+	t.w.Write(entryHeader(id, node))
 	t.w.Write(node)
 }
 

@@ -88,7 +88,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 
 // seen returns the order of the last backup of an earlier history whose files this machine has had, or has missed.
 func (j *Judgment) seen() time.Time {
-	seen := j.w.repo.Settled(j.now.Source)
+	seen := j.w.repo.Reconciled(j.now.Source)
 	for _, b := range j.known {
 		if j.foreign(b) && !j.inherited(b) && b.Order().After(seen) {
 			seen = b.Order()
@@ -316,7 +316,7 @@ func (j *Judgment) count(ctx context.Context) {
 		Loss:        j.record.Loss,
 		Now:         j.now,
 		Elsewhere:   j.neighbors(all),
-		Problem:     j.w.run.Problem,
+		Problem:     j.w.run.ListErr,
 		LeftOut:     j.w.o.LeftOut,
 		MountsMayGo: j.w.o.MountsMayGo,
 	}
@@ -381,7 +381,7 @@ func (j *Judgment) Commit(published bool) {
 		j.w.repo.Log.Warn("small losses are added up only until this process ends", zap.Error(err))
 	}
 	for _, inherited := range j.settled {
-		j.w.repo.Settle(inherited)
+		j.w.repo.MarkReconciled(inherited)
 	}
 }
 

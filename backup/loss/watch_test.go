@@ -343,7 +343,7 @@ func TestLaterBackupOfEarlierMachine(t *testing.T) {
 
 	_, err := m.repos[0].Restore(t.Context(), january, backup.RestoreOptions{To: m.path("files")})
 	m.check(err)
-	m.repos[0].Settle(january)
+	m.repos[0].MarkReconciled(january)
 	m.remove("files/notes")
 	m.hasLoss(m.backUp(), 0)
 	m.hasLoss(m.backUpTo(june), 2)

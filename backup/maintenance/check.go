@@ -60,13 +60,13 @@ func (p Part) selects(n pack.Name) bool { return p.Selects(binary.BigEndian.Uint
 
 // CheckReport is the result of a check.
 type CheckReport struct {
-	Snapshots int       `json:"snapshots"`
-	Packs     int       `json:"packs"`
-	Chunks    int       `json:"chunks"`
-	Bytes     int64     `json:"bytes"`     // bytes read from the target
-	Unused    int       `json:"unused"`    // packs that no index object describes, for example of killed runs
-	Problems  []Problem `json:"problems"`  //
-	Rollbacks []string  `json:"rollbacks"` // snapshots that this machine has seen and that are missing
+	Snapshots int             `json:"snapshots"`
+	Packs     int             `json:"packs"`
+	Chunks    int             `json:"chunks"`
+	Bytes     int64           `json:"bytes"`     // bytes read from the target
+	Unused    int             `json:"unused"`    // packs that no index object describes, for example of killed runs
+	Problems  []ObjectProblem `json:"problems"`  //
+	Rollbacks []string        `json:"rollbacks"` // snapshots that this machine has seen and that are missing
 }
 
 // checker is one attempt of a check. It collects the damaged objects. Then it walks the snapshots to find the files
@@ -185,8 +185,8 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	for some := range slices.Chunk(l.Counted, store.Fetchers) {
 		c.prefetch(ctx, snapshot.Roots(some))
 		for _, s := range some {
-			c.dir(ctx, s, s.Place(), &s.Root)
-			c.file(ctx, s, s.Place(), s.HalfRead())
+			c.dir(ctx, s, s.TopDir(), &s.Root)
+			c.file(ctx, s, s.TopDir(), s.HalfRead())
 		}
 	}
 	return rep, ctx.Err()
@@ -248,7 +248,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 	}
 	var g errgroup.Group
 	g.SetLimit(max(2, c.m.st.Workers()))
-	err := c.eachRecord(ctx, func(n int, rec *pack.Record) error {
+	err := c.eachManifest(ctx, func(n int, rec *pack.Manifest) error {
 		if c.chosen(n) {
 			g.Go(func() error { return c.readPack(ctx, n, rec) })
 		}
@@ -258,7 +258,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 }
 
 // readPack verifies pack n of the table. If the pack is damaged, readPack looks for the damaged segments.
-func (c *checker) readPack(ctx context.Context, n int, rec *pack.Record) error {
+func (c *checker) readPack(ctx context.Context, n int, rec *pack.Manifest) error {
 	defer c.done.Add(1)
 	err := c.verify(ctx, rec, rec.Segments, 0, int64(rec.Size))
 	if err == nil {
@@ -269,7 +269,7 @@ func (c *checker) readPack(ctx context.Context, n int, rec *pack.Record) error {
 	}
 	c.wrong.Add(1)
 	c.packProblem(rec.Name, store.Damaged(store.PackName(rec.Name), err))
-	for i, s := range table.Places(rec) {
+	for i, s := range table.SegmentInfos(rec) {
 		if c.verify(ctx, rec, rec.Segments[i:i+1], int64(s.Off), int64(s.Off+s.Stored)) != nil {
 			c.bad.Store([2]int{n, i}, true)
 		}
@@ -279,14 +279,14 @@ func (c *checker) readPack(ctx context.Context, n int, rec *pack.Record) error {
 
 // verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
 // footer, it must be the record of the index.
-func (c *checker) verify(ctx context.Context, rec *pack.Record, segments []pack.Segment, off, end int64) error {
+func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pack.Segment, off, end int64) error {
 	body, err := c.m.st.OpenRange(ctx, rec.Name, rec.Size, off, end)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	var r store.SegmentReader
-	for i, s := range table.Places(&pack.Record{Segments: segments}) {
+	for i, s := range table.SegmentInfos(&pack.Manifest{Segments: segments}) {
 		data, err := r.Read(body, 0, s)
 		if err != nil {
 			return err

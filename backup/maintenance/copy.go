@@ -86,7 +86,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	w := p.m.st.NewRewriter(ctx, going)
 	var readers errgroup.Group
 	readers.SetLimit(min(2, p.m.st.Workers())) // one can read while the other waits for the storage
-	w.Fail(p.eachRecord(w.Context(), func(n int, rec *pack.Record) error {
+	w.Fail(p.eachManifest(w.Context(), func(n int, rec *pack.Manifest) error {
 		if some[n] {
 			readers.Go(func() error {
 				w.Fail(p.copyPack(w, rec, going))
@@ -103,7 +103,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 }
 
 // copyPack copies the needed chunks of a pack, unless they are lost or readable in a pack that stays.
-func (p *pruner) copyPack(w *store.Writer, rec *pack.Record, going map[pack.Name]bool) (err error) {
+func (p *pruner) copyPack(w *store.Writer, rec *pack.Manifest, going map[pack.Name]bool) (err error) {
 	ctx, st := w.Context(), p.m.st
 	var wants []store.Want
 	rec.Each(func(segment int, off uint32, c pack.Chunk) {
@@ -117,7 +117,7 @@ func (p *pruner) copyPack(w *store.Writer, rec *pack.Record, going map[pack.Name
 		return err
 	}
 	var job *store.Job // the chunks of one segment stay together
-	info := table.Info{Name: rec.Name, Size: rec.Size, Segments: table.Places(rec)}
+	info := table.Info{Name: rec.Name, Size: rec.Size, Segments: table.SegmentInfos(rec)}
 	return new(store.SegmentReader).ReadPack(ctx, st, info, wants, func(i int, data []byte, err error) error {
 		switch s := info.Segments[wants[i].Segment]; {
 		case store.IsLost(err):

@@ -73,7 +73,7 @@ func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost 
 		return nil, err
 	}
 	for _, s := range all {
-		g := &giver{m: m, in: scan.NewIntake(ctx, m.st), lost: lost}
+		g := &salvager{m: m, in: scan.NewIntake(ctx, m.st), lost: lost}
 		next := *s
 		changed, err := g.dir(ctx, &next.Root)
 		g.in.Fail(err)
@@ -95,18 +95,18 @@ func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost 
 	return done, nil
 }
 
-// giver writes directories again, without the lost files.
-type giver struct {
+// salvager writes directories again, without the lost files.
+type salvager struct {
 	m    *Maintainer
 	in   *scan.Intake
 	lost map[chunk.ID]bool
 }
 
-func (g *giver) anyLost(ids []chunk.ID) bool {
+func (g *salvager) anyLost(ids []chunk.ID) bool {
 	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] })
 }
 
-func (g *giver) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
+func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}

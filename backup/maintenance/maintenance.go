@@ -23,8 +23,8 @@ func New(c *snapshot.Catalog, problems prometheus.Counter) *Maintainer {
 	return &Maintainer{c, c.Store, problems}
 }
 
-// Problem is a damaged or missing object.
-type Problem struct {
+// ObjectProblem is a damaged or missing object.
+type ObjectProblem struct {
 	Object  string   `json:"object"`  // name at the target
 	Err     string   `json:"error"`   //
 	Touches []string `json:"touches"` // "SNAPSHOT:/path" of each path that cannot be restored without the object, with its newest such snapshot

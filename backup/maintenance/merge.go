@@ -11,7 +11,7 @@ import (
 // merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
 // is stuck, it then merges small tombstones, and small or outdated index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
-	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Record) bool {
+	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Manifest) bool {
 		n, _ := p.table.Number(rec.Name)
 		return p.needed[n].chunks == 0
 	})
@@ -44,7 +44,7 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 	if len(merged) < p.many {
 		return nil
 	}
-	return p.m.cat.Remove(ctx, names, merged)
+	return p.m.cat.WriteTombstone(ctx, names, merged)
 }
 
 // isDeleted reports whether a tombstone names a pack, and the pack does not exist any more.
@@ -122,7 +122,7 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 }
 
 // describe writes index objects with these records, which replace all damaged index objects. It returns their names.
-func (v *survey) describe(ctx context.Context, records []*pack.Record) (replaced []string, err error) {
+func (v *survey) describe(ctx context.Context, records []*pack.Manifest) (replaced []string, err error) {
 	x := pack.Index{Records: records}
 	for n, i := range v.indexes {
 		if i.err != nil && !i.replaced {

@@ -47,7 +47,7 @@ type PruneReport struct {
 	Kept         int   `json:"kept"`         // packs that stay
 	Indexes      int   `json:"indexes"`      // index objects that were merged
 
-	Problems []Problem `json:"problems,omitempty"` // packs that are damaged or missing, and lost chunks
+	Problems []ObjectProblem `json:"problems,omitempty"` // packs that are damaged or missing, and lost chunks
 }
 
 // Prune deletes what no snapshot needs. It takes two prunes to delete a pack: the first one chooses
@@ -123,15 +123,15 @@ func (m *Maintainer) newPass(wait time.Duration, rep *PruneReport) *pruner {
 	return &pruner{survey: m.newSurvey(m.st.ReadIndex), wait: wait, clock: time.Now, many: smallMany, rep: rep, held: make(map[pack.Name]bool)}
 }
 
-// mendTorn makes sure that the target has the documents that the prune has read from the cache.
-func (p *pruner) mendTorn(ctx context.Context) error {
-	_, err := p.m.st.MendTorn(ctx)
+// repairTorn makes sure that the target has the documents that the prune has read from the cache.
+func (p *pruner) repairTorn(ctx context.Context) error {
+	_, err := p.m.st.RepairTorn(ctx)
 	return err
 }
 
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.mendTorn, p.use, p.rescue, p.delete} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.repairTorn, p.use, p.rescue, p.delete} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -175,7 +175,7 @@ func (p *pruner) readSnapshots(ctx context.Context) (err error) {
 	if p.snaps, err = p.m.cat.Listing(ctx); err != nil {
 		return err
 	}
-	return p.snaps.Problem()
+	return p.snaps.Err()
 }
 
 // readIndex builds the table of all packs.
@@ -343,7 +343,7 @@ func (p *pruner) replace(ctx context.Context) error {
 		return nil
 	}
 	p.m.cat.Log.Info("packs and snapshots were removed", zap.Int("names", len(names)))
-	return p.m.cat.Remove(ctx, names, nil)
+	return p.m.cat.WriteTombstone(ctx, names, nil)
 }
 
 // choose returns the packs of which too little is needed, and the small packs if there are many.

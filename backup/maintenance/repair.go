@@ -28,7 +28,7 @@ type RepairOptions struct {
 type RepairReport struct {
 	Indexes []string             `json:"indexes"` // damaged index objects that were replaced
 	Packs   int                  `json:"packs"`   // packs that were missing in the index, and were added from their footers
-	Lost    []Problem            `json:"lost"`    // unreadable objects of which no copy was found
+	Lost    []ObjectProblem      `json:"lost"`    // unreadable objects of which no copy was found
 	Again   []string             `json:"again"`   // damaged or missing packs, which were removed
 	Cached  []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
 	Healed  int                  `json:"healed"`  // chunks of damaged packs that were found elsewhere
@@ -59,12 +59,12 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 			return err
 		}
 		name := dir + n.String()
-		switch sealed := m.st.SoundCopy(dir, n); {
+		switch sealed := m.st.IntactCopy(dir, n); {
 		case sealed != nil:
 			rep.Cached = append(rep.Cached, name)
 			return m.st.PutSealed(ctx, name, sealed)
 		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrBroken):
-			rep.Lost = append(rep.Lost, Problem{Object: name, Err: err.Error()})
+			rep.Lost = append(rep.Lost, ObjectProblem{Object: name, Err: err.Error()})
 			return nil
 		case dir == store.TombstoneDir:
 			return m.dropTombstone(ctx, n)
@@ -97,7 +97,7 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 			rep.Lost = append(rep.Lost, *c.problems[store.PackName(n)])
 		}
 	}
-	return m.cat.Remove(ctx, damaged, nil)
+	return m.cat.WriteTombstone(ctx, damaged, nil)
 }
 
 // repairChunks finds the chunks that snapshots need and that no valid pack contains, and stores them again.

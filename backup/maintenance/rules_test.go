@@ -440,7 +440,7 @@ func versions(s *scene, rule bool) bool {
 		return s.intact(saved)
 	}
 	p := w.begin()
-	must(s.t, w.Remove(s.t.Context(), []pack.Name{saved.Name}, nil))
+	must(s.t, w.WriteTombstone(s.t.Context(), []pack.Name{saved.Name}, nil))
 	prune()
 	next := *saved
 	if err := p.Rewrite(s.t.Context(), &next); !errors.Is(err, snapshot.ErrOvertaken) {

@@ -38,7 +38,7 @@ func TestUndecodableDirectory(t *testing.T) {
 		t.Errorf("prune: %+v, %v", rep, err)
 	}
 	rep, err := m.Check(t.Context(), CheckOptions{ReadData: true})
-	if err != nil || len(rep.Problems) != 1 || !slices.Equal(rep.Problems[0].Touches, []string{snap.ID[:8] + ":" + filepath.Join(snap.Place(), "bad")}) {
+	if err != nil || len(rep.Problems) != 1 || !slices.Equal(rep.Problems[0].Touches, []string{snap.ID[:8] + ":" + filepath.Join(snap.TopDir(), "bad")}) {
 		t.Errorf("check: %+v, %v", rep, err)
 	}
 	fixed, err := m.Repair(t.Context(), RepairOptions{GiveUp: true})
@@ -62,7 +62,7 @@ func TestCheckDuringPrune(t *testing.T) {
 		m := s.machine()
 		m.before(request, func() {
 			other := s.machine()
-			must(t, other.Remove(t.Context(), []pack.Name{old.Name}, nil))
+			must(t, other.WriteTombstone(t.Context(), []pack.Name{old.Name}, nil))
 			other.prunes()
 			other.prunes()
 		})
@@ -167,7 +167,7 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 			p := x.pass()
 			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
 			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
-			must(t, x.Remove(t.Context(), []pack.Name{preferred}, nil))
+			must(t, x.WriteTombstone(t.Context(), []pack.Name{preferred}, nil))
 		default: // as after a killed backup
 			for name := range s.bucket.State() {
 				if index, _, _ := m.Store.GetDoc(t.Context(), name); strings.HasPrefix(name, store.IndexDir) && bytes.Contains(index, preferred[:]) {

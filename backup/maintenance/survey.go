@@ -25,11 +25,11 @@ type survey struct {
 	indexes   map[pack.Name]*indexObject
 	packs     map[pack.Name]listedPack // packs that exist
 	table     *table.Table             // also contains packs that do not exist, with the state Lost
-	unindexed []*pack.Record           // see readFooters
+	unindexed []*pack.Manifest         // see readFooters
 
 	mu       sync.Mutex
-	problems map[string]*Problem // by object
-	damaged  map[pack.Name]bool  // packs that are certainly missing or damaged
+	problems map[string]*ObjectProblem // by object
+	damaged  map[pack.Name]bool        // packs that are certainly missing or damaged
 }
 
 // listedPack is the part of an [upstream.Info] that a survey keeps for each pack.
@@ -49,7 +49,7 @@ type indexObject struct {
 
 func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) *survey {
 	return &survey{m: m, read: read, table: m.st.EmptyTable(),
-		problems: make(map[string]*Problem), damaged: make(map[pack.Name]bool)}
+		problems: make(map[string]*ObjectProblem), damaged: make(map[pack.Name]bool)}
 }
 
 // take builds the table. The caller has read the tombstones. take lists index objects before packs, because a backup
@@ -106,7 +106,7 @@ func (v *survey) notePack(n pack.Name, i upstream.Info) {
 }
 
 // add adds a pack to the table, and returns its number.
-func (v *survey) add(rec *pack.Record) int {
+func (v *survey) add(rec *pack.Manifest) int {
 	state := table.Valid
 	if v.m.st.Removed(rec.Name) {
 		state = table.Removed
@@ -162,7 +162,7 @@ func (v *survey) readFooters(ctx context.Context) error {
 		case err == nil:
 			v.unindexed = append(v.unindexed, rec)
 			v.add(rec)
-			v.m.st.Find(rec)
+			v.m.st.AddUnindexed(rec)
 		case errors.Is(err, store.ErrNotExist):
 			delete(v.packs, n)
 		case !errors.Is(err, store.ErrCorrupt):
@@ -174,10 +174,10 @@ func (v *survey) readFooters(ctx context.Context) error {
 	return nil
 }
 
-// eachRecord calls fn once with the number and the record of each pack in the table.
-func (v *survey) eachRecord(ctx context.Context, fn func(int, *pack.Record) error) error {
+// eachManifest calls fn once with the number and the record of each pack in the table.
+func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
 	seen := make([]bool, v.table.Packs())
-	each := func(records []*pack.Record) error {
+	each := func(records []*pack.Manifest) error {
 		for _, rec := range records {
 			if n, ok := v.table.Number(rec.Name); ok && !seen[n] {
 				seen[n] = true
@@ -201,11 +201,11 @@ func (v *survey) eachRecord(ctx context.Context, fn func(int, *pack.Record) erro
 }
 
 // problem records the first error of an object.
-func (v *survey) problem(object string, err error) *Problem {
+func (v *survey) problem(object string, err error) *ObjectProblem {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.problems[object] == nil {
-		v.problems[object] = &Problem{Object: object, Err: err.Error()}
+		v.problems[object] = &ObjectProblem{Object: object, Err: err.Error()}
 	}
 	return v.problems[object]
 }
@@ -214,7 +214,7 @@ func (v *survey) problem(object string, err error) *Problem {
 func (v *survey) packProblem(n pack.Name, err error) {
 	v.problem(store.PackName(n), err)
 	if store.IsLost(err) {
-		v.m.st.Lose(n)
+		v.m.st.MarkLost(n)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		v.damaged[n] = true
@@ -222,7 +222,7 @@ func (v *survey) packProblem(n pack.Name, err error) {
 }
 
 // report adds the problems to a list that does not have them yet, sorted by object.
-func (v *survey) report(list []Problem) []Problem {
+func (v *survey) report(list []ObjectProblem) []ObjectProblem {
 	for _, p := range list {
 		delete(v.problems, p.Object)
 	}

@@ -388,7 +388,7 @@ func (m *worldMachine) owner(ctx context.Context) {
 		next.Tags = []string{fmt.Sprint(one)}
 		if p.Rewrite(ctx, &next) == nil {
 			m.promise(&next)
-			m.repo.Remove(ctx, []pack.Name{old.Name}, nil)
+			m.repo.WriteTombstone(ctx, []pack.Name{old.Name}, nil)
 		}
 	case len(l.Counted) > 0:
 		m.repo.Forget(ctx, snapshot.ForgetOptions{IDs: []string{l.Counted[one%len(l.Counted)].ID}})

@@ -10,14 +10,14 @@ import (
 // decoder reads the fields of a record.
 type decoder struct{ field.Reader }
 
-func (d *decoder) record() *Record {
-	r := &Record{Name: Name(d.Bytes(16))}
+func (d *decoder) manifest() *Manifest {
+	r := &Manifest{Name: Name(d.Bytes(16))}
 	d.body(r)
 	return r
 }
 
 // body reads a record without its name.
-func (d *decoder) body(r *Record) {
+func (d *decoder) body(r *Manifest) {
 	r.Size = binary.LittleEndian.Uint32(d.Bytes(4))
 	r.Segments = make([]Segment, d.Length(3))
 	for i := range r.Segments {

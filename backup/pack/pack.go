@@ -80,7 +80,7 @@ func Padded(n int) int {
 
 // AppendEnd returns the padding, the footer and the tail of a pack. segments is the size of all
 // segments. AppendEnd sets r.Size to the size of the pack.
-func AppendEnd(segments int, r *Record) []byte {
+func AppendEnd(segments int, r *Manifest) []byte {
 	r.Size = 0
 	total := Padded(segments + len(r.End()))
 	r.Size = uint32(total) // does not change the length of the footer, because it has a fixed width
@@ -89,7 +89,7 @@ func AppendEnd(segments int, r *Record) []byte {
 }
 
 // End returns the footer and the tail of the pack.
-func (r *Record) End() []byte {
+func (r *Manifest) End() []byte {
 	b := r.appendBody(nil)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	return append(b, magic...)
@@ -108,9 +108,9 @@ func ParseTail(tail []byte) (int, error) {
 }
 
 // ParseFooter parses the footer of pack n. size is the length of the pack.
-func ParseFooter(n Name, footer []byte, size int64) (*Record, error) {
+func ParseFooter(n Name, footer []byte, size int64) (*Manifest, error) {
 	d := decoder{field.NewReader(footer, ErrFormat)}
-	r := &Record{Name: n}
+	r := &Manifest{Name: n}
 	d.body(r)
 	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("footer of pack: %w", err)
@@ -121,8 +121,8 @@ func ParseFooter(n Name, footer []byte, size int64) (*Record, error) {
 	return r, nil
 }
 
-// Record describes a pack: its segments in order, and their chunks.
-type Record struct {
+// Manifest describes a pack: its segments in order, and their chunks.
+type Manifest struct {
 	Name     Name
 	Size     uint32 // of the pack before encryption, in bytes
 	Segments []Segment
@@ -151,7 +151,7 @@ func (s *Segment) Plain() (n int) {
 }
 
 // Each calls fn for each chunk, with the number of its segment and its offset there.
-func (r *Record) Each(fn func(segment int, off uint32, c Chunk)) {
+func (r *Manifest) Each(fn func(segment int, off uint32, c Chunk)) {
 	for i := range r.Segments {
 		off := uint32(0)
 		for _, c := range r.Segments[i].Chunks {
@@ -162,7 +162,7 @@ func (r *Record) Each(fn func(segment int, off uint32, c Chunk)) {
 }
 
 // Len returns the number of chunks.
-func (r *Record) Len() (n int) {
+func (r *Manifest) Len() (n int) {
 	for i := range r.Segments {
 		n += len(r.Segments[i].Chunks)
 	}
@@ -170,9 +170,9 @@ func (r *Record) Len() (n int) {
 }
 
 // atMost returns an upper limit for the length of the encoded record. Numbers have at most five bytes.
-func (r *Record) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
+func (r *Manifest) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
 
-func (r *Record) stored() (n int64) {
+func (r *Manifest) stored() (n int64) {
 	for i := range r.Segments {
 		n += int64(r.Segments[i].Stored)
 	}
@@ -190,13 +190,13 @@ const (
 //	record  = name 16, size 4, uvarint count, segment*
 //	segment = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
 //	chunk   = id 32, uvarint length
-func (r *Record) Append(b []byte) []byte {
+func (r *Manifest) Append(b []byte) []byte {
 	b = slices.Grow(b, r.atMost())
 	return r.appendBody(append(b, r.Name[:]...))
 }
 
 // appendBody appends the record without its name.
-func (r *Record) appendBody(b []byte) []byte {
+func (r *Manifest) appendBody(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, r.Size)
 	b = binary.AppendUvarint(b, uint64(len(r.Segments)))
 	for i := range r.Segments {
@@ -223,7 +223,7 @@ func (r *Record) appendBody(b []byte) []byte {
 // replaces.
 type Index struct {
 	Replaces []Name
-	Records  []*Record
+	Records  []*Manifest
 }
 
 // Split returns parts of about size bytes, at least one. The last part has the list Replaces.
@@ -270,7 +270,7 @@ func ParseIndex(b []byte) (*Index, error) {
 		if d.Err() != nil {
 			break
 		}
-		x.Records = append(x.Records, d.record())
+		x.Records = append(x.Records, d.manifest())
 	}
 	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("index: %w", err)

@@ -13,8 +13,8 @@ import (
 
 func id(b byte) chunk.ID { return chunk.ID(bytes.Repeat([]byte{b}, 32)) }
 
-func example() *Record {
-	return &Record{Name: Name{1, 2, 3}, Size: 4096, Segments: []Segment{
+func example() *Manifest {
+	return &Manifest{Name: Name{1, 2, 3}, Size: 4096, Segments: []Segment{
 		{Compressed: true, Stored: 100, Chunks: []Chunk{{id(1), 200}, {id(2), 0}}},
 		{Tree: true, Stored: 50, Chunks: []Chunk{{id(3), 50}}},
 		{Tree: true, Compressed: true, Stored: 10, Chunks: []Chunk{}},

@@ -120,7 +120,7 @@ const (
 )
 
 // read returns the encrypted bytes of a blob.
-func (c *cache) read(ctx context.Context, r *Repo, name string, p place) ([]byte, error) {
+func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, x := range c.ranges {

@@ -76,13 +76,13 @@ type Repo struct {
 	files Files
 	key   *key
 	zstd  *zstd.Decoder
-	blobs map[ID]place
+	blobs map[ID]blobLocation
 	packs []ID
 	ahead cache
 }
 
-// place says where a blob is.
-type place struct {
+// blobLocation says where a blob is.
+type blobLocation struct {
 	pack                int32 // number in packs
 	offset, length, raw uint32
 	tree                bool
@@ -90,7 +90,7 @@ type place struct {
 
 // Open opens a repository with one of its passwords and reads its index.
 func Open(ctx context.Context, f Files, password string) (*Repo, error) {
-	r := &Repo{files: f, blobs: make(map[ID]place)}
+	r := &Repo{files: f, blobs: make(map[ID]blobLocation)}
 	var err error
 	if r.zstd, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFile), zstd.WithDecoderConcurrency(2)); err != nil {
 		return nil, fmt.Errorf("opening a restic repository: %w", err)
@@ -242,7 +242,7 @@ func (r *Repo) readIndex(ctx context.Context) error {
 				if b.Length > maxBlob || b.Raw > maxBlob || b.Length < overhead {
 					return fmt.Errorf("reading %s: blob of %d bytes: %w", name, b.Length, ErrCorrupt)
 				}
-				r.blobs[b.ID] = place{int32(len(r.packs) - 1), b.Offset, b.Length, b.Raw, b.Type == "tree"}
+				r.blobs[b.ID] = blobLocation{int32(len(r.packs) - 1), b.Offset, b.Length, b.Raw, b.Type == "tree"}
 			}
 		}
 	}

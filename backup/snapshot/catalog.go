@@ -49,7 +49,7 @@ func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return shown(l.Counted), l.Problem()
+	return shown(l.Counted), l.Err()
 }
 
 // Rewind is like [Catalog.Snapshots], but ignores snapshots that the storage received after t. It includes forgotten
@@ -63,7 +63,7 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 		return nil, err
 	}
 	forgotten = slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return s.Incomplete })
-	return shown(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Problem()
+	return shown(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Err()
 }
 
 // Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
@@ -74,7 +74,7 @@ func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
 	for _, n := range c.Store.KeptNames("tombstones") {
 		if b, err := c.Store.CachedDoc(ctx, store.TombstoneDir, n); err == nil {
 			if x, err := DecodeTombstone(n, b); err == nil {
-				c.Store.Remove(x.Names)
+				c.Store.MarkRemoved(x.Names)
 			}
 		}
 	}
@@ -103,8 +103,8 @@ type BadObject struct {
 	Err  error
 }
 
-// Problem returns an error if the listing is not complete.
-func (l *Listing) Problem() error {
+// Err returns an error if the listing is not complete.
+func (l *Listing) Err() error {
 	err := l.unchecked
 	if len(l.Missing) > 0 {
 		oldest := slices.MinFunc(l.Missing, func(a, b SeenObject) int { return cmp.Compare(a.Time, b.Time) })
@@ -290,5 +290,5 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 			copies = append(copies, x)
 		}
 	})
-	return copies, l.Problem()
+	return copies, l.Err()
 }

@@ -14,8 +14,8 @@ import (
 // A history is the sequence of snapshots of one machine, at all its targets. It has a random id, because a host name
 // can change, and two machines may have the same one.
 
-// pastline is an earlier history, which a machine continues.
-type pastline struct {
+// ancestor is an earlier history, which a machine continues.
+type ancestor struct {
 	ID     pack.Name `cbor:"1,keyasint"`
 	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.Order] do not belong to the machine
 	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the storage received later
@@ -44,7 +44,7 @@ func (p *Publisher) join(ctx context.Context) error {
 		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.c.Store.Removed(s.Name) }) {
 			p.c.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
 			m.tick(calendar.Now())
-			m.Earlier, m.History = append(m.Earlier, pastline{ID: m.History, Until: m.Last}), pack.Name{}
+			m.Earlier, m.History = append(m.Earlier, ancestor{ID: m.History, Until: m.Last}), pack.Name{}
 		}
 		p.history, p.earlier = m.id(), m.Earlier
 	})
@@ -105,7 +105,7 @@ func (m *machineState) wrote(s *Snapshot) bool {
 
 // guards reports whether only this machine may delete s: it wrote s, or took it over from a stolen machine.
 func (m *machineState) guards(s *Snapshot) bool {
-	return m.wrote(s) || m.owns(s) && slices.ContainsFunc(m.Earlier, func(p pastline) bool { return p.ID == s.history && !p.Stolen.IsZero() })
+	return m.wrote(s) || m.owns(s) && slices.ContainsFunc(m.Earlier, func(p ancestor) bool { return p.ID == s.history && !p.Stolen.IsZero() })
 }
 
 // Continues reports whether old also belongs to the machine that wrote s.
@@ -129,20 +129,20 @@ func (s *Snapshot) histories() []pack.Name {
 
 // KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft.
 func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
-	return slices.ContainsFunc(s.earlier, func(p pastline) bool {
+	return slices.ContainsFunc(s.earlier, func(p ancestor) bool {
 		if p.Stolen.IsZero() {
 			return false
 		}
 
 		// A machine that was stolen before its first backup is known only by the history that it continues.
-		unaware := func(q pastline) bool { return q.ID == p.ID && q.Stolen.Before(p.Stolen) }
+		unaware := func(q ancestor) bool { return q.ID == p.ID && q.Stolen.Before(p.Stolen) }
 		return p.ID == old.history || (slices.ContainsFunc(old.earlier, unaware) && !old.storedBy(p.Stolen))
 	})
 }
 
 // in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
-func (s *Snapshot) in(history pack.Name, earlier []pastline, trusted bool) bool {
-	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p pastline) bool {
+func (s *Snapshot) in(history pack.Name, earlier []ancestor, trusted bool) bool {
+	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p ancestor) bool {
 		return s.history == p.ID && !s.Order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
 	})
 }
@@ -156,7 +156,7 @@ func (s *Snapshot) storedBy(t time.Time) bool {
 // targets. If stolen is not zero, it leaves out those that a storage received later. dir is [Memory.Dir].
 func Continue(dir string, last *Snapshot, stolen time.Time) error {
 	until := last.Order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
-	earlier := append(slices.Clone(last.earlier), pastline{ID: last.history, Until: until})
+	earlier := append(slices.Clone(last.earlier), ancestor{ID: last.history, Until: until})
 	for i := range earlier {
 		if earlier[i].Stolen.IsZero() {
 			earlier[i].Stolen = stolen.UTC()

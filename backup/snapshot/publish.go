@@ -32,7 +32,7 @@ const Attempts = 10
 // Publisher publishes the snapshots of one run. It is not safe for concurrent use.
 type Publisher struct {
 	All       []*Snapshot // snapshots that existed at the beginning, and those of this run
-	Problem   error       // [Listing.Problem] at the beginning: All may lack snapshots
+	ListErr   error       // [Listing.Err] at the beginning: All may lack snapshots
 	LostPacks int         // number of packs of the index that were found missing or torn at the beginning
 
 	c *Catalog
@@ -41,7 +41,7 @@ type Publisher struct {
 	complete, drafts int
 
 	history    pack.Name
-	earlier    []pastline
+	earlier    []ancestor
 	unrecorded bool          // see [Snapshot]
 	foreign    bool          // do not record that this machine wrote the next snapshot
 	later      time.Duration // for the next snapshot; see [Snapshot.Order]
@@ -55,7 +55,7 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	if err != nil {
 		return nil, err
 	}
-	mended, err := c.Store.MendForBackup(ctx)
+	mended, err := c.Store.RepairForBackup(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,9 +67,9 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	}
 
 	// A damaged snapshot must not stop new backups.
-	p.Problem = l.Problem()
-	if p.Problem != nil {
-		c.Log.Warn("some snapshots cannot be read", zap.Error(p.Problem))
+	p.ListErr = l.Err()
+	if p.ListErr != nil {
+		c.Log.Warn("some snapshots cannot be read", zap.Error(p.ListErr))
 	}
 	p.complete, p.All = c.Store.Losses(), l.Counted
 	return p, p.join(ctx)
@@ -121,7 +121,7 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 
 // Saved reports whether s still exists with all its data.
 func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
-	whole, _, err := p.look(ctx, s)
+	whole, _, err := p.confirm(ctx, s)
 	return err == nil && whole
 }
 
@@ -137,7 +137,7 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 		if err := p.Write(ctx, s); err != nil {
 			return err
 		}
-		whole, missing, err := p.look(ctx, s)
+		whole, missing, err := p.confirm(ctx, s)
 		if errors.Is(err, ErrBadTombstone) {
 			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 		}
@@ -189,9 +189,9 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	return nil
 }
 
-// look reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks. Otherwise, it
+// confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks. Otherwise, it
 // also returns the missing chunks, if there are any.
-func (p *Publisher) look(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
+func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
 	c := p.c
 	if _, err := c.ReadTombstones(ctx); err != nil {
 		return false, nil, err
@@ -250,7 +250,7 @@ func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
 // inStoredOrder sorts chunks by the places where they are or were stored. Many small chunks share a segment, so another
 // order would fetch each segment many times.
 func (c *Catalog) inStoredOrder(chunks ChunkSet) []chunk.ID {
-	places := make(map[chunk.ID]store.Place, len(chunks))
+	places := make(map[chunk.ID]store.Location, len(chunks))
 	for id := range chunks {
 		places[id], _ = c.Store.Lookup(id) // unknown chunks come first
 	}

@@ -51,8 +51,8 @@ func DecodeTombstone(name pack.Name, b []byte) (*Tombstone, error) {
 	return x, d.End()
 }
 
-// Remove writes a tombstone of packs and snapshots. replaces are older tombstones, which this one contains.
-func (c *Catalog) Remove(ctx context.Context, names, replaces []pack.Name) error {
+// WriteTombstone writes a tombstone of packs and snapshots. replaces are older tombstones, which this one contains.
+func (c *Catalog) WriteTombstone(ctx context.Context, names, replaces []pack.Name) error {
 	slices.SortFunc(names, pack.Name.Compare)
 	x := Tombstone{Names: slices.Compact(names), Replaces: replaces}
 	n, sealed, err := c.Store.PutDoc(ctx, store.TombstoneDir, x.Encode())
@@ -60,7 +60,7 @@ func (c *Catalog) Remove(ctx context.Context, names, replaces []pack.Name) error
 		return err
 	}
 	c.Store.Keep("tombstones", n, sealed)
-	c.Store.Remove(x.Names)
+	c.Store.MarkRemoved(x.Names)
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (c *Catalog) ReadTombstones(ctx context.Context) (all []*Tombstone, err err
 				err = fmt.Errorf("%w: %w", ErrBadTombstone, rerr)
 				continue
 			}
-			c.Store.Remove(x.Names)
+			c.Store.MarkRemoved(x.Names)
 		}
 		x.Written = c.writeTime(n, i)
 		known[n] = x

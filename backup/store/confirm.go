@@ -22,8 +22,8 @@ func (s nameSet) has(n pack.Name) bool {
 	return ok
 }
 
-// Remove notes the names in a tombstone. Packs with these names are not valid from now on.
-func (s *Store) Remove(names []pack.Name) {
+// MarkRemoved notes the names in a tombstone. Packs with these names are not valid from now on.
+func (s *Store) MarkRemoved(names []pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fresh := slices.DeleteFunc(slices.Clone(names), s.removed.has)
@@ -40,8 +40,8 @@ func (s *Store) Remove(names []pack.Name) {
 	}
 }
 
-// Lose notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it last.
-func (s *Store) Lose(name pack.Name) {
+// MarkLost notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it last.
+func (s *Store) MarkLost(name pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lost[name] = true
@@ -50,9 +50,9 @@ func (s *Store) Lose(name pack.Name) {
 	}
 }
 
-// Find adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of these
+// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of these
 // chunks, it stores the chunk again.
-func (s *Store) Find(rec *pack.Record) {
+func (s *Store) AddUnindexed(rec *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.table.Add(rec, table.Lost)

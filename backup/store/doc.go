@@ -131,7 +131,7 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 
 	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.
 	if errors.Is(err, ErrCorrupt) && dir != IndexDir {
-		if own := s.SoundCopy(dir, n); own != nil {
+		if own := s.IntactCopy(dir, n); own != nil {
 			return s.OpenDoc(name, own)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // Footer reads the record in the footer of a pack.
-func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Record, error) {
+func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
 	size, err := seal.PlainSize(i.Size)
 	if err != nil || size < pack.TailSize {
 		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, ErrCorrupt)

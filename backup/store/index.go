@@ -233,7 +233,7 @@ func (s *Store) cover(object pack.Name, x *pack.Index) {
 }
 
 // add adds a pack that is described or pending to the table. The caller holds s.mu.
-func (s *Store) add(rec *pack.Record) int {
+func (s *Store) add(rec *pack.Manifest) int {
 	n := s.table.Add(rec, table.Lost)
 	s.setState(n, true)
 	return n
@@ -298,7 +298,7 @@ func (s *Store) FetchIndex(ctx context.Context, n pack.Name) ([]byte, error) {
 }
 
 // landed notes that a pack is durable. The next index object will describe it.
-func (s *Store) landed(rec *pack.Record) {
+func (s *Store) landed(rec *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, rec)

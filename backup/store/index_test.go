@@ -12,7 +12,7 @@ func TestLargeDocuments(t *testing.T) {
 	s := newStoreIn(t, t.TempDir())
 	x := &pack.Index{Replaces: []pack.Name{{1}}}
 	for range 8 {
-		x.Records = append(x.Records, &pack.Record{Name: pack.NewName(nil), Segments: []pack.Segment{{Chunks: make([]pack.Chunk, packChunks)}}})
+		x.Records = append(x.Records, &pack.Manifest{Name: pack.NewName(nil), Segments: []pack.Segment{{Chunks: make([]pack.Chunk, packChunks)}}})
 		for i := range packChunks {
 			rand.Read(x.Records[len(x.Records)-1].Segments[0].Chunks[i].ID[:])
 		}

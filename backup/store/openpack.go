@@ -21,7 +21,7 @@ var sealRoom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
 // openPack is a pack to which segments are added. The pack can only be sealed when it is
 // complete, because its name depends on its content.
 type openPack struct {
-	record *pack.Record
+	record *pack.Manifest
 	size   int // bytes in the segments
 	chunks int // number of chunks in the segments
 	footer int // approximate size of the footer
@@ -33,7 +33,7 @@ func (s *Store) newPack(out *bytes.Buffer) *openPack {
 	out.Reset()
 	out.Grow(sealRoom + pack.Padded(s.format.PackSize+1<<10))
 	out.Write(out.AvailableBuffer()[:sealRoom])
-	return &openPack{record: &pack.Record{}, out: out, footer: 64}
+	return &openPack{record: &pack.Manifest{}, out: out, footer: 64}
 }
 
 // room reports whether a segment fits. It always fits into an empty pack.

@@ -52,7 +52,7 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 }
 
 // smallSegments returns one place in each small segment that contains some of the nodes, and is not in memory.
-func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []Place) {
+func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []Location) {
 	seen := make(map[segmentKey]bool)
 	room := cacheBytes / 2
 	for _, id := range nodes {

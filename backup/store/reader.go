@@ -117,26 +117,26 @@ func (s *Store) Used() (bytes int64) {
 	return bytes
 }
 
-// Place says where a chunk is stored.
-type Place struct {
+// Location says where a chunk is stored.
+type Location struct {
 	table.Loc
 	Name pack.Name
 }
 
 // Lookup finds a chunk in the table.
-func (s *Store) Lookup(id chunk.ID) (Place, bool) {
+func (s *Store) Lookup(id chunk.ID) (Location, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.lookup(id)
 }
 
 // lookup implements Lookup. The caller holds s.mu.
-func (s *Store) lookup(id chunk.ID) (Place, bool) {
+func (s *Store) lookup(id chunk.ID) (Location, bool) {
 	l, ok := s.table.Lookup(id)
 	if !ok {
-		return Place{}, false
+		return Location{}, false
 	}
-	return Place{l, s.table.Name(l.Pack)}, true
+	return Location{l, s.table.Name(l.Pack)}, true
 }
 
 // source returns a function that reads ranges of a sealed pack. The function returns an error if the pack has
@@ -187,7 +187,7 @@ func (s *Store) opened(n pack.Name) bool {
 
 // segment returns a segment, decompressed. If ahead is set, the same request also fetches the next segments of the
 // same kind (directories or file data) into the cache.
-func (s *Store) segment(ctx context.Context, l Place, ahead bool) ([]byte, error) {
+func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, error) {
 	seg := l.Segment
 	if data, ok := s.reads.get(segmentKey{l.Name, seg}); ok {
 		return data, nil
@@ -245,7 +245,7 @@ func (s *Store) readPackOnce(ctx context.Context, p table.Info, off int64, b []b
 	return nil
 }
 
-func plainSegment(s table.Place, stored []byte) ([]byte, error) {
+func plainSegment(s table.SegmentInfo, stored []byte) ([]byte, error) {
 	if !s.Compressed {
 		return stored, nil
 	}
@@ -257,17 +257,17 @@ func plainSegment(s table.Place, stored []byte) ([]byte, error) {
 var ErrNoChunk = errors.New("no index knows the chunk")
 
 // Locate is like Lookup, but reads the index if the chunk is unknown. Afterwards, Lookup finds the chunk, too.
-func (s *Store) Locate(ctx context.Context, id chunk.ID) (Place, error) {
+func (s *Store) Locate(ctx context.Context, id chunk.ID) (Location, error) {
 	if at, found, err := s.search(ctx, id); found || err != nil {
 		return at, err
 	}
 	if err := s.Skim(ctx); err != nil {
-		return Place{}, err
+		return Location{}, err
 	}
 	if at, found, err := s.search(ctx, id); found || err != nil {
 		return at, err
 	}
-	return Place{}, s.Missing(id)
+	return Location{}, s.Missing(id)
 }
 
 // Chunk returns a chunk and verifies it. The caller must not change the data. If a pack is damaged or
@@ -297,7 +297,7 @@ func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 		if err := s.expand(ctx, id); err != nil {
 			return nil, err
 		}
-		at, ok := s.best(id, func(at Place) bool { return !slices.Contains(tried, at.Name) })
+		at, ok := s.best(id, func(at Location) bool { return !slices.Contains(tried, at.Name) })
 		if !ok && s.isTableBroken() {
 			return nil, table.ErrDamaged
 		}
@@ -332,24 +332,24 @@ func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	if err := s.Skim(ctx); err != nil {
 		return err
 	}
-	s.Lose(n)
+	s.MarkLost(n)
 	return nil
 }
 
 // best returns the best of those places of a chunk that ok accepts. It calls ok with s.mu held.
-func (s *Store) best(id chunk.ID, ok func(Place) bool) (Place, bool) {
+func (s *Store) best(id chunk.ID, ok func(Location) bool) (Location, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, l := range s.table.All(id) {
-		if at := (Place{l, s.table.Name(l.Pack)}); ok(at) {
+		if at := (Location{l, s.table.Name(l.Pack)}); ok(at) {
 			return at, true
 		}
 	}
-	return Place{}, false
+	return Location{}, false
 }
 
 // chunkAt reads the chunk at loc and verifies it.
-func (s *Store) chunkAt(ctx context.Context, loc Place, id chunk.ID, ahead bool) ([]byte, error) {
+func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bool) ([]byte, error) {
 	data, err := s.segment(ctx, loc, ahead)
 	if err != nil {
 		return nil, err
@@ -383,14 +383,14 @@ func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 // Verify reads a chunk from the packs that count for Has, until one has it undamaged. It calls Lose for the others.
 func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
 	for {
-		at, ok := s.best(id, func(at Place) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] })
+		at, ok := s.best(id, func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] })
 		if !ok {
 			return nil
 		}
 		if _, err := s.chunkAt(ctx, at, id, true); !IsLost(err) {
 			return err
 		}
-		s.Lose(at.Name)
+		s.MarkLost(at.Name)
 	}
 }
 

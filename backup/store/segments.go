@@ -51,7 +51,7 @@ type SegmentReader struct{ stored, plain []byte }
 
 // Read skips some bytes of body, and then reads a segment. It returns the segment, decompressed. The data is only valid
 // until the next call, and its chunks are not verified.
-func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.Place) (data []byte, err error) {
+func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.SegmentInfo) (data []byte, err error) {
 	if _, err := io.CopyN(io.Discard, body, skip); err != nil {
 		return nil, NoEOF(err)
 	}

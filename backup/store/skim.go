@@ -146,7 +146,7 @@ func (s *Store) expandObject(object pack.Name, x *pack.Index, id chunk.ID) {
 }
 
 // search is like [Store.Lookup], but also searches the skimmed records, unless the table has the chunk in a valid pack.
-func (s *Store) search(ctx context.Context, id chunk.ID) (at Place, found bool, err error) {
+func (s *Store) search(ctx context.Context, id chunk.ID) (at Location, found bool, err error) {
 	s.mu.RLock()
 	at, found = s.lookup(id)
 	valid := found && s.table.State(at.Pack) == table.Valid
@@ -156,7 +156,7 @@ func (s *Store) search(ctx context.Context, id chunk.ID) (at Place, found bool, 
 	}
 
 	if err := s.expand(ctx, id); err != nil {
-		return Place{}, false, err
+		return Location{}, false, err
 	}
 	at, found = s.Lookup(id)
 	return at, found, nil

@@ -34,7 +34,7 @@ const (
 	checkDisk = "The file system of the disk may be damaged. Check it with fsck, or with chkdsk on Windows."
 )
 
-// noteWriting keeps a document until done is called, so that [Store.MendTorn] can complete an interrupted write.
+// noteWriting keeps a document until done is called, so that [Store.RepairTorn] can complete an interrupted write.
 func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
 	if s.cache == "" {
 		return func() {}
@@ -81,16 +81,16 @@ func (s *Store) isBroken(object string, err error) bool {
 	return torn && isMediaError(err)
 }
 
-// MendTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
+// RepairTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
 // written any. Other torn documents stay, because another machine may have a copy.
-func (s *Store) MendTorn(ctx context.Context) (written bool, err error) {
-	return s.mendTorn(ctx, func(string, pack.Name) bool { return false })
+func (s *Store) RepairTorn(ctx context.Context) (written bool, err error) {
+	return s.repairTorn(ctx, func(string, pack.Name) bool { return false })
 }
 
-// MendForBackup is like [Store.MendTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
+// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
 // cached index object, because the backup would build on it. A tombstone only makes a writer store more.
-func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
-	return s.mendTorn(ctx, func(object string, n pack.Name) bool {
+func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
+	return s.repairTorn(ctx, func(object string, n pack.Name) bool {
 		if object != IndexDir+n.String() {
 			return true
 		}
@@ -99,8 +99,8 @@ func (s *Store) MendForBackup(ctx context.Context) (written bool, err error) {
 	})
 }
 
-// mendTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
-func (s *Store) mendTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
+// repairTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
+func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
 	s.mu.Unlock()
@@ -127,8 +127,8 @@ func (s *Store) mendTorn(ctx context.Context, mayBreak func(object string, n pac
 	return written, nil
 }
 
-// SoundCopy returns this machine's copy of a document, or nil if it has none that opens.
-func (s *Store) SoundCopy(dir string, n pack.Name) []byte {
+// IntactCopy returns this machine's copy of a document, or nil if it has none that opens.
+func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
 	for _, kind := range []string{path.Base(dir), writing} {
 		sealed, _ := s.Kept(kind, n)
 		if _, err := s.OpenDoc(dir+n.String(), sealed); err == nil {
@@ -140,7 +140,7 @@ func (s *Store) SoundCopy(dir string, n pack.Name) []byte {
 
 // writeAgain replaces a document by this machine's copy, if the bucket has it with another size.
 func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
-	sealed := s.SoundCopy(path.Dir(object)+"/", n)
+	sealed := s.IntactCopy(path.Dir(object)+"/", n)
 	if sealed == nil {
 		return false, nil
 	}
@@ -166,8 +166,8 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 	return true, nil
 }
 
-// Doubt notes that the bucket may have lost data until t. It does nothing if it knows this already.
-func (s *Store) Doubt(t time.Time) {
+// SuspectLoss notes that the bucket may have lost data until t. It does nothing if it knows this already.
+func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	if t.After(s.doubted) {
@@ -176,7 +176,7 @@ func (s *Store) Doubt(t time.Time) {
 	}
 }
 
-// ComparePacks lists the packs, unless it has done so since the last [Store.Doubt]. A pack that is missing or has
+// ComparePacks lists the packs, unless it has done so since the last [Store.SuspectLoss]. A pack that is missing or has
 // another size is lost until the next comparison, so writers store its chunks again. It returns how many of these packs
 // are in the index. Call [Store.Refresh] first.
 //
@@ -270,7 +270,7 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 	defer s.mu.Unlock()
 
 	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
-	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Record) bool {
+	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Manifest) bool {
 		_, lost := absent[rec.Name]
 		if lost {
 			s.lost[rec.Name] = true

@@ -331,7 +331,7 @@ func (w *Writer) send() error {
 	return nil
 }
 
-func (w *Writer) landed(r *pack.Record) {
+func (w *Writer) landed(r *pack.Manifest) {
 	w.s.landed(r)
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -36,7 +36,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	return s
 }
 
-func onlyPack(t *testing.T, s *Store) (only *pack.Record) {
+func onlyPack(t *testing.T, s *Store) (only *pack.Manifest) {
 	t.Helper()
 	err := s.List(t.Context(), PackDir, func(n pack.Name, i upstream.Info) { only, _ = s.Footer(t.Context(), n, i) })
 	if err != nil || only == nil {
@@ -64,7 +64,7 @@ func TestReadSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := onlyPack(t, s)
-	places := table.Places(rec)
+	places := table.SegmentInfos(rec)
 	for first := 0; first < segments; first += 3 {
 		for end := first + 1; end <= segments; end += 4 {
 			body, err := s.OpenRange(t.Context(), rec.Name, rec.Size, int64(places[first].Off), int64(places[end-1].Off)+int64(places[end-1].Stored))
@@ -113,7 +113,7 @@ func TestDamageBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	for first := range segments {
-		place := table.Places(rec)[first]
+		place := table.SegmentInfos(rec)[first]
 		body, err := s.OpenRange(t.Context(), rec.Name, rec.Size, int64(place.Off), segments*size)
 		if err != nil {
 			t.Fatalf("from segment %d on: %v", first, err)

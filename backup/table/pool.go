@@ -70,8 +70,8 @@ func newPool(c Config) *pool {
 func seed(name pack.Name, offset int) uint32 { return number(name[:], 0) + uint32(offset) }
 
 // encode returns the block of a pack.
-func encode(r *pack.Record) []byte {
-	places := Places(r)
+func encode(r *pack.Manifest) []byte {
+	places := SegmentInfos(r)
 	b := make([]byte, 0, r.Len()*chunkSize+len(places)*segmentSize)
 
 	r.Each(func(i int, off uint32, c pack.Chunk) {
@@ -105,7 +105,7 @@ func (p *pool) find(name pack.Name) *entry {
 }
 
 // add returns the pack that r describes. It adds the pack if it is new.
-func (p *pool) add(r *pack.Record) *entry {
+func (p *pool) add(r *pack.Manifest) *entry {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.byName[r.Name]; e != nil {
@@ -163,7 +163,7 @@ func (p *pool) makeRoom(chunks int) {
 	p.tags = make([]byte, len(p.slots))
 	for n, e := range p.packs {
 		// After an error, the pool is broken.
-		if records, err := p.chunkRecords(e); err == nil {
+		if records, err := p.chunkRows(e); err == nil {
 			p.link(int(p.firsts[n]), records)
 		}
 	}
@@ -215,9 +215,9 @@ func (p *pool) each(id chunk.ID, fn func(e *entry, n int, record []byte)) {
 	}
 }
 
-func (p *pool) chunkRecords(e *entry) ([]byte, error) { return p.read(e, 0, int(e.chunks), chunkSize) }
+func (p *pool) chunkRows(e *entry) ([]byte, error) { return p.read(e, 0, int(e.chunks), chunkSize) }
 
-func (p *pool) segmentRecords(e *entry) ([]byte, error) {
+func (p *pool) segmentRows(e *entry) ([]byte, error) {
 	return p.read(e, int(e.chunks)*chunkSize, int(e.segments), segmentSize)
 }
 

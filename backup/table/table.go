@@ -32,8 +32,8 @@ const (
 	Lost          // the pack is missing or damaged, or no index object describes it
 )
 
-// Place describes a segment.
-type Place struct {
+// SegmentInfo describes a segment.
+type SegmentInfo struct {
 	Off        uint32 // offset in the pack before encryption
 	Stored     uint32 // size in the pack
 	Plain      uint32 // decompressed size
@@ -45,7 +45,7 @@ type Place struct {
 type Info struct {
 	Name     pack.Name
 	Size     uint32 // of the pack before encryption, in bytes
-	Segments []Place
+	Segments []SegmentInfo
 }
 
 // Config limits the memory of a Table.
@@ -111,14 +111,14 @@ func (t *Table) SetState(n int, s State) { t.packs[n].state = s }
 // Pack describes pack n with its segments.
 func (t *Table) Pack(n int) (Info, error) {
 	p := t.packs[n]
-	records, err := t.pool.segmentRecords(p.entry)
+	records, err := t.pool.segmentRows(p.entry)
 	if err != nil {
 		return Info{}, err
 	}
 
 	info := Info{Name: p.name, Size: p.size}
 	for b := range slices.Chunk(records, segmentSize) {
-		info.Segments = append(info.Segments, Place{
+		info.Segments = append(info.Segments, SegmentInfo{
 			Off:        number(b, 0),
 			Stored:     number(b, 1),
 			Plain:      number(b, 2),
@@ -130,7 +130,7 @@ func (t *Table) Pack(n int) (Info, error) {
 }
 
 // Add adds the pack that r describes, and returns its number. A pack that the Table already has keeps its state.
-func (t *Table) Add(r *pack.Record, s State) int {
+func (t *Table) Add(r *pack.Manifest, s State) int {
 	e := t.pool.add(r)
 	if n, known := t.numberOf(e); known {
 		return n
@@ -145,13 +145,13 @@ func (t *Table) Add(r *pack.Record, s State) int {
 	return len(t.packs) - 1
 }
 
-// Places returns the segments of a pack.
-func Places(r *pack.Record) []Place {
-	places := make([]Place, len(r.Segments))
+// SegmentInfos returns the segments of a pack.
+func SegmentInfos(r *pack.Manifest) []SegmentInfo {
+	places := make([]SegmentInfo, len(r.Segments))
 	var at uint32
 	for i := range r.Segments {
 		s := &r.Segments[i]
-		places[i] = Place{Off: at, Stored: s.Stored, Plain: uint32(s.Plain()), Tree: s.Tree, Compressed: s.Compressed}
+		places[i] = SegmentInfo{Off: at, Stored: s.Stored, Plain: uint32(s.Plain()), Tree: s.Tree, Compressed: s.Compressed}
 		at += s.Stored
 	}
 	return places
@@ -216,7 +216,7 @@ func (t *Table) Has(id chunk.ID, except map[pack.Name]bool) (has bool) {
 // has noticed that.
 func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
 	for n, p := range t.packs {
-		records, err := t.pool.chunkRecords(p.entry)
+		records, err := t.pool.chunkRows(p.entry)
 		if err != nil {
 			return err
 		}

@@ -25,8 +25,8 @@ func name(n int) (p pack.Name) {
 }
 
 // record describes a pack that contains some chunks, in segments of ten.
-func record(n int, ids ...chunk.ID) *pack.Record {
-	r := &pack.Record{Name: name(n), Size: 1 << 20}
+func record(n int, ids ...chunk.ID) *pack.Manifest {
+	r := &pack.Manifest{Name: name(n), Size: 1 << 20}
 	for i, c := range ids {
 		if i%10 == 0 {
 			r.Segments = append(r.Segments, pack.Segment{Tree: i%20 == 10, Compressed: i%40 < 20})
@@ -48,7 +48,7 @@ func ids(from, n int) []chunk.ID {
 }
 
 // holds checks that the table finds a chunk where the record says.
-func holds(t *testing.T, tab *Table, c chunk.ID, rec *pack.Record) {
+func holds(t *testing.T, tab *Table, c chunk.ID, rec *pack.Manifest) {
 	t.Helper()
 	l, ok := tab.Lookup(c)
 	if !ok || tab.Name(l.Pack) != rec.Name {
@@ -69,7 +69,7 @@ func holds(t *testing.T, tab *Table, c chunk.ID, rec *pack.Record) {
 func TestTable(t *testing.T) {
 	for _, conf := range []Config{{}, {File: fileIn(t), Spill: 150}, {File: "/dev/full/x"}} {
 		tab := New(conf)
-		var records []*pack.Record
+		var records []*pack.Manifest
 		for n := range 60 {
 			records = append(records, record(n, ids(n*100, 100)...))
 			tab.Add(records[n], Valid)
@@ -98,7 +98,7 @@ func TestTable(t *testing.T) {
 // The table knows every place of a chunk. The best one depends on the states and names of the packs, and not on the
 // order in which they were added.
 func TestSeveralPlaces(t *testing.T) {
-	packs := []*pack.Record{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
+	packs := []*pack.Manifest{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		for _, spill := range []int{1 << 30, 300, 10} {
 			tab := New(Config{File: fileIn(t), Spill: spill})
@@ -176,7 +176,7 @@ func bytesPerChunk(t testing.TB, conf Config, n, perSegment int) float64 {
 	before := heap()
 	tab := New(conf)
 	for at, packs := 0, 0; at < n; packs++ {
-		rec := &pack.Record{Name: name(packs), Size: 24 << 20, Segments: make([]pack.Segment, 24)}
+		rec := &pack.Manifest{Name: name(packs), Size: 24 << 20, Segments: make([]pack.Segment, 24)}
 		for i := range rec.Segments {
 			s := &rec.Segments[i]
 			s.Stored, s.Chunks = 1<<20, make([]pack.Chunk, perSegment)

@@ -27,7 +27,7 @@ func Coffer(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, pro
 	for _, s := range copies {
 		all = append(all, &foreignSnapshot{s, f.entry(&s.Root)})
 	}
-	rep, err := bring(ctx, f, all, to, progress)
+	rep, err := importSnapshots(ctx, f, all, to, progress)
 	if err = cmp.Or(err, problem); err != nil {
 		return rep, fmt.Errorf("copying: %w", err)
 	}

@@ -47,7 +47,7 @@ func Restic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, source
 	f := &fromRestic{from}
 	all, err := f.snapshots(ctx, source)
 	if err == nil {
-		rep, err = bring(ctx, f, all, to, progress)
+		rep, err = importSnapshots(ctx, f, all, to, progress)
 	}
 	if err != nil {
 		return rep, fmt.Errorf("importing from restic: %w", err)

@@ -87,9 +87,9 @@ func contentOf(e *tree.Entry) content {
 	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.Noise)}
 }
 
-// bring imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
+// importSnapshots imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
 // snapshots stay, and the next run imports the others.
-func bring(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (Report, error) {
+func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (Report, error) {
 	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
 	err := b.all(retry.Long(ctx), there)
 	b.rep.Failed = b.log.Report(report.Statistics{}).Failed
@@ -134,7 +134,7 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map
 		if known[f.Origin] != nil {
 			newest[group] = f
 		} else if old := newest[group]; old != nil {
-			if err := b.learn(ctx, &old.top, &known[old.Origin].Root); err != nil {
+			if err := b.reconcile(ctx, &old.top, &known[old.Origin].Root); err != nil {
 				return err
 			}
 			delete(newest, group)
@@ -143,9 +143,9 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map
 	return nil
 }
 
-// learn compares a directory of the other repository with its copy here, and remembers the equal files and directories.
+// reconcile compares a directory of the other repository with its copy here, and remembers the equal files and directories.
 // Files and directories that cannot be read are imported again.
-func (b *importer) learn(ctx context.Context, there *foreignEntry, here *tree.Entry) error {
+func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tree.Entry) error {
 	if _, ok := b.dirs[there.key]; ok || here.Flags&tree.Missing != 0 {
 		return ctx.Err()
 	}
@@ -168,7 +168,7 @@ func (b *importer) learn(ctx context.Context, there *foreignEntry, here *tree.En
 		}
 		switch m := &mine[j]; e.Type {
 		case tree.Dir:
-			if err := b.learn(ctx, e, m); err != nil {
+			if err := b.reconcile(ctx, e, m); err != nil {
 				return err
 			}
 			sub, ok := b.dirs[e.key]

@@ -103,7 +103,7 @@ func (f filler) photos() []tree.Entry {
 	var files []tree.Entry
 	for n := range packsPerFolder {
 		file := tree.Entry{Name: fmt.Sprintf("%04d.raw", n), Type: tree.File, Mode: 0o644, Size: chunksPerPack * chunkSize}
-		rec := &pack.Record{Size: packSize}
+		rec := &pack.Manifest{Size: packSize}
 		f.random.Read(rec.Name[:])
 		for range chunksPerPack {
 			c := pack.Chunk{Len: chunkSize}

@@ -125,10 +125,10 @@ func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 
 // top returns the path of the top directory of s. The output of a command has this path only in the name of its source.
 func top(s *backup.Snapshot) string {
-	if s.Single && s.Place() == "/" {
+	if s.Single && s.TopDir() == "/" {
 		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
 	}
-	return filepath.FromSlash(s.Place())
+	return filepath.FromSlash(s.TopDir())
 }
 
 // plan chooses the files of each backup in list, so that a folder inside another one comes from its own backup. It
@@ -183,7 +183,7 @@ func (c contents) texts() []string {
 // separate numbers the machines of backups that must not be restored into the same folder: two backups of one folder,
 // and overlapping folders with different keys. A thief with the older key may have forged one of them.
 func separate(list []saved) {
-	folder := func(s saved) string { return strings.TrimSuffix(path.Clean("/"+s.Place()), "/") + "/" }
+	folder := func(s saved) string { return strings.TrimSuffix(path.Clean("/"+s.TopDir()), "/") + "/" }
 	below := func(a, b saved) bool { return strings.HasPrefix(folder(a), folder(b)) }
 	for i := range list {
 		s := &list[i]

@@ -143,7 +143,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 
 	failed := 0
 	for _, s := range all.saved {
-		place, host := s.Place(), s.machine
+		place, host := s.TopDir(), s.machine
 		say("%s on %s, saved %s: %s, %s", s.Source, host, human.When(s.Time, time.Now()), human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
 		report, err := s.repo.Restore(ctx, s.Snapshot, backup.RestoreOptions{
 			To:       filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)),
@@ -193,7 +193,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 // purpose. It returns the number of files that it could not write.
 func restoreLost(ctx context.Context, all []lost, to string) (failed int, err error) {
 	for _, l := range all {
-		dir := filepath.Join(to, "Lost files", osfs.FitPath(l.of.machine), osfs.FitPath(l.of.Place()))
+		dir := filepath.Join(to, "Lost files", osfs.FitPath(l.of.machine), osfs.FitPath(l.of.TopDir()))
 		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {
 			s := part.In.Snapshot
 			report, err := l.repos[s].Restore(ctx, s, backup.RestoreOptions{To: dir, Skip: part.Skip, Merge: true})
@@ -223,7 +223,7 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 
 		later := all.gaps[i].Other
 		name, _ := later.Inside(s.part.Path) // the gap comes from this path
-		dir := filepath.Join(to, "Newer files", osfs.FitPath(s.machine), osfs.FitPath(s.Place()))
+		dir := filepath.Join(to, "Newer files", osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
 		report, err := s.repo.Restore(ctx, later.Snapshot, backup.RestoreOptions{To: dir, Paths: []string{name}, Strip: true})
 		if err != nil {
 			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)

@@ -207,8 +207,8 @@ func (a *app) printRepair(r *maintenance.RepairReport) {
 }
 
 // printDamage lists the damaged objects, and then every path that cannot be restored.
-func (a *app) printDamage(problems []maintenance.Problem) {
-	list(a, problems, func(p maintenance.Problem) { a.note("! %s: %s", p.Object, p.Err) })
+func (a *app) printDamage(problems []maintenance.ObjectProblem) {
+	list(a, problems, func(p maintenance.ObjectProblem) { a.note("! %s: %s", p.Object, p.Err) })
 	backups := make(map[string]string) // by path
 	for _, p := range problems {
 		for _, touch := range p.Touches {

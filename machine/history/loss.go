@@ -261,7 +261,7 @@ func (h *History) settle(parts []Part, o RestoreOptions, done Restored) {
 	}
 	for _, p := range parts {
 		if filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete {
-			p.Repo().Settle(p.Backup)
+			p.Repo().MarkReconciled(p.Backup)
 		}
 	}
 }

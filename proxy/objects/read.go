@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// Version is a version of an object, as [Store.Find] returns it.
+// Version is a version of an object, as [Store.AddUnindexed] returns it.
 type Version struct {
 	Bucket *index.Bucket
 	Object *index.Object
