@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/upstream"
+	"coffer/internal/errhint"
 )
 
 // commands is the state of a folder's commands. Backups of the folder to several targets may overlap. The command
@@ -34,7 +34,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 		}
 		if err != nil {
 			f.after()
-			return nil, upstream.WithHint(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.c.Before)
+			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.c.Before)
 		}
 	}
 	c.users++

@@ -22,6 +22,7 @@ import (
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/upstream"
 	"coffer/upstream/share"
@@ -783,7 +784,7 @@ func TestFailures(t *testing.T) {
 		time.Sleep(80 * time.Minute)
 		b.told.want(t, "solved: failing:usb")
 		b.usb.set(func() {
-			b.usb.fault = upstream.WithHint(upstream.ErrDenied, "Enter a new one.")
+			b.usb.fault = errhint.With(upstream.ErrDenied, "Enter a new one.")
 		})
 		time.Sleep(70 * time.Minute)
 		h := b.Status().Headline

@@ -9,6 +9,7 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon/upkeep"
+	"coffer/internal/errhint"
 	"coffer/machine/apps"
 	"coffer/upstream"
 )
@@ -30,7 +31,7 @@ type failed struct {
 
 // add records a failure, and returns the delay before the next attempt.
 func (f *failed) add(err error) time.Duration {
-	*f = failed{Failures: f.Failures + 1, Error: brief(err), Hint: upstream.Hint(err), Found: errors.As(err, new(upkeep.Damage))}
+	*f = failed{Failures: f.Failures + 1, Error: brief(err), Hint: errhint.Of(err), Found: errors.As(err, new(upkeep.Damage))}
 	switch {
 	case errors.Is(err, upstream.ErrDenied):
 		f.Cause = "access"

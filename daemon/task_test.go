@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"coffer/daemon/upkeep"
-	"coffer/upstream"
+	"coffer/internal/errhint"
 )
 
 // machineClock simulates the clocks of a machine that sleeps and restarts, and whose wall clock
@@ -243,7 +243,7 @@ func TestTaskFailures(t *testing.T) {
 		time.Sleep(2 * 24 * time.Hour)
 		b.told.want(t, "problem: task:home")
 		c.mu.Lock()
-		c.fault = upkeep.Damage{Err: upstream.WithHint(errors.New("2 objects are damaged"), "coffer check --repair")}
+		c.fault = upkeep.Damage{Err: errhint.With(errors.New("2 objects are damaged"), "coffer check --repair")}
 		c.mu.Unlock()
 		time.Sleep(2 * time.Hour)
 		n := c.runs()

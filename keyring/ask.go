@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"coffer/internal/ask"
+	"coffer/internal/errhint"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/vault/client"
 )
 
@@ -137,7 +137,7 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 	case way == byPassword.Value:
 		if err := d.UseCard(ctx, *d.Card); err != nil {
 			err = fmt.Errorf("the card on the disk does not work: %w", err)
-			return upstream.WithHint(err, "Use your own card, or your recovery sheet.")
+			return errhint.With(err, "Use your own card, or your recovery sheet.")
 		}
 		return nil
 	case way == byHeirs.Value, typed && BeginsSheet(line):
@@ -145,7 +145,7 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 	case !typed, beginsPaper(line):
 		return nil
 	case likeNumber(line):
-		return upstream.WithHint(new(HeirSheet).Set(1, line), compare)
+		return errhint.With(new(HeirSheet).Set(1, line), compare)
 	}
 
 	card, noCard := client.ParseCard(line)
@@ -154,10 +154,10 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 	case noCard == nil:
 		return d.UseCard(ctx, card)
 	case likeCard:
-		return upstream.WithHint(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card.")
+		return errhint.With(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card.")
 	default:
 		_, noPaper := ParsePaperLine(1, line)
-		return upstream.WithHint(fmt.Errorf("this looks like a key: %w", noPaper), compare)
+		return errhint.With(fmt.Errorf("this looks like a key: %w", noPaper), compare)
 	}
 }
 
@@ -167,7 +167,7 @@ func (d *Dialog) checkKits() error {
 		return nil
 	}
 	err := errors.New("no backups here accept sheets for the family")
-	return upstream.WithHint(err, "Plug in the disk that the sheets describe, and begin again.")
+	return errhint.With(err, "Plug in the disk that the sheets describe, and begin again.")
 }
 
 // beginsPaper reports whether line is line 1 of a paper key, or number 1 of a sheet.
@@ -219,7 +219,7 @@ func toCompare(mistake error) error {
 	if mistake == nil {
 		return nil
 	}
-	return upstream.WithHint(mistake, compare)
+	return errhint.With(mistake, compare)
 }
 
 // askFields asks q until its checks accept the answer. Unless first is empty, it is the text of the first field. After

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"coffer/internal/ask"
+	"coffer/internal/errhint"
 	"coffer/internal/testvault"
 	"coffer/ppss"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
@@ -34,7 +34,7 @@ func (k *keyboard) Progress(what string, _, _ int64) {
 func typing(lines ...string) *keyboard {
 	k := new(keyboard)
 	k.Out = &k.screen
-	k.ShowError = func(err error) { k.Tell(strings.TrimSpace("✗ " + err.Error() + ". " + upstream.Hint(err))) }
+	k.ShowError = func(err error) { k.Tell(strings.TrimSpace("✗ " + err.Error() + ". " + errhint.Of(err))) }
 	k.ReadLine = func(_ context.Context, prompt string) (string, error) {
 		k.Tell(prompt)
 		if len(lines) == 0 {
@@ -193,8 +193,8 @@ func TestDialogOutlastsSlowVault(t *testing.T) {
 	}}
 	k := typing(goodPassword, goodPassword)
 	k.ShowError = func(err error) {
-		if !strings.Contains(upstream.Hint(err), "Leave this program open") {
-			t.Errorf("the hint for %q is %q", err, upstream.Hint(err))
+		if !strings.Contains(errhint.Of(err), "Leave this program open") {
+			t.Errorf("the hint for %q is %q", err, errhint.Of(err))
 		}
 		server.Fault.Store(nil)
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"coffer/internal/ask"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/vault/client"
 )
 
@@ -30,9 +30,9 @@ func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
 		switch {
 		case errors.Is(err, client.ErrCard):
 			// Another server may have the address now, for example the new server of the same person.
-			return upstream.WithHint(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+			return errhint.With(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
 		case errors.Is(err, client.ErrOldCard):
-			return upstream.WithHint(err, "Use the newer card, or your recovery sheet. No try was counted.")
+			return errhint.With(err, "Use the newer card, or your recovery sheet. No try was counted.")
 		case err != nil:
 			return err
 		}
@@ -116,7 +116,7 @@ func (d *Dialog) checkPassword(text string) error {
 	}
 
 	if _, err := client.NormalizePassword(text); err != nil {
-		return upstream.WithHint(err, "No try was counted.")
+		return errhint.With(err, "No try was counted.")
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 func explainTry(err error) error {
 	// The same password counts only once in this recovery. In a new one, it would count again.
 	if _, away := errors.AsType[*client.Unreachable](err); away {
-		return upstream.WithHint(err, "Leave this program open, and enter the same password here later. "+
+		return errhint.With(err, "Leave this program open, and enter the same password here later. "+
 			"A new start can cost a try.")
 	}
 
@@ -181,7 +181,7 @@ func explainTry(err error) error {
 	if len(wrong.Missing) > 1 {
 		back = "the servers of " + human.And(wrong.Missing) + " are back"
 	}
-	return upstream.WithHint(mistake, "Are you sure of it? Enter it here again when "+back+". That costs no try.")
+	return errhint.With(mistake, "Are you sure of it? Enter it here again when "+back+". That costs no try.")
 }
 
 func tries(n int) string {

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/internal/errhint"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -151,14 +152,14 @@ func (kits Kits) Dates() string {
 }
 
 // ErrSameSheet means that both sheets are of the same person.
-var ErrSameSheet = upstream.WithHint(errors.New("this is the same sheet twice"), "You need the sheet of another person.")
+var ErrSameSheet = errhint.With(errors.New("this is the same sheet twice"), "You need the sheet of another person.")
 
 // Check returns an error with a hint if s belongs to none of the kits.
 func (kits Kits) Check(s HeirSheet) error {
 	if slices.ContainsFunc(kits, func(m Method) bool { return s[0] == m.Kit.first(s.Person(), s.secret()) }) {
 		return nil
 	}
-	return upstream.WithHint(errors.New("these numbers do not fit"), fmt.Sprintf("Is this a sheet of %s? Then compare all nine numbers again.", kits.Dates()))
+	return errhint.With(errors.New("these numbers do not fit"), fmt.Sprintf("Is this a sheet of %s? Then compare all nine numbers again.", kits.Dates()))
 }
 
 // Open returns the backup key for two sheets that have passed [Kits.Check]. Errors have a hint.
@@ -175,7 +176,7 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 			return seal.KeyFromBytes(raw)
 		}
 	}
-	return seal.Key{}, upstream.WithHint(errors.New("these two sheets do not belong together"), "Both must have the same title and date. If they do, compare all numbers again.")
+	return seal.Key{}, errhint.With(errors.New("these two sheets do not belong together"), "Both must have the same title and date. If they do, compare all numbers again.")
 }
 
 // removeKit makes the repository of keys at the target b refuse its sheets.

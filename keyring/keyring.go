@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/internal/flock"
 	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 // keyFile is in the state folder, and contains a [State]. So each change of the keys is one atomic write.
@@ -87,7 +87,7 @@ func Load(dir string) (*Ring, error) {
 	r := At(dir)
 	s, err := r.read()
 	if err == nil && len(s.Own) == 0 {
-		err = upstream.Reword(ErrNoStore, "this machine has no key: it is not in "+dir)
+		err = errhint.Reword(ErrNoStore, "this machine has no key: it is not in "+dir)
 	}
 	return r, err
 }
@@ -107,11 +107,11 @@ func (r *Ring) read() (s State, err error) {
 	}
 	if info, err := os.Stat(r.file); err == nil && secret.Exposed(info, 0o077) {
 		err := fmt.Errorf("%s: mode %v lets others read the backup key", r.file, info.Mode().Perm())
-		return *r.last.Load(), upstream.WithHint(err, "chmod 600 "+human.ShellWord(r.file))
+		return *r.last.Load(), errhint.With(err, "chmod 600 "+human.ShellWord(r.file))
 	}
 	if json.Unmarshal(raw, &s) != nil || len(s.Own) > 0 && !s.Profile.Describes(s.Own[0]) {
 		err := fmt.Errorf("%s is damaged", r.file) // the decoder's error may contain a part of a key
-		return *r.last.Load(), upstream.WithHint(err, "Rename this file. Then get the key back: coffer recover")
+		return *r.last.Load(), errhint.With(err, "Rename this file. Then get the key back: coffer recover")
 	}
 	r.last.Store(&s)
 	return s, nil
@@ -173,7 +173,7 @@ func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
 		other := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)
 		if other && !s.Recovering {
-			return upstream.WithHint(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
+			return errhint.With(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
 		}
 		if other {
 			*s = s.abandoned()

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
+	"coffer/internal/errhint"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 // A paper key is the backup key in four lines. Each line contains 8 bytes of the key and a
@@ -60,11 +60,11 @@ func checksum(line int, part []byte) []byte {
 func ParsePaperLine(n int, text string) ([]byte, error) {
 	clean := normalize(text)
 	if len(clean) != lineChars {
-		return nil, upstream.Reword(ErrPaper, fmt.Sprintf("line %d needs %d characters, not %d", n, lineChars, len(clean)))
+		return nil, errhint.Reword(ErrPaper, fmt.Sprintf("line %d needs %d characters, not %d", n, lineChars, len(clean)))
 	}
 	raw, err := crockford.DecodeString(clean)
 	if err != nil || string(raw[lineKey:]) != string(checksum(n, raw[:lineKey])) {
-		return nil, upstream.Reword(ErrPaper, fmt.Sprintf("line %d has a typing mistake", n))
+		return nil, errhint.Reword(ErrPaper, fmt.Sprintf("line %d has a typing mistake", n))
 	}
 	return raw[:lineKey], nil
 }

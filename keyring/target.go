@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/internal/errhint"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -139,9 +140,9 @@ func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal
 			days = append(days, p.Created.Local().Format("2 January 2006"))
 		}
 	}
-	err = upstream.Reword(seal.ErrKey, "this key does not open these backups")
+	err = errhint.Reword(seal.ErrKey, "this key does not open these backups")
 	if days != nil {
-		err = upstream.WithHint(err, "Look for a recovery sheet from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
+		err = errhint.With(err, "Look for a recovery sheet from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
 	}
 	return target, nil, err
 }

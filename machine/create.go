@@ -12,6 +12,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -100,7 +101,7 @@ func (m *Machine) apart(c *config.Target) error {
 		_, in := config.Within(other, dir)
 		_, around := config.Within(dir, other)
 		if c.URL != "" && c.URL == t.URL || dir != "" && other != "" && (in || around) {
-			return upstream.WithHint(fmt.Errorf("this place is already the target %q", t.Name), "Choose another one: coffer target add")
+			return errhint.With(fmt.Errorf("this place is already the target %q", t.Name), "Choose another one: coffer target add")
 		}
 	}
 	return nil

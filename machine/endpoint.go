@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -266,7 +267,7 @@ func (c *claims) get(ctx context.Context) error {
 	// The other fields of a newer claim may have other types, so its format counts before the error.
 	err = json.Unmarshal(plain, &c.stored)
 	if c.stored.Format > claimFormat {
-		return upstream.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
+		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
 	}
 	return err
 }

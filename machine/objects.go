@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -74,13 +75,13 @@ func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *se
 		}
 	}
 	if found == nil {
-		return nil, nil, upstream.WithHint(errNoNewTarget, "Connect it, or add it: coffer target add PLACE")
+		return nil, nil, errhint.With(errNoNewTarget, "Connect it, or add it: coffer target add PLACE")
 	}
 
 	keys := found.keysOf(place.Repository)
 	if keys == nil {
-		err := upstream.Reword(seal.ErrKey, "the S3 objects have a newer key than this machine")
-		return nil, nil, upstream.WithHint(err, "Enter it here, too: coffer recover")
+		err := errhint.Reword(seal.ErrKey, "the S3 objects have a newer key than this machine")
+		return nil, nil, errhint.With(err, "Enter it here, too: coffer recover")
 	}
 	return found, keys, nil
 }
@@ -167,7 +168,7 @@ func (c *claims) refuseCopy(ctx context.Context) error {
 	if err != nil || !found {
 		return err
 	}
-	return upstream.WithHint(fmt.Errorf("%s: %w", c.t.Name, ErrUnfinishedCopy),
+	return errhint.With(fmt.Errorf("%s: %w", c.t.Name, ErrUnfinishedCopy),
 		"Set target below [gateway] to the target where the move began: coffer config edit\n"+
 			"If that target is lost, use the copies: coffer s3 on --here")
 }
@@ -254,7 +255,7 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 	next, keys, err := t.Machine.TargetOf(ctx, c.known.Moved)
 	if errors.Is(err, errNoNewTarget) {
 		ifLost := "\nIf it is lost, begin again without its objects: coffer s3 on --here"
-		return nil, upstream.WithHint(errNoNewTarget, upstream.Hint(err)+ifLost)
+		return nil, errhint.With(errNoNewTarget, errhint.Of(err)+ifLost)
 	}
 	if err != nil {
 		return nil, err

@@ -11,8 +11,8 @@ import (
 
 	"coffer/backup/ignore"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/upstream"
 )
 
 // Answers reports false if the target is a folder on a share that does not answer within a few seconds.
@@ -42,7 +42,7 @@ func RefuseCloudFolder(t config.Target) error {
 	if address := share.RcloneAddress(real); address != "" {
 		hint = "Use this address instead: " + human.ShellWord(address)
 	}
-	return upstream.WithHint(fmt.Errorf("%s %w", dir, ErrCloudFolder), hint)
+	return errhint.With(fmt.Errorf("%s %w", dir, ErrCloudFolder), hint)
 }
 
 // syncedFolders returns the folders in which Windows and macOS show cloud drives. They are not mount points.

@@ -21,6 +21,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/internal/flock"
 	"coffer/internal/human"
 	"coffer/internal/telemetry"
@@ -267,7 +268,7 @@ func (t *Target) explainMissing(ctx context.Context, err error) error {
 	_, gone := share.Ask(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
 	if errors.Is(gone, fs.ErrNotExist) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist) {
 		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
-		return upstream.WithHint(upstream.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
+		return errhint.With(errhint.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
 	}
 	return err
 }
@@ -335,7 +336,7 @@ func (t *Target) Away() error {
 	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrAway
 	}
-	return upstream.WithHint(upstream.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, or plug it in. Then try again.")
+	return errhint.With(errhint.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, or plug it in. Then try again.")
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is
@@ -345,16 +346,16 @@ func (t *Target) Explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, upstream.ErrDenied):
-		return upstream.WithHint(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
+		return errhint.With(upstream.ErrDenied, "Enter a new one: coffer target edit "+human.ShellWord(t.Name))
 	case errors.Is(err, upstream.ErrFull):
-		return upstream.WithHint(err, FullHint)
+		return errhint.With(err, FullHint)
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
 		return t.Away()
 	case errors.Is(err, backup.ErrUnconfirmed):
-		return upstream.WithHint(err, "Repair the target: coffer check --repair")
+		return errhint.With(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
-		return upstream.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
+		return errhint.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/proxy"
@@ -144,7 +145,7 @@ func (h *health) problems(t *machine.Target) []daemon.Problem {
 // only the last resort, because it names an encrypted object.
 func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 	err = t.Explain(err)
-	remedy = upstream.Hint(err)
+	remedy = errhint.Of(err)
 	switch {
 	case errors.Is(err, objects.ErrEpoch):
 		return "another machine's endpoint uses its target", ""

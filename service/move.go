@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/proxy/objects"
@@ -105,7 +106,7 @@ func (g *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, 
 		g.mover.wake()
 	}
 	if err != nil {
-		return MoveStatus{Error: err.Error(), Hint: upstream.Hint(err)}, nil
+		return MoveStatus{Error: err.Error(), Hint: errhint.Of(err)}, nil
 	}
 	return g.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
 }
@@ -138,7 +139,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 		return nil
 	case planned != noPlace:
 		err := errors.New("another move of the S3 objects is not finished")
-		return upstream.WithHint(err, "To continue it: coffer s3 move\nTo give it up: coffer s3 move --cancel")
+		return errhint.With(err, "To continue it: coffer s3 move\nTo give it up: coffer s3 move --cancel")
 	case place.Repository == keys.Store():
 		return nil
 	}
@@ -184,7 +185,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 		}
 		if used {
 			err := fmt.Errorf("%q has other S3 objects, which a move would replace", t.Name)
-			return upstream.WithHint(err, "Choose another target.")
+			return errhint.With(err, "Choose another target.")
 		}
 	}
 	return nil
@@ -207,7 +208,7 @@ func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository s
 		return err
 	}
 	err = fmt.Errorf("%q has no room for a copy of the S3 objects, which need %s", t.Name, human.Size(all.Bytes))
-	return upstream.WithHint(err, "Free space there, or choose a larger target: coffer s3 move TARGET")
+	return errhint.With(err, "Free space there, or choose a larger target: coffer s3 move TARGET")
 }
 
 // cancel gives the planned move up, and makes its copies leftovers.
@@ -224,7 +225,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 
 	planned := e.target.State().MoveTo
 	if e.moved.Load() {
-		return upstream.WithHint(machine.ErrMoved, "Finish the move: coffer s3 move")
+		return errhint.With(machine.ErrMoved, "Finish the move: coffer s3 move")
 	}
 	if planned == (machine.ObjectPlace{}) {
 		return v.findLeftovers(ctx, e)
@@ -332,16 +333,16 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 	}
 
 	if errors.Is(err, objects.ErrUnsound) {
-		err = upstream.WithHint(err, "Restore them or give them up first. To see how: coffer check")
+		err = errhint.With(err, "Restore them or give them up first. To see how: coffer check")
 	}
 	if errors.Is(err, upstream.ErrFull) && !e.moved.Load() {
-		err = upstream.WithHint(err, "Free space there. Or give the move up, and delete its copies: coffer s3 move --cancel")
+		err = errhint.With(err, "Free space there. Or give the move up, and delete its copies: coffer s3 move --cancel")
 	}
 	v.update(func(s *MoveStatus) {
 		*s = MoveStatus{Running: len(v.woken) > 0}
 		if err != nil {
 			s.Error = err.Error()
-			s.Hint = upstream.Hint(err)
+			s.Hint = errhint.Of(err)
 			s.displaced = errors.Is(err, objects.ErrEpoch) || errors.Is(err, machine.ErrOtherEndpoint)
 		}
 	})
@@ -399,10 +400,10 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	}
 
 	if reloaded := v.service.ReloadSettings(); reloaded.Error != "" {
-		return upstream.WithHint(errors.New(reloaded.Error), "Correct the settings: coffer config edit")
+		return errhint.With(errors.New(reloaded.Error), "Correct the settings: coffer config edit")
 	}
 	if now, err := v.service.s3.current(); err == nil && now == e {
-		return upstream.WithHint(errors.New("the endpoint cannot start at its new place"), "coffer status")
+		return errhint.With(errors.New("the endpoint cannot start at its new place"), "coffer status")
 	}
 	return errSwitched
 }

@@ -14,8 +14,8 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/env"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/upstream"
 )
 
 // AtLogin reports whether this system runs the service only while the user is logged in. Other systems use systemd.
@@ -75,11 +75,11 @@ func startUnit(ctx context.Context) error {
 		human.ShellWord(me.Username)
 	switch err := systemctl(ctx, "enable"); {
 	case err != nil && !lingers:
-		return upstream.WithHint(fmt.Errorf("the service did not start: %w", err), turnOn+"\nThen: coffer service start")
+		return errhint.With(fmt.Errorf("the service did not start: %w", err), turnOn+"\nThen: coffer service start")
 	case err != nil:
 		return fmt.Errorf("the service did not start: %w", err)
 	case !lingers:
-		return upstream.WithHint(ErrOnlyAtLogin, turnOn)
+		return errhint.With(ErrOnlyAtLogin, turnOn)
 	}
 	return nil
 }

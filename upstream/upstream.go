@@ -267,3 +267,10 @@ func CheckParts(parts []Part) error {
 	}
 	return nil
 }
+
+// Describe puts a text such as `reading "name"` before *err, unless *err is nil. Call it with defer.
+func Describe(err *error, format string, args ...any) {
+	if *err != nil {
+		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/table"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -113,7 +114,7 @@ func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n p
 		case concernsObject(ctx, err) && mayBreak(object, n):
 			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
 		case isMediaError(err):
-			return written, upstream.WithHint(fmt.Errorf("mending %s: %w", object, err), checkDisk)
+			return written, errhint.With(fmt.Errorf("mending %s: %w", object, err), checkDisk)
 		default:
 			return written, fmt.Errorf("mending %s: %w", object, err)
 		}

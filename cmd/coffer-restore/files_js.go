@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall/js"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )
@@ -94,7 +95,7 @@ func (b blob) ReadAt(p []byte, off int64) (n int, err error) {
 	b.Call("slice", off, off+int64(len(p))).Call("arrayBuffer").Call("then", settled, settled)
 	result := <-done
 	if !result.InstanceOf(js.Global().Get("ArrayBuffer")) {
-		return 0, upstream.WithHint(errors.New("the disk cannot be read"), "Is it still plugged in?")
+		return 0, errhint.With(errors.New("the disk cannot be read"), "Is it still plugged in?")
 	}
 	if n = js.CopyBytesToGo(p, js.Global().Get("Uint8Array").New(result)); n < len(p) {
 		err = io.EOF

@@ -25,6 +25,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/internal/ask"
 	"coffer/internal/collector"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/seal"
@@ -183,7 +184,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 		return fmt.Errorf("%s could not be restored; the others are in %s", human.Count(failed, "file"), to)
 	}
 	if len(all.gaps) > 0 {
-		return upstream.WithHint(fmt.Errorf("your files are in %s, but some may be missing or old", to), "If there is another disk, try that one, too.")
+		return errhint.With(fmt.Errorf("your files are in %s, but some may be missing or old", to), "If there is another disk, try that one, too.")
 	}
 	say("✓ Your files are in %s.", to)
 	return nil
@@ -253,7 +254,7 @@ func say(format string, args ...any) { fmt.Println(human.Printable(fmt.Sprintf(f
 
 // sayError writes an error, and what to do about it.
 func sayError(err error) {
-	say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+upstream.Hint(err)))
+	say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+errhint.Of(err)))
 }
 
 // ask reads a line.

@@ -14,6 +14,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/upstream"
@@ -85,7 +86,7 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 		}
 		repos, err := t.Writable(ctx)
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
-			err = upstream.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it %s", t.Name, silence(t)))
+			err = errhint.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it %s", t.Name, silence(t)))
 		}
 		if err != nil {
 			all = append(all, checked{Target: t.Name, Error: err.Error()})

@@ -18,8 +18,8 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/ppss"
-	"coffer/upstream"
 	"coffer/vault/client"
 )
 
@@ -53,7 +53,7 @@ func shownOf(s ask.Screen) shown {
 	}
 	if s.Mistake != nil {
 		out.Mistake = s.Mistake.Error()
-		out.Hint = upstream.Hint(s.Mistake)
+		out.Hint = errhint.Of(s.Mistake)
 	}
 	return out
 }

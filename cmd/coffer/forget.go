@@ -12,6 +12,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -108,7 +109,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		case errors.Is(err, backup.ErrNoSnapshot):
 			unknown, without = err, append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-			failed = errors.Join(failed, upstream.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))))
+			failed = errors.Join(failed, errhint.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))))
 		case err != nil: // one target does not stop the others
 			failed = errors.Join(failed, err)
 		default:

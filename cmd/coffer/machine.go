@@ -19,11 +19,11 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/service"
-	"coffer/upstream"
 )
 
 // open reads the settings and the key of this machine.
@@ -206,7 +206,7 @@ func explainAway(m *machine.Machine, target string, err error) error {
 		}
 		names = append(names, strconv.Quote(t.Name))
 	}
-	return upstream.Reword(disk.ErrAway, "the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
+	return errhint.Reword(disk.ErrAway, "the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
 }
 
 // absolute makes a path from the command line absolute. An empty path stays empty.

@@ -11,12 +11,12 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/sheet"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
@@ -53,7 +53,7 @@ func placeForKey(settings *config.User, file string) (string, error) {
 		}
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		err = upstream.Reword(err, "the folder "+filepath.Dir(file)+" does not exist")
+		err = errhint.Reword(err, "the folder "+filepath.Dir(file)+" does not exist")
 	}
 	if err != nil {
 		return "", err

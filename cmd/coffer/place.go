@@ -11,6 +11,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/setup"
@@ -45,7 +46,7 @@ func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int
 		err := use(t)
 		_, remedy := explain(err)
 		switch at, _ := t.Location(); {
-		case err == nil || upstream.Hint(err) != "":
+		case err == nil || errhint.Of(err) != "":
 			return err
 		case at.Kind == config.KindRclone:
 			remedy = "Check the address. A cloud drive needs its own setup first: rclone config"
@@ -64,7 +65,7 @@ func targetAt(place string) (config.Target, error) {
 	}
 	t, err := setup.NewTarget(path)
 	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(place) && strings.Index(place, ".") > 0 { // HOST/BUCKET
-		err = hint(err, upstream.Hint(err)+"\nAn address begins with https:// or sftp://.")
+		err = hint(err, errhint.Of(err)+"\nAn address begins with https:// or sftp://.")
 	}
 	return t, err
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/service"
-	"coffer/upstream"
 )
 
 func (a *app) s3Command() *cobra.Command {
@@ -321,7 +321,7 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 }
 
 // errObjectsLost has the exit status of errDamaged.
-var errObjectsLost = upstream.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
+var errObjectsLost = errhint.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
 func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 	g := &m.Settings.S3

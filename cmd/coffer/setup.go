@@ -17,6 +17,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -24,7 +25,6 @@ import (
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
-	"coffer/upstream"
 )
 
 // setupFlags answer the questions that setup would ask.
@@ -349,9 +349,9 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 	case errors.Is(err, service.ErrNoSystemd):
 		ready = "Ready. This machine has no systemd, so start the service yourself: " + service.Command("start")
 	case errors.Is(err, service.ErrOnlyAtLogin):
-		a.warn([]machine.Finding{{Text: err.Error(), Fix: upstream.Hint(err)}})
+		a.warn([]machine.Finding{{Text: err.Error(), Fix: errhint.Of(err)}})
 	case err != nil:
-		again := cmp.Or(upstream.Hint(err), "Try again: coffer service start")
+		again := cmp.Or(errhint.Of(err), "Try again: coffer service start")
 		incomplete = a.conclude("", "", []backup.Gap{gapOf("no service", hint(err, again))})
 	default:
 		ready = runsByItself() + "\n  The first backup begins now."

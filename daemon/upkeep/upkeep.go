@@ -17,9 +17,9 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/upstream"
 )
 
 // Task is regular work at a target, for example a check. Each target runs its own tasks.
@@ -167,7 +167,7 @@ func (k keeper) sound(r maintenance.CheckReport) error {
 	return nil
 }
 
-func damage(err error, hint string) error { return Damage{Err: upstream.WithHint(err, hint)} }
+func damage(err error, hint string) error { return Damage{Err: errhint.With(err, hint)} }
 
 // isAre returns "1 object is" or "2 objects are".
 func isAre(n int, one string) string {

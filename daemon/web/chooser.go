@@ -15,7 +15,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/disk"
-	"coffer/upstream"
+	"coffer/internal/errhint"
 )
 
 // maxSubfolders limits the list of the folder chooser. The user can type the path of any other folder.
@@ -191,13 +191,13 @@ func wholePath(typed string) (string, error) {
 	typed = strings.Trim(typed, `"`)
 	switch {
 	case typed == "":
-		return "", upstream.WithHint(errors.New("no folder is chosen"), "Click on one, or type its path.")
+		return "", errhint.With(errors.New("no folder is chosen"), "Click on one, or type its path.")
 	case filepath.IsAbs(typed):
 		return filepath.Clean(typed), nil
 	case typed == "~" || strings.HasPrefix(filepath.ToSlash(typed), "~/"):
 		return config.Expand("/", filepath.ToSlash(typed))
 	}
-	return "", upstream.WithHint(errors.New("this is not the whole path of a folder"), "Choose the folder from the list.")
+	return "", errhint.With(errors.New("this is not the whole path of a folder"), "Choose the folder from the list.")
 }
 
 // makeFolder creates a folder in dir, unless it exists, and returns its path.

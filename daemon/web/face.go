@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
-	"coffer/upstream"
+	"coffer/internal/errhint"
 )
 
 // face is the [ask.Face] for one run of a flow. It has all state, so a reload or another tab shows the same screen.
@@ -101,7 +101,7 @@ func startFace(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap.Log
 	return f
 }
 
-var errPanic = upstream.WithHint(errors.New("coffer has a bug, and could not continue"), "Your backups are not affected.")
+var errPanic = errhint.With(errors.New("coffer has a bug, and could not continue"), "Your backups are not affected.")
 
 // runGuarded runs flow, and turns a panic into an error, because the service must continue.
 func runGuarded(ctx context.Context, flow ask.Flow, f ask.Face, log *zap.Logger) (err error) {

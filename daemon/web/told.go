@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/upstream"
 )
 
 // The limits of the lines that a flow tells. They bound the memory of a flow that runs for days.
@@ -38,7 +38,7 @@ func messageOf(err error) *message {
 		return nil
 	}
 
-	text := strings.TrimSpace(human.Sentence(err.Error()) + "\n" + upstream.Hint(err))
+	text := strings.TrimSpace(human.Sentence(err.Error()) + "\n" + errhint.Of(err))
 	return &message{Tone: "bad", Lines: strings.Split(text, "\n")}
 }
 

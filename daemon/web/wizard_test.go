@@ -22,8 +22,8 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"coffer/internal/ask"
+	"coffer/internal/errhint"
 	"coffer/internal/testfiles"
-	"coffer/upstream"
 )
 
 // The secrets of the flows in the tests.
@@ -208,7 +208,7 @@ func TestAnswers(t *testing.T) {
 	inBubble(t, "a mistake marks its field, and keeps all but the hidden text", func(t *testing.T) {
 		refuse := func(text string) error {
 			if text == "wrong" {
-				return upstream.WithHint(errors.New("this line has a typo"), "Compare it with the paper.")
+				return errhint.With(errors.New("this line has a typo"), "Compare it with the paper.")
 			}
 			return nil
 		}
@@ -262,7 +262,7 @@ func TestLastScreens(t *testing.T) {
 		"gaps": {func() error { return ask.ErrGaps }, []string{"<h1>Not finished", "!" + tick, "Show my backups"}},
 		"failure": {
 			func() error {
-				return upstream.WithHint(errors.New("the service did not start"), "Restart the computer.")
+				return errhint.With(errors.New("the service did not start"), "Restart the computer.")
 			},
 			[]string{"<h1>This did not work", "The service did not start.", "Restart the", "!" + tick, "!Show my", "Begin again"},
 		},

@@ -23,7 +23,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/internal/config"
-	"coffer/upstream"
+	"coffer/internal/errhint"
 )
 
 // attribute is the name of the extended attribute that contains the headers of an object, in JSON.
@@ -45,7 +45,7 @@ func Open(ctx context.Context, g config.S3, name string) (scan.Dir, error) {
 	}
 	if !c.exists {
 		err := fmt.Errorf("the S3 endpoint has no bucket %q", name)
-		return nil, upstream.WithHint(err, "Get it back: coffer restore /s3/"+name)
+		return nil, errhint.With(err, "Get it back: coffer restore /s3/"+name)
 	}
 	return c.list(ctx, "")
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
-	"coffer/upstream"
 )
 
 // client is an S3 client for one bucket of this machine's endpoint.
@@ -65,11 +65,11 @@ func connect(ctx context.Context, g config.S3, bucket string, write bool) (*clie
 		}
 		if minio.ToErrorResponse(err).StatusCode != http.StatusForbidden {
 			err = fmt.Errorf("asking the S3 endpoint for bucket %q: %w", bucket, err)
-			return nil, upstream.WithHint(err, "The service must run. To see why it does not answer: coffer status")
+			return nil, errhint.With(err, "The service must run. To see why it does not answer: coffer status")
 		}
 	}
 	err = fmt.Errorf("no access key of the S3 endpoint opens bucket %q", bucket)
-	return nil, upstream.WithHint(err, "coffer s3 key add --bucket "+bucket)
+	return nil, errhint.With(err, "coffer s3 key add --bucket "+bucket)
 }
 
 // dialOwn connects only to a program of this user. While the service is stopped, another user can open its port. He

@@ -13,6 +13,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/machine"
@@ -98,7 +99,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
 		f.Warn("target", "plug it in: the backup starts by itself", "%q is %s", t.Name, disk.Absence(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
-		f.Warn("target", cmp.Or(upstream.Hint(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing", t.Name)
+		f.Warn("target", cmp.Or(errhint.Of(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing", t.Name)
 	case err != nil:
 		f.Fail("target", fmt.Errorf("%s: %w", t.Name, err), "coffer target edit "+human.ShellWord(t.Name))
 	case skew.Abs() > maxSkew:

@@ -12,8 +12,8 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/upstream"
 )
 
 // DiskRisks returns a warning for each target whose disk is a poor place for backups. It accesses no network disk.
@@ -43,7 +43,7 @@ func fragileDisk(t *machine.Target) (all machine.Findings) {
 // too, because its cache is on this machine.
 func sameDisk(t *machine.Target) []machine.Finding {
 	if err := machine.RefuseCloudFolder(t.Target); err != nil {
-		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: upstream.Hint(err)}}
+		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: errhint.Of(err)}}
 	}
 
 	own := drives(t.Dir())

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/testfiles"
 	"coffer/internal/testuser"
 	"coffer/keyring"
@@ -16,7 +17,6 @@ import (
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 // machineWithNAS returns a machine that backs up dir/home to the targets "disk" and "nas", which are in dir.
@@ -106,7 +106,7 @@ func TestCloudFolderIsNoTarget(t *testing.T) {
 	testuser.DeadMount(t, drive, "fuse.rclone", "gdrive:anna")
 
 	err := m.AddTarget(t.Context(), config.Target{Name: "cloud", Path: filepath.Join(link, "backups")})
-	if !errors.Is(err, machine.ErrCloudFolder) || !strings.Contains(upstream.Hint(err), "rclone:gdrive:anna/backups") {
-		t.Errorf("got %v, with the hint %q", err, upstream.Hint(err))
+	if !errors.Is(err, machine.ErrCloudFolder) || !strings.Contains(errhint.Of(err), "rclone:gdrive:anna/backups") {
+		t.Errorf("got %v, with the hint %q", err, errhint.Of(err))
 	}
 }

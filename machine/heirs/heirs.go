@@ -17,16 +17,16 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/upstream"
 )
 
 // Disks returns the disks that are plugged in and that every computer can read. If there is none, the error says
 // why.
 func Disks(m *machine.Machine) (all []*machine.Target, err error) {
-	err = upstream.WithHint(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
+	err = errhint.With(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
 		"These are deleted when nobody pays for them any more. Add a disk: coffer target add FOLDER")
 	var away error
 	for _, t := range m.Targets() {
@@ -34,18 +34,18 @@ func Disks(m *machine.Machine) (all []*machine.Target, err error) {
 			continue
 		}
 		if !t.Answers() || !disk.Exists(t.Dir()) {
-			away = upstream.WithHint(fmt.Errorf("%q is not plugged in", t.Name), "Plug the disk in, and try again.")
+			away = errhint.With(fmt.Errorf("%q is not plugged in", t.Name), "Plug the disk in, and try again.")
 		} else if why := disk.Unportable(t.Dir()); why == "" {
 			all = append(all, t)
 		} else {
-			err = upstream.WithHint(fmt.Errorf("other computers cannot read %q, because %s", t.Name, why), "Use a disk with exFAT: coffer target add FOLDER")
+			err = errhint.With(fmt.Errorf("other computers cannot read %q, because %s", t.Name, why), "Use a disk with exFAT: coffer target add FOLDER")
 		}
 	}
 	if len(all) == 0 {
 		return nil, cmp.Or(away, err)
 	}
 	if machine.Programs() == "" {
-		return nil, upstream.WithHint(errors.New("this installation lacks the restore programs"), "Install a release of coffer, or build them: make restore")
+		return nil, errhint.With(errors.New("this installation lacks the restore programs"), "Install a release of coffer, or build them: make restore")
 	}
 	return all, nil
 }

@@ -12,9 +12,9 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/upstream"
 	"coffer/upstream/share"
 )
 
@@ -31,7 +31,7 @@ func missing(path string) error {
 	if near := similar(path); near != "" {
 		hint = "Did you mean " + near + "?"
 	}
-	return upstream.WithHint(fmt.Errorf("%w %s", ErrMissing, path), hint)
+	return errhint.With(fmt.Errorf("%w %s", ErrMissing, path), hint)
 }
 
 // NewTarget makes the settings of a target from the address that a person gives: a folder
@@ -162,7 +162,7 @@ func Mount(ctx context.Context, uuid string) (disk.Disk, error) {
 		if strings.Contains(err.Error(), "uthoriz") { // "Not authorized", or "Error checking authorization"
 			advice = "coffer needs polkit to mount disks, and a login at this machine. " + advice
 		}
-		return disk.Disk{}, upstream.WithHint(err, advice)
+		return disk.Disk{}, errhint.With(err, advice)
 	}
 	return disk.Find(uuid)
 }
@@ -176,7 +176,7 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 	}
 	t, err := NewTarget(d.Path)
 	if err == nil && !disk.Exists(filepath.Join(d.Path, t.Path)) && writable(d.Path) != nil {
-		err = upstream.WithHint(fmt.Errorf("only root may write to %s", d.Path), fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
+		err = errhint.With(fmt.Errorf("only root may write to %s", d.Path), fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
 	}
 	return t, err
 }

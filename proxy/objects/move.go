@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"coffer/internal/errhint"
 	"coffer/proxy/index"
 	"coffer/seal"
 	"coffer/upstream"
@@ -396,7 +397,7 @@ func sealCopy(
 func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 	// A damaged copy is no damage of the objects, and the next attempt replaces it.
 	if err := dst.checkSound(ctx, All); errors.Is(err, ErrUnsound) {
-		return upstream.Reword(upstream.ErrDamaged, "the new target does not return what it has stored")
+		return errhint.Reword(upstream.ErrDamaged, "the new target does not return what it has stored")
 	} else if err != nil {
 		return err
 	}

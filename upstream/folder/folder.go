@@ -20,6 +20,7 @@ import (
 
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )
@@ -56,7 +57,7 @@ func Create(dir string) (*Bucket, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		if point := disk.MissingMount(dir, "/etc/fstab"); point != "" { // objects would go to the disk below it
-			return nil, upstream.WithHint(fmt.Errorf("%s is not mounted: %w", point, upstream.ErrUnavailable), "mount "+point)
+			return nil, errhint.With(fmt.Errorf("%s is not mounted: %w", point, upstream.ErrUnavailable), "mount "+point)
 		}
 		err = durable.MkdirAll(dir, 0o700)
 	}
@@ -366,9 +367,9 @@ func folderError(err error) error {
 	case isOne(err, full):
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	case isOne(err, readOnly):
-		return upstream.WithHint(err, "The disk may be failing. Restore from it, and replace it.")
+		return errhint.With(err, "The disk may be failing. Restore from it, and replace it.")
 	case errors.Is(err, fs.ErrPermission):
-		return upstream.WithHint(err, "allow this user to write to the folder")
+		return errhint.With(err, "allow this user to write to the folder")
 	case isOne(err, unavailable):
 		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/retry"
 )
@@ -60,11 +61,11 @@ func classify(ctx context.Context, err error) error {
 			err = fmt.Errorf("storage answers %s: %w", answer.Code, err)
 		}
 		if hint := hints[answer.Code]; hint != "" {
-			err = upstream.WithHint(err, hint)
+			err = errhint.With(err, hint)
 		}
 		return err
 	case isUntrusted(err):
-		return upstream.WithHint(err, "check the address; if the server uses its own certificate authority, set ca_file")
+		return errhint.With(err, "check the address; if the server uses its own certificate authority, set ca_file")
 	case isNetwork(err):
 		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 	}
@@ -142,7 +143,7 @@ func isForeign(err error) bool {
 }
 
 func foreignAnswer(err error) error {
-	return upstream.WithHint(fmt.Errorf("%w: the answer does not come from an S3 service: %w", upstream.ErrUnavailable, err),
+	return errhint.With(fmt.Errorf("%w: the answer does not come from an S3 service: %w", upstream.ErrUnavailable, err),
 		"open a web page: this network may want you to log in; otherwise, check the address of the target")
 }
 

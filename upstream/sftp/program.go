@@ -17,6 +17,7 @@ import (
 	"time"
 	"unicode"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/limit"
 )
@@ -63,13 +64,13 @@ func SSH(user, address string, limits *limit.Limits) Connect {
 func refusedLogin(said, login string) error {
 	switch {
 	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
-		return upstream.WithHint(errors.New("the server's key has changed: an attacker may be intercepting the connection"),
+		return errhint.With(errors.New("the server's key has changed: an attacker may be intercepting the connection"),
 			"Ask the owner of the server. For details, type: ssh "+login)
 	case strings.Contains(said, "Host key verification failed"):
-		return upstream.WithHint(errors.New("the server's key is not in known_hosts"),
+		return errhint.With(errors.New("the server's key is not in known_hosts"),
 			"Log in once and compare the key: ssh "+login)
 	case strings.Contains(said, "Permission denied ("), strings.Contains(said, "Too many authentication failures"):
-		return upstream.WithHint(errors.New("the server accepts none of your SSH keys"),
+		return errhint.With(errors.New("the server accepts none of your SSH keys"),
 			"If your key has a passphrase, type ssh-add. To give the key to the server: ssh-copy-id "+login)
 	}
 	return nil
@@ -114,7 +115,7 @@ func start(cmd *exec.Cmd, limits *limit.Limits, install string, refused func(sai
 	in, errIn := cmd.StdinPipe()
 	out, errOut := cmd.StdoutPipe()
 	if err := errors.Join(errIn, errOut, cmd.Start()); errors.Is(err, exec.ErrNotFound) {
-		return nil, upstream.WithHint(fmt.Errorf("%s is not installed", cmd.Args[0]), install)
+		return nil, errhint.With(fmt.Errorf("%s is not installed", cmd.Args[0]), install)
 	} else if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Args[0], err)
 	}

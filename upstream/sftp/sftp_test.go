@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/errhint"
 	"coffer/internal/testssh"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
@@ -187,8 +188,8 @@ func TestLogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := closed(t, sftp.Config{Connect: sftp.SSH(tt.user, tt.host+":"+port, nil), Path: t.TempDir()}).Create(t.Context())
-		if errors.Is(err, upstream.ErrUnavailable) || !strings.Contains(fmt.Sprint(err, upstream.Hint(err)), tt.want) {
-			t.Errorf("%+v: got %v, %s", tt, err, upstream.Hint(err))
+		if errors.Is(err, upstream.ErrUnavailable) || !strings.Contains(fmt.Sprint(err, errhint.Of(err)), tt.want) {
+			t.Errorf("%+v: got %v, %s", tt, err, errhint.Of(err))
 		}
 	}
 	if _, err := os.Stat(asked); err == nil {

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/env"
+	"coffer/internal/errhint"
 	"coffer/upstream"
 )
 
@@ -34,7 +35,7 @@ const (
 )
 
 // ErrSilent means that a share does not answer. It is an [upstream.ErrUnavailable].
-var ErrSilent = upstream.Reword(upstream.ErrUnavailable, "the share does not answer")
+var ErrSilent = errhint.Reword(upstream.ErrUnavailable, "the share does not answer")
 
 // Hint is the remedy for [ErrSilent].
 const Hint = "Check its server and the network. If you mount it again, restart the service, too."
@@ -254,8 +255,8 @@ func (g *Guard) overdue(ctx context.Context) error {
 		return nil
 	}
 
-	err := upstream.Reword(errors.Join(ErrSilent, ctx.Err()), g.dir+" does not answer")
-	return upstream.WithHint(err, Hint)
+	err := errhint.Reword(errors.Join(ErrSilent, ctx.Err()), g.dir+" does not answer")
+	return errhint.With(err, Hint)
 }
 
 // startProbe probes the share in the background, unless the last probe still waits.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 )
 
@@ -20,7 +21,7 @@ const lateness = time.Hour
 
 // ErrHidden means that a bucket has accepted an object, but still denies that it exists. It is an
 // [upstream.ErrUnavailable].
-var ErrHidden = upstream.Reword(upstream.ErrUnavailable, "does not show it yet")
+var ErrHidden = errhint.Reword(upstream.ErrUnavailable, "does not show it yet")
 
 // lateBucket wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
 // also deny that a new object exists. A caller would then take the object for lost, or for deleted.

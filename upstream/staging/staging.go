@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -141,7 +142,7 @@ func (s *Store) prepare(ctx context.Context) error {
 // localError converts an error of the local folder, so that a full local disk does not look like a full target.
 func localError(err error) error {
 	if errors.Is(err, upstream.ErrFull) {
-		return upstream.Reword(syscall.ENOSPC, "collecting an upload on the local disk: "+err.Error())
+		return errhint.Reword(syscall.ENOSPC, "collecting an upload on the local disk: "+err.Error())
 	}
 	return err
 }
