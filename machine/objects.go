@@ -169,7 +169,7 @@ func (c *claims) refuseCopy(ctx context.Context) error {
 		return err
 	}
 	return errhint.With(fmt.Errorf("%s: %w", c.t.Name, ErrUnfinishedCopy),
-		"Set target below [gateway] to the target where the move began: coffer config edit\n"+
+		"Set target below [s3] to the target where the move began: coffer config edit\n"+
 			"If that target is lost, use the copies: coffer s3 on --here")
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // hostHint is the remedy for a program that puts the bucket into a host name that the gateway does not know.
-const hostHint = "If the program puts the bucket into the host name, set 'domain' below [gateway] in the settings of " +
+const hostHint = "If the program puts the bucket into the host name, set 'domain' below [s3] in the settings of " +
 	"coffer, or switch the program to path-style addresses."
 
 // hostname returns the host name of the request, in lower case and without a port or a final dot.
@@ -52,7 +52,7 @@ func (p *Endpoint) checkHost(rq *request) error {
 		_, err := rq.store.Bucket(bucket)
 		if err == nil {
 			return s3.ErrInvalidRequest.WithMessage("The host name begins with the bucket '%s'. Set 'domain' below "+
-				"[gateway] in the settings of coffer to the host name of the endpoint itself.", bucket)
+				"[s3] in the settings of coffer to the host name of the endpoint itself.", bucket)
 		}
 		if !errors.Is(err, index.ErrNoBucket) {
 			return err

@@ -67,9 +67,9 @@ func (g *endpointRunner) problems() (all []daemon.Problem) {
 		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)), General: general, Hint: do})
 	}
 	if g.fault != nil {
-		add("gateway", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
+		add("endpoint", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
 	} else if g.now != nil && g.other != nil {
-		add("gateway", "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
+		add("endpoint", "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
 	} else if g.now != nil {
 		all = g.now.health.problems(g.now.target)
 	}
@@ -128,7 +128,7 @@ func place(stateDir string) string {
 }
 
 func newEndpointRunner(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *endpointRunner {
-	g := &endpointRunner{ports: p, log: m.Log.Named("gateway"), end: func() {}, mover: mover}
+	g := &endpointRunner{ports: p, log: m.Log.Named("s3"), end: func() {}, mover: mover}
 	g.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	g.reload(m)
 	return g
@@ -201,7 +201,7 @@ func hostOf(c config.S3) string {
 }
 
 // endpointDir returns the state folder of the endpoint.
-func endpointDir(c *config.User) string { return filepath.Join(c.StateDir, "gateway") }
+func endpointDir(c *config.User) string { return filepath.Join(c.StateDir, "s3") }
 
 // certificate reads the TLS certificate of the endpoint. It returns nil if the settings contain none.
 func certificate(c config.S3) (*tls.Certificate, error) {
@@ -281,7 +281,7 @@ func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 			return nil
 		}
 		l, s := all[0], serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
-		g.log.Info("gateway", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
+		g.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
 			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}

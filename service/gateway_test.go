@@ -75,7 +75,7 @@ func TestTLS(t *testing.T) {
 	m.writeConfig()
 	old := m.certificate()
 	p := m.start()
-	address := p.logged("gateway")["listen"].(string)
+	address := p.logged("S3 endpoint")["listen"].(string)
 	url := "https://" + address
 	random := make([]byte, 20<<20)
 	rand.Read(random)
@@ -145,7 +145,7 @@ func TestBucketAsFolder(t *testing.T) {
 	free.Close()
 	m.writeConfig()
 	p := m.start()
-	url := "http://" + p.logged("gateway")["listen"].(string)
+	url := "http://" + p.logged("S3 endpoint")["listen"].(string)
 	curl := func(args ...string) string {
 		t.Helper()
 		return m.mustS3(url, "curl", append([]string{"-sS", "--path-as-is", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "anna:" + secretKey,
@@ -199,7 +199,7 @@ func TestGatewayFollowsSettings(t *testing.T) {
 	for _, name := range []string{"first", "second"} {
 		on.AllowPlain = name == "second" // any change of the settings
 		apply(on)
-		url := "http://" + p.logged("gateway")["listen"].(string)
+		url := "http://" + p.logged("S3 endpoint")["listen"].(string)
 		m.mustS3(url, "aws", "s3", "mb", "s3://"+name)
 		if got := m.mustS3(url, "aws", "s3", "ls"); !strings.Contains(got, name) {
 			t.Errorf("%s settings: buckets %q", name, got)

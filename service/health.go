@@ -130,7 +130,7 @@ func (h *health) problems(t *machine.Target) []daemon.Problem {
 
 	const general = "the S3 endpoint does not work"
 	reason, remedy := explainFailure(t, h.failure)
-	p := daemon.Problem{Kind: "gateway", General: general, Text: human.Sentence(general + ": " + reason)}
+	p := daemon.Problem{Kind: "endpoint", General: general, Text: human.Sentence(general + ": " + reason)}
 	p.Hint = "Test it: coffer s3 on"
 	if remedy != "" {
 		p.Hint = remedy + " · " + p.Hint

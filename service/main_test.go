@@ -56,12 +56,12 @@ func newMachine(t *testing.T) *computer {
 	t.Helper()
 	m := &computer{Machine: testuser.New(t), t: t, key: seal.NewKey()}
 	t.Setenv("HOME", m.Home) // as the service sees it, because names of folders depend on it
-	m.Write("gateway.secret", secretKey+"\n")
+	m.Write("s3.secret", secretKey+"\n")
 	m.config = &config.User{
 		StateDir: m.Path("state"), CacheDir: m.Path("cache"), Control: m.Path("control.sock"), Host: "laptop",
 		Targets: []config.Target{{Name: "disk", Path: m.Path("upstream")}},
 		Folders: []config.Folder{m.source("docs")},
-		S3:      config.S3{Listen: "127.0.0.1:0", Keys: []config.S3Key{{AccessKey: "anna", SecretFile: m.Path("gateway.secret")}}},
+		S3:      config.S3{Listen: "127.0.0.1:0", Keys: []config.S3Key{{AccessKey: "anna", SecretFile: m.Path("s3.secret")}}},
 		Metrics: config.Metrics{Listen: "127.0.0.1:0"},
 	}
 	m.writeConfig()
@@ -364,7 +364,7 @@ func TestAddedTarget(t *testing.T) {
 	m.Write("docs/file", "x")
 	p := m.start()
 	p.saved(time.Time{})
-	s3, metrics := p.address("gateway"), p.address("metrics")
+	s3, metrics := p.address("S3 endpoint"), p.address("metrics")
 	m.mkdir("second")
 	now, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
 	must(t, err)

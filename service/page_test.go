@@ -187,7 +187,7 @@ func TestSilentTarget(t *testing.T) {
 	defer l.Close()
 	m := newMachine(t)
 	m.Write("access", "anna")
-	m.config.Targets = append([]config.Target{{Name: "silent", URL: "http://" + l.Addr().String() + "/backups", AccessKeyFile: m.Path("access"), SecretKeyFile: m.Path("gateway.secret")}}, m.config.Targets...)
+	m.config.Targets = append([]config.Target{{Name: "silent", URL: "http://" + l.Addr().String() + "/backups", AccessKeyFile: m.Path("access"), SecretKeyFile: m.Path("s3.secret")}}, m.config.Targets...)
 	m.config.S3 = config.S3{}
 	m.writeConfig()
 	m.Write("docs/cake.md", "butter")

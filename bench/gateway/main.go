@@ -73,7 +73,7 @@ func run(t *testing.T) {
 
 	// Without its index, the gateway builds a new one before it answers.
 	coffer.process.Kill()
-	m.Must("rm", "-r", ".local/state/coffer/gateway/index")
+	m.Must("rm", "-r", ".local/state/coffer/s3/index")
 	began := time.Now()
 	m.Start("cofferd").Until("a listing", func() bool { return coffer.request("GET", "bench?list-type=2", nil, "") == nil })
 	bench.Note("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects))

@@ -230,7 +230,7 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 	}
 	if len(silent) > 0 && ctx.Err() == nil {
 		a.note("! coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(silent))
-		a.note("  If there are some, set target below [gateway], and type the command again: coffer config edit")
+		a.note("  If there are some, set target below [s3], and type the command again: coffer config edit")
 	}
 	return ctx.Err()
 }
@@ -467,7 +467,7 @@ func newSecret() string { return rand.Text() + rand.Text() }
 
 // secretFileOf returns the file for the secret of an access key, relative to the folder of the settings.
 func secretFileOf(accessKey string) string {
-	return filepath.Join(machine.SecretsFolder, "gateway-"+accessKey)
+	return filepath.Join(machine.SecretsFolder, "s3-key-"+accessKey)
 }
 
 // saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
@@ -533,7 +533,7 @@ func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) er
 	if err != nil {
 		return err
 	}
-	if err := config.Remove(a.configFile, "gateway.key", id); err != nil {
+	if err := config.Remove(a.configFile, "s3.key", id); err != nil {
 		return err
 	}
 	if err := a.removeSecret(k); err != nil {

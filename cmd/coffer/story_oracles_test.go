@@ -622,7 +622,7 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 		return w.explainsFailure(p.Target, p.Folder)
 	case "loss":
 		return w.explainsLoss()
-	case "gateway", "objects":
+	case "endpoint", "objects":
 		return w.explainsEndpointFault() || w.bucket.refused
 	case "vault":
 		return w.explainsVaultProblem()

@@ -132,13 +132,13 @@ func TestFaults(t *testing.T) {
 		{"variable", minimal + "[[folder]]\npath = '$HOME/a'\n", ":6:1: folder[0].path: \"$HOME/a\": variables are not replaced"},
 		{"other home", minimal + "[[folder]]\npath = '~bob/a'\n", ":6:1: folder[0].path: "},
 		{"name", "[[target]]\nname = 'a/b'\npath = '/a'\n", ":2:1: target[0].name: "},
-		{"listen", minimal + "[gateway]\nlisten = ':9000'\n", ":6:1: gateway.listen: "},
-		{"port", minimal + "[gateway]\nlisten = 'localhost:http'\n", "the port must be a number"},
-		{"plain", minimal + "[gateway]\nlisten = '192.168.1.2:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: gateway.listen: \"192.168.1.2:9000\" can be reached"},
-		{"plain name", minimal + "[gateway]\nlisten = 'laptop.example:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", "allow_plain"},
-		{"domain", minimal + "[gateway]\ndomain = 's3.home:9421'\n", ":6:1: gateway.domain: "},
-		{"half a certificate", minimal + "[gateway]\ntls_cert = '/c'\n", ":6:1: gateway.tls_cert: tls_cert and tls_key belong together"},
-		{"inline", minimal + "[gateway]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: gateway.key[0].rights: "},
+		{"listen", minimal + "[s3]\nlisten = ':9000'\n", ":6:1: s3.listen: "},
+		{"port", minimal + "[s3]\nlisten = 'localhost:http'\n", "the port must be a number"},
+		{"plain", minimal + "[s3]\nlisten = '192.168.1.2:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: s3.listen: \"192.168.1.2:9000\" can be reached"},
+		{"plain name", minimal + "[s3]\nlisten = 'laptop.example:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", "allow_plain"},
+		{"domain", minimal + "[s3]\ndomain = 's3.home:9421'\n", ":6:1: s3.domain: "},
+		{"half a certificate", minimal + "[s3]\ntls_cert = '/c'\n", ":6:1: s3.tls_cert: tls_cert and tls_key belong together"},
+		{"inline", minimal + "[s3]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: s3.key[0].rights: "},
 		{"page for all", minimal + "[web]\nlisten = '0.0.0.0:9921'\n", ":6:1: web.listen: \"0.0.0.0:9921\" is not a loopback address"},
 		{"page by name", minimal + "[web]\nlisten = 'localhost:9921'\n", "is not a loopback address"},
 		{"clock", minimal + "[[limit]]\nfrom = '8 pm'\n", `:6:8: limit.from: "8 pm" is not a time of day`},
@@ -262,7 +262,7 @@ metered = false
 func FuzzUser(f *testing.F) {
 	f.Add(minimal)
 	f.Add("[[folder]]\nexclude = ['a', {b = 1}]\n[a.b]\n'' = 1\n")
-	f.Add("gateway.key = [{access_key = 'a'}]\nupstream = [{}]\n[[target]]")
+	f.Add("s3.key = [{access_key = 'a'}]\nupstream = [{}]\n[[target]]")
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, text string) {
 		file := filepath.Join(dir, "coffer.toml")
@@ -303,7 +303,7 @@ func TestLoadNotify(t *testing.T) {
 
 // Backups do not depend on the gateway, so a wrong value in its settings does not make the other settings invalid.
 func TestGatewayFault(t *testing.T) {
-	file := write(t, minimal+"[gateway]\ntarget = 'gone'\n")
+	file := write(t, minimal+"[s3]\ntarget = 'gone'\n")
 	if err := Add(file, &User{Folders: []Folder{{Path: "/a"}}}); err != nil {
 		t.Error(err)
 	}

@@ -134,7 +134,7 @@ func Add(file string, more *User) error {
 }
 
 // Remove deletes a folder, target or access key from the settings in file, if it exists. array is "folder", "target"
-// or "gateway.key".
+// or "s3.key".
 func Remove(file, array, name string) error {
 	return Edit(file, func(u *User) {
 		switch array {

@@ -70,7 +70,7 @@ func TestEditSavesComments(t *testing.T) {
 
 // If the result would be invalid, the file does not change.
 func TestEditRefuses(t *testing.T) {
-	const text = minimal + "[[target]]\nname = 'b'\npath = '/b'\n[[folder]]\npath = '/a'\n[gateway]\nlisten = '127.0.0.1:1'\n"
+	const text = minimal + "[[target]]\nname = 'b'\npath = '/b'\n[[folder]]\npath = '/a'\n[s3]\nlisten = '127.0.0.1:1'\n"
 	file := write(t, text)
 	for want, err := range map[string]error{
 		"/a appears twice": Add(file, &User{Folders: []Folder{{Path: "/a"}}}),
@@ -103,7 +103,7 @@ func TestEditAsRoot(t *testing.T) {
 
 // The gateway keeps its target if the user changes the order of the targets.
 func TestSetGateway(t *testing.T) {
-	file := write(t, minimal+"[[gateway.key]]\naccess_key = 'one'\nsecret_file = '/s'\n")
+	file := write(t, minimal+"[[s3.key]]\naccess_key = 'one'\nsecret_file = '/s'\n")
 	if err := SetS3Listen(file, DefaultS3Listen); err != nil || !strings.Contains(content(file), "target = 'disk'") {
 		t.Errorf("%v\n%s", err, content(file))
 	}
@@ -111,10 +111,10 @@ func TestSetGateway(t *testing.T) {
 	more := &User{Targets: []Target{{Name: "b", Path: "/b"}}, Folders: []Folder{{Bucket: "photos"}}}
 	err := errors.Join(Add(file, more), SetS3Listen(file, ""))
 	got := content(file)
-	if err != nil || !strings.HasSuffix(got, "[gateway]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
+	if err != nil || !strings.HasSuffix(got, "[s3]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
 		t.Errorf("after the gateway was turned off: %v\n%s", err, got)
 	}
-	if err := Remove(file, "target", "disk"); err != nil || strings.Contains(content(file), "gateway") {
+	if err := Remove(file, "target", "disk"); err != nil || strings.Contains(content(file), "[s3]") {
 		t.Errorf("after its target was removed: %v\n%s", err, content(file))
 	}
 }

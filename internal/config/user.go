@@ -26,7 +26,7 @@ type User struct {
 	Schedule []string `toml:"schedule,omitempty"` // back up only at these times, such as "02:30" or "Mon..Fri 20:15"; default: when files change
 	Keep     Keep     `toml:"keep,omitzero"`      // which backups are kept
 	Limits   []Limit  `toml:"limit,omitempty"`    // speed to and from all buckets and servers together, by time of day
-	S3       S3       `toml:"gateway,omitzero"`
+	S3       S3       `toml:"s3,omitzero"`
 
 	Maintenance Maintenance `toml:"maintenance,omitzero"`
 	Notify      Notify      `toml:"notify,omitzero"`
@@ -193,27 +193,27 @@ func (u *User) completeS3(d document) {
 		g.Target = cmp.Or(g.Target, u.Targets[0].Name)
 	}
 	if !u.hasTarget(g.Target) {
-		d.fail("gateway.target", "there is no target %q", g.Target)
+		d.fail("s3.target", "there is no target %q", g.Target)
 	}
 	g.Region = cmp.Or(g.Region, "us-east-1")
 	if g.Domain != "" && !domainPattern.MatchString(g.Domain) {
-		d.fail("gateway.domain", `%q: want a host name without a port, such as "s3.example.org"`, g.Domain)
+		d.fail("s3.domain", `%q: want a host name without a port, such as "s3.example.org"`, g.Domain)
 	}
 	if len(g.Keys) > 0 {
 		g.Listen = cmp.Or(g.Listen, DefaultS3Listen)
 	}
-	d.address("gateway.listen", g.Listen)
-	d.path("gateway.tls_cert", &g.TLSCert)
-	d.path("gateway.tls_key", &g.TLSKey)
+	d.address("s3.listen", g.Listen)
+	d.path("s3.tls_cert", &g.TLSCert)
+	d.path("s3.tls_key", &g.TLSKey)
 	if (g.TLSCert == "") != (g.TLSKey == "") {
-		d.fail("gateway.tls_cert", "tls_cert and tls_key belong together")
+		d.fail("s3.tls_cert", "tls_cert and tls_key belong together")
 	}
 	if g.Listen != "" && g.TLSCert == "" && !g.AllowPlain && !isLoopback(g.Listen) && !g.Everywhere() {
-		d.fail("gateway.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, or allow_plain = true", g.Listen)
+		d.fail("s3.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, or allow_plain = true", g.Listen)
 	}
 	seen := make(map[string]bool)
 	for i := range g.Keys {
-		k, at := &g.Keys[i], fmt.Sprintf("gateway.key[%d].", i)
+		k, at := &g.Keys[i], fmt.Sprintf("s3.key[%d].", i)
 		k.Rights = cmp.Or(k.Rights, "write")
 		d.unique(at+"access_key", k.AccessKey, keyForm, seen)
 		d.required(at+"secret_file", k.SecretFile)

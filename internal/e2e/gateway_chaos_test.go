@@ -259,7 +259,7 @@ func (c *gatewayChaos) checkRemains() {
 	c.service.Kill()
 	c.service, _ = c.serveS3("chaos")
 	c.verify()
-	if left, err := filepath.Glob(c.Path(".local/state/coffer/gateway/spool/*/*")); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(c.Path(".local/state/coffer/s3/spool/*/*")); err != nil || len(left) > 0 {
 		t.Errorf("the spool has %v, %v", left, err)
 	}
 
@@ -270,7 +270,7 @@ func (c *gatewayChaos) checkRemains() {
 	}
 
 	c.service.Kill()
-	must(t, os.RemoveAll(c.Path(".local/state/coffer/gateway/index")))
+	must(t, os.RemoveAll(c.Path(".local/state/coffer/s3/index")))
 	c.service, _ = c.serveS3("chaos")
 	c.verify()
 }

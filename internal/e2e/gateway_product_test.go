@@ -51,7 +51,7 @@ func testRemoteEndpoint(t *testing.T, target, dir, env string) {
 	must(t, errors.Join(err, c.RemoveObject(ctx, "films", "2025/old", minio.RemoveObjectOptions{})))
 
 	service.Kill()
-	m.Sh("rm -r .local/state/coffer/gateway .local/state/coffer/targets/*/staging")
+	m.Sh("rm -r .local/state/coffer/s3 .local/state/coffer/targets/*/staging")
 	_, c = m.serveS3("films")
 	wantObject(t, c, "films", "2026/holiday", film)
 	wantObject(t, c, "films", "2026/notes", "second")
@@ -135,7 +135,7 @@ func TestAddBucket(t *testing.T) {
 	t.Parallel()
 	m, ctx := newMachine(t), t.Context()
 	m.SetUp(m.Path("disk"))
-	m.Append("coffer.toml", "\n[gateway]\nlisten = '"+testuser.FreeAddress(t)+"'\n")
+	m.Append("coffer.toml", "\n[s3]\nlisten = '"+testuser.FreeAddress(t)+"'\n")
 	m.Sh("mkdir second; coffer target add second")
 	m.Shows(2, "is not a name for a bucket", "coffer", "s3", "add", "Photos")
 	m.Shows(1, "the service is not running", "coffer", "s3", "add", "photos")

@@ -43,7 +43,7 @@ func TestAccessKeys(t *testing.T) {
 	t.Parallel()
 	m, ctx := newMachine(t), t.Context()
 	m.SetUp(t.TempDir())
-	m.Append("coffer.toml", fmt.Sprintf("\n[gateway]\nlisten = %q\n", testuser.FreeAddress(t))) // without any key
+	m.Append("coffer.toml", fmt.Sprintf("\n[s3]\nlisten = %q\n", testuser.FreeAddress(t))) // without any key
 	m.Start("cofferd")
 	m.answers()
 	add := func(name string, args ...string) *minio.Client {

@@ -34,7 +34,7 @@ func TestImportSecrets(t *testing.T) {
 // The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
 func TestImportTargets(t *testing.T) {
 	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), places: []*place{{Target: config.Target{URL: "https://h/b"}}}}
-	u, err := r.importSettings([]byte(`{"settings": "gateway.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
+	u, err := r.importSettings([]byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
 	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.S3.Target != "disk" {
 		t.Errorf("got %+v, %v", u, err)

@@ -178,7 +178,7 @@ func (ix *Index) removeFiles() error {
 }
 
 func rowCipher(keys *seal.Keys, salt [32]byte) (cipher.AEAD, error) {
-	root := keys.Derive("gateway index v1")
+	root := keys.Derive("s3 index v1")
 	mac := hmac.New(sha256.New, root[:])
 	mac.Write(salt[:])
 	block, err := aes.NewCipher(mac.Sum(nil))

@@ -73,7 +73,7 @@ func footerRecord(at location, o *index.Object) seal.Record {
 	}
 	return seal.Record{
 		ETag: o.ETag, Checksums: sums, Headers: headers, Meta: o.Meta,
-		Created: o.ModTime(), Writer: "coffer gateway", Bucket: at.bucket, Key: at.key,
+		Created: o.ModTime(), Writer: "coffer s3", Bucket: at.bucket, Key: at.key,
 	}
 }
 
