@@ -216,10 +216,10 @@ bench-backup: ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -re
 bench-losses: ## the time of a backup that notices losses, divided by the time of one that does not
 	go test -run '^$$' -bench Noticing -benchtime 40x ./backup/loss
 
-.PHONY: bench-gateway
-bench-gateway: ## the gateway against rclone serve s3 over crypt, both over MinIO
+.PHONY: bench-s3
+bench-s3: ## the gateway against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
-	go run ./bench/gateway $(ARGS)
+	go run ./bench/s3 $(ARGS)
 
 .PHONY: bench-daemon
 bench-daemon: ## the cost of cofferd with a million files, and the time until a saved file is at the target, next to busy files (ARGS="-scale 0.05" for a short look)
@@ -289,11 +289,11 @@ chaos-backup: tools ## machines that back up, prune, delete and forge in random 
 	go test -count=1 -timeout 0 -v -run 'TestUnreliableUpstream|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./internal/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
-.PHONY: chaos-gateway
-chaos-gateway: SEED ?= 1
-chaos-gateway: OPS ?= 10000
-chaos-gateway: tools ## the gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
-	go test -count=1 -timeout 0 -v -run TestGatewayKilled ./internal/e2e -args -seed=$(SEED) -ops=$(OPS)
+.PHONY: chaos-s3
+chaos-s3: SEED ?= 1
+chaos-s3: OPS ?= 10000
+chaos-s3: tools ## the gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
+	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./internal/e2e -args -seed=$(SEED) -ops=$(OPS)
 
 .PHONY: chaos-hsm
 chaos-hsm: KILLS ?= 500

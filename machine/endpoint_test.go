@@ -22,9 +22,9 @@ import (
 
 // One process has the target at a time. It waits only for a process that may still run. A claim that is lost, forged or
 // older changes nothing.
-func TestEndpointTerm(t *testing.T) { synctest.Test(t, testEndpointTerm) }
+func TestEndpointEpoch(t *testing.T) { synctest.Test(t, testEndpointEpoch) }
 
-func testEndpointTerm(t *testing.T) {
+func testEndpointEpoch(t *testing.T) {
 	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	if err == nil {
 		err = bucket.Create(t.Context())

@@ -25,7 +25,7 @@ import (
 
 // A test starts this program again as a gateway, and kills it. Then TestMain runs the gateway instead of the tests.
 func TestMain(m *testing.M) {
-	if dir := os.Getenv("COFFER_TEST_GATEWAY"); dir != "" {
+	if dir := os.Getenv("COFFER_TEST_ENDPOINT"); dir != "" {
 		fmt.Fprintln(os.Stderr, beginUpload(dir, os.Getenv("COFFER_TEST_KEY")))
 		os.Exit(1)
 	}
@@ -101,7 +101,7 @@ func TestKilledStartingUpload(t *testing.T) {
 	dir := t.TempDir()
 	key := seal.NewKey().Bytes()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), "COFFER_TEST_GATEWAY="+dir, "COFFER_TEST_KEY="+hex.EncodeToString(key[:]))
+	cmd.Env = append(os.Environ(), "COFFER_TEST_ENDPOINT="+dir, "COFFER_TEST_KEY="+hex.EncodeToString(key[:]))
 	out, err := cmd.CombinedOutput()
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); !ok || status.Signal() != syscall.SIGKILL {
 		t.Fatalf("it was not killed: %v\n%s", err, out)

@@ -102,7 +102,7 @@ func TestEditAsRoot(t *testing.T) {
 }
 
 // The gateway keeps its target if the user changes the order of the targets.
-func TestSetGateway(t *testing.T) {
+func TestSetS3Listen(t *testing.T) {
 	file := write(t, minimal+"[[s3.key]]\naccess_key = 'one'\nsecret_file = '/s'\n")
 	if err := SetS3Listen(file, DefaultS3Listen); err != nil || !strings.Contains(content(file), "target = 'disk'") {
 		t.Errorf("%v\n%s", err, content(file))

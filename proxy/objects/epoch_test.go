@@ -41,7 +41,7 @@ func (s slow) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) 
 }
 
 // A write that takes long must not replace the objects of another gateway, which has taken over the storage meanwhile.
-func TestTermEndsLongWrites(t *testing.T) {
+func TestEpochEndsLongWrites(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
 	for _, key := range []string{"source", "key"} {

@@ -11,9 +11,9 @@ import (
 	"coffer/internal/testuser"
 )
 
-// TestGatewayFull: the disk of the storage or of the state folder is full. Clients get a clear error,
+// TestEndpointFull: the disk of the storage or of the state folder is full. Clients get a clear error,
 // reads continue, and writes succeed when there is room again.
-func TestGatewayFull(t *testing.T) {
+func TestEndpointFull(t *testing.T) {
 	t.Parallel()
 	for where, folder := range map[string]string{"storage": "up", "state": ".local/state/coffer"} {
 		t.Run(where, func(t *testing.T) {

@@ -181,8 +181,8 @@ func TestBucketAsFolder(t *testing.T) {
 	p.stop()
 }
 
-// TestGatewayFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
-func TestGatewayFollowsSettings(t *testing.T) {
+// TestEndpointFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
+func TestEndpointFollowsSettings(t *testing.T) {
 	m := newMachine(t)
 	on := m.config.S3
 	m.config.S3 = config.S3{}

@@ -1,4 +1,4 @@
-// Command gateway compares coffer's gateway with "rclone serve s3" over a crypt remote. Both store their objects on the
+// Command s3 compares coffer's gateway with "rclone serve s3" over a crypt remote. Both store their objects on the
 // same MinIO server. It also measures this server without a gateway, which shows the best possible ratio.
 package main
 

@@ -21,7 +21,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// "make chaos-gateway" sets a larger number.
+// "make chaos-s3" sets a larger number.
 var operations = flag.Int("ops", 40, "how many operations the gateway acknowledges while it is killed")
 
 // s3Worker writes to its own keys, and remembers the possible contents of each; "" means no object.
@@ -119,15 +119,15 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 	return err
 }
 
-// TestGatewayKilled: the service is killed at random moments, the storage executes requests late, and the objects move
+// TestEndpointKilled: the service is killed at random moments, the storage executes requests late, and the objects move
 // to another target and key. No acknowledged write may be lost, no deleted object may return, no object may be
 // incomplete, and nothing may be left behind.
-func TestGatewayKilled(t *testing.T) {
+func TestEndpointKilled(t *testing.T) {
 	t.Parallel()
 	for name, start := range lateStorages {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newGatewayChaos(t, start(t))
+			c := newEndpointChaos(t, start(t))
 			c.runUntil(*operations / 2)
 			c.move()
 			c.runUntil(*operations)
@@ -138,8 +138,8 @@ func TestGatewayKilled(t *testing.T) {
 	}
 }
 
-// gatewayChaos is a machine whose S3 endpoint suffers faults.
-type gatewayChaos struct {
+// endpointChaos is a machine whose S3 endpoint suffers faults.
+type endpointChaos struct {
 	*machine
 	t       *testing.T
 	up      lateStorage
@@ -151,8 +151,8 @@ type gatewayChaos struct {
 	kills, moveKills int
 }
 
-func newGatewayChaos(t *testing.T, up lateStorage) *gatewayChaos {
-	c := &gatewayChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
+func newEndpointChaos(t *testing.T, up lateStorage) *endpointChaos {
+	c := &endpointChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
 	c.setUpS3(up.address + "/first")
 	c.service, c.client = c.serveS3("chaos")
 	for i := range 4 {
@@ -165,7 +165,7 @@ func newGatewayChaos(t *testing.T, up lateStorage) *gatewayChaos {
 }
 
 // round lets the workers and the late requests run for some time. Then it kills the service, and starts it again.
-func (c *gatewayChaos) round(length time.Duration) {
+func (c *endpointChaos) round(length time.Duration) {
 	var killed atomic.Bool
 	var group sync.WaitGroup
 	for _, w := range c.workers {
@@ -193,13 +193,13 @@ func (c *gatewayChaos) round(length time.Duration) {
 }
 
 // verify compares the objects with the possible contents. The check first lets the endpoint see all late requests.
-func (c *gatewayChaos) verify() {
+func (c *endpointChaos) verify() {
 	c.Must("coffer", "check", "--quick")
 	verifyObjects(c.t, c.client, c.workers)
 }
 
 // runUntil runs rounds until the endpoint has acknowledged a number of writes, and an upload in parts.
-func (c *gatewayChaos) runUntil(writes int) {
+func (c *endpointChaos) runUntil(writes int) {
 	for n := 0; !c.t.Failed(); n++ {
 		hasParts := counted(c.workers)["multipart"] > 0
 		if n > 0 && hasParts && acknowledged(c.workers) >= writes {
@@ -217,7 +217,7 @@ func (c *gatewayChaos) runUntil(writes int) {
 }
 
 // move moves the objects to a second target and a new key. Each kill leaves the service more time than the one before.
-func (c *gatewayChaos) move() {
+func (c *endpointChaos) move() {
 	if filepath.IsAbs(c.up.address) {
 		must(c.t, os.Mkdir(c.up.address+"/second", 0o700))
 	}
@@ -250,7 +250,7 @@ func (c *gatewayChaos) move() {
 }
 
 // checkRemains checks that the target has exactly the files of the objects, and that they are enough for a new index.
-func (c *gatewayChaos) checkRemains() {
+func (c *endpointChaos) checkRemains() {
 	t := c.t
 	for u := range c.client.ListIncompleteUploads(t.Context(), "chaos", "", true) {
 		must(t, u.Err)
