@@ -56,7 +56,7 @@ test-race: need-test tools ## the tests of the packages with the race detector
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
 
 .PHONY: test-programs
-test-programs: need-test tools sdks ## all client programs of the gateway, containers, and other slow tests of whole programs
+test-programs: need-test tools sdks ## all client programs of the S3 endpoint, containers, and other slow tests of whole programs
 	@.ci/need docker-compose firefox-esr libavcodec59
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
@@ -217,7 +217,7 @@ bench-losses: ## the time of a backup that notices losses, divided by the time o
 	go test -run '^$$' -bench Noticing -benchtime 40x ./backup/loss
 
 .PHONY: bench-s3
-bench-s3: ## the gateway against rclone serve s3 over crypt, both over MinIO
+bench-s3: ## the S3 endpoint against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
 	go run ./bench/s3 $(ARGS)
 
@@ -292,7 +292,7 @@ chaos-backup: tools ## machines that back up, prune, delete and forge in random 
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000
-chaos-s3: tools ## the gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
+chaos-s3: tools ## the S3 endpoint under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
 	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./internal/e2e -args -seed=$(SEED) -ops=$(OPS)
 
 .PHONY: chaos-hsm

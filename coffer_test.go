@@ -133,7 +133,7 @@ var homes = map[string][]string{
 	"testing":                         {"internal/", "upstream/buckettest"}, // programs must not import it, because it registers flags
 }
 
-// withoutHTTP are the packages of the gateway that can lose data. They must not import net/http, so that they can be
+// withoutHTTP are the packages of the S3 endpoint that can lose data. They must not import net/http, so that they can be
 // read and tested without it.
 var withoutHTTP = []string{"proxy/index", "proxy/objects"}
 

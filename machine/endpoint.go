@@ -39,7 +39,7 @@ const claimFormat = 1
 // claim names the only process whose S3 endpoint may write to a target. See proxy/FORMAT.md.
 type claim struct {
 	Format  int    `json:"format"`
-	Number  uint64 `json:"number"` // of the term; it grows with each claim
+	Number  uint64 `json:"number"` // of the epoch; it grows with each claim
 	ID      string `json:"id"`     // random
 	Machine string `json:"machine"`
 	Host    string `json:"host"`
@@ -103,7 +103,7 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	return e.t.readClaimsOf(ctx, keys)
 }
 
-// Epoch returns the number of the term in which only this process writes S3 objects. Since the term first, nobody else
+// Epoch returns the number of the epoch in which only this process writes S3 objects. Since the epoch first, nobody else
 // has written any.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The

@@ -132,7 +132,7 @@ func (m *Machine) Target(name string) (*Target, error) {
 	return nil, fmt.Errorf("%q: %w", name, ErrNoTarget)
 }
 
-// EndpointTarget returns the target where the S3 gateway stores its objects.
+// EndpointTarget returns the target where the S3 endpoint stores its objects.
 func (m *Machine) EndpointTarget() (*Target, error) { return m.Target(m.Settings.S3.Target) }
 
 // Others opens the repositories of all targets that answer, except t. Their backups can repair t.

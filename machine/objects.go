@@ -223,12 +223,12 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 		known.Place = next.place
 	}
 
-	// The copies keep their generations, so all later terms need higher numbers than those of the source.
+	// The copies keep their generations, so all later epochs need higher numbers than those of the source.
 	return next, c.take(ctx, claim{ID: rand.Text(), From: next.from, Number: number + 1})
 }
 
 // CommitMove records that all objects are at another place. The caller has verified them there, and writes no more.
-// After an error, [Endpoint.Term] tells whether the move has happened.
+// After an error, [Endpoint.Epoch] tells whether the move has happened.
 func (e *Endpoint) CommitMove(ctx context.Context, to ObjectPlace) error {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"coffer/proxy/sign"
 )
 
-// AccessKey gives a program access to the objects in the gateway, and to nothing else.
+// AccessKey gives a program access to the objects in the endpoint, and to nothing else.
 type AccessKey struct {
 	*sign.Key
 	Buckets []string // allowed buckets; "*" at the end of a name matches any ending; empty allows all

@@ -505,7 +505,7 @@ func TestLateKeys(t *testing.T) {
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 }
 
-// TestUpstreamDown: clients get 503 while the storage is offline. Afterwards, the gateway finds out
+// TestUpstreamDown: clients get 503 while the storage is offline. Afterwards, the endpoint finds out
 // whether an interrupted write succeeded.
 func TestUpstreamDown(t *testing.T) {
 	g, l := startLying(t)
@@ -661,7 +661,7 @@ func TestAbandonedUpload(t *testing.T) {
 	}
 }
 
-// TestStop: a gateway that stops completes running requests, and refuses new ones.
+// TestStop: an endpoint that stops completes running requests, and refuses new ones.
 func TestStop(t *testing.T) {
 	w := newBucket(t)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -29,7 +29,7 @@ func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-// createBucket accepts any region in the body, because the gateway answers for all regions.
+// createBucket accepts any region in the body, because the endpoint answers for all regions.
 func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)

@@ -45,7 +45,7 @@ func TestRemovedWhileWriting(t *testing.T) {
 }
 
 // TestRemovalUnsure: the answer to the deletion of a bucket is lost, so the bucket may be gone from the storage. The
-// gateway must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not find.
+// endpoint must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not find.
 func TestRemovalUnsure(t *testing.T) {
 	for _, atOnce := range []bool{true, false} {
 		g, l := startLying(t)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// shell runs client programs against a gateway.
+// shell runs client programs against an endpoint.
 type shell struct {
 	t   testing.TB
 	dir string

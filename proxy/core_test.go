@@ -36,7 +36,7 @@ type coreScript struct {
 	script string
 }
 
-// runCore runs scripts against a gateway.
+// runCore runs scripts against an endpoint.
 func runCore(t *testing.T, w *wire, scripts []coreScript) {
 	for i, s := range scripts {
 		t.Run(s.group+"/"+strings.ReplaceAll(s.says, " ", "_"), func(t *testing.T) {
@@ -215,7 +215,7 @@ func (l coreList) check(w *wire, bucket string) {
 	}
 }
 
-// TestCore: behaviour that Ceph's s3-tests expect, except for features that the gateway does not have.
+// TestCore: behaviour that Ceph's s3-tests expect, except for features that the endpoint does not have.
 func TestCore(t *testing.T) {
 	w := newWire(t, startEndpoint(t))
 	made := make(map[string]string)

@@ -8,7 +8,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-// corsRule applies to all buckets. It allows any origin, because a page can do nothing without a signature. The gateway
+// corsRule applies to all buckets. It allows any origin, because a page can do nothing without a signature. The endpoint
 // uses no cookies, so it does not allow requests with the credentials of a browser.
 var corsRule = s3.CORS{
 	Origin:  "*",

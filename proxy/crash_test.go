@@ -23,7 +23,7 @@ import (
 	"coffer/upstream/folder"
 )
 
-// A test starts this program again as a gateway, and kills it. Then TestMain runs the gateway instead of the tests.
+// A test starts this program again as an endpoint, and kills it. Then TestMain runs the endpoint instead of the tests.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COFFER_TEST_ENDPOINT"); dir != "" {
 		fmt.Fprintln(os.Stderr, beginUpload(dir, os.Getenv("COFFER_TEST_KEY")))
@@ -52,7 +52,7 @@ func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream
 	})
 }
 
-// crashConfig describes a gateway whose state and storage are in dir.
+// crashConfig describes an endpoint whose state and storage are in dir.
 func crashConfig(dir, key string) (Config, error) {
 	raw, err := hex.DecodeString(key)
 	if err != nil {
@@ -69,7 +69,7 @@ func crashConfig(dir, key string) (Config, error) {
 	}, err
 }
 
-// beginUpload starts a gateway and an upload, which kills the gateway.
+// beginUpload starts an endpoint and an upload, which kills the endpoint.
 func beginUpload(dir, key string) error {
 	c, err := crashConfig(dir, key)
 	if err != nil {
@@ -95,7 +95,7 @@ func beginUpload(dir, key string) error {
 	return err
 }
 
-// TestKilledStartingUpload: if the gateway is killed while it starts an upload, the upload is deleted
+// TestKilledStartingUpload: if the endpoint is killed while it starts an upload, the upload is deleted
 // at the storage later.
 func TestKilledStartingUpload(t *testing.T) {
 	dir := t.TempDir()
@@ -118,7 +118,7 @@ func TestKilledStartingUpload(t *testing.T) {
 		return n
 	}
 	for info := range g.client().ListIncompleteUploads(t.Context(), "bucket", "", true) {
-		t.Errorf("the gateway lists %+v", info)
+		t.Errorf("the endpoint lists %+v", info)
 	}
 	tidy := func() {
 		store, err := g.store(t.Context())

@@ -58,7 +58,7 @@ func TestDetails(t *testing.T) {
 	}
 }
 
-// TestRegion: a client may sign for any region, or ask for the region of the gateway.
+// TestRegion: a client may sign for any region, or ask for the region of the endpoint.
 func TestRegion(t *testing.T) {
 	w := newWire(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
 	w.must(call{method: "GET", path: "/"}, 200)

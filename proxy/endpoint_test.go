@@ -40,7 +40,7 @@ type testEndpoint struct {
 	server   *httptest.Server
 }
 
-// startEndpoint starts a gateway over a new folder. change may alter its
+// startEndpoint starts an endpoint over a new folder. change may alter its
 // configuration.
 func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	t.Helper()
@@ -74,7 +74,7 @@ func (g *testEndpoint) start() {
 	g.url = g.server.URL
 }
 
-// restartTLS starts the gateway again on an https address.
+// restartTLS starts the endpoint again on an https address.
 func (g *testEndpoint) restartTLS() {
 	g.t.Helper()
 	g.stop()
@@ -87,7 +87,7 @@ func (g *testEndpoint) restartTLS() {
 	g.url = g.server.URL
 }
 
-// stop stops the gateway like the daemon, which first waits for all requests.
+// stop stops the endpoint like the daemon, which first waits for all requests.
 func (g *testEndpoint) stop() {
 	if g.server == nil {
 		return
@@ -101,7 +101,7 @@ func (g *testEndpoint) stop() {
 	}
 }
 
-// restart stops the gateway and starts it again on the same state.
+// restart stops the endpoint and starts it again on the same state.
 func (g *testEndpoint) restart() {
 	g.t.Helper()
 	g.stop()

@@ -27,7 +27,7 @@ type testForm struct {
 	cut        int    // bytes that are missing at the end of the body
 }
 
-// post signs a form with no code of the gateway, and sends it.
+// post signs a form with no code of the endpoint, and sends it.
 func (w *wire) post(f testForm) answered {
 	w.t.Helper()
 	now := time.Now().UTC()

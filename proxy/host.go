@@ -10,7 +10,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-// hostHint is the remedy for a program that puts the bucket into a host name that the gateway does not know.
+// hostHint is the remedy for a program that puts the bucket into a host name that the endpoint does not know.
 const hostHint = "If the program puts the bucket into the host name, set 'domain' below [s3] in the settings of " +
 	"coffer, or switch the program to path-style addresses."
 
@@ -35,7 +35,7 @@ func bucketInHost(host, domain string) string {
 }
 
 // checkHost refuses a request whose host name is unknown, and begins with the name of an existing bucket. The client
-// may mean that bucket. Then the path is only the key, and the gateway would use another object or operation.
+// may mean that bucket. Then the path is only the key, and the endpoint would use another object or operation.
 func (p *Endpoint) checkHost(rq *request) error {
 	host := rq.hostname()
 	own := host == p.config.Domain || strings.EqualFold(host, p.config.Host)

@@ -87,7 +87,7 @@ func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, result)
 }
 
-// A continuation token begins with tokenCheck bytes of a hash, so that the gateway detects tokens that it did not
+// A continuation token begins with tokenCheck bytes of a hash, so that the endpoint detects tokens that it did not
 // issue.
 const tokenCheck = 6
 
@@ -97,7 +97,7 @@ func newToken(name string) string {
 	return base64.RawURLEncoding.EncodeToString(append(sum[:tokenCheck:tokenCheck], name...))
 }
 
-// readToken is the inverse of newToken. It refuses a token that the gateway did not issue.
+// readToken is the inverse of newToken. It refuses a token that the endpoint did not issue.
 func readToken(token string) (name string, err error) {
 	if token == "" {
 		return "", nil

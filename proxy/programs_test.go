@@ -42,7 +42,7 @@ func upstreams(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, overMinIO(t))) })
 }
 
-// overMinIO starts a gateway that stores its objects in MinIO.
+// overMinIO starts an endpoint that stores its objects in MinIO.
 func overMinIO(t testing.TB) func(*Config) {
 	server := testminio.Start(t)
 	bucket, err := s3.Open(t.Context(), s3.Config{
@@ -55,7 +55,7 @@ func overMinIO(t testing.TB) func(*Config) {
 	return func(c *Config) { c.Bucket = bucket }
 }
 
-// TestAWS: the gateway works with both major versions of the AWS command line, if they are installed.
+// TestAWS: the endpoint works with both major versions of the AWS command line, if they are installed.
 func TestAWS(t *testing.T) {
 	upstreams(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
@@ -157,7 +157,7 @@ func TestS3cmd(t *testing.T) {
 	s.run("s3cmd", "rb", "s3://cmd")
 }
 
-// TestRestic: restic can store its repository in the gateway.
+// TestRestic: restic can store its repository in the endpoint.
 func TestRestic(t *testing.T) {
 	restic, err := filepath.Abs("../.cache/bin/restic")
 	if err != nil {

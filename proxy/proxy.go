@@ -1,12 +1,12 @@
-// Package proxy is the S3 gateway: an HTTP endpoint through which any S3 program stores encrypted objects. Clients work
+// Package proxy is the S3 endpoint: an HTTP server through which any S3 program stores encrypted objects. Clients work
 // unchanged, because they see the names, sizes, ETags and checksums of the plain objects.
 //
 // This package contains routing, limits and one handler for each S3 operation; begin with request.go. Package objects
 // stores the objects, index finds them, sign verifies requests, and s3 defines the protocol. FORMAT.md describes what
-// the gateway stores.
+// the endpoint stores.
 //
 // An operation that is not supported returns 501. No request succeeds while bytes of its body are unread. Clients never
-// receive data that could not be verified. After an error in the middle of a response, the gateway closes the
+// receive data that could not be verified. After an error in the middle of a response, the endpoint closes the
 // connection.
 package proxy
 
@@ -33,7 +33,7 @@ type Keys interface {
 	Keys() (*seal.Keys, error)
 }
 
-// Config describes a gateway.
+// Config describes an endpoint.
 type Config struct {
 	Bucket   upstream.ObjectStore // required: where the encrypted objects are stored
 	Keys     Keys                 // required
@@ -41,9 +41,9 @@ type Config struct {
 	StateDir string               // required: folder for the index and the spool
 	Access   []AccessKey          // keys of programs; see SetAccess
 
-	Region string // region that the gateway reports; "" means us-east-1. Clients may sign for any region
-	Domain string // host name of the gateway; if it is set, the host name BUCKET.DOMAIN selects a bucket
-	Host   string // another host name of the gateway; names below it select no bucket
+	Region string // region that the endpoint reports; "" means us-east-1. Clients may sign for any region
+	Domain string // host name of the endpoint; if it is set, the host name BUCKET.DOMAIN selects a bucket
+	Host   string // another host name of the endpoint; names below it select no bucket
 
 	Report func(Result) // called after each request that has used the storage, or has failed; may be nil
 
@@ -51,7 +51,7 @@ type Config struct {
 	Metrics prometheus.Registerer // nil registers nothing
 }
 
-// Endpoint is the gateway: an [http.Handler].
+// Endpoint is the endpoint: an [http.Handler].
 type Endpoint struct {
 	config  Config
 	access  atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
@@ -67,14 +67,14 @@ type Endpoint struct {
 	open    atomic.Pointer[objects.Store] // nil until the first request
 	opening singleflight.Group
 
-	// Each request holds a read lock. To close the store, the gateway takes the write lock. Meanwhile, it refuses
+	// Each request holds a read lock. To close the store, the endpoint takes the write lock. Meanwhile, it refuses
 	// requests, because running uploads may take hours.
 	life sync.RWMutex
 
 	frozen  atomic.Bool  // see Freeze
 	writing atomic.Int64 // requests that may change something
 
-	// ending is the context of work that outlives its request. It is done when the gateway closes.
+	// ending is the context of work that outlives its request. It is done when the endpoint closes.
 	ending context.Context
 	end    context.CancelFunc
 }
@@ -82,7 +82,7 @@ type Endpoint struct {
 // New checks the configuration. It does not open the store. Run or the first request opens it.
 func New(c Config) (*Endpoint, error) {
 	if c.Bucket == nil || c.Keys == nil || c.StateDir == "" {
-		return nil, errors.New("gateway: Bucket, Keys and StateDir are required")
+		return nil, errors.New("endpoint: Bucket, Keys and StateDir are required")
 	}
 	if c.Region == "" {
 		c.Region = defaultRegion
@@ -109,7 +109,7 @@ func (p *Endpoint) Run(ctx context.Context) error {
 		if s, err := p.store(ctx); err == nil {
 			s.Tidy(ctx)
 		} else if ctx.Err() == nil {
-			p.log.Warn("the gateway's store cannot be opened yet", zap.Error(err))
+			p.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
 		}
 		select {
 		case <-ctx.Done():
@@ -119,7 +119,7 @@ func (p *Endpoint) Run(ctx context.Context) error {
 	}
 }
 
-// follow closes the store if another gateway has used the target, or if the index is damaged. The next request opens it
+// follow closes the store if another endpoint has used the target, or if the index is damaged. The next request opens it
 // again.
 func (p *Endpoint) follow(ctx context.Context) {
 	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckEpoch(ctx), objects.ErrEpoch) {
@@ -153,10 +153,10 @@ func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
 	}
 }
 
-// openStore opens the store, unless another call has opened it or the gateway closes.
+// openStore opens the store, unless another call has opened it or the endpoint closes.
 func (p *Endpoint) openStore() error {
 	if p.ending.Err() != nil {
-		return s3.ErrServiceUnavailable.WithMessage("The gateway is shutting down.")
+		return s3.ErrServiceUnavailable.WithMessage("The endpoint is shutting down.")
 	}
 	if p.open.Load() != nil {
 		return nil

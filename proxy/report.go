@@ -7,7 +7,7 @@ import (
 	"coffer/proxy/s3"
 )
 
-// Result says whether the gateway and its storage have worked for a request.
+// Result says whether the endpoint and its storage have worked for a request.
 type Result struct {
 	Write bool  // the request stores data
 	Err   error // nil: the storage has done its part

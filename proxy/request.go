@@ -19,7 +19,7 @@ import (
 	"coffer/proxy/sign"
 )
 
-var errReopening = s3.ErrServiceUnavailable.WithMessage("The gateway waits for running requests, and then opens its index again. Try again later.")
+var errReopening = s3.ErrServiceUnavailable.WithMessage("The endpoint waits for running requests, and then opens its index again. Try again later.")
 
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
@@ -52,7 +52,7 @@ type answer struct {
 // panic closes the connection, so no mistake in a handler can confirm data that was dropped.
 func (a *answer) demandWholeBody() {
 	if !a.body.ended {
-		panic("gateway: internal error: success although the body of the request is unread")
+		panic("endpoint: internal error: success although the body of the request is unread")
 	}
 }
 
@@ -180,7 +180,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
 	return rq.op.handle(p, w, rq)
 }
 
-// account counts and logs a response. It logs bucket and key only for errors of the gateway or the storage.
+// account counts and logs a response. It logs bucket and key only for errors of the endpoint or the storage.
 func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
 	level := zap.InfoLevel

@@ -102,7 +102,7 @@ var copies = map[string]*operation{
 }
 
 // subresources are the query parameters that select an operation, in the order in which they are checked. If routes has
-// no entry for the method, the level and the parameter, the gateway answers that the operation is not implemented.
+// no entry for the method, the level and the parameter, the endpoint answers that the operation is not implemented.
 //
 // All levels share the list. Otherwise, a request for an object that arrives at the level of a bucket could delete this
 // bucket.

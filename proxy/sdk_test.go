@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestSDKs runs the AWS SDKs with their default settings, in a region that the gateway does not report. With a host
+// TestSDKs runs the AWS SDKs with their default settings, in a region that the endpoint does not report. With a host
 // name, the SDKs for JavaScript and Ruby put the bucket into it. "make test-programs" installs the SDKs.
 func TestSDKs(t *testing.T) {
 	t.Parallel()

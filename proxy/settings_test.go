@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// loseIndex restarts the gateway without its index.
+// loseIndex restarts the endpoint without its index.
 func (w *wire) loseIndex() {
 	w.t.Helper()
 	w.g.stop()

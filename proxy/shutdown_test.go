@@ -18,7 +18,7 @@ import (
 	"coffer/internal/serve"
 )
 
-// TestStopped: a gateway that stops completes transfers that end in time. The others leave nothing
+// TestStopped: an endpoint that stops completes transfers that end in time. The others leave nothing
 // behind.
 func TestStopped(t *testing.T) {
 	w := newBucket(t)

@@ -207,7 +207,7 @@ func (l *liar) AbortMultipart(_ context.Context, name, id string) error {
 
 func (l *liar) ListMultipart(context.Context, string, func(upstream.Upload) error) error { return nil }
 
-// startLying starts a gateway over a liar.
+// startLying starts an endpoint over a liar.
 func startLying(t testing.TB) (*testEndpoint, *liar) {
 	l := newLiar()
 	return startEndpoint(t, func(c *Config) { c.Bucket = l }), l

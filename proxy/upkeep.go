@@ -17,7 +17,7 @@ type Damage struct {
 	Foreign []string // see [objects.Store.Foreign]
 }
 
-// WithStore calls do with the open store. The context of do is done when the gateway closes.
+// WithStore calls do with the open store. The context of do is done when the endpoint closes.
 func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()

@@ -82,7 +82,7 @@ func (w *wire) request(c call) *http.Request {
 	return r
 }
 
-// sign signs r. It uses no code of the gateway.
+// sign signs r. It uses no code of the endpoint.
 func (w *wire) sign(r *http.Request) (seed string) {
 	date := r.Header.Get("X-Amz-Date")
 	names := []string{"host"}

@@ -13,8 +13,8 @@ import (
 // object, including the names.
 const MaxEnvelope = 1920
 
-// Envelope binds an object of the gateway to its bucket and key. It is stored in the metadata of the object. So the
-// gateway can copy or rename an object, or change its attributes, without encrypting it again.
+// Envelope binds an object of the S3 endpoint to its bucket and key. It is stored in the metadata of the object. So the
+// S3 endpoint can copy or rename an object, or change its attributes, without encrypting it again.
 type Envelope struct {
 	Object     ObjectID // the object that the envelope belongs to
 	Generation uint64   // grows with each write of this name; a lower number than before shows a rollback

@@ -12,7 +12,7 @@ import (
 // Options describes a new object. The zero value is an object of one part without a footer, and not
 // bound to a name.
 type Options struct {
-	// Name binds the object to a name. Objects of the gateway are bound by an [Envelope] instead,
+	// Name binds the object to a name. Objects of the S3 endpoint are bound by an [Envelope] instead,
 	// because they are copied and renamed without a change of their bytes.
 	Name string
 	// Footer adds a [Record] after the last chunk.

@@ -23,7 +23,7 @@
 // footer contains the attributes of the object and the table of its parts, encrypted.
 //
 // The package also seals names ([Keys.SealName]), and the envelope that binds an object of the
-// gateway to its name ([Keys.SealEnvelope]). FORMAT.md is the specification.
+// S3 endpoint to its name ([Keys.SealEnvelope]). FORMAT.md is the specification.
 package seal
 
 import (

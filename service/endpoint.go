@@ -90,7 +90,7 @@ func (g *endpointRunner) problems() (all []daemon.Problem) {
 	return append(all, g.mover.problems(g.now)...)
 }
 
-// epoch implements [objects.Term] for a target.
+// epoch implements [objects.Epoch] for a target.
 func (g *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	return func(ctx context.Context) (first, number uint64, err error) {
 		first, number, err = e.claim.Epoch(ctx)
@@ -210,15 +210,15 @@ func certificate(c config.S3) (*tls.Certificate, error) {
 	}
 	key, err := secret.Read(c.TLSKey)
 	if err != nil {
-		return nil, fmt.Errorf("private key of the gateway's certificate: %w", err)
+		return nil, fmt.Errorf("private key of the endpoint's certificate: %w", err)
 	}
 	cert, err := os.ReadFile(c.TLSCert)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the gateway: %w", err)
+		return nil, fmt.Errorf("certificate of the endpoint: %w", err)
 	}
 	pair, err := tls.X509KeyPair(cert, []byte(key))
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the gateway, %s with %s: %w", c.TLSCert, c.TLSKey, err)
+		return nil, fmt.Errorf("certificate of the endpoint, %s with %s: %w", c.TLSCert, c.TLSKey, err)
 	}
 	return &pair, nil
 }
@@ -276,7 +276,7 @@ func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 		defer stop()
 		mover.Go(func() { g.mover.run(moving, e) })
 
-		all := g.ports.open(ctx, "S3 gateway", e.listen)
+		all := g.ports.open(ctx, "S3 endpoint", e.listen)
 		if all == nil {
 			return nil
 		}

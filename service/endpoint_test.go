@@ -23,7 +23,7 @@ import (
 	"coffer/machine/history"
 )
 
-// s3 runs an S3 client. Its environment variables contain the address of the gateway and the access key.
+// s3 runs an S3 client. Its environment variables contain the address of the endpoint and the access key.
 func (m *computer) s3(url string, name string, args ...string) (string, error) {
 	cmd := m.Command(name, args...)
 	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID=anna", "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_DEFAULT_REGION=us-east-1",

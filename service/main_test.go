@@ -50,7 +50,7 @@ type computer struct {
 
 var must = testfiles.Must
 
-const secretKey = "canary-secret-of-the-gateway"
+const secretKey = "canary-secret-of-the-endpoint"
 
 func newMachine(t *testing.T) *computer {
 	t.Helper()

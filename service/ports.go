@@ -29,7 +29,7 @@ type ports struct {
 const portRetry = 2 * time.Second
 
 // open calls listen until it succeeds, and remembers errors for the list of problems. what is the name of the server,
-// for example "S3 gateway". If ctx is done first, open returns nil.
+// for example "S3 endpoint". If ctx is done first, open returns nil.
 func (p *ports) open(ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error)) []net.Listener {
 	for {
 		all, err := listen(ctx)

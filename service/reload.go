@@ -17,7 +17,7 @@ import (
 // lookEvery is the interval at which the files are checked for changes.
 const lookEvery = 5 * time.Second
 
-// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the gateway's certificate have changed.
+// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have changed.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
 	interval := lookEvery
 	if e, simulated := env.As[Env](); simulated {
@@ -50,7 +50,7 @@ func stateOf(files ...string) (state string) {
 	return state
 }
 
-// otherState identifies the gateway's certificate, the key in the state folder, and the targets that need it.
+// otherState identifies the S3 endpoint's certificate, the key in the state folder, and the targets that need it.
 func otherState(m *machine.Machine) string {
 	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Store.String()
 	for _, t := range m.Targets() {
@@ -59,7 +59,7 @@ func otherState(m *machine.Machine) string {
 	return state
 }
 
-// ReloadSettings reads the settings and the gateway's certificate again. If the file has a mistake, the
+// ReloadSettings reads the settings and the S3 endpoint's certificate again. If the file has a mistake, the
 // earlier settings stay in force.
 func (s *service) ReloadSettings() daemon.Configured {
 	s.reloading.Lock()

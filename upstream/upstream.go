@@ -1,7 +1,7 @@
 // Package upstream defines the interface of storage that is not trusted.
 //
 // [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every store can hold them. The S3 gateway needs an [ObjectStore]. Package staging makes one of
+// need nothing else, so every store can hold them. The S3 endpoint needs an [ObjectStore]. Package staging makes one of
 // the stores that are none.
 // Methods that protect data belong to Bucket, so every store and every wrapper has them.
 //
@@ -68,7 +68,7 @@ type Bucket interface {
 	Close() error
 }
 
-// ObjectStore is a Bucket that can hold the data of the S3 gateway. It stores metadata, copies objects, and accepts an
+// ObjectStore is a Bucket that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
 // object in parts.
 type ObjectStore interface {
 	Bucket

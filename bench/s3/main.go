@@ -1,5 +1,5 @@
-// Command s3 compares coffer's gateway with "rclone serve s3" over a crypt remote. Both store their objects on the
-// same MinIO server. It also measures this server without a gateway, which shows the best possible ratio.
+// Command s3 compares coffer's endpoint with "rclone serve s3" over a crypt remote. Both store their objects on the
+// same MinIO server. It also measures this server without an endpoint, which shows the best possible ratio.
 package main
 
 import (
@@ -71,7 +71,7 @@ func run(t *testing.T) {
 	bench.Want("coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
 	bench.Note("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle)
 
-	// Without its index, the gateway builds a new one before it answers.
+	// Without its index, the endpoint builds a new one before it answers.
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/s3/index")
 	began := time.Now()

@@ -301,7 +301,7 @@ func TestLoadNotify(t *testing.T) {
 	}
 }
 
-// Backups do not depend on the gateway, so a wrong value in its settings does not make the other settings invalid.
+// Backups do not depend on the S3 endpoint, so a wrong value in its settings does not make the other settings invalid.
 func TestS3Fault(t *testing.T) {
 	file := write(t, minimal+"[s3]\ntarget = 'gone'\n")
 	if err := Add(file, &User{Folders: []Folder{{Path: "/a"}}}); err != nil {

@@ -125,7 +125,7 @@ func (u *User) Encode() (string, error) {
 	return string(text), err
 }
 
-// Add appends the folders, targets and gateway keys of more to the settings in file.
+// Add appends the folders, targets and S3 endpoint keys of more to the settings in file.
 func Add(file string, more *User) error {
 	return Edit(file, func(u *User) {
 		u.Folders, u.Targets = append(u.Folders, more.Folders...), append(u.Targets, more.Targets...)
@@ -157,9 +157,9 @@ func SetAccessKey(file string, t Target) error {
 	})
 }
 
-// SetS3Listen sets the address of the S3 gateway. It also writes down its target, so that the order of the targets no
+// SetS3Listen sets the address of the S3 endpoint. It also writes down its target, so that the order of the targets no
 // longer matters. If listen is "", it removes the access keys, the backups of buckets, and all other settings of the
-// gateway. Only the target stays, so that the gateway finds its objects when it is turned on again.
+// S3 endpoint. Only the target stays, so that the S3 endpoint finds its objects when it is turned on again.
 func SetS3Listen(file, listen string) error {
 	return Edit(file, func(u *User) {
 		if u.S3.Listen = listen; listen == "" {

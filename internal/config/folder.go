@@ -10,11 +10,11 @@ import (
 	"coffer/internal/calendar"
 )
 
-// Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 gateway.
+// Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 endpoint.
 type Folder struct {
 	Name           string   `toml:"-"`                         // Path as FolderName shortens it
 	Path           string   `toml:"path,omitempty"`            // a directory or file; with Command or Bucket, the path that the backups show
-	Bucket         string   `toml:"bucket,omitempty"`          // back up this bucket of the S3 gateway; then Path is /s3/BUCKET by default
+	Bucket         string   `toml:"bucket,omitempty"`          // back up this bucket of the S3 endpoint; then Path is /s3/BUCKET by default
 	Exclude        []string `toml:"exclude,omitempty"`         // patterns as in .gitignore, relative to Path
 	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`  // leave out larger files; 0: no limit
 	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`  // leave out the content of directories with a CACHEDIR.TAG

@@ -16,12 +16,12 @@ import (
 
 // User is the content of coffer.toml.
 type User struct {
-	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the gateway
+	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the S3 endpoint
 	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time
 	Control  string `toml:"control,omitempty"`   // unix socket of the service; default control.sock in StateDir
 	Host     string `toml:"host,omitempty"`      // name of this machine in the backups; default: the host name
 
-	Folders  []Folder `toml:"folder,omitempty"`   // what to back up; none for a machine that only restores or runs the gateway
+	Folders  []Folder `toml:"folder,omitempty"`   // what to back up; none for a machine that only restores or runs the S3 endpoint
 	Targets  []Target `toml:"target,omitempty"`   // where to back up; each target has complete backups
 	Schedule []string `toml:"schedule,omitempty"` // back up only at these times, such as "02:30" or "Mon..Fri 20:15"; default: when files change
 	Keep     Keep     `toml:"keep,omitzero"`      // which backups are kept
@@ -50,16 +50,16 @@ type S3 struct {
 	AllowPlain bool    `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
 	Region     string  `toml:"region,omitempty"`      // region that the endpoint reports; default "us-east-1"
 	Domain     string  `toml:"domain,omitempty"`      // host name of the endpoint; allows BUCKET.DOMAIN
-	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the programs that may use the gateway
+	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the programs that may use the S3 endpoint
 
 	fault error // see Check
 }
 
-// Check returns the first wrong value in the settings of the gateway. [LoadUser] does not return this mistake, so
-// backups continue without the gateway.
+// Check returns the first wrong value in the settings of the S3 endpoint. [LoadUser] does not return this mistake, so
+// backups continue without the S3 endpoint.
 func (g *S3) Check() error { return g.fault }
 
-// URL returns the address of the gateway for programs on this machine.
+// URL returns the address of the S3 endpoint for programs on this machine.
 func (g *S3) URL() string {
 	scheme, address := "http://", g.Listen
 	if g.TLSCert != "" {
@@ -71,7 +71,7 @@ func (g *S3) URL() string {
 	return scheme + address
 }
 
-// Everywhere reports whether the gateway listens on all addresses of this machine. Then containers can use it.
+// Everywhere reports whether the S3 endpoint listens on all addresses of this machine. Then containers can use it.
 // Other machines still need TLS or AllowPlain.
 func (g *S3) Everywhere() bool {
 	host, _, err := net.SplitHostPort(g.Listen)

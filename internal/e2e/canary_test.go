@@ -146,7 +146,7 @@ func canaryTour(t *testing.T, up storage) {
 
 	key, err := keyring.ParsePaper(m.Read("key"))
 	if err != nil || len(secret) < 8 || login == "" {
-		t.Fatalf("no paper key, no access key of the gateway, or no login token: %v", err)
+		t.Fatalf("no paper key, no access key of the S3 endpoint, or no login token: %v", err)
 	}
 	pin, err := os.ReadFile(filepath.Join(v.dir, "0", "pin"))
 	must(t, err)
@@ -156,7 +156,7 @@ func canaryTour(t *testing.T, up storage) {
 		{what: "the password", needles: written([]byte(password)), files: []string{"/password"}},
 		{what: "a wrong password", needles: written([]byte(wrong)), files: []string{"/wrong"}},
 		{what: "the backup key", needles: append(written(raw[:]), lines[:]...), files: []string{"/key", state + "backup.key"}},
-		{what: "the gateway's secret", needles: written([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
+		{what: "the S3 endpoint's secret", needles: written([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
 		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/0/pin"}},
 		{what: "the page's login token", needles: []string{login}},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},

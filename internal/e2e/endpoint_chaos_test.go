@@ -22,7 +22,7 @@ import (
 )
 
 // "make chaos-s3" sets a larger number.
-var operations = flag.Int("ops", 40, "how many operations the gateway acknowledges while it is killed")
+var operations = flag.Int("ops", 40, "how many operations the endpoint acknowledges while it is killed")
 
 // s3Worker writes to its own keys, and remembers the possible contents of each; "" means no object.
 type s3Worker struct {

@@ -115,7 +115,7 @@ func (c *Change) finish(o *pebble.WriteOptions) error {
 		return c.err
 	}
 	if err := c.b.Commit(o); err != nil {
-		return fmt.Errorf("writing the gateway's index: %w", err)
+		return fmt.Errorf("writing the endpoint's index: %w", err)
 	}
 	if len(c.resolved) > 0 {
 		c.ix.mu.Lock()

@@ -1,4 +1,4 @@
-// Package index keeps the names and versions of the gateway's objects in byte order, so that a listing
+// Package index keeps the names and versions of the endpoint's objects in byte order, so that a listing
 // needs no request to the storage. It also records unfinished writes and uploads.
 //
 // Names are not encrypted on the disk, but values are. A committed [Change] is durable. An Index is safe for concurrent
@@ -36,7 +36,7 @@ const (
 var (
 	// ErrDamaged means that the disk, or someone with access to it, changed the index. After [Index.Close], Open creates
 	// a new index.
-	ErrDamaged = errors.New("the gateway's index is damaged")
+	ErrDamaged = errors.New("the endpoint's index is damaged")
 
 	// ErrNoBucket means that there is no bucket of that name.
 	ErrNoBucket = errors.New("bucket does not exist")
@@ -70,7 +70,7 @@ type head struct {
 	Store  [16]byte `cbor:"2,keyasint"`
 	Salt   [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
 	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the storage
-	Epoch  uint64   `cbor:"5,keyasint"` // the first of the latest terms in which only this index was used
+	Epoch  uint64   `cbor:"5,keyasint"` // the first of the latest epochs in which only this index was used
 }
 
 var (
@@ -99,12 +99,12 @@ var (
 // Path returns the folder of the index of a store, in the state folder dir.
 func Path(dir string, id seal.StoreID) string { return filepath.Join(dir, "index", id.String()) }
 
-// Open opens the index in the folder dir, or creates it. If the index is new or from another term, complete is false.
+// Open opens the index in the folder dir, or creates it. If the index is new or from another epoch, complete is false.
 // Then the caller must compare it with the storage, and call [Index.Complete].
 func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: Path(dir, keys.Store()), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
-		return nil, false, fmt.Errorf("opening the gateway's index: %w", err)
+		return nil, false, fmt.Errorf("opening the endpoint's index: %w", err)
 	}
 	defer func(opened *Index) {
 		if err != nil {
@@ -123,7 +123,7 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 		}
 	}
 	if ix.head.Format != format {
-		return nil, false, fmt.Errorf("gateway's index has format %d, want %d", ix.head.Format, format)
+		return nil, false, fmt.Errorf("endpoint's index has format %d, want %d", ix.head.Format, format)
 	}
 	if ix.aead, err = rowCipher(keys, ix.head.Salt); err != nil {
 		return nil, false, err
@@ -276,7 +276,7 @@ func (ix *Index) raw(key []byte) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading the gateway's index: %w", err)
+		return nil, fmt.Errorf("reading the endpoint's index: %w", err)
 	}
 	defer closer.Close()
 	return bytes.Clone(value), nil
@@ -314,7 +314,7 @@ func (ix *Index) open(key, value []byte, v any) error {
 func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more bool, err error)) error {
 	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)})
 	if err != nil {
-		return fmt.Errorf("reading the gateway's index: %w", err)
+		return fmt.Errorf("reading the endpoint's index: %w", err)
 	}
 	defer it.Close()
 	if bytes.Compare(from, prefix) < 0 {
@@ -330,7 +330,7 @@ func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more
 		}
 	}
 	if err := it.Error(); err != nil {
-		return fmt.Errorf("reading the gateway's index: %w", err)
+		return fmt.Errorf("reading the endpoint's index: %w", err)
 	}
 	return nil
 }
@@ -344,6 +344,6 @@ func (silent) Errorf(string, ...any) {}
 // Fatalf stops the process. pebble calls it after a failed write to its log, because its memory and the disk may then
 // differ. The panic needs its own goroutine, because net/http recovers panics in handlers.
 func (silent) Fatalf(format string, args ...any) {
-	go panic(fmt.Sprintf("gateway's index: "+format, args...))
+	go panic(fmt.Sprintf("endpoint's index: "+format, args...))
 	select {}
 }

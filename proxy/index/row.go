@@ -11,7 +11,7 @@ import (
 // NullVersion is the version id of objects that were written while the bucket kept no versions.
 const NullVersion = "null"
 
-// Object is one version of an object. With it, the gateway can answer HEAD and LIST without the storage, and GET with
+// Object is one version of an object. With it, the endpoint can answer HEAD and LIST without the storage, and GET with
 // one request to the storage.
 type Object struct {
 	Generation uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
@@ -92,7 +92,7 @@ func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
 // Unmarshal decodes what Marshal returned.
 func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b) }
 
-// Intent records that a write has begun. If the index does not know the result, the gateway must check the object in
+// Intent records that a write has begun. If the index does not know the result, the endpoint must check the object in
 // the storage before it uses the name again.
 type Intent struct {
 	Name

@@ -38,7 +38,7 @@ func (s Selection) has(name string) bool {
 	return s(binary.BigEndian.Uint32(sum[:]))
 }
 
-// Compare compares the whole index with the storage, as [Store.learn] describes, and verifies the content of the
+// Compare compares the whole index with the storage, as [Store.reconcile] describes, and verifies the content of the
 // versions that read selects. Afterwards, each file is sound, belongs to a version in [Store.Lost], or is in
 // [Store.Foreign]. If the settings of a bucket are lost, Compare writes them again.
 func (s *Store) Compare(ctx context.Context, read Selection) error {
@@ -79,7 +79,7 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 		unlisted: make(map[uint64]bool), buckets: make(map[string]*listedBucket),
 	}
 	if err := c.run(ctx); err != nil {
-		return fmt.Errorf("comparing the gateway's index with the storage: %w", err)
+		return fmt.Errorf("comparing the endpoint's index with the storage: %w", err)
 	}
 
 	slices.Sort(foreign)
@@ -187,7 +187,7 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	case errors.Is(err, upstream.ErrNotExist):
 		return at, f, false, nil
 	case c.damaged(ctx, err):
-		// If this is a damaged version with a long name, learnUnlisted also marks it as lost.
+		// If this is a damaged version with a long name, reconcileUnlisted also marks it as lost.
 		c.leaveForeign(info.Name, c.how)
 		return at, f, false, nil
 	case err != nil:
@@ -216,7 +216,7 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	})
 }
 
-// parallel calls each, and waits for its calls of learn, which run in the background.
+// parallel calls each, and waits for its calls of reconcile, which run in the background.
 func (s *Store) parallel(ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)

@@ -80,7 +80,7 @@ func (s *testStore) expect(what, want string) {
 	}
 }
 
-// in opens the store in a term, with the state folder dir.
+// in opens the store in an epoch, with the state folder dir.
 func (s *testStore) in(dir string, first, number uint64) {
 	s.config.Dir, s.config.Epoch = dir, func(context.Context) (uint64, uint64, error) { return first, number, nil }
 	s.reopen(false)
@@ -131,7 +131,7 @@ func TestLost(t *testing.T) {
 	s.expect("given up, and a new index", "missing older sound, lost:")
 }
 
-// The storage brings back deleted objects and buckets in vain, also after another gateway has used it.
+// The storage brings back deleted objects and buckets in vain, also after another endpoint has used it.
 func TestDeletedStaysDeleted(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
@@ -152,7 +152,7 @@ func TestDeletedStaysDeleted(t *testing.T) {
 	}
 }
 
-// An older index learns what was written since. It also learns of deletions if another term came in between.
+// An older index learns what was written since. It also learns of deletions if another epoch came in between.
 func TestOlderIndex(t *testing.T) {
 	for first, want := range map[uint64]string{1: "again changed deleted new, lost: deleted", 3: "again changed new, lost:"} {
 		newer := t.TempDir() // first, so that it is removed after the store is closed
@@ -174,9 +174,9 @@ func TestOlderIndex(t *testing.T) {
 		if first == 1 {
 			s.Tidy(t.Context())
 		}
-		s.expect(fmt.Sprint("first term ", first), want)
+		s.expect(fmt.Sprint("first epoch ", first), want)
 		if _, err := s.Bucket("second"); err != nil || string(s.get("changed")) != "new" {
-			t.Errorf("first term %d: a change is missing: %v", first, err)
+			t.Errorf("first epoch %d: a change is missing: %v", first, err)
 		}
 	}
 }

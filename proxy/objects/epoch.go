@@ -9,27 +9,27 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// epochCheckInterval is the time after which the store asks again whether another gateway has written to the storage.
+// epochCheckInterval is the time after which the store asks again whether another endpoint has written to the storage.
 const epochCheckInterval = 5 * time.Second
 
-// epochBits is the number of bits in a generation below the number of its term. So a gateway uses higher generations
-// than all gateways before it, even if it cannot see their objects.
+// epochBits is the number of bits in a generation below the number of its epoch. So an endpoint uses higher generations
+// than all endpoints before it, even if it cannot see their objects.
 const epochBits = 40
 
-// ErrEpoch means that another gateway has written to the storage. Open the store again.
-var ErrEpoch = errors.New("another gateway has used the storage meanwhile")
+// ErrEpoch means that another endpoint has written to the storage. Open the store again.
+var ErrEpoch = errors.New("another endpoint has used the storage meanwhile")
 
 type epochGuard struct {
 	ask    Epoch
 	fresh  time.Duration // termTime; shorter in tests
-	first  uint64        // see [Term]
-	number uint64        // of the term in which the store was opened
+	first  uint64        // see [Epoch]
+	number uint64        // of the epoch in which the store was opened
 	asked  atomic.Int64  // Unix nanoseconds: the monotonic clock stops while the machine sleeps
 	asking singleflight.Group
 }
 
-// inEpoch calls do, and cancels its context when another gateway takes over the storage. The other gateway waits before
-// it writes. So a long request, such as the copy of a large object, cannot replace what the other gateway has stored.
+// inEpoch calls do, and cancels its context when another endpoint takes over the storage. The other endpoint waits before
+// it writes. So a long request, such as the copy of a large object, cannot replace what the other endpoint has stored.
 func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) error {
 	if s.epoch.ask == nil {
 		return do(ctx)
@@ -57,7 +57,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	return err
 }
 
-// CheckEpoch returns an error if another gateway has written to the storage since the store was opened, or is writing
+// CheckEpoch returns an error if another endpoint has written to the storage since the store was opened, or is writing
 // now.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	age := time.Duration(time.Now().UnixNano() - s.epoch.asked.Load())

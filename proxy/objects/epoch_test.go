@@ -40,7 +40,7 @@ func (s slow) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) 
 	return s.ObjectStore.Copy(ctx, dst, src, o)
 }
 
-// A write that takes long must not replace the objects of another gateway, which has taken over the storage meanwhile.
+// A write that takes long must not replace the objects of another endpoint, which has taken over the storage meanwhile.
 func TestEpochEndsLongWrites(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
@@ -54,7 +54,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	s.epoch.fresh = 100 * time.Millisecond
 	s.epoch.ask = func(context.Context) (first, number uint64, err error) {
 		if time.Now().UnixNano()-began.Load() > int64(500*time.Millisecond) {
-			first = 1 // the other gateway has the storage now
+			first = 1 // the other endpoint has the storage now
 		}
 		return first, first, nil
 	}

@@ -26,7 +26,7 @@ var (
 	// ErrUnsound means that a store has lost versions or foreign files, so a copy would be incomplete.
 	ErrUnsound = errors.New("objects of the S3 endpoint are lost or damaged")
 
-	// ErrRecent means that the storage lists late, and may not yet show the last writes of another gateway.
+	// ErrRecent means that the storage lists late, and may not yet show the last writes of another endpoint.
 	ErrRecent = errors.New("the drive may not list its newest objects yet, so try again in an hour")
 )
 

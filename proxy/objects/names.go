@@ -82,7 +82,7 @@ func (s *Store) parseName(ctx context.Context, name string) (at location, genera
 	rest, hasPrefix := strings.CutPrefix(at.name, s.prefix())
 	folder, rest, hasBucket := strings.Cut(rest, "/")
 	if !hasGeneration || !hasPrefix || !hasBucket {
-		return at, 0, fmt.Errorf("not a name of the gateway: %w", seal.ErrCorrupt)
+		return at, 0, fmt.Errorf("not a name of the endpoint: %w", seal.ErrCorrupt)
 	}
 
 	at.bucket, err = s.keys.OpenBucket(folder)

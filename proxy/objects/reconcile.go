@@ -18,10 +18,10 @@ import (
 // smallSealed is the largest encrypted object that is fetched as a whole when only its description is needed.
 const smallSealed = 128 << 10
 
-// reconcileOptions says why and how [Store.learn] looks at the files of a location.
+// reconcileOptions says why and how [Store.reconcile] looks at the files of a location.
 type reconcileOptions struct {
-	deleted  bool // this gateway has tried to delete the object
-	takeover bool // another gateway may have written or deleted it
+	deleted  bool // this endpoint has tried to delete the object
+	takeover bool // another endpoint may have written or deleted it
 	rebuild  bool // the index does not have it
 
 	read    Selection         // the versions whose content is verified, too
@@ -41,7 +41,7 @@ type survey struct {
 // by which the index learns from the storage:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
-//   - It drops a version without a file only if a gateway may have deleted it.
+//   - It drops a version without a file only if an endpoint may have deleted it.
 //   - Any other version whose file is missing or damaged stays in the index, and is marked as lost.
 //   - It deletes older files, unless the version is lost.
 //
@@ -74,7 +74,7 @@ func (s *Store) reconcile(ctx context.Context, at location, files []file, how re
 	return s.sweepOutdated(ctx, at, found.outdated, how)
 }
 
-// reconcileListed is like learn, for all files that the storage lists for a location.
+// reconcileListed is like reconcile, for all files that the storage lists for a location.
 func (s *Store) reconcileListed(ctx context.Context, at location) error {
 	files, err := s.listFiles(ctx, at)
 	if err != nil {
@@ -139,10 +139,10 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 	return found, nil
 }
 
-// reconcileUnreadable decides about a file that does not open. If it may be the newest write of another gateway, it becomes
+// reconcileUnreadable decides about a file that does not open. If it may be the newest write of another endpoint, it becomes
 // a lost version. Otherwise, it is foreign.
 func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reconcileOptions) error {
-	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current term.
+	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current epoch.
 	rival, err := s.ix.Object(at.bucket, at.key, f.generation)
 	if err != nil {
 		return err
@@ -199,7 +199,7 @@ func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, 
 		return err
 	}
 
-	// A gateway deletes older files first. If one is left, the storage has been rolled back.
+	// An endpoint deletes older files first. If one is left, the storage has been rolled back.
 	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
 	o.Deleting = o.Deleting || how.deleted
 	if gone && (o.Deleting || deletedByOther) {
@@ -240,7 +240,7 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 // mark records whether a version is lost.
 func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost bool, stamp string) error {
 	if lost {
-		if err := s.CheckEpoch(ctx); err != nil { // another gateway may have deleted it
+		if err := s.CheckEpoch(ctx); err != nil { // another endpoint may have deleted it
 			return err
 		}
 	}
@@ -259,14 +259,14 @@ func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool)
 	c.PutDeletion(at.Name(), upTo)
 }
 
-// bucketSurvey is what [Store.learnBucket] has found out.
+// bucketSurvey is what [Store.reconcileBucket] has found out.
 type bucketSurvey struct {
 	known   *index.Bucket // the settings in the index; nil if there are none
 	lost    bool          // their file is missing or damaged
 	damaged []uint64      // other files, which do not open
 }
 
-// reconcileBucket is like learn, for the settings of a bucket. It leaves the repair to its caller.
+// reconcileBucket is like reconcile, for the settings of a bucket. It leaves the repair to its caller.
 func (s *Store) reconcileBucket(ctx context.Context, at location, files []file, how reconcileOptions) (found bucketSurvey, err error) {
 	found.known, err = s.ix.Bucket(at.bucket)
 	if err != nil && !errors.Is(err, index.ErrNoBucket) {

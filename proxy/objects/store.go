@@ -1,4 +1,4 @@
-// Package objects stores the gateway's objects, encrypted, on storage that is not trusted.
+// Package objects stores the endpoint's objects, encrypted, on storage that is not trusted.
 //
 // A [Store] has buckets, objects, versions and multipart uploads, but knows nothing of HTTP. When a write
 // returns nil, the storage has the whole object and the local index knows it. After a crash or a lost answer,
@@ -64,9 +64,9 @@ type Config struct {
 	Epoch   Epoch // nil: nobody else writes to the storage
 }
 
-// Epoch returns the number of the current term. During a term, only this gateway writes to the storage. Each term has a
-// higher number than all before it. No other gateway has written since the term first. If another gateway writes now,
-// Term returns an error. Two gateways would replace each other's objects, because neither index has those of the other.
+// Epoch returns the number of the current epoch. During an epoch, only this endpoint writes to the storage. Each epoch has a
+// higher number than all before it. No other endpoint has written since the epoch first. If another endpoint writes now,
+// Epoch returns an error. Two endpoints would replace each other's objects, because neither index has those of the other.
 type Epoch func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.
@@ -92,11 +92,11 @@ type Store struct {
 	tidied time.Time // the daily tasks run a day after this time; for Tidy only
 }
 
-// Open opens the store. If the index is missing, or another gateway has written to the storage, it first compares the
+// Open opens the store. If the index is missing, or another endpoint has written to the storage, it first compares the
 // index with the storage, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.Store()), 0o700); err != nil {
-		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
+		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
 	}
 	var first, number uint64
 	if c.Epoch != nil {
@@ -177,7 +177,7 @@ func (s *Store) CheckRoom(removal bool) error {
 	return nil
 }
 
-// damaged reports whether err means that the storage cannot return an object as this gateway wrote it. Trying again
+// damaged reports whether err means that the storage cannot return an object as this endpoint wrote it. Trying again
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
 	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone

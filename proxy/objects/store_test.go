@@ -181,7 +181,7 @@ func TestUnsureWrites(t *testing.T) {
 					t.Fatal(err)
 				}
 				s.faults.Add(faulty.Fault{Op: op, After: accepted, Err: upstream.ErrUnavailable})
-				s.faults.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable}) // so it cannot be settled at once
+				s.faults.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable}) // so it cannot be resolved at once
 				var err error
 				want := young
 				if op == faulty.Put {

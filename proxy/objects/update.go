@@ -34,7 +34,7 @@ func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[stri
 	})
 }
 
-// rewrite gives v a new file with other headers. The caller holds the lock of the key and has called settle.
+// rewrite gives v a new file with other headers. The caller holds the lock of the key and has called resolve.
 func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]string) error {
 	parts, err := s.Parts(v)
 	if err != nil {

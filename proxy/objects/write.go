@@ -68,7 +68,7 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 }
 
 // writeVersion calls do to create the file of o, whose envelope has a new generation. Then o replaces old in the index,
-// and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called settle.
+// and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called resolve.
 func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
 	do func(context.Context) error) error {
 	var replaced []uint64
@@ -99,7 +99,7 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 
 // write creates the file with a generation, or deletes the files of a location if the generation is 0. It records the
 // intent and calls do. Then it calls keep, which adds the result to a change of the index, and commits this change.
-// The caller holds the lock of the key and has called settle. Once do has returned nil, the result is committed even if
+// The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even if
 // the client is gone.
 func (s *Store) write(ctx context.Context, at location, generation uint64, do func(context.Context) error,
 	keep func(*index.Change)) error {
@@ -112,13 +112,13 @@ func (s *Store) write(ctx context.Context, at location, generation uint64, do fu
 	}
 	err := s.inEpoch(ctx, do)
 	if err == nil {
-		err = s.CheckEpoch(ctx) // if another gateway has taken over during a long write, its index may lack this object
+		err = s.CheckEpoch(ctx) // if another endpoint has taken over during a long write, its index may lack this object
 	}
 	if err != nil {
 		s.ix.MarkUnresolved(at.name, in)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
 		defer cancel()
-		_ = s.resolve(ctx, at) // if this fails, the write is settled before the name is used again
+		_ = s.resolve(ctx, at) // if this fails, the write is resolved before the name is used again
 		return err
 	}
 	c := s.ix.Change()
@@ -143,7 +143,7 @@ func (s *Store) resolve(ctx context.Context, at location) error {
 		s.strays.add(at, in.File)
 	}
 	if err := s.reconcile(ctx, at, files, reconcileOptions{deleted: in.File == 0}); err != nil {
-		return fmt.Errorf("settling an unfinished write: %w", err)
+		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 
 	c := s.ix.Change()
@@ -151,7 +151,7 @@ func (s *Store) resolve(ctx context.Context, at location) error {
 	return c.Commit()
 }
 
-// locked locks the key or bucket of a location, settles its unfinished write, and calls do.
+// locked locks the key or bucket of a location, resolves its unfinished write, and calls do.
 func (s *Store) locked(ctx context.Context, at location, do func() error) error {
 	unlock, err := s.lockKey(ctx, at.bucket, at.key)
 	if err != nil {
@@ -164,12 +164,12 @@ func (s *Store) locked(ctx context.Context, at location, do func() error) error 
 	return do()
 }
 
-// resolveKey settles the unfinished writes of one key, "" for the bucket itself. Usually there are none.
+// resolveKey resolves the unfinished writes of one key, "" for the bucket itself. Usually there are none.
 func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
 	return s.resolveMatching(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
 }
 
-// resolveBeforeListing settles the unfinished writes of a bucket before it is listed. If the storage does not answer, the
+// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the storage does not answer, the
 // listing ignores these writes. This is correct, because no client was told that they succeeded.
 func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
 	within, cancel := context.WithTimeout(ctx, listingTimeout)

@@ -69,8 +69,8 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 	return a, err
 }
 
-// features lists the headers that ask for a feature which the gateway does not have. A header with one of the harmless
-// values asks for nothing more than the gateway does anyway.
+// features lists the headers that ask for a feature which the endpoint does not have. A header with one of the harmless
+// values asks for nothing more than the endpoint does anyway.
 var features = []struct {
 	prefix   string // of the names of the headers
 	harmless []string
@@ -88,7 +88,7 @@ var features = []struct {
 	{"X-Amz-Source-Expected-Bucket-Owner", nil, "A check of the bucket's owner"},
 }
 
-// CheckFeatures returns NotImplemented if a header asks for a feature that the gateway does not have. To ignore such a
+// CheckFeatures returns NotImplemented if a header asks for a feature that the endpoint does not have. To ignore such a
 // header would be dangerous: a client might rely on a lock that nobody enforces.
 func CheckFeatures(h http.Header) error {
 	for name := range h {

@@ -44,7 +44,7 @@ func (e *Error) WithMessage(format string, args ...any) *Error {
 	return &g
 }
 
-// The errors of S3 that the gateway returns.
+// The errors of S3 that the endpoint returns.
 var (
 	ErrAccessDenied          = &Error{Code: "AccessDenied", Status: 403, Message: "Access Denied."}
 	ErrBadDigest             = &Error{Code: "BadDigest", Status: 400, Message: "The Content-MD5 you specified did not match what we received."}

@@ -208,7 +208,7 @@ func canonicalPaths(u *url.URL) []string {
 
 // canonicalQuery sorts the parameters by name and value, without the signature.
 func canonicalQuery(u *url.URL) string {
-	q := u.Query() // the gateway refuses a query that does not parse
+	q := u.Query() // the endpoint refuses a query that does not parse
 	q.Del("X-Amz-Signature")
 	for _, values := range q {
 		slices.Sort(values)
