@@ -268,7 +268,7 @@ type passwordTry struct {
 
 func (c *call) tryPassword(ctx context.Context, card client.Card, password string) (*client.Recovery, seal.Key, error) {
 	if c.unanswered == nil || c.unanswered.card != card {
-		recovery, err := c.findBox(ctx, card)
+		recovery, err := c.findVaultAccount(ctx, card)
 		if err != nil {
 			return nil, seal.Key{}, err
 		}
@@ -289,7 +289,7 @@ func (c *call) tryPassword(ctx context.Context, card client.Card, password strin
 	return recovery, key, err
 }
 
-func (c *call) findBox(ctx context.Context, card client.Card) (*client.Recovery, error) {
+func (c *call) findVaultAccount(ctx context.Context, card client.Card) (*client.Recovery, error) {
 	recovery, err := client.FindInApp(ctx, card, c.ticket)
 	if err == nil || codeOf(err) != ErrFailed || errors.Is(err, protocol.ErrRecordVersion) {
 		return recovery, err

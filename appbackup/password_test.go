@@ -40,7 +40,7 @@ func newAppServer(t *testing.T, servers int) *appServer {
 	for _, server := range s.vault.Servers {
 		server.Stop()
 		server.Apps = []protocol.PublicKey{protocol.Public(s.key)}
-		server.MaxBoxes = 100
+		server.MaxAccounts = 100
 		server.Start()
 	}
 	group, err := s.vault.Laptops[0].Group(t.Context())

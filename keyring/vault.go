@@ -53,8 +53,8 @@ func loadCard(ctx context.Context, b upstream.Bucket) (*client.Card, error) {
 	return &card, nil
 }
 
-// NoteTarget is a target as the vault's note describes it. A new machine needs nothing else to reach the backups.
-type NoteTarget struct {
+// MetadataTarget is a target as the vault's note describes it. A new machine needs nothing else to reach the backups.
+type MetadataTarget struct {
 	Name      string `json:"name"`
 	Disk      string `json:"disk,omitempty"` // UUID of the file system
 	Path      string `json:"path,omitempty"`
@@ -65,29 +65,29 @@ type NoteTarget struct {
 }
 
 // same reports whether t and o have the same location.
-func (t NoteTarget) same(o NoteTarget) bool {
+func (t MetadataTarget) same(o MetadataTarget) bool {
 	return t.Disk == o.Disk && t.Path == o.Path && t.URL == o.URL
 }
 
-// Note is what the vault returns together with the key.
-type Note struct {
-	Targets []NoteTarget `json:"targets"`
-	Older   [][]byte     `json:"older,omitempty"` // older keys, the newest first, for disks that have no newer backups
+// Metadata is what the vault returns together with the key.
+type Metadata struct {
+	Targets []MetadataTarget `json:"targets"`
+	Older   [][]byte         `json:"older,omitempty"` // older keys, the newest first, for disks that have no newer backups
 }
 
 // maxOlder limits the keys in a note, which has about 2,000 bytes.
 const maxOlder = 8
 
-// UpdateNote adds missing targets and older keys to the vault's note. It removes the addresses in own that targets
+// UpdateMetadata adds missing targets and older keys to the vault's note. It removes the addresses in own that targets
 // lacks. It replaces an existing target only if replace returns true, because another machine may have stored better
 // access keys.
-func UpdateNote(ctx context.Context, v *client.Client, own, targets []NoteTarget, replace func(old NoteTarget) bool) error {
-	return v.UpdateNote(ctx, func(old []byte) ([]byte, error) {
-		n, err := ParseNote(old)
+func UpdateMetadata(ctx context.Context, v *client.Client, own, targets []MetadataTarget, replace func(old MetadataTarget) bool) error {
+	return v.UpdateMetadata(ctx, func(old []byte) ([]byte, error) {
+		n, err := ParseMetadata(old)
 		if err != nil {
 			return nil, err
 		}
-		n.Targets = slices.DeleteFunc(n.Targets, func(t NoteTarget) bool {
+		n.Targets = slices.DeleteFunc(n.Targets, func(t MetadataTarget) bool {
 			return slices.ContainsFunc(own, t.same) && !slices.ContainsFunc(targets, t.same)
 		})
 		for _, t := range targets {
@@ -104,17 +104,17 @@ func UpdateNote(ctx context.Context, v *client.Client, own, targets []NoteTarget
 	})
 }
 
-// ParseNote reads the note that a recovery returns.
-func ParseNote(content []byte) (n Note, err error) {
+// ParseMetadata reads the note that a recovery returns.
+func ParseMetadata(content []byte) (n Metadata, err error) {
 	if len(content) > 0 && json.Unmarshal(content, &n) != nil {
-		return Note{}, errors.New("the vault's note is not readable by this version of coffer")
+		return Metadata{}, errors.New("the vault's note is not readable by this version of coffer")
 	}
 	return n, nil
 }
 
 // Recovered returns the key that a vault has returned, followed by the older keys in its note.
 func Recovered(got *client.Recovered) (keys []seal.Key) {
-	n, _ := ParseNote(got.Note) // the key works without its note
+	n, _ := ParseMetadata(got.Metadata) // the key works without its note
 	for _, raw := range append([][]byte{got.Key[:]}, n.Older...) {
 		if key, err := seal.KeyFromBytes(raw); err == nil {
 			keys = Union(keys, key)

@@ -12,14 +12,14 @@ import (
 // TestNote lets an old machine add a target. It keeps the better access keys of another machine.
 func TestNote(t *testing.T) {
 	c := testvault.New(t, 1).Laptops[0]
-	bucket, disk := NoteTarget{Name: "bucket", URL: "https://s3.example.org/anna", AccessKey: "A", SecretKey: "S"}, NoteTarget{Name: "Backup", Disk: "1234"}
+	bucket, disk := MetadataTarget{Name: "bucket", URL: "https://s3.example.org/anna", AccessKey: "A", SecretKey: "S"}, MetadataTarget{Name: "Backup", Disk: "1234"}
 	worse := bucket
 	worse.SecretKey = "from an old machine"
-	never := func(NoteTarget) bool { return false }
-	err := errors.Join(UpdateNote(t.Context(), c, nil, []NoteTarget{bucket}, never), UpdateNote(t.Context(), c, nil, []NoteTarget{worse, disk}, never))
-	err = errors.Join(err, c.UpdateNote(t.Context(), func(note []byte) ([]byte, error) {
-		all, err := ParseNote(note)
-		if !slices.Equal(all.Targets, []NoteTarget{bucket, disk}) {
+	never := func(MetadataTarget) bool { return false }
+	err := errors.Join(UpdateMetadata(t.Context(), c, nil, []MetadataTarget{bucket}, never), UpdateMetadata(t.Context(), c, nil, []MetadataTarget{worse, disk}, never))
+	err = errors.Join(err, c.UpdateMetadata(t.Context(), func(note []byte) ([]byte, error) {
+		all, err := ParseMetadata(note)
+		if !slices.Equal(all.Targets, []MetadataTarget{bucket, disk}) {
 			t.Errorf("the note has %+v", all)
 		}
 		return note, err

@@ -48,7 +48,7 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 		s.Move()
 		relays = append(relays, w.relay(s.Address()))
 	}
-	forge(w.Servers[2], protocol.PathNews, func(n *protocol.News) { n.Addresses = relays })
+	forge(w.Servers[2], protocol.PathGossip, func(n *protocol.GossipAnswer) { n.Addresses = relays })
 	w.works(w.anna, 3)
 
 	var want []string

@@ -168,9 +168,9 @@ func (w *world) box(s *testvault.Server, card client.Card) *protocol.Contents {
 // owner returns the owner key of a laptop.
 func (w *world) owner(c *client.Client) ed25519.PrivateKey {
 	w.t.Helper()
-	var news protocol.News
-	w.must(w.ask(w.Servers[0], protocol.PathNews, &protocol.Tell{}, &news))
-	return protocol.OwnerKey(c.Keys[0], news.Items[0].List.List.Vault)
+	var news protocol.GossipAnswer
+	w.must(w.ask(w.Servers[0], protocol.PathGossip, &protocol.GossipRequest{}, &news))
+	return protocol.OwnerKey(c.Keys[0], news.Items[0].Membership.Membership.Vault)
 }
 
 func element() protocol.Element {
@@ -200,7 +200,7 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 	end := time.Now().Add(2 * time.Minute)
 	answers := make(map[*protocol.Guess]int)
 	for range n {
-		g := protocol.NewGuess(key, box.Owner.BoxID(), box.State.Numbers.At(), element())
+		g := protocol.NewGuess(key, box.Owner.AccountID(), box.State.Numbers.At(), element())
 		for _, s := range servers {
 			all.Go(func() {
 				err := errors.New("not sent yet")

@@ -157,7 +157,7 @@ func (v *localVault) startServer(ctx context.Context, dir string) (*node.Node, e
 		Certificate: certificate,
 		Token:       plainToken{},
 		Apps:        []protocol.PublicKey{protocol.PublicKey(v.app)},
-		MaxBoxes:    1000,
+		MaxAccounts: 1000,
 	})
 	if err != nil {
 		listener.Close()

@@ -108,7 +108,7 @@ func newApp(t *testing.T, users int) *app {
 			return err
 		}
 		for i, s := range a.servers {
-			if err := s.Call(t.Context(), protocol.PathNews, &protocol.Tell{}, new(protocol.News)); err != nil {
+			if err := s.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)); err != nil {
 				return err
 			}
 			if len(a.group.Addresses) < len(a.servers) || a.metric(i, "has_leader") == 0 {
@@ -185,14 +185,14 @@ func (a *app) recover(ctx context.Context, card client.Card, key [32]byte) error
 // fill gives each server a new box with card, record and round. Without keys, the record names keys that no server has.
 func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	owner, card := newKey(), newKey()
-	ticket := protocol.NewTicket(a.key, a.group.List.Vault, protocol.Public(owner))
+	ticket := protocol.NewTicket(a.key, a.group.Membership.Vault, protocol.Public(owner))
 	puts := &protocol.Puts{Owner: protocol.Public(owner), Ticket: ticket}
 	puts.Parts = []protocol.Part{protocol.NewCardPart(owner, card, 1)}
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 
 	record := &protocol.Record{
-		Version: protocol.RecordVersion, List: a.group.List,
+		Version: protocol.RecordVersion, Membership: a.group.Membership,
 		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
 	}
 	for i, s := range a.servers {
@@ -212,7 +212,7 @@ func (a *app) fill(ctx context.Context, keys, guess bool) error {
 
 	puts.Parts = append(puts.Parts,
 		protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record)),
-		protocol.NewPart(owner, protocol.KindRound, 1, nil))
+		protocol.NewPart(owner, protocol.KindReset, 1, nil))
 	at := protocol.At{number, 1, 1}
 	for i := range a.servers {
 		var state protocol.State
@@ -229,7 +229,7 @@ func (a *app) fill(ctx context.Context, keys, guess bool) error {
 
 	// The log brings the guess to the other servers.
 	_, wrong := ppss.GenerateKey()
-	signed := protocol.NewGuess(card, puts.Owner.BoxID(), at, wrong)
+	signed := protocol.NewGuess(card, puts.Owner.AccountID(), at, wrong)
 	return a.call(ctx, 0, protocol.PathGuess, signed, new(protocol.Evaluation))
 }
 
@@ -254,7 +254,7 @@ func (a *app) measureStarts() {
 		began := time.Now()
 		a.processes[i] = startServer(m)
 		a.processes[i].Until("the server answers", func() bool {
-			return a.servers[i].Call(a.t.Context(), protocol.PathNews, &protocol.Tell{}, new(protocol.News)) == nil
+			return a.servers[i].Call(a.t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)) == nil
 		})
 		used := bench.Used(a.processes[i])
 		fmt.Printf("server %d starts in %.1f s, with %.1f s of processor time and %.0f MiB\n",

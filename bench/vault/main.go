@@ -127,22 +127,22 @@ const (
 )
 
 // admit returns the owner keys of n new boxes, and the list.
-func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.List, err error) {
-	err = v.servers[0].Read(ctx, func(news *protocol.News) bool {
-		list = news.Items[1].List.List
+func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.Membership, err error) {
+	err = v.servers[0].ReadGossip(ctx, func(news *protocol.GossipAnswer) bool {
+		list = news.Items[1].Membership.Membership
 		return false
 	})
 	protocol.CardMemory = 64
 	for err == nil && len(owners) < n {
 		friend := protocol.OwnerKey(v.laptops[len(owners)/keysPerLine%3].Keys[0], list.Vault)
 		line := protocol.LineKeys(protocol.NewCode())
-		t := &protocol.Tell{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
+		t := &protocol.GossipRequest{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
 		for by := line.Key; len(t.Items) <= keysPerLine; by = owners[len(owners)-1] {
 			_, owner, _ := ed25519.GenerateKey(nil)
 			owners, t.Items = append(owners, owner), append(t.Items, protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
 		}
 		for _, s := range v.servers {
-			err = errors.Join(err, s.Call(ctx, protocol.PathNews, t, new(protocol.News)))
+			err = errors.Join(err, s.Call(ctx, protocol.PathGossip, t, new(protocol.GossipAnswer)))
 		}
 	}
 	return owners, list, err
@@ -215,7 +215,7 @@ func (v *vault) cpu() time.Duration {
 }
 
 // box creates a box at the servers, and returns its guesses for it.
-func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.List) ([]*protocol.Guess, error) {
+func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.Membership) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 	_, element := ppss.GenerateKey()
 	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
 	record := &protocol.Record{
-		Version: protocol.RecordVersion, List: list,
+		Version: protocol.RecordVersion, Membership: list,
 		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
 	}
 	for i, s := range v.servers {
@@ -245,7 +245,7 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 	var guesses []*protocol.Guess
 	for range guessesPerBox {
 		_, element := ppss.GenerateKey()
-		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).BoxID(), state.Numbers.At(), element))
+		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.At(), element))
 	}
 	return guesses, nil
 }

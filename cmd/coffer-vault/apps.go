@@ -13,14 +13,14 @@ import (
 
 // appSettings say whose tickets admit users to this server.
 type appSettings struct {
-	Apps     []string `json:"apps,omitempty"` // Ed25519 public keys in hex
-	MaxBoxes int      `json:"maxBoxes,omitempty"`
+	Apps        []string `json:"apps,omitempty"` // Ed25519 public keys in hex
+	MaxAccounts int      `json:"maxBoxes,omitempty"`
 }
 
 func (a *appSettings) addFlags(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&a.Apps, "app", nil,
 		"admit the users of the app with this Ed25519 public `KEY` in hex, or of \"none\"; repeat it for a second key")
-	flags.IntVar(&a.MaxBoxes, "max-boxes", 0, "admit no new user of an app if this server has `N` passwords")
+	flags.IntVar(&a.MaxAccounts, "max-boxes", 0, "admit no new user of an app if this server has `N` passwords")
 }
 
 // update returns the settings after these flags have changed them.
@@ -30,8 +30,8 @@ func (a appSettings) update(flags appSettings) (appSettings, error) {
 	} else if len(flags.Apps) > 0 {
 		a.Apps = flags.Apps
 	}
-	if flags.MaxBoxes != 0 {
-		a.MaxBoxes = flags.MaxBoxes
+	if flags.MaxAccounts != 0 {
+		a.MaxAccounts = flags.MaxAccounts
 	}
 
 	_, err := a.keys()
@@ -51,9 +51,9 @@ func (a appSettings) keys() ([]protocol.PublicKey, error) {
 	}
 
 	switch {
-	case len(keys) > 0 && a.MaxBoxes < 1:
-		return nil, fmt.Errorf("--app needs --max-boxes with a number above 0, not %d", a.MaxBoxes)
-	case len(keys) == 0 && a.MaxBoxes != 0:
+	case len(keys) > 0 && a.MaxAccounts < 1:
+		return nil, fmt.Errorf("--app needs --max-boxes with a number above 0, not %d", a.MaxAccounts)
+	case len(keys) == 0 && a.MaxAccounts != 0:
 		return nil, errors.New("--max-boxes needs --app")
 	}
 	return keys, nil

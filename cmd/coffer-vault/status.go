@@ -40,7 +40,7 @@ func (a *app) status() *cobra.Command {
 			case !s.Leader:
 				fmt.Printf("! This server is not connected to the others (%s). After a start, this takes some seconds. Is its date right?\n", friends)
 			default:
-				conclude("%s's server works, and keeps %s. Friends: %s.", s.Owner, human.Count(s.Boxes, "password"), friends)
+				conclude("%s's server works, and keeps %s. Friends: %s.", s.Owner, human.Count(s.Accounts, "password"), friends)
 				return nil
 			}
 			return errAttention

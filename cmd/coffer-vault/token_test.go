@@ -155,7 +155,7 @@ func TestKilledWhileDestroying(t *testing.T) {
 	var box protocol.Contents
 	must(t, server.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box))
 	_, element := ppss.GenerateKey()
-	tenth := protocol.NewGuess(key, box.Owner.BoxID(), box.State.Numbers.At(), element)
+	tenth := protocol.NewGuess(key, box.Owner.AccountID(), box.State.Numbers.At(), element)
 	guess := func() error { return server.Call(t.Context(), protocol.PathGuess, tenth, new(protocol.Evaluation)) }
 	testuser.Eventually(t, "the kill", func() bool {
 		// The kill may come before the answer.

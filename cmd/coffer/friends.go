@@ -264,7 +264,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
 	}
-	if j.Own && (!j.Listed || len(j.Friends) > 1) {
+	if j.Own && (!j.IsMember || len(j.Friends) > 1) {
 		a.printText("○ Your friends must reach this server. In your router, forward TCP port %s to it.", linePort(line))
 	}
 	return j, nil
@@ -363,7 +363,7 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 // candidateName returns the name as the friends write it, if this person can show a code and get a vote. Otherwise, the
 // error says what must happen first, so that nobody telephones in vain or types another kind of code.
 func candidateName(r *client.Report, name string) (string, error) {
-	if !r.Listed {
+	if !r.IsMember {
 		return "", client.ErrNoVote
 	}
 	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Silent.IsZero() }) {

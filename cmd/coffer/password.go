@@ -256,7 +256,7 @@ func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
 	}
 
-	if err == nil && f.set != nil && f.joined != nil && f.joined.Listed && len(f.joined.Friends) == 1 {
+	if err == nil && f.set != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 {
 		a.printText("  With the servers of two friends, one server may fail. To invite one: coffer friends invite NAME")
 	}
 	return err

@@ -219,8 +219,8 @@ func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	backdate(t, his)
 	m, err := machine.Open(filepath.Join(old.home, ".config/coffer/coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
-	share := []keyring.NoteTarget{{Name: "his", Path: "/" + his}}
-	testfiles.Must(t, keyring.UpdateNote(t.Context(), vault.Client(m), nil, share, nil))
+	share := []keyring.MetadataTarget{{Name: "his", Path: "/" + his}}
+	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), vault.Client(m), nil, share, nil))
 
 	found := newComputer(t)
 	found.recovers(card, []string{"unconfirmed address"}, "--rewind", "yesterday")

@@ -316,7 +316,7 @@ func (a *app) placesOfNote(f *recoverFlags, known []config.Target) ([]config.Tar
 	if f.password.got == nil {
 		return nil, nil
 	}
-	noted, err := vault.TargetsOfNote(f.password.got.Note, known...)
+	noted, err := vault.TargetsOfMetadata(f.password.got.Metadata, known...)
 	if err != nil || a.visiting {
 		return noted, err
 	}

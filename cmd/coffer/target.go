@@ -297,7 +297,7 @@ func (a *app) dropFromNote(ctx context.Context, t *machine.Target) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
 	defer cancel()
-	if err := vault.KeepNote(ctx, m); err != nil {
+	if err := vault.KeepMetadata(ctx, m); err != nil {
 		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s", t.Name, human.Sentence(err.Error()))
 	}
 	return nil

@@ -43,8 +43,8 @@ const (
 type plan struct {
 	Attacks []string // names; it takes them in turn
 	Servers []target
-	List    protocol.List
-	Victim  protocol.BoxID
+	List    protocol.Membership
+	Victim  protocol.AccountID
 
 	// Only an invited person uses these.
 	Owner, Card ed25519.PrivateKey
@@ -77,19 +77,19 @@ var strangerAttacks = []attack{
 		nulls := make([]any, protocol.MaxItems)
 		list := []any{[]any{protocol.VaultID{}, 1, nulls}, nulls}
 		pair := []any{[32]byte{}, slices.Repeat([]any{list}, protocol.MaxItems), [32]byte{}, []string{}}
-		nested := request(protocol.PathNews, bytes.Repeat([]byte{0x81}, protocol.MaxMessage))
+		nested := request(protocol.PathGossip, bytes.Repeat([]byte{0x81}, protocol.MaxMessage))
 		send(c, bytes.Repeat(message(protocol.PathPair, pair), 4), nested)
 	}},
 	{"false signatures", func(p *plan, _ target, c net.Conn) {
 		signed := protocol.Signed{By: p.List.Friends[0].Key, Sig: protocol.Signature{1}}
 		item := protocol.Item{Admission: &protocol.Admission{Owner: protocol.PublicKey{1}, Signed: signed}}
-		tell := &protocol.Tell{Items: slices.Repeat([]protocol.Item{item}, protocol.MaxItems), Signed: signed}
-		part := protocol.Part{Kind: protocol.KindNote, Number: math.MaxUint64, Body: make([]byte, 15<<10)}
+		tell := &protocol.GossipRequest{Items: slices.Repeat([]protocol.Item{item}, protocol.MaxItems), Signed: signed}
+		part := protocol.Part{Kind: protocol.KindMetadata, Number: math.MaxUint64, Body: make([]byte, 15<<10)}
 		puts := &protocol.Puts{Owner: signed.By, Parts: slices.Repeat([]protocol.Part{part}, protocol.Kinds)}
-		send(c, bytes.Repeat(message(protocol.PathNews, tell), 4), message(protocol.PathPut, puts))
+		send(c, bytes.Repeat(message(protocol.PathGossip, tell), 4), message(protocol.PathPut, puts))
 	}},
 	{"reads that test a key", func(p *plan, _ target, c net.Conn) {
-		send(c, bytes.Repeat(message(protocol.PathRead, &protocol.Read{Box: p.Victim}), 20))
+		send(c, bytes.Repeat(message(protocol.PathRead, &protocol.Read{Account: p.Victim}), 20))
 	}},
 	{"Raft streams", func(_ *plan, _ target, c net.Conn) {
 		handshake(c, smallCertificate()).Write(request(raftstore.Path+"00", make([]byte, 512<<10)))
@@ -106,8 +106,8 @@ var invitedAttacks = []attack{
 		const lastRound = 20
 		round := min(uint64(time.Since(attackBegan)/time.Second)+1, lastRound)
 		owner := protocol.Public(p.Owner)
-		part := protocol.NewPart(p.Owner, protocol.KindRound, round, nil)
-		guess := protocol.NewGuess(p.Card, owner.BoxID(), protocol.At{0, 1, round}, element())
+		part := protocol.NewPart(p.Owner, protocol.KindReset, round, nil)
+		guess := protocol.NewGuess(p.Card, owner.AccountID(), protocol.At{0, 1, round}, element())
 		puts := &protocol.Puts{Owner: owner, Parts: []protocol.Part{part}}
 		send(c, message(protocol.PathPut, puts), message(protocol.PathGuess, guess))
 	}},
@@ -119,7 +119,7 @@ var invitedAttacks = []attack{
 			Sig:  must(ecdsa.SignASN1(rand.Reader, server.PrivateKey.(*ecdsa.PrivateKey), confirmed)),
 		}
 		choice := protocol.NewServer(p.Owner, p.List.Vault, uint64(time.Now().UnixNano()), confirmation)
-		send(c, message(protocol.PathNews, &protocol.Tell{Items: []protocol.Item{{Server: choice}}}))
+		send(c, message(protocol.PathGossip, &protocol.GossipRequest{Items: []protocol.Item{{Server: choice}}}))
 	}},
 }
 
@@ -224,7 +224,7 @@ func message(path string, m any) []byte { return request(path, protocol.Encode(m
 
 // stalled returns the longest request without its last byte.
 func stalled(headerBytes int) []byte {
-	b := post(protocol.PathNews, make([]byte, protocol.MaxMessage), headerBytes)
+	b := post(protocol.PathGossip, make([]byte, protocol.MaxMessage), headerBytes)
 	return b[:len(b)-1]
 }
 

@@ -91,7 +91,7 @@ func newVault(t *testing.T, names ...string) *vault {
 		line.Address = s.Address // the server has no default route
 		_, err = c.Join(t.Context(), line, "", false)
 		p := &friends.Peer{Address: s.Address}
-		v.must("", errors.Join(err, ask(t.Context(), p, protocol.PathNews, &protocol.Tell{}, new(protocol.News))))
+		v.must("", errors.Join(err, ask(t.Context(), p, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer))))
 		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
 	v.client = v.laptops[0]
@@ -148,7 +148,7 @@ type thief struct {
 	v        *vault
 	servers  []*friends.Peer
 	card     protocol.Access
-	box      protocol.BoxID
+	box      protocol.AccountID
 	at       protocol.At
 	guesses  []*protocol.Guess
 	mu       sync.Mutex
@@ -162,7 +162,7 @@ func (v *vault) steal() *thief {
 	testuser.Retry(v.t, "the thief reads the box", func() error {
 		var c protocol.Contents
 		err := ask(v.t.Context(), th.servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(cardKey)}, &c)
-		th.box, th.at = c.Owner.BoxID(), c.State.Numbers.At()
+		th.box, th.at = c.Owner.AccountID(), c.State.Numbers.At()
 		return err
 	})
 	for range 25 {

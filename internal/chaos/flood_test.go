@@ -39,9 +39,9 @@ func (v *vault) planAttack() *plan {
 	v.must("", err)
 
 	p := &plan{
-		List:   group.List,
+		List:   group.Membership,
 		Victim: v.steal().box,
-		Owner:  protocol.OwnerKey(guest.Keys[0], group.List.Vault),
+		Owner:  protocol.OwnerKey(guest.Keys[0], group.Membership.Vault),
 		Card:   ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)),
 	}
 	puts := &protocol.Puts{Owner: protocol.Public(p.Owner), Parts: []protocol.Part{protocol.NewCardPart(p.Owner, p.Card, 1)}}

@@ -188,7 +188,7 @@ func TestHostileServer(t *testing.T) {
 	th := v.steal()
 	cardKey := protocol.CardKey(th.card.Code)
 	var box protocol.Contents
-	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Box: th.box}, &box))
+	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Account: th.box}, &box))
 	var guesses []protocol.Puts
 	for range 100 {
 		_, element := ppss.GenerateKey()

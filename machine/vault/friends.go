@@ -81,7 +81,7 @@ func Protection(r *client.Report) string {
 	switch {
 	case len(names) > 1:
 		return human.And(names) + " protect your password. Without your card, nobody can guess it, not even all of them."
-	case r.Listed:
+	case r.IsMember:
 		return "Your server protects your password. A thief of this server and of your card or a backup disk can guess it."
 	}
 	return fmt.Sprintf("%s's server protects your password. "+
@@ -96,14 +96,14 @@ func (f *findings) blocked(r *client.Report, blocked *client.Blocked) {
 			text += ": " + reason.Error()
 		}
 
-		if r.Listed && name == r.Name {
+		if r.IsMember && name == r.Name {
 			f.Warn("vault", "Look at it: sudo coffer-vault status", "your server %s", text)
 			continue
 		}
 
 		// The friend may be innocent: a disk can be full, and others can use up the changes of a day.
 		fix := fmt.Sprintf("Call %s. If this lasts for days: coffer friends remove %s", name, human.ShellWord(name))
-		if !r.Listed {
+		if !r.IsMember {
 			fix = "Call " + name + ". If this lasts for days, tell the other friends."
 		}
 		f.Warn("vault", fix, "%s's server %s", name, text)
@@ -189,7 +189,7 @@ func (f *findings) mayBeAway(r *client.Report) bool {
 func (f *findings) servers(r *client.Report, patience time.Duration) {
 	for _, o := range r.Friends {
 		whose, call := o.Name+"'s server", "Call "+o.Name+"."
-		mine := r.Listed && o.Name == r.Name
+		mine := r.IsMember && o.Name == r.Name
 		if mine {
 			whose, call = "your server", "Look at it: sudo coffer-vault status"
 		}
@@ -305,7 +305,7 @@ func (f *findings) candidacy(r *client.Report) {
 	firstFriends := fmt.Sprintf("It takes part when %s has the codes of two friends", r.Friends[0].Name)
 
 	// After a new backup key, the old key can vote for the new one.
-	isSelf := func(name string) bool { return r.Listed && name == r.Name }
+	isSelf := func(name string) bool { return r.IsMember && name == r.Name }
 	toCall := slices.DeleteFunc(slices.Clone(c.Inviters), isSelf)
 	readOut := fmt.Sprintf("Call %s, and read out this code: %s", human.And(toCall), c.Code)
 	if len(toCall) < len(c.Inviters) && votesLacking > 0 {

@@ -22,15 +22,15 @@ import (
 // machines with the same key share the note, so a machine removes only its own addresses.
 const ownFile = "noted-targets.json"
 
-// KeepNote adds the targets of m to the vault's note, and removes those that have left its settings. With this note, a
+// KeepMetadata adds the targets of m to the vault's note, and removes those that have left its settings. With this note, a
 // new machine needs only card and password to find the targets. After an error, the next call completes the work.
-func KeepNote(ctx context.Context, m *machine.Machine) error {
+func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	// A thief with this key can read its note.
 	if m.Ring.State().Ending() {
 		return nil
 	}
 
-	var targets []keyring.NoteTarget
+	var targets []keyring.MetadataTarget
 	var unreadable error
 	for _, t := range m.Settings.Targets {
 		noted, err := noteTarget(t)
@@ -46,11 +46,11 @@ func KeepNote(ctx context.Context, m *machine.Machine) error {
 		return errors.Join(unreadable, err)
 	}
 
-	refused := func(old keyring.NoteTarget) bool {
+	refused := func(old keyring.MetadataTarget) bool {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
 		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
 	}
-	if err := keyring.UpdateNote(ctx, Client(m), own, targets, refused); err != nil {
+	if err := keyring.UpdateMetadata(ctx, Client(m), own, targets, refused); err != nil {
 		return errors.Join(unreadable, err)
 	}
 
@@ -68,9 +68,9 @@ func Claim(m *machine.Machine, targets []config.Target) error {
 }
 
 // claim is like [Claim], and returns all addresses that belong to m.
-func claim(m *machine.Machine, targets []config.Target) ([]keyring.NoteTarget, error) {
+func claim(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarget, error) {
 	file := filepath.Join(m.Settings.StateDir, ownFile)
-	var own []keyring.NoteTarget
+	var own []keyring.MetadataTarget
 	raw, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(raw, &own)
@@ -91,7 +91,7 @@ func claim(m *machine.Machine, targets []config.Target) ([]keyring.NoteTarget, e
 	return own, saveOwn(m, own)
 }
 
-func saveOwn(m *machine.Machine, own []keyring.NoteTarget) error {
+func saveOwn(m *machine.Machine, own []keyring.MetadataTarget) error {
 	raw, err := json.Marshal(own)
 	if err != nil {
 		return fmt.Errorf("encoding the addresses of the targets: %w", err)
@@ -100,15 +100,15 @@ func saveOwn(m *machine.Machine, own []keyring.NoteTarget) error {
 }
 
 // addresses returns the targets without their names and access keys.
-func addresses(targets []config.Target) (all []keyring.NoteTarget) {
+func addresses(targets []config.Target) (all []keyring.MetadataTarget) {
 	for _, t := range targets {
-		all = append(all, keyring.NoteTarget{Disk: t.Disk, Path: t.Path, URL: t.URL})
+		all = append(all, keyring.MetadataTarget{Disk: t.Disk, Path: t.Path, URL: t.URL})
 	}
 	return all
 }
 
-func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
-	n = keyring.NoteTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
+func noteTarget(t config.Target) (n keyring.MetadataTarget, err error) {
+	n = keyring.MetadataTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
 	if t.AccessKeyFile == "" {
 		return n, nil
 	}
@@ -122,13 +122,13 @@ func noteTarget(t config.Target) (n keyring.NoteTarget, err error) {
 // rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
 var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
 
-// TargetsOfNote returns the targets in content, the note from the vault. Their access keys are only in memory. It
+// TargetsOfMetadata returns the targets in content, the note from the vault. Their access keys are only in memory. It
 // leaves out the addresses of the targets in working, because their access keys may be newer.
 //
 // A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
 // write elsewhere or run a command.
-func TargetsOfNote(content []byte, working ...config.Target) ([]config.Target, error) {
-	note, err := keyring.ParseNote(content)
+func TargetsOfMetadata(content []byte, working ...config.Target) ([]config.Target, error) {
+	note, err := keyring.ParseMetadata(content)
 	if err != nil {
 		return nil, err
 	}

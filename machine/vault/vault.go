@@ -35,7 +35,7 @@ func keepCard(ctx context.Context, m *machine.Machine, card client.Card, trust t
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
 	}
-	return errors.Join(failed, KeepNote(ctx, m))
+	return errors.Join(failed, KeepMetadata(ctx, m))
 }
 
 func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }

@@ -21,11 +21,11 @@ func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
 	var group *protocol.Group
 	err := c.do(ctx, func(s *session) error {
 		// The list of this machine may be old, so enough servers must confirm it.
-		list := s.Vault.List()
+		list := s.Vault.Membership()
 		if servers := s.servers(); len(servers) < list.Threshold() {
 			return s.unreachable(servers, list.Threshold(), "Nothing has changed.")
 		}
-		group = &protocol.Group{List: *list, Addresses: s.addresses()}
+		group = &protocol.Group{Membership: *list, Addresses: s.addresses()}
 		return nil
 	})
 	return group, err
@@ -38,14 +38,14 @@ func (c *Client) JoinGroup(text string) error {
 	if err != nil {
 		return err
 	}
-	vault, err := friends.New(protocol.SignedList{List: group.List})
+	vault, err := friends.New(protocol.SignedMembership{Membership: group.Membership})
 	if err != nil {
 		return err
 	}
 	vault.Hint(group.Addresses...)
 
 	return c.locked(func(s *session) error {
-		if s.Vault != nil && s.Vault.List().Vault != group.List.Vault {
+		if s.Vault != nil && s.Vault.Membership().Vault != group.Membership.Vault {
 			return ErrOtherVault
 		}
 		return s.move(vault)
@@ -53,16 +53,16 @@ func (c *Client) JoinGroup(text string) error {
 }
 
 // admitted reports whether the servers should accept changes of the box.
-func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.box.Owner) }
+func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.account.Owner) }
 
 // ticket returns the ticket for the box, or nil if this client belongs to no app.
 func (s *session) ticket(ctx context.Context) ([]byte, error) {
-	b := s.box
+	b := s.account
 	if s.Ticket == nil || b.ticket != nil || b.ticketErr != nil {
 		return b.ticket, b.ticketErr
 	}
 
-	ticket, err := s.Ticket(ctx, s.Vault.List().Vault, b.Owner)
+	ticket, err := s.Ticket(ctx, s.Vault.Membership().Vault, b.Owner)
 	if err != nil {
 		b.ticketErr = fmt.Errorf("getting a ticket from the app's server: %w", err)
 		return nil, b.ticketErr
@@ -102,17 +102,17 @@ func (s *session) noteRefusal(by server, err error) {
 	case why == protocol.Invite && s.Ticket != nil:
 		err = ErrTicket
 	}
-	s.box.refusals[by.Name] = err
+	s.account.refusals[by.Name] = err
 }
 
 // tooFew returns [Refused] if the refusals alone leave fewer servers than the threshold. Otherwise, it returns e, with
 // the refusals.
 func (s *session) tooFew(e *Unreachable) error {
-	for _, name := range slices.Sorted(maps.Keys(s.box.refusals)) {
-		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.box.refusals[name]))
+	for _, name := range slices.Sorted(maps.Keys(s.account.refusals)) {
+		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.account.refusals[name]))
 	}
 
-	list := s.Vault.List()
+	list := s.Vault.Membership()
 	if len(list.Friends)-len(e.Refusals) < list.Threshold() {
 		return &Refused{Reasons: e.Refusals, Effect: e.Effect}
 	}

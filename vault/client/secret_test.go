@@ -24,7 +24,7 @@ import (
 // loot is what the owner of a vault's only server can copy about a box.
 type loot struct {
 	t     *testing.T
-	box   protocol.BoxID
+	box   protocol.AccountID
 	parts []protocol.Part
 	key   [32]byte // of the server
 }
@@ -41,8 +41,8 @@ func copyBox(t *testing.T, s *testvault.Server) *loot {
 
 	var contents protocol.Contents
 	peer := &friends.Peer{Address: s.Address()}
-	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Box: protocol.BoxID(id)}, &contents))
-	return &loot{t: t, box: protocol.BoxID(id), parts: contents.Parts, key: [32]byte(keys[0].Wrapped)}
+	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Account: protocol.AccountID(id)}, &contents))
+	return &loot{t: t, box: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Wrapped)}
 }
 
 // opens tests a password offline. If secret is nil, it uses the hash of the password alone.
@@ -50,7 +50,7 @@ func (l *loot) opens(password string, secret []byte) bool {
 	part := l.parts[protocol.KindRecord]
 	record, err := part.Record()
 	testfiles.Must(l.t, err)
-	vault := record.List.Vault
+	vault := record.Membership.Vault
 	epoch := binary.BigEndian.AppendUint64(nil, part.Number)
 
 	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], l.box[:], record.Argon())
@@ -114,7 +114,7 @@ func TestRecordOfNewerVersion(t *testing.T) {
 
 	var shown atomic.Pointer[protocol.Part]
 	signNewer := func(backupKey [32]byte) {
-		owner := protocol.OwnerKey(backupKey, record.List.Vault)
+		owner := protocol.OwnerKey(backupKey, record.Membership.Vault)
 		part := protocol.NewPart(owner, protocol.KindRecord, old.Number+1, protocol.Encode([]any{2, "other fields"}))
 		shown.Store(&part)
 	}

@@ -33,7 +33,7 @@ func (c *Client) Code() (protocol.Code, error) {
 	}
 
 	s := &session{Client: *c, saved: known}
-	return protocol.FriendCode(s.Vault.List().Vault, s.candidate()), nil
+	return protocol.FriendCode(s.Vault.Membership().Vault, s.candidate()), nil
 }
 
 // candidate returns the newest key of this person that is in the list, or has used a line. After a new backup key, it
@@ -60,7 +60,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 		}
 		spelling = line.Name
 
-		vault := s.Vault.List().Vault
+		vault := s.Vault.Membership().Vault
 		users, _ := s.Vault.Users(line.Line)
 		if len(users) == 0 {
 			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
@@ -80,7 +80,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 
 // wrongCode returns the error for a code that does not belong to the user of a line.
 func (s *session) wrongCode(code protocol.Code) error {
-	vault := s.Vault.List().Vault
+	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
 	for _, line := range s.Vault.Words(protocol.Public(s.self())) {
 		if users, _ := s.Vault.Users(line.Line); slices.ContainsFunc(users, hasCode) {
@@ -101,7 +101,7 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 		users, open := known.Vault.Users(line.Line)
 		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.End()))
 	}
-	for _, f := range known.Vault.List().Friends {
+	for _, f := range known.Vault.Membership().Friends {
 		if slices.ContainsFunc(known.Vault.Lines(f.Key), admits) {
 			names = append(names, f.Name)
 		}
@@ -121,14 +121,14 @@ func (c *Client) OldKeyVotes() (bool, error) {
 }
 
 func (s *session) oldKeyVotes() bool {
-	list := s.Vault.List()
+	list := s.Vault.Membership()
 	return list.Has(protocol.Public(s.self())) && !list.Has(protocol.Public(s.owner()))
 }
 
 // newestLine returns this friend's newest invitation for a name, unless he has removed the name since.
 func (s *session) newestLine(name string) (*protocol.Invitation, error) {
 	me := protocol.Public(s.self())
-	if !s.Vault.List().Has(me) {
+	if !s.Vault.Membership().Has(me) {
 		return nil, ErrNoVote
 	}
 
@@ -147,7 +147,7 @@ func (s *session) hasOpenVote(name string) bool {
 		return false
 	}
 	users, _ := s.Vault.Users(line.Line)
-	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.List().Has)
+	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
 }
 
 // Candidacy is the state of a person who has a server, but whose key is not in the list.
@@ -161,11 +161,11 @@ type Candidacy struct {
 func (s *session) candidacy() *Candidacy {
 	v := s.Vault
 	key := s.candidate()
-	if server, _ := v.Server(key); server == (protocol.ServerID{}) || v.List().Has(key) {
+	if server, _ := v.Server(key); server == (protocol.ServerID{}) || v.Membership().Has(key) {
 		return nil
 	}
 
-	c := &Candidacy{Code: protocol.FriendCode(v.List().Vault, key)}
+	c := &Candidacy{Code: protocol.FriendCode(v.Membership().Vault, key)}
 	backers := v.Backers(key)
 	for _, f := range v.Inviters(key) {
 		if slices.Contains(backers, f) {

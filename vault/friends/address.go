@@ -51,7 +51,7 @@ func (v *Vault) Addresses(first ...string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	b, all := &v.s.Book, slices.Clone(first)
-	for _, f := range v.list().Friends {
+	for _, f := range v.membership().Friends {
 		all = append(all, b.Reached[f.Key], b.Seen[f.Key])
 		all = append(all, b.Told[f.Key][:min(len(b.Told[f.Key]), 1)]...) // a server names itself first
 	}
@@ -63,7 +63,7 @@ func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	b, keys := &v.s.Book, slices.Clone(others)
-	for _, f := range v.list().Friends {
+	for _, f := range v.membership().Friends {
 		keys = append(keys, f.Key)
 	}
 	for _, key := range keys {

@@ -18,8 +18,8 @@ const (
 	maxLineKeys   = 3   // that one line admits: its user's key, and two that replace it
 	maxFriendKeys = 10  // that replace the key of one friend
 
-	// MaxBoxes is how many boxes one friend can admit, including his own. The key of a line can have a box, too.
-	MaxBoxes = 1 + maxFriendKeys + maxLines*(1+maxLineKeys)
+	// MaxAccounts is how many boxes one friend can admit, including his own. The key of a line can have a box, too.
+	MaxAccounts = 1 + maxFriendKeys + maxLines*(1+maxLineKeys)
 )
 
 // Vault is what one machine knows about a vault. It is safe for concurrent use.
@@ -34,9 +34,9 @@ type Vault struct {
 }
 
 type stored struct {
-	_           struct{}              `cbor:",toarray"`
-	Lists       []protocol.SignedList // that were in force; the last one is the present list
-	Proposed    []protocol.SignedList // with too few votes
+	_           struct{}                    `cbor:",toarray"`
+	Memberships []protocol.SignedMembership // that were in force; the last one is the present list
+	Proposed    []protocol.SignedMembership // with too few votes
 	Invitations []protocol.Invitation
 	Admissions  []protocol.Admission
 	Servers     []protocol.Server
@@ -44,18 +44,18 @@ type stored struct {
 	Book        book
 }
 
-var errList = errors.New("the list of friends is not valid")
+var errMembership = errors.New("the list of friends is not valid")
 
 // New begins with lists that the caller trusts, because a line, a pairing or a record proves them. The last one is the
 // present list. Machines that have missed the others may need them.
-func New(lists ...protocol.SignedList) (*Vault, error) {
-	v := &Vault{s: stored{Lists: lists}}
+func New(lists ...protocol.SignedMembership) (*Vault, error) {
+	v := &Vault{s: stored{Memberships: lists}}
 	return v, v.check()
 }
 
 func (v *Vault) check() error {
-	if len(v.s.Lists) == 0 || !v.list().Valid() {
-		return errList
+	if len(v.s.Memberships) == 0 || !v.membership().Valid() {
+		return errMembership
 	}
 	v.rebuild()
 	return nil
@@ -76,12 +76,14 @@ func (v *Vault) UnmarshalBinary(b []byte) error {
 	return v.check()
 }
 
-// list returns the present list. The pointer changes only when another list is in force.
-func (v *Vault) list() *protocol.List { return &v.s.Lists[len(v.s.Lists)-1].List }
+// membership returns the present list. The pointer changes only when another list is in force.
+func (v *Vault) membership() *protocol.Membership {
+	return &v.s.Memberships[len(v.s.Memberships)-1].Membership
+}
 
 // rebuild drops the facts that do not count any more, after a new list or a removal.
 func (v *Vault) rebuild() {
-	present := v.list()
+	present := v.membership()
 	v.roots, v.users, v.keys = make(map[protocol.PublicKey]protocol.PublicKey), make(map[protocol.PublicKey][]protocol.PublicKey), make(map[protocol.PublicKey]int)
 	for _, f := range present.Friends {
 		v.roots[f.Key] = f.Key
@@ -119,8 +121,8 @@ func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case item.List != nil:
-		return v.addList(item.List)
+	case item.Membership != nil:
+		return v.addMembership(item.Membership)
 	case item.Invitation != nil:
 		return v.addInvitation(item.Invitation)
 	case item.Admission != nil:
@@ -133,21 +135,21 @@ func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
 	return false
 }
 
-func signedBy(s *protocol.SignedList) func(protocol.PublicKey) bool {
+func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 	return func(key protocol.PublicKey) bool {
 		return slices.ContainsFunc(s.Votes, func(vote protocol.Signed) bool { return vote.By == key })
 	}
 }
 
-// addList adds the votes of present friends to those that this machine has for the same list.
-func (v *Vault) addList(s *protocol.SignedList) bool {
-	present := v.list()
-	if s.List.Vault != present.Vault || !inRange(&s.List, present) || !s.List.Valid() {
+// addMembership adds the votes of present friends to those that this machine has for the same list.
+func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
+	present := v.membership()
+	if s.Membership.Vault != present.Vault || !inRange(&s.Membership, present) || !s.Membership.Valid() {
 		return false
 	}
-	sum := protocol.SignedList{List: s.List}
-	at := slices.IndexFunc(v.s.Proposed, func(o protocol.SignedList) bool {
-		return o.List.Number == s.List.Number && slices.Equal(o.List.Friends, s.List.Friends)
+	sum := protocol.SignedMembership{Membership: s.Membership}
+	at := slices.IndexFunc(v.s.Proposed, func(o protocol.SignedMembership) bool {
+		return o.Membership.Number == s.Membership.Number && slices.Equal(o.Membership.Friends, s.Membership.Friends)
 	})
 	if at >= 0 {
 		sum.Votes = slices.Clone(v.s.Proposed[at].Votes)
@@ -157,7 +159,7 @@ func (v *Vault) addList(s *protocol.SignedList) bool {
 		if !present.Has(vote.By) || signedBy(&sum)(vote.By) {
 			continue
 		}
-		if !s.List.Verify(vote) {
+		if !s.Membership.Verify(vote) {
 			return false
 		}
 		sum.Votes = append(sum.Votes, vote)
@@ -165,12 +167,12 @@ func (v *Vault) addList(s *protocol.SignedList) bool {
 	if len(sum.Votes) == before {
 		return false
 	}
-	if replaces(&sum.List, present, signedBy(&sum)) {
+	if replaces(&sum.Membership, present, signedBy(&sum)) {
 		proposed := v.s.Proposed
-		v.s.Lists, v.s.Proposed = append(slices.Clip(v.s.Lists), sum), nil
+		v.s.Memberships, v.s.Proposed = append(slices.Clip(v.s.Memberships), sum), nil
 		v.rebuild()
 		for _, p := range proposed {
-			v.addList(&p)
+			v.addMembership(&p)
 		}
 		return true
 	}
@@ -179,8 +181,8 @@ func (v *Vault) addList(s *protocol.SignedList) bool {
 	}
 	// Keep the highest votes of each friend. So nobody can displace the votes of another friend.
 	all, kept := append(v.s.Proposed, sum), make(map[protocol.PublicKey]int)
-	slices.SortStableFunc(all, func(a, b protocol.SignedList) int { return cmp.Compare(b.List.Number, a.List.Number) })
-	v.s.Proposed = slices.DeleteFunc(all, func(p protocol.SignedList) bool {
+	slices.SortStableFunc(all, func(a, b protocol.SignedMembership) int { return cmp.Compare(b.Membership.Number, a.Membership.Number) })
+	v.s.Proposed = slices.DeleteFunc(all, func(p protocol.SignedMembership) bool {
 		drop := true
 		for _, vote := range p.Votes {
 			kept[vote.By]++
@@ -206,8 +208,8 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	if i.Removes() {
 		limit = maxRemovals
 	}
-	present := v.list()
-	if count >= limit || i.List.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
+	present := v.membership()
+	if count >= limit || i.Membership.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
 		return false
 	}
 	v.s.Invitations = append(v.s.Invitations, *i)
@@ -230,7 +232,7 @@ func (v *Vault) open(i *protocol.Invitation) {
 func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
 	_, line := v.users[a.Signed.By]
 	inTime := func(i protocol.Invitation) bool { return i.Line == a.Signed.By && now.Before(i.End()) }
-	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.s.Invitations, inTime) || !a.Verify(v.list().Vault) {
+	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.s.Invitations, inTime) || !a.Verify(v.membership().Vault) {
 		return false
 	}
 	v.admit(a)
@@ -242,7 +244,7 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bo
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
 	limit := maxLineKeys
-	if v.list().Has(root) {
+	if v.membership().Has(root) {
 		limit = maxFriendKeys
 	}
 	if !known || v.keys[root] >= limit || a.Owner == (protocol.PublicKey{}) {
@@ -268,7 +270,7 @@ func (v *Vault) admit(a *protocol.Admission) {
 }
 
 func (v *Vault) addVote(vote *protocol.Vote) bool {
-	if v.hasVote(vote.Signed.By, vote.Line, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.list().Vault) {
+	if v.hasVote(vote.Signed.By, vote.Line, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
 		return false
 	}
 	v.s.Votes = append(v.s.Votes, *vote)
@@ -292,8 +294,8 @@ func (v *Vault) mayChoose(key protocol.PublicKey) bool { return v.name(key) != "
 
 // name returns the name of a key in the list, or in the newest line that it has used. It is "" for other keys.
 func (v *Vault) name(key protocol.PublicKey) (name string) {
-	if i := v.list().Find(key); i >= 0 {
-		return v.list().Friends[i].Name
+	if i := v.membership().Find(key); i >= 0 {
+		return v.membership().Friends[i].Name
 	}
 	var newest uint64
 	for _, i := range v.s.Invitations {
@@ -309,7 +311,7 @@ func (v *Vault) addServer(s *protocol.Server) bool {
 	if old != nil && cmp.Or(cmp.Compare(s.Number, old.Number), slices.Compare(s.Confirmation.Info, old.Confirmation.Info)) <= 0 {
 		return false // all machines choose the same one of two servers with one number
 	}
-	if !v.mayChoose(s.Signed.By) || !s.Verify(v.list().Vault) {
+	if !v.mayChoose(s.Signed.By) || !s.Verify(v.membership().Vault) {
 		return false
 	}
 	if old != nil {
@@ -331,8 +333,8 @@ func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
 func (v *Vault) Items() (all []protocol.Item) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, s := range slices.Concat(v.s.Lists, v.s.Proposed) {
-		all = append(all, protocol.Item{List: &s})
+	for _, s := range slices.Concat(v.s.Memberships, v.s.Proposed) {
+		all = append(all, protocol.Item{Membership: &s})
 	}
 	for _, i := range v.s.Invitations {
 		all = append(all, protocol.Item{Invitation: &i})

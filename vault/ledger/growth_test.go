@@ -16,15 +16,15 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 	for kind, part := range map[string]func(o *owner, number uint64) protocol.Part{
 		"card":   func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
 		"record": largestRecord,
-		"round":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindRound, n, nil) },
+		"round":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindReset, n, nil) },
 		"note": func(o *owner, n uint64) protocol.Part {
-			return o.part(protocol.KindNote, n, make([]byte, protocol.NoteSize))
+			return o.part(protocol.KindMetadata, n, make([]byte, protocol.MetadataSize))
 		},
 	} {
 		s := newServer(t)
 		o := newOwner()
 		s.register(o, first)
-		s.put(o, protocol.NewCardPart(o.key, o.card, first), o.part(protocol.KindRound, first, nil))
+		s.put(o, protocol.NewCardPart(o.key, o.card, first), o.part(protocol.KindReset, first, nil))
 		s.ahead += 24 * time.Hour
 
 		before := s.log.size
@@ -35,7 +35,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			at := must(s.box(o.id)).Numbers.At()
+			at := must(s.account(o.id)).Numbers.At()
 			entry.Parts = nil
 			for range protocol.Budget {
 				entry.Guesses = append(entry.Guesses, *o.guess(at, element()))
@@ -46,7 +46,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 			s.settle()
 		}
 
-		total := (s.log.size - before) * friends.MaxBoxes
+		total := (s.log.size - before) * friends.MaxAccounts
 		t.Logf("%s: %d bytes a day", kind, total)
 		if total > 10_000_000 {
 			t.Errorf("with %ss, a friend adds %d bytes a day", kind, total)
@@ -58,15 +58,15 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 func largestRecord(o *owner, number uint64) protocol.Part {
 	small := o.record(number, element())
 	r := must(small.Record())
-	r.List.Number = math.MaxUint64
-	r.List.Friends = nil
+	r.Membership.Number = math.MaxUint64
+	r.Membership.Friends = nil
 	r.Shares = nil
 	for i := range byte(ppss.MaxNodes) {
 		name := string('A' + rune(i))
 		for protocol.CheckName(name+"a") == nil {
 			name += "a"
 		}
-		r.List.Friends = append(r.List.Friends, protocol.Friend{Name: name, Key: protocol.PublicKey{i}})
+		r.Membership.Friends = append(r.Membership.Friends, protocol.Friend{Name: name, Key: protocol.PublicKey{i}})
 		r.Shares = append(r.Shares, protocol.RecordShare{Server: protocol.ServerID{i}, Public: element()})
 	}
 	return o.part(protocol.KindRecord, number, protocol.Encode(r))

@@ -126,7 +126,7 @@ func TestDestroyFails(t *testing.T) {
 		t.Errorf("a retry costs %d bytes and %d evaluations", s.log.size-size, s.keys.evaluations)
 	}
 
-	s.put(o, o.part(protocol.KindRound, 1, nil))
+	s.put(o, o.part(protocol.KindReset, 1, nil))
 	if must(s.State(t.Context(), o.id)).Key {
 		t.Error("the server tells the owner that it has the key")
 	}

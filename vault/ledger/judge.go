@@ -8,8 +8,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Box is the state that the rules depend on. A box is what the servers store for one backup key.
-type Box struct {
+// Account is the state that the rules depend on. A box is what the servers store for one backup key.
+type Account struct {
 	Numbers protocol.Numbers   // of the parts; a number never gets smaller
 	Card    protocol.PublicKey // verifies guesses
 	Guesses []protocol.Guess   // counted since the last card or round
@@ -35,11 +35,11 @@ var Standard = Rules{Budget: protocol.Budget, Verify: func(command any, key prot
 
 // Judge returns the box after a command, and whether the command was accepted. Judge depends on no clock, no other
 // server and no list. It accepts no command twice. The command is a *[protocol.Put] or a *[protocol.Guess].
-func (r Rules) Judge(id protocol.BoxID, b Box, command any) (_ Box, accepted bool) {
+func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, accepted bool) {
 	switch c := command.(type) {
 	case *protocol.Put:
 		p := &c.Part
-		if c.Owner.BoxID() != id || p.Kind >= protocol.Kinds || p.Number <= b.Numbers[p.Kind] {
+		if c.Owner.AccountID() != id || p.Kind >= protocol.Kinds || p.Number <= b.Numbers[p.Kind] {
 			return b, false
 		}
 		if !r.Verify(c, c.Owner) {
@@ -53,14 +53,14 @@ func (r Rules) Judge(id protocol.BoxID, b Box, command any) (_ Box, accepted boo
 			b.Card = card.Key
 		}
 		b.Numbers[p.Kind] = p.Number
-		if p.Kind == protocol.KindCard || p.Kind == protocol.KindRound { // not a record: laptops renew records by themselves
+		if p.Kind == protocol.KindCard || p.Kind == protocol.KindReset { // not a record: laptops renew records by themselves
 			b.Guesses = nil
 		}
 		return b, true
 
 	case *protocol.Guess:
 		// A guess for another record counts, too, because other servers may have that record.
-		if c.Box != id || b.Numbers[protocol.KindCard] == 0 || !c.At.Counts(b.Numbers.At()) {
+		if c.Account != id || b.Numbers[protocol.KindCard] == 0 || !c.At.Counts(b.Numbers.At()) {
 			return b, false
 		}
 		if r.Spent(b) || b.place(c) >= 0 {
@@ -77,15 +77,15 @@ func (r Rules) Judge(id protocol.BoxID, b Box, command any) (_ Box, accepted boo
 
 // place returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess in
 // many ways.
-func (b *Box) place(g *protocol.Guess) int {
+func (b *Account) place(g *protocol.Guess) int {
 	return slices.IndexFunc(b.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
 
 // current reports whether a guess is for the present record. The server answers no other guess.
-func (b *Box) current(g protocol.Guess) bool { return g.At == b.Numbers.At() }
+func (b *Account) current(g protocol.Guess) bool { return g.At == b.Numbers.At() }
 
 // Spent reports whether all guesses are used up.
-func (r Rules) Spent(b Box) bool { return len(b.Guesses) >= r.Budget }
+func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
 
 // Keeps reports whether the server keeps a key that it made for the record with this number. named means that the
 // record of the box names the key.
@@ -93,7 +93,7 @@ func (r Rules) Spent(b Box) bool { return len(b.Guesses) >= r.Budget }
 // The server keeps keys for later records, because such a record may be signed already. After the last guess, it writes
 // down its answers, and destroys the present key. But it keeps a key that has answered none of these guesses, because
 // the owner's new card may arrive after the new record.
-func (r Rules) Keeps(b Box, number uint64, named bool) bool {
+func (r Rules) Keeps(b Account, number uint64, named bool) bool {
 	current := b.Numbers[protocol.KindRecord]
 	return number > current || number == current && named && !(r.Spent(b) && slices.ContainsFunc(b.Guesses, b.current))
 }

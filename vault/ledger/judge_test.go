@@ -12,7 +12,7 @@ import (
 
 // owner signs parts and guesses for one box.
 type owner struct {
-	id   protocol.BoxID
+	id   protocol.AccountID
 	key  ed25519.PrivateKey
 	card ed25519.PrivateKey
 }
@@ -20,7 +20,7 @@ type owner struct {
 func newOwner() *owner {
 	_, k, _ := ed25519.GenerateKey(nil)
 	_, card, _ := ed25519.GenerateKey(nil)
-	return &owner{protocol.Public(k).BoxID(), k, card}
+	return &owner{protocol.Public(k).AccountID(), k, card}
 }
 
 func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.Part {
@@ -31,7 +31,7 @@ func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.Pa
 func (o *owner) record(number uint64, public ...protocol.Element) protocol.Part {
 	r := &protocol.Record{
 		Version: protocol.RecordVersion,
-		List: protocol.List{Friends: []protocol.Friend{
+		Membership: protocol.Membership{Friends: []protocol.Friend{
 			{Name: "A"}, {Name: "B", Key: protocol.PublicKey{1}}, {Name: "C", Key: protocol.PublicKey{2}},
 		}[:len(public)]},
 		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
@@ -61,7 +61,7 @@ func TestJudge(t *testing.T) {
 	stolen := o.card
 	_, renewed, _ := ed25519.GenerateKey(nil)
 	first, firstCard := o.put(o.record(5, element())), o.put(protocol.NewCardPart(o.key, stolen, 1))
-	var b Box
+	var b Account
 	step := func(what string, command any, want bool) {
 		t.Helper()
 		var got bool
@@ -81,7 +81,7 @@ func TestJudge(t *testing.T) {
 	other := o.guess(at, element())
 	other.Element = element()
 	step("a guess with a changed element", other, false)
-	step("a note", o.put(o.part(protocol.KindNote, 7, make([]byte, protocol.NoteSize))), true)
+	step("a note", o.put(o.part(protocol.KindMetadata, 7, make([]byte, protocol.MetadataSize))), true)
 	if len(b.Guesses) != 1 {
 		t.Fatal("a note clears guesses")
 	}
@@ -96,11 +96,11 @@ func TestJudge(t *testing.T) {
 	forged.Part.Sig[0] ^= 1
 	step("a forged record", forged, false)
 	step("the record of another owner", newOwner().put(o.record(7, element())), false)
-	step("the next round", o.put(o.part(protocol.KindRound, 2, nil)), true)
+	step("the next round", o.put(o.part(protocol.KindReset, 2, nil)), true)
 	step("an old guess", o.guess(at, e), false)
 	step("a new card", o.put(protocol.NewCardPart(o.key, renewed, 2)), true)
 	step("the old card again", firstCard, false)
-	step("a machine that does not know the new card clears guesses", o.put(o.part(protocol.KindRound, 3, nil)), true)
+	step("a machine that does not know the new card clears guesses", o.put(o.part(protocol.KindReset, 3, nil)), true)
 	step("the stolen card", o.guess(protocol.At{5, 1, 3}, element()), false)
 	step("the stolen card with new numbers", o.guess(protocol.At{5, 2, 3}, element()), false)
 	o.card = renewed
@@ -119,14 +119,14 @@ func TestServersAgree(t *testing.T) {
 	puts := []*protocol.Put{
 		o.put(o.record(10, element())), o.put(o.record(20, element())), o.put(o.record(30, element())),
 		o.put(protocol.NewCardPart(o.key, cards[0], 1)), o.put(protocol.NewCardPart(o.key, cards[1], 2)),
-		o.put(o.part(protocol.KindRound, 1, nil)), o.put(o.part(protocol.KindRound, 2, nil)), o.put(o.part(protocol.KindRound, 3, nil)),
+		o.put(o.part(protocol.KindReset, 1, nil)), o.put(o.part(protocol.KindReset, 2, nil)), o.put(o.part(protocol.KindReset, 3, nil)),
 	}
 	var elements []protocol.Element
 	for range 12 {
 		elements = append(elements, element())
 	}
 	for range 50 {
-		servers := [2]Box{}
+		servers := [2]Account{}
 		var took [2][]*protocol.Put
 		for i := range servers {
 			counted := 0
@@ -160,7 +160,7 @@ func TestServersAgree(t *testing.T) {
 
 // A new record reaches three honest servers one after the other. A thief who guesses in between gets ten answers.
 func TestGuessesWhileRecordSpreads(t *testing.T) {
-	o, servers := newOwner(), [3]Box{}
+	o, servers := newOwner(), [3]Account{}
 	judge := func(i int, c any) { servers[i], _ = Standard.Judge(o.id, servers[i], c) }
 	for i := range servers {
 		judge(i, o.put(o.record(5, element())))

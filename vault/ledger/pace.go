@@ -59,7 +59,7 @@ func (p *pace) takeKey(now time.Time) bool {
 
 // evaluation names the result of one use of a key.
 type evaluation struct {
-	box     protocol.BoxID
+	account protocol.AccountID
 	record  uint64
 	element protocol.Element
 }

@@ -9,14 +9,14 @@ import (
 
 // Read returns a box by its id or by its card.
 func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents, error) {
-	id := r.Box
+	id := r.Account
 	if r.Card != (protocol.PublicKey{}) {
 		var err error
 		if id, err = l.find(r.Card); err != nil {
 			return nil, err
 		}
 	}
-	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindRound, protocol.KindNote)
+	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindReset, protocol.KindMetadata)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (l *Ledger) replaceCard(old protocol.PublicKey, oldAt int64, card protocol.
 	}
 }
 
-func (l *Ledger) find(card protocol.PublicKey) (id protocol.BoxID, err error) {
+func (l *Ledger) find(card protocol.PublicKey) (id protocol.AccountID, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if at, ok := l.cards[maphash.Comparable(l.seed, card)]; ok {
@@ -48,14 +48,14 @@ func (l *Ledger) find(card protocol.PublicKey) (id protocol.BoxID, err error) {
 			return id, err
 		}
 		if c, err := e.Put.Part.Card(); err == nil && c.Key == card {
-			return e.Put.Owner.BoxID(), nil
+			return e.Put.Owner.AccountID(), nil
 		}
 	}
 	return id, &protocol.Refusal{Reason: protocol.Unknown}
 }
 
 // State returns this server's view of a box.
-func (l *Ledger) State(ctx context.Context, id protocol.BoxID) (*protocol.State, error) {
+func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.State, error) {
 	v, err := l.view(id)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (l *Ledger) State(ctx context.Context, id protocol.BoxID) (*protocol.State,
 }
 
 // Parts returns some parts of a box, and its counted guesses.
-func (l *Ledger) Parts(id protocol.BoxID, kinds ...protocol.Kind) (*protocol.Puts, error) {
+func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.Puts, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	a := l.accounts[id]
@@ -86,21 +86,21 @@ func (l *Ledger) Parts(id protocol.BoxID, kinds ...protocol.Kind) (*protocol.Put
 }
 
 // Knows reports whether this server has a part of the box.
-func (l *Ledger) Knows(id protocol.BoxID) bool {
+func (l *Ledger) Knows(id protocol.AccountID) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.accounts[id] != nil
 }
 
-// Boxes returns the number of boxes.
-func (l *Ledger) Boxes() int {
+// Accounts returns the number of boxes.
+func (l *Ledger) Accounts() int {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return len(l.accounts)
 }
 
 // Guessed returns the boxes with counted guesses.
-func (l *Ledger) Guessed() (all []protocol.BoxID) {
+func (l *Ledger) Guessed() (all []protocol.AccountID) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for id, a := range l.accounts {

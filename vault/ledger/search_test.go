@@ -51,7 +51,7 @@ type modelState struct {
 
 // model contains the signed commands. modelState and modelServer refer to them by index.
 type model struct {
-	id       protocol.BoxID
+	id       protocol.AccountID
 	rules    Rules
 	rounds   uint8
 	puts     [3][rounds]*protocol.Put
@@ -76,11 +76,11 @@ func newModel(rounds int) *model {
 		m.puts[1][c], m.cards[c] = o.put(protocol.NewCardPart(o.key, card, uint64(c+1))), protocol.Public(card)
 	}
 	for r := range m.puts[2] {
-		m.puts[2][r] = o.put(o.part(protocol.KindRound, uint64(r+1), nil))
+		m.puts[2][r] = o.put(o.part(protocol.KindReset, uint64(r+1), nil))
 	}
 	m.lie = o.put(o.part(protocol.KindRecord, 99, nil))
 	for i := range m.guesses {
-		g := &protocol.Guess{Box: o.id, Element: protocol.Element{byte(i)}}
+		g := &protocol.Guess{Account: o.id, Element: protocol.Element{byte(i)}}
 		v := i % forged / perView
 		g.At = protocol.At{requestNumbers[recordKeys[v%records]], uint64(v/records%cards + 1), uint64(v / records / cards)}
 		m.guesses[i], m.elements[g.Element] = g, uint8(i)
@@ -94,9 +94,9 @@ func newModel(rounds int) *model {
 	return m
 }
 
-// box converts the state of a server for Judge.
-func (m *model) box(s *modelServer) Box {
-	var b Box
+// account converts the state of a server for Judge.
+func (m *model) account(s *modelServer) Account {
+	var b Account
 	for kind, n := range s.numbers {
 		if n == 0 {
 			continue
@@ -117,7 +117,7 @@ func (m *model) box(s *modelServer) Box {
 }
 
 // judge lets the server judge a command. place is the index of a put in m.puts[kind].
-func (m *model) judge(s *modelServer, b Box, command any, kind, place int) bool {
+func (m *model) judge(s *modelServer, b Account, command any, kind, place int) bool {
 	b, accepted := m.rules.Judge(m.id, b, command)
 	if !accepted {
 		return false
@@ -134,7 +134,7 @@ func (m *model) judge(s *modelServer, b Box, command any, kind, place int) bool 
 
 // settle destroys keys as [Ledger.Settle] does.
 func (m *model) settle(s *modelServer) (fault string) {
-	b := m.box(s)
+	b := m.account(s)
 	for q := range requestNumbers {
 		named := s.numbers[0] != 0 && recordKeys[s.numbers[0]-1] == q
 		if s.keys>>q&1 == 0 || m.rules.Keeps(b, requestNumbers[q], named) {
@@ -190,7 +190,7 @@ func (m *model) next(s modelState, add func(modelState)) {
 	}
 	for i := range s.servers {
 		n := &s.servers[i]
-		b := m.box(n)
+		b := m.account(n)
 		if n.numbers[0] == s.record {
 			do(func(t *modelState) { t.confirmed = s.record })
 		}
@@ -251,7 +251,7 @@ func (m *model) bad(s modelState) string {
 	for _, n := range s.servers {
 		for kind, number := range newest {
 			if number > 0 {
-				m.judge(&n, m.box(&n), m.puts[kind][number-1], kind, int(number-1))
+				m.judge(&n, m.account(&n), m.puts[kind][number-1], kind, int(number-1))
 			}
 		}
 		if n.numbers != newest {

@@ -41,7 +41,7 @@ func (l *Ledger) Settle(ctx context.Context) error {
 	var err error
 	var failed []change
 	for _, c := range changes {
-		if e := l.settle(ctx, c.box); e != nil { // the other boxes must not wait for this one
+		if e := l.settle(ctx, c.account); e != nil { // the other boxes must not wait for this one
 			failed, err = append(failed, c), cmp.Or(err, e)
 		}
 	}
@@ -55,7 +55,7 @@ func (l *Ledger) Settle(ctx context.Context) error {
 }
 
 // settle destroys the keys of one box that the rules do not keep.
-func (l *Ledger) settle(ctx context.Context, id protocol.BoxID) error {
+func (l *Ledger) settle(ctx context.Context, id protocol.AccountID) error {
 	done, err := l.turns.wait(id, math.MaxInt)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (l *Ledger) settle(ctx context.Context, id protocol.BoxID) error {
 	for _, k := range keys {
 		named := v.names(k)
 		switch {
-		case l.rules.Keeps(v.Box, k.Number, named):
+		case l.rules.Keeps(v.Account, k.Number, named):
 		case named:
 			err = l.spend(ctx, id, v, k)
 		default:
@@ -87,7 +87,7 @@ func (l *Ledger) settle(ctx context.Context, id protocol.BoxID) error {
 
 // spend destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
 // have been the right one.
-func (l *Ledger) spend(ctx context.Context, id protocol.BoxID, v *view, k Key) error {
+func (l *Ledger) spend(ctx context.Context, id protocol.AccountID, v *view, k Key) error {
 	unwritten, err := l.answerAll(ctx, id, v, k)
 	if err != nil && !errors.Is(err, ErrKeyLost) {
 		return err
@@ -105,12 +105,12 @@ func (l *Ledger) spend(ctx context.Context, id protocol.BoxID, v *view, k Key) e
 }
 
 // answerAll evaluates the guesses at the present record. It returns nil if their answers are written down already.
-func (l *Ledger) answerAll(ctx context.Context, id protocol.BoxID, v *view, k Key) (*answers, error) {
+func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, k Key) (*answers, error) {
 	if v.answers != nil {
 		return nil, nil
 	}
 
-	all := &answers{Box: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
+	all := &answers{Account: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
 	for i, g := range v.Guesses {
 		if !v.current(g) {
 			continue
@@ -126,7 +126,7 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.BoxID, v *view, k Ke
 
 // retire writes down the answers, if there are any, and marks the key as lost. So an owner who clears the guesses later
 // learns that the key is gone, and renews the record. If the owner has changed the box since v, the key is not due.
-func (l *Ledger) retire(id protocol.BoxID, v *view, unwritten *answers) (due bool, err error) {
+func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.accounts[id].Numbers.At() != v.Numbers.At() {

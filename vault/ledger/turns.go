@@ -8,8 +8,8 @@ import (
 
 // turns lets only one goroutine at a time use the keys of a box.
 type turns struct {
-	mu    sync.Mutex
-	boxes map[protocol.BoxID]*turn
+	mu       sync.Mutex
+	accounts map[protocol.AccountID]*turn
 }
 
 type turn struct {
@@ -23,12 +23,12 @@ const maxWaiting = 8
 
 // wait waits until no other goroutine uses the keys of the box. It refuses if more than most goroutines would wait.
 // Call done afterwards.
-func (t *turns) wait(id protocol.BoxID, most int) (done func(), err error) {
+func (t *turns) wait(id protocol.AccountID, most int) (done func(), err error) {
 	t.mu.Lock()
-	b := t.boxes[id]
+	b := t.accounts[id]
 	if b == nil {
 		b = new(turn)
-		t.boxes[id] = b
+		t.accounts[id] = b
 	}
 	if b.users > most {
 		t.mu.Unlock()
@@ -42,7 +42,7 @@ func (t *turns) wait(id protocol.BoxID, most int) (done func(), err error) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if b.users--; b.users == 0 {
-			delete(t.boxes, id)
+			delete(t.accounts, id)
 		}
 	}, nil
 }

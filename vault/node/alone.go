@@ -20,14 +20,14 @@ type alone struct {
 	started time.Time // the server has forgotten what it did before
 
 	mu        sync.Mutex
-	counted   map[round]time.Time                   // only of the last hour
-	proposals map[protocol.BoxID]context.CancelFunc // ends the last proposal for each box
+	counted   map[budgetID]time.Time                    // only of the last hour
+	proposals map[protocol.AccountID]context.CancelFunc // ends the last proposal for each box
 }
 
-// round names the guesses that share one budget.
-type round struct {
-	box         protocol.BoxID
-	card, round uint64
+// budgetID names the guesses that share one budget.
+type budgetID struct {
+	account     protocol.AccountID
+	card, reset uint64
 }
 
 // countAlone counts a guess that the log has not ordered, or refuses it with [protocol.Slow]. entry is the entry of the
@@ -40,13 +40,13 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	if !n.ledger.Accepts(g) {
 		return nil
 	}
-	before, err := n.ledger.Parts(g.Box)
+	before, err := n.ledger.Parts(g.Account)
 	if err != nil {
 		return err
 	}
 
 	now := n.c.Now()
-	key := round{g.Box, g.At[protocol.KindCard], g.At[protocol.KindRound]}
+	key := budgetID{g.Account, g.At[protocol.KindCard], g.At[protocol.KindReset]}
 	if wait := n.alone.wait(key, len(before.Guesses) > 0, now); wait > 0 {
 		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}
 	}
@@ -55,18 +55,18 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	if err := n.apply([][]byte{entry}); err != nil {
 		return err
 	}
-	return n.proposeCountedAlone(g.Box)
+	return n.proposeCountedAlone(g.Account)
 }
 
 // proposeCountedAlone proposes the guesses of a box until the log has them, or ends. The next log gets them from
 // addAgain. It replaces the last proposal for the box, because a blocked log would collect thousands. The caller holds
 // the lock.
-func (n *Node) proposeCountedAlone(box protocol.BoxID) error {
+func (n *Node) proposeCountedAlone(box protocol.AccountID) error {
 	l := n.log.Load()
 	if l == nil {
 		return nil
 	}
-	counted, err := n.ledger.Parts(box, protocol.KindCard, protocol.KindRound)
+	counted, err := n.ledger.Parts(box, protocol.KindCard, protocol.KindReset)
 	if err != nil {
 		return err
 	}
@@ -82,10 +82,10 @@ func (n *Node) proposeCountedAlone(box protocol.BoxID) error {
 
 // wait returns how long the server must wait before it counts a guess of this round alone. guessed means that the
 // round has guesses already. The caller holds the lock.
-func (a *alone) wait(key round, guessed bool, now time.Time) time.Duration {
+func (a *alone) wait(key budgetID, guessed bool, now time.Time) time.Duration {
 	// These times have readings of the monotonic clock, so setting the date gives no guess.
 	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since)) }
-	maps.DeleteFunc(a.counted, func(_ round, at time.Time) bool { return left(at) == 0 })
+	maps.DeleteFunc(a.counted, func(_ budgetID, at time.Time) bool { return left(at) == 0 })
 
 	if at, ok := a.counted[key]; ok {
 		return left(at)

@@ -42,7 +42,7 @@ func TestBlockedLogCollectsNoProposals(t *testing.T) {
 	for range 8 {
 		v.Wait(time.Hour)
 		_, element := ppss.GenerateKey()
-		guess := protocol.NewGuess(card, box.Owner.BoxID(), box.State.Numbers.At(), element)
+		guess := protocol.NewGuess(card, box.Owner.AccountID(), box.State.Numbers.At(), element)
 		testfiles.Must(t, peer.Call(t.Context(), protocol.PathGuess, guess, new(protocol.Evaluation)))
 	}
 

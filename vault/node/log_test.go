@@ -17,9 +17,9 @@ func TestLogAdmitsNobody(t *testing.T) {
 	}
 	defer n.ledger.Close()
 	_, key, _ := ed25519.GenerateKey(nil)
-	p := &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{protocol.NewPart(key, protocol.KindRound, 1, nil)}}
-	if err := n.apply([][]byte{{0xff}, protocol.Encode(p)}); err != nil || n.ledger.Boxes() != 0 {
-		t.Errorf("%d boxes, %v", n.ledger.Boxes(), err)
+	p := &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{protocol.NewPart(key, protocol.KindReset, 1, nil)}}
+	if err := n.apply([][]byte{{0xff}, protocol.Encode(p)}); err != nil || n.ledger.Accounts() != 0 {
+		t.Errorf("%d boxes, %v", n.ledger.Accounts(), err)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestLogChangesOnlyAdmittedBoxes(t *testing.T) {
 	defer n.ledger.Close()
 	_, key, _ := ed25519.GenerateKey(nil)
 	round := func(number uint64) *protocol.Puts {
-		part := protocol.NewPart(key, protocol.KindRound, number, nil)
+		part := protocol.NewPart(key, protocol.KindReset, number, nil)
 		return &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{part}}
 	}
 	if _, err := n.ledger.Put(round(1)); err != nil {
@@ -42,8 +42,8 @@ func TestLogChangesOnlyAdmittedBoxes(t *testing.T) {
 	if err := n.apply([][]byte{protocol.Encode(round(2))}); err != nil {
 		t.Fatal(err)
 	}
-	state, err := n.ledger.State(t.Context(), protocol.Public(key).BoxID())
-	if err != nil || state.Numbers[protocol.KindRound] != 1 {
+	state, err := n.ledger.State(t.Context(), protocol.Public(key).AccountID())
+	if err != nil || state.Numbers[protocol.KindReset] != 1 {
 		t.Errorf("%+v, %v", state, err)
 	}
 }

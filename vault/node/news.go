@@ -20,12 +20,12 @@ import (
 	"coffer/vault/protocol"
 )
 
-const exchangeEvery = time.Minute
+const gossipEvery = time.Minute
 
-func (n *Node) newsFile() string { return filepath.Join(n.c.Dir, "news") }
+func (n *Node) gossipFile() string { return filepath.Join(n.c.Dir, "news") }
 
 func (n *Node) load() error {
-	b, err := os.ReadFile(n.newsFile())
+	b, err := os.ReadFile(n.gossipFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (n *Node) load() error {
 		err = v.UnmarshalBinary(b)
 	}
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", n.newsFile(), err)
+		return fmt.Errorf("reading %s: %w", n.gossipFile(), err)
 	}
 	n.vault.Store(v)
 	return nil
@@ -46,10 +46,10 @@ func (n *Node) save(v *friends.Vault) error {
 	n.saving.Lock()
 	defer n.saving.Unlock()
 	b, _ := v.MarshalBinary()
-	if old, err := os.ReadFile(n.newsFile()); err == nil && bytes.Equal(old, b) {
+	if old, err := os.ReadFile(n.gossipFile()); err == nil && bytes.Equal(old, b) {
 		return nil
 	}
-	err := durable.WriteFile(n.newsFile(), b, 0o600)
+	err := durable.WriteFile(n.gossipFile(), b, 0o600)
 	if err != nil {
 		n.c.Log.Warn("saving the list of friends", zap.Error(err))
 	}
@@ -68,10 +68,10 @@ func (n *Node) wakeUp() {
 	}
 }
 
-// exchange gets news and addresses from the other servers, and sends them what they lack, until ctx is done.
-func (n *Node) exchange(ctx context.Context) {
+// runGossip gets news and addresses from the other servers, and sends them what they lack, until ctx is done.
+func (n *Node) runGossip(ctx context.Context) {
 	for {
-		wait, pages := exchangeEvery, 1
+		wait, pages := gossipEvery, 1
 		if v := n.vault.Load(); v != nil {
 			peers := v.Pull(ctx, friends.Caller{Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
 			n.save(v)
@@ -95,14 +95,14 @@ func (n *Node) exchange(ctx context.Context) {
 	}
 }
 
-// news answers laptops and other servers.
-func (n *Node) news(r *http.Request, t *protocol.Tell) (*protocol.News, error) {
+// gossip answers laptops and other servers.
+func (n *Node) gossip(r *http.Request, t *protocol.GossipRequest) (*protocol.GossipAnswer, error) {
 	v := n.vault.Load()
 	if v == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	changed, member := v.Hear(n.c.Now(), t, n.id, protocol.Shown(r.TLS), from.Addr())
+	changed, member := v.HandleGossip(n.c.Now(), t, n.id, protocol.Shown(r.TLS), from.Addr())
 	if member {
 		n.called.Store(time.Now().Unix())
 	}
@@ -112,7 +112,7 @@ func (n *Node) news(r *http.Request, t *protocol.Tell) (*protocol.News, error) {
 	}
 	items := v.Items()
 	items = items[min(uint32(len(items)), t.Skip):]
-	news := &protocol.News{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
+	news := &protocol.GossipAnswer{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
 	if news.Items = items[:min(len(items), protocol.MaxItems)]; t.Skip == 0 && len(items) > protocol.MaxItems {
 		news.Sum = v.Sum()
 	}

@@ -47,13 +47,13 @@ func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error)
 	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.c.Name}
 	v := n.vault.Load()
 	if v != nil {
-		answer.Vault = v.List().Vault
+		answer.Vault = v.Membership().Vault
 	}
-	if len(q.Lists) == 0 {
+	if len(q.Memberships) == 0 {
 		return answer, nil
 	}
-	offered, err := friends.New(q.Lists...)
-	if err != nil || v != nil && offered.List().Vault != answer.Vault {
+	offered, err := friends.New(q.Memberships...)
+	if err != nil || v != nil && offered.Membership().Vault != answer.Vault {
 		return nil, refused
 	}
 	if v == nil {
@@ -68,7 +68,7 @@ func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error)
 	if soon := n.c.Now().Add(usedTime); soon.Before(p.until) {
 		p.until = soon
 	}
-	answer.Vault, answer.Confirmation.Info = v.List().Vault, n.c.Certificate.Leaf.RawSubjectPublicKeyInfo
+	answer.Vault, answer.Confirmation.Info = v.Membership().Vault, n.c.Certificate.Leaf.RawSubjectPublicKeyInfo
 	answer.Confirmation.Sig, err = n.c.Certificate.PrivateKey.(crypto.Signer).Sign(rand.Reader, protocol.Confirmed(answer.Vault, q.Owner), crypto.SHA256)
 	return answer, err
 }

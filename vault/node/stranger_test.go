@@ -34,8 +34,8 @@ func TestStrangerCannotFillMemory(t *testing.T) {
 		list := []any{[]any{protocol.VaultID{}, 1, nulls}, nulls}
 		item := []any{list, nil, nil, nil, nil}
 		for path, request := range map[string][]any{
-			protocol.PathPair: {[32]byte{}, slices.Repeat([]any{list}, width), [32]byte{}, []string{}},
-			protocol.PathNews: {slices.Repeat([]any{item}, width), 0, 0, []string{}, protocol.Signed{}},
+			protocol.PathPair:   {[32]byte{}, slices.Repeat([]any{list}, width), [32]byte{}, []string{}},
+			protocol.PathGossip: {slices.Repeat([]any{item}, width), 0, 0, []string{}, protocol.Signed{}},
 		} {
 			const requests = 10
 			var before, after runtime.MemStats
@@ -71,7 +71,7 @@ func TestKeyExchangeMustResistQuantumComputers(t *testing.T) {
 	oldServer.StartTLS()
 	defer oldServer.Close()
 	peer := &friends.Peer{Address: oldServer.Listener.Addr().String()}
-	if peer.Call(t.Context(), protocol.PathNews, &protocol.Tell{}, new(protocol.News)) == nil {
+	if peer.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)) == nil {
 		t.Error("the call has succeeded")
 	}
 }
@@ -89,7 +89,7 @@ func TestStrangerCannotShowCostlyCertificate(t *testing.T) {
 		config := protocol.ServerTLS(nil)
 		config.Certificates = []tls.Certificate{{Certificate: slices.Repeat([][]byte{der}, chain), PrivateKey: key}}
 		c := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
-		return protocol.Call(t.Context(), c, address, protocol.PathNews, &protocol.Tell{}, new(protocol.News))
+		return protocol.Call(t.Context(), c, address, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer))
 	}
 
 	testfiles.Must(t, show(elliptic.P256(), 0, 1))

@@ -12,7 +12,7 @@ func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
 	if vault == nil {
 		return false
 	}
-	id := vault.List().Vault
+	id := vault.Membership().Vault
 	return slices.ContainsFunc(n.c.Apps, func(app protocol.PublicKey) bool {
 		return protocol.VerifyTicket(app, id, owner, ticket)
 	})
@@ -27,7 +27,7 @@ func (n *Node) putWithTicket(p *protocol.Puts) error {
 	// Without the lock, concurrent requests could exceed the limit.
 	n.admitting.Lock()
 	defer n.admitting.Unlock()
-	if !n.ledger.Knows(p.Owner.BoxID()) && n.ledger.Boxes() >= n.c.MaxBoxes {
+	if !n.ledger.Knows(p.Owner.AccountID()) && n.ledger.Accounts() >= n.c.MaxAccounts {
 		return &protocol.Refusal{Reason: protocol.Full}
 	}
 	_, err := n.ledger.Put(p)

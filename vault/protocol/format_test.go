@@ -35,7 +35,7 @@ func exampleMessages() map[string]any {
 	vault := VaultID{1}
 	anna := OwnerKey([32]byte{1}, vault)
 	ben := Public(OwnerKey([32]byte{2}, vault))
-	box := Public(anna).BoxID()
+	box := Public(anna).AccountID()
 	card := CardKey(CardCode([32]byte{1}, vault, 1))
 	code := FriendCode(vault, ben)
 	line := LineKeys(code)
@@ -43,11 +43,11 @@ func exampleMessages() map[string]any {
 	curve := elliptic.P256().Params()
 	element := Element(elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))
 
-	list := List{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
-	signedList := SignedList{List: list, Votes: []Signed{list.Vote(anna)}}
+	list := Membership{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	signedList := SignedMembership{Membership: list, Votes: []Signed{list.Vote(anna)}}
 	server := NewServer(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
 	items := []Item{
-		{List: &signedList},
+		{Membership: &signedList},
 		{Invitation: NewInvitation(anna, &list, "Ben", 3, line)},
 		{Invitation: NewInvitation(anna, &list, "Cleo", 4, nil)},
 		{Admission: NewAdmission(line.Key, vault, ben)},
@@ -55,20 +55,20 @@ func exampleMessages() map[string]any {
 		{Vote: NewVote(anna, vault, Public(line.Key), ben)},
 	}
 	addresses := []string{"anna.example.org"}
-	tell := &Tell{Items: items, Skip: 32, Port: 8470, Addresses: addresses}
+	tell := &GossipRequest{Items: items, Skip: 32, Port: 8470, Addresses: addresses}
 	tell.Sign(anna, server.ID())
-	status := Status{Version: Version, List: 1, Time: 1_800_000_000, Full: true}
+	status := Status{Version: Version, Membership: 1, Time: 1_800_000_000, Full: true}
 
 	record := &Record{
-		Version: RecordVersion, List: list, Salt: [16]byte{4}, Time: 3, Memory: 65536, Threads: 4,
+		Version: RecordVersion, Membership: list, Salt: [16]byte{4}, Time: 3, Memory: 65536, Threads: 4,
 		Shares:   []RecordShare{{Server: server.ID(), Public: element, Masked: [32]byte{5}}},
 		Envelope: make([]byte, ppss.EnvelopeSize),
 	}
 	parts := []Part{
 		NewPart(anna, KindRecord, 5, Encode(record)),
 		NewCardPart(anna, card, 1),
-		NewPart(anna, KindRound, 2, nil),
-		NewPart(anna, KindNote, 6, make([]byte, NoteSize)),
+		NewPart(anna, KindReset, 2, nil),
+		NewPart(anna, KindMetadata, 6, make([]byte, MetadataSize)),
 	}
 	numbers := Numbers{5, 1, 2, 6}
 	guess := NewGuess(card, box, numbers.At(), element)
@@ -88,11 +88,11 @@ func exampleMessages() map[string]any {
 		"Guess":      guess,
 		"Evaluation": &Evaluation{Evaluated: element},
 		"Tell":       tell,
-		"News":       &News{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
+		"News":       &GossipAnswer{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
 		"Refusal":    &Refusal{Reason: Slow, Seconds: 3600},
 		"Pair": &Pair{
-			Proof: PairingProof(code, server.ID(), false),
-			Lists: []SignedList{signedList}, Owner: Public(anna), Addresses: addresses,
+			Proof:       PairingProof(code, server.ID(), false),
+			Memberships: []SignedMembership{signedList}, Owner: Public(anna), Addresses: addresses,
 		},
 		"Paired": &Paired{
 			Proof: PairingProof(code, server.ID(), true),

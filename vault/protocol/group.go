@@ -9,9 +9,9 @@ import (
 // Group tells the users of an app which servers protect their passwords. It contains no secret, but a client trusts its
 // list. So an app must get it from a trusted source.
 type Group struct {
-	_         struct{} `cbor:",toarray"`
-	List      List
-	Addresses []string
+	_          struct{} `cbor:",toarray"`
+	Membership Membership
+	Addresses  []string
 }
 
 const groupPrefix = "coffer-group-1."
@@ -31,7 +31,7 @@ func ParseGroup(text string) (*Group, error) {
 	}
 
 	g := new(Group)
-	if Decode(raw, g) != nil || !g.List.Valid() || len(g.Addresses) == 0 {
+	if Decode(raw, g) != nil || !g.Membership.Valid() || len(g.Addresses) == 0 {
 		return nil, invalid
 	}
 	return g, nil

@@ -9,7 +9,7 @@ import (
 // Item is one signed, public fact about a vault. Exactly one field is set.
 type Item struct {
 	_          struct{} `cbor:",toarray"`
-	List       *SignedList
+	Membership *SignedMembership
 	Invitation *Invitation
 	Admission  *Admission
 	Server     *Server
@@ -23,8 +23,8 @@ const (
 	MaxAddresses = 24
 )
 
-// Tell sends a server items, and asks for the server's items.
-type Tell struct {
+// GossipRequest sends a server items, and asks for the server's items.
+type GossipRequest struct {
 	_         struct{} `cbor:",toarray"`
 	Items     []Item
 	Skip      uint32   // how many of the server's items the sender does not want
@@ -34,20 +34,20 @@ type Tell struct {
 }
 
 // Sign signs the message for one server.
-func (t *Tell) Sign(owner ed25519.PrivateKey, to ServerID) {
+func (t *GossipRequest) Sign(owner ed25519.PrivateKey, to ServerID) {
 	t.Signed = sign(owner, message("news", to, t.Items, t.Addresses))
 }
 
 // Sender returns the key that has signed the message, or zero.
-func (t *Tell) Sender(to ServerID) PublicKey {
+func (t *GossipRequest) Sender(to ServerID) PublicKey {
 	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(message("news", to, t.Items, t.Addresses)) {
 		return PublicKey{}
 	}
 	return t.Signed.By
 }
 
-// News answers [Tell]. If it has [MaxItems] items, the server may have more.
-type News struct {
+// GossipAnswer answers [Tell]. If it has [MaxItems] items, the server may have more.
+type GossipAnswer struct {
 	_         struct{} `cbor:",toarray"`
 	Items     []Item
 	Sum       [32]byte // of all items, on the first page. A machine with the same sum needs no other page
@@ -58,23 +58,23 @@ type News struct {
 // Status is what a server says about itself. It never says anything about other servers, because that could be a lie
 // that harms an honest friend.
 type Status struct {
-	_         struct{} `cbor:",toarray"`
-	Version   uint64   // of its highest paths; see [Version]
-	List      uint64   // number of its present list
-	Time      int64    // of its clock, in seconds since 1970
-	Stuck     bool     // its log has had no leader for minutes, so it allows one guess an hour
-	Full      bool     // its disk is full
-	Unreached bool     // it reaches other servers, but none of them reaches it
+	_          struct{} `cbor:",toarray"`
+	Version    uint64   // of its highest paths; see [Version]
+	Membership uint64   // number of its present list
+	Time       int64    // of its clock, in seconds since 1970
+	Stuck      bool     // its log has had no leader for minutes, so it allows one guess an hour
+	Full       bool     // its disk is full
+	Unreached  bool     // it reaches other servers, but none of them reaches it
 }
 
 // Pair asks a server that shows a code whether it belongs to a vault. With lists, it also asks the server to join their
 // vault, and to confirm its owner.
 type Pair struct {
-	_         struct{}     `cbor:",toarray"`
-	Proof     [32]byte     // [PairingProof] of the client
-	Lists     []SignedList // the newest lists; the last one is the present list
-	Owner     PublicKey
-	Addresses []string // of the other servers
+	_           struct{}           `cbor:",toarray"`
+	Proof       [32]byte           // [PairingProof] of the client
+	Memberships []SignedMembership // the newest lists; the last one is the present list
+	Owner       PublicKey
+	Addresses   []string // of the other servers
 }
 
 // Paired answers [Pair].

@@ -69,12 +69,12 @@ func TestNamesCanBePrinted(t *testing.T) {
 // A false server knows the public key of a line, but cannot invite with it into its own vault.
 func TestInvitationNeedsCode(t *testing.T) {
 	anna, mallory, line := newKey(t), newKey(t), LineKeys(NewCode())
-	list := &List{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	list := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
 	i := NewInvitation(anna, list, "Ben", 1, line)
 	if !line.Opens(i) {
 		t.Fatal("the line does not open its invitation")
 	}
-	i.List.Friends[0].Key = Public(mallory)
+	i.Membership.Friends[0].Key = Public(mallory)
 	if i.Signed = sign(mallory, i.signed()); !i.Verify() || line.Opens(i) {
 		t.Error("the line opens a false invitation")
 	}
@@ -83,7 +83,7 @@ func TestInvitationNeedsCode(t *testing.T) {
 // With a threshold below the majority of its shares, a false record could test several passwords at once.
 func TestRecordHasMajority(t *testing.T) {
 	r := &Record{
-		Version: RecordVersion, List: List{Friends: []Friend{{Name: "Anna"}}},
+		Version: RecordVersion, Membership: Membership{Friends: []Friend{{Name: "Anna"}}},
 		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
 	}
 	for i := range byte(2) {
@@ -121,8 +121,8 @@ func FuzzDecode(f *testing.F) {
 }
 
 func TestOwnFilesAreReadWhateverTheirLength(t *testing.T) {
-	var got []SignedList
-	if err := DecodeOwn(Encode(make([]SignedList, 1000)), &got); err != nil || len(got) != 1000 {
+	var got []SignedMembership
+	if err := DecodeOwn(Encode(make([]SignedMembership, 1000)), &got); err != nil || len(got) != 1000 {
 		t.Errorf("%d lists, %v", len(got), err)
 	}
 }
