@@ -53,7 +53,7 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 			return ctx.Err()
 		case <-l.Done():
 			return l.Err()
-		case <-time.After(l.c.Heartbeat / 10): // this member may have won an election
+		case <-time.After(l.config.Heartbeat / 10): // this member may have won an election
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (l *Log) apply(commands [][]byte, index uint64) {
 			l.raft.Apply(nil, 0)
 		}
 	})
-	if err := l.c.Apply(commands); err != nil {
+	if err := l.config.Apply(commands); err != nil {
 		l.cancel(fmt.Errorf("applying entry %d: %w", index, err))
 		return
 	}

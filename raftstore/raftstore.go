@@ -62,7 +62,7 @@ var (
 
 // Log is a running member of a group. It is safe for concurrent use.
 type Log struct {
-	c         Config
+	config    Config
 	store     *store
 	transport *transport
 	raft      *raft.Raft
@@ -82,7 +82,7 @@ func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToStr
 // [Log.ServeHTTP].
 func Start(c Config) (*Log, error) {
 	c.Heartbeat = cmp.Or(c.Heartbeat, 3*time.Second)
-	l := &Log{c: c, waiting: make(map[string]*proposal), started: make(chan struct{})}
+	l := &Log{config: c, waiting: make(map[string]*proposal), started: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	var err error
 	if l.store, err = openStore(l); err != nil {
@@ -97,8 +97,8 @@ func Start(c Config) (*Log, error) {
 }
 
 func (l *Log) startRaft() (err error) {
-	conf, heartbeat := raft.DefaultConfig(), l.c.Heartbeat
-	conf.LocalID = memberID(sha256.Sum256(l.c.Certificate.Leaf.RawSubjectPublicKeyInfo))
+	conf, heartbeat := raft.DefaultConfig(), l.config.Heartbeat
+	conf.LocalID = memberID(sha256.Sum256(l.config.Certificate.Leaf.RawSubjectPublicKeyInfo))
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = heartbeat, heartbeat, heartbeat
 	conf.CommitTimeout = 50 * time.Millisecond // how often an idle leader asks the others for commands
 	conf.MaxAppendEntries = maxEntries
@@ -108,14 +108,14 @@ func (l *Log) startRaft() (err error) {
 	conf.NoLegacyTelemetry = true
 	lines := rate.NewLimiter(rate.Every(time.Hour), 20) // raft would report a dead member every second
 	conf.Logger = hclog.New(&hclog.LoggerOptions{
-		Output: zap.NewStdLog(l.c.Log.Named("raft")).Writer(), Level: hclog.Warn, DisableTime: true,
+		Output: zap.NewStdLog(l.config.Log.Named("raft")).Writer(), Level: hclog.Warn, DisableTime: true,
 		Exclude: func(hclog.Level, string, ...any) bool { return !lines.Allow() },
 	})
 
 	l.transport = newTransport(l, conf.LocalID)
 	if len(l.store.entries) == 0 { // all members begin with the same entry, which names them
 		var group raft.Configuration
-		for _, m := range l.c.Members {
+		for _, m := range l.config.Members {
 			group.Servers = append(group.Servers, raft.Server{ID: memberID(m), Address: raft.ServerAddress(memberID(m))})
 		}
 		first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(group)}
@@ -166,19 +166,19 @@ func (l *Log) Status() Status {
 }
 
 // consumer hands committed commands to Config.Apply.
-type consumer struct{ l *Log }
+type consumer struct{ log *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
 func (c consumer) ApplyBatch(entries []*raft.Log) []any {
-	<-c.l.started
+	<-c.log.started
 	var commands [][]byte
 	for _, e := range entries {
 		if e.Type == raft.LogCommand && len(e.Data) > 0 {
 			commands = append(commands, e.Data)
 		}
 	}
-	if len(commands) > 0 && c.l.Err() == nil {
-		c.l.apply(commands, entries[len(entries)-1].Index)
+	if len(commands) > 0 && c.log.Err() == nil {
+		c.log.apply(commands, entries[len(entries)-1].Index)
 	}
 	return make([]any, len(entries))
 }

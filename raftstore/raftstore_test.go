@@ -309,7 +309,7 @@ func TestHostileTerm(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t, 3, nil)
 	bad, honest := g[0], g[1:]
-	s, err := openStore(&Log{c: bad.c, ctx: t.Context()})
+	s, err := openStore(&Log{config: bad.c, ctx: t.Context()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -362,7 +362,7 @@ func TestFailingDisk(t *testing.T) {
 	t.Parallel()
 	for want, spoil := range map[string]func(*Log){
 		"the log is full":          func(l *Log) { l.store.size = MaxSize },
-		"no room":                  func(l *Log) { l.c.Room = func() error { return errors.New("no room") } },
+		"no room":                  func(l *Log) { l.config.Room = func() error { return errors.New("no room") } },
 		"already closed":           func(l *Log) { l.store.file.Close() },
 		"has not finished a write": func(l *Log) { <-l.Done() },
 	} {

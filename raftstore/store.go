@@ -26,7 +26,7 @@ import (
 //
 // After a failed write, the content of the file is unknown. So the first failure ends the log.
 type store struct {
-	l    *Log
+	log  *Log
 	file *os.File // only raft's main loop writes
 	size int      // of the changes in the file; zeros may follow
 	end  int      // size of the file
@@ -54,17 +54,17 @@ const (
 
 // openStore reads the file, and removes an interrupted write from its end.
 func openStore(l *Log) (*store, error) {
-	if info, err := os.Stat(l.c.Path); err == nil && info.Size() >= MaxSize {
+	if info, err := os.Stat(l.config.Path); err == nil && info.Size() >= MaxSize {
 		return nil, ErrFull
 	}
-	f, err := os.OpenFile(l.c.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
+	f, err := os.OpenFile(l.config.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	s := &store{l: l, file: f, values: make(map[string][]byte)}
+	s := &store{log: l, file: f, values: make(map[string][]byte)}
 	err = s.replay()
 	if err == nil {
-		err = errors.Join(s.room(), f.Truncate(int64(s.size)), f.Sync(), durable.SyncDir(filepath.Dir(l.c.Path)))
+		err = errors.Join(s.room(), f.Truncate(int64(s.size)), f.Sync(), durable.SyncDir(filepath.Dir(l.config.Path)))
 	}
 	if err != nil {
 		f.Close()
@@ -96,7 +96,7 @@ func (s *store) replay() error {
 }
 
 func (s *store) room() error {
-	if err := s.l.c.Room(); err != nil || s.size < MaxSize {
+	if err := s.log.config.Room(); err != nil || s.size < MaxSize {
 		return err
 	}
 	return ErrFull
@@ -104,11 +104,11 @@ func (s *store) room() error {
 
 // write returns nil when the change is on the disk.
 func (s *store) write(c *change) error {
-	if err := s.l.Err(); err != nil {
+	if err := s.log.Err(); err != nil {
 		return err
 	}
 	// A leader whose disk hangs would continue to send heartbeats (hashicorp/raft issue 503).
-	hangs := time.AfterFunc(hangTime, func() { s.l.cancel(fmt.Errorf("the disk has not finished a write in %v", hangTime)) })
+	hangs := time.AfterFunc(hangTime, func() { s.log.cancel(fmt.Errorf("the disk has not finished a write in %v", hangTime)) })
 	defer hangs.Stop()
 	body, err := cbor.Marshal(c)
 	b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
@@ -121,7 +121,7 @@ func (s *store) write(c *change) error {
 		_, err = s.file.WriteAt(b, int64(s.size))
 	}
 	if err != nil {
-		s.l.cancel(err)
+		s.log.cancel(err)
 		return err
 	}
 	s.apply(c, body)
@@ -175,7 +175,7 @@ func (s *store) GetLog(index uint64, e *raft.Log) error {
 	encoded := make([]byte, at.size)
 	if _, err := s.file.ReadAt(encoded, int64(at.offset)); err != nil {
 		err = fmt.Errorf("reading entry %d: %w", index, err)
-		s.l.cancel(err)
+		s.log.cancel(err)
 		return err
 	}
 	*e = raft.Log{}
@@ -204,7 +204,7 @@ func (s *store) StoreLogs(entries []*raft.Log) error {
 // which names the members, and applied entries, because their effects cannot be undone.
 func (s *store) DeleteRange(from, to uint64) error {
 	last, _ := s.LastIndex()
-	if applied := max(1, s.l.raft.AppliedIndex()); from <= applied || to != last {
+	if applied := max(1, s.log.raft.AppliedIndex()); from <= applied || to != last {
 		return fmt.Errorf("refusing to replace entries %d to %d: entries up to %d are applied", from, to, applied)
 	}
 	return s.write(&change{Drop: to + 1 - from})

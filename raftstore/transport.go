@@ -31,7 +31,7 @@ var decoder, _ = cbor.DecOptions{MaxArrayElements: maxEntries}.DecMode()
 // transport is raft's network: each [message] is an HTTP request in CBOR, and TLS proves the keys of both members.
 // Raft's addresses are the ids of the members.
 type transport struct {
-	l        *Log
+	log      *Log
 	self     raft.ServerID
 	path     string
 	peers    map[raft.ServerID]peer
@@ -46,17 +46,17 @@ type peer struct {
 }
 
 func newTransport(l *Log, self raft.ServerID) *transport {
-	t := &transport{l, self, fmt.Sprintf("%s%x", Path, l.c.Group), make(map[raft.ServerID]peer), make(chan raft.RPC)}
-	for _, key := range l.c.Members {
+	t := &transport{l, self, fmt.Sprintf("%s%x", Path, l.config.Group), make(map[raft.ServerID]peer), make(chan raft.RPC)}
+	for _, key := range l.config.Members {
 		if memberID(key) == self {
 			continue
 		}
 		config := &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{l.c.Certificate},
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{l.config.Certificate},
 			CurvePreferences:   []tls.CurveID{tls.X25519MLKEM768}, // resists quantum computers
 			InsecureSkipVerify: true,                              // VerifyConnection compares the key instead
 			VerifyConnection: func(s tls.ConnectionState) error {
-				if shown(&s) != memberID(key) {
+				if peerID(&s) != memberID(key) {
 					return errors.New("another server has the address of this member")
 				}
 				return nil
@@ -70,8 +70,8 @@ func newTransport(l *Log, self raft.ServerID) *transport {
 	return t
 }
 
-// shown returns the id of the other side's key, or "".
-func shown(s *tls.ConnectionState) raft.ServerID {
+// peerID returns the id of the other side's key, or "".
+func peerID(s *tls.ConnectionState) raft.ServerID {
 	if len(s.PeerCertificates) == 0 {
 		return ""
 	}
@@ -89,7 +89,7 @@ func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (t *transport) answer(r *http.Request) (*reply, error) {
-	sender := shown(r.TLS)
+	sender := peerID(r.TLS)
 	p, member := t.peers[sender]
 	if !member || r.URL.Path != t.path {
 		return nil, errors.New("the member has another log")
@@ -105,34 +105,34 @@ func (t *transport) answer(r *http.Request) (*reply, error) {
 		return nil, err
 	}
 	q, err := m.admit(sender)
-	if err = cmp.Or(t.l.Err(), err); err != nil {
+	if err = cmp.Or(t.log.Err(), err); err != nil {
 		return nil, err
 	}
 	answers := make(chan raft.RPCResponse, 1)
 	select {
 	case t.requests <- raft.RPC{Command: q, RespChan: answers}:
-	case <-t.l.Done():
-		return nil, t.l.Err()
+	case <-t.log.Done():
+		return nil, t.log.Err()
 	}
 	a := <-answers
 	answer := new(reply)
 	answer.Raft, err = cbor.Marshal(a.Response)
 	if appended, ok := a.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
-		answer.Commands = t.l.due()
+		answer.Commands = t.log.due()
 	}
 	return answer, cmp.Or(a.Error, err)
 }
 
 // ask sends a message, and decodes the response of raft. term is the term in the response, which raft would adopt.
 func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64) error {
-	ctx, cancel := context.WithTimeout(t.l.ctx, callTime)
+	ctx, cancel := context.WithTimeout(t.log.ctx, callTime)
 	defer cancel()
 	body, err := cbor.Marshal(m)
-	if err = cmp.Or(t.l.Err(), err); err != nil {
+	if err = cmp.Or(t.log.Err(), err); err != nil {
 		return err
 	}
 	p := t.peers[to]
-	url := "https://" + t.l.c.Address(p.key) + t.path
+	url := "https://" + t.log.config.Address(p.key) + t.path
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -152,8 +152,8 @@ func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64
 	if err != nil {
 		return err
 	}
-	<-t.l.started
-	t.l.order(answer.Commands)
+	<-t.log.started
+	t.log.order(answer.Commands)
 	return checkTerm(*term)
 }
 

@@ -96,7 +96,7 @@ func (v *localVault) invite(ctx context.Context, name string, laptop *client.Cli
 	if err != nil {
 		return err
 	}
-	if _, err := laptop.Join(ctx, invitation.Line, name, false); err != nil {
+	if _, err := laptop.Join(ctx, invitation.Access, name, false); err != nil {
 		return err
 	}
 

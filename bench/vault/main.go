@@ -109,7 +109,7 @@ func (v *vault) invite(ctx context.Context, name string, person *client.Client) 
 	if err != nil {
 		return err
 	}
-	if _, err := person.Join(ctx, invitation.Line, "", false); err != nil {
+	if _, err := person.Join(ctx, invitation.Access, "", false); err != nil {
 		return err
 	}
 
@@ -135,7 +135,7 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 	protocol.CardMemory = 64
 	for err == nil && len(owners) < n {
 		friend := protocol.OwnerKey(v.laptops[len(owners)/keysPerLine%3].Keys[0], list.Vault)
-		line := protocol.LineKeys(protocol.NewCode())
+		line := protocol.NewInvitationKeys(protocol.NewCode())
 		t := &protocol.GossipRequest{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
 		for by := line.Key; len(t.Items) <= keysPerLine; by = owners[len(owners)-1] {
 			_, owner, _ := ed25519.GenerateKey(nil)

@@ -132,11 +132,11 @@ func (a *app) printReport(r *client.Report, found []machine.Finding, table bool)
 		fmt.Fprintf(t, "  %s\t%s\t%s\n", f.Name, f.Address, state)
 	}
 
-	for _, l := range r.Lines {
+	for _, l := range r.Invitations {
 		state := "○ has no server"
 		switch {
 		case l.Users == 0:
-			state = "○ can use your line until " + l.End.Format("2 January")
+			state = "○ can use your line until " + l.Expires.Format("2 January")
 		case l.Server && l.Voted:
 			state = "○ has your vote, and waits for more friends"
 		case l.Server:
@@ -233,7 +233,7 @@ func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh
 func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh bool) (*client.Joined, error) {
 	_, noCode := protocol.ParseCode(text)
 	if text = strings.TrimSpace(text); v.Joined() && text != "" && !strings.Contains(text, " ") && noCode != nil {
-		if err := v.Hint(ctx, text); err != nil {
+		if err := v.AddAddress(ctx, text); err != nil {
 			return nil, err
 		}
 		r, err := v.Check(ctx)
@@ -317,8 +317,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	}
 	a.printText("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
-	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.End.Format("2 January"), i.Line)
-	return a.answer(invited{i.Name, i.Line.String(), i.End.UTC()})
+	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.Expires.Format("2 January"), i.Access)
+	return a.answer(invited{i.Name, i.Access.String(), i.Expires.UTC()})
 }
 
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
@@ -375,7 +375,7 @@ func candidateName(r *client.Report, name string) (string, error) {
 	}
 
 	invite := "coffer friends invite " + human.ShellWord(name)
-	at := slices.IndexFunc(r.Lines, func(l client.Line) bool { return strings.EqualFold(l.Name, name) })
+	at := slices.IndexFunc(r.Invitations, func(l client.SentInvitation) bool { return strings.EqualFold(l.Name, name) })
 	isFriend := slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return strings.EqualFold(f.Name, name) })
 	switch {
 	case at < 0 && isFriend:
@@ -384,7 +384,7 @@ func candidateName(r *client.Report, name string) (string, error) {
 		return "", hint(fmt.Errorf("you have not invited %q, or your line is too old", name), "Send a line: "+invite)
 	}
 
-	switch line := r.Lines[at]; {
+	switch line := r.Invitations[at]; {
 	case line.Users == 0:
 		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
 		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)

@@ -62,7 +62,7 @@ func (f *family) pair(m *member, flags ...string) string {
 	if m.server == nil {
 		m.server = f.vault.NewServer()
 	}
-	return m.pipe(exitOK, m.server.Line().String(), append([]string{"friends", "join"}, flags...)...)
+	return m.pipe(exitOK, m.server.Pairing().String(), append([]string{"friends", "join"}, flags...)...)
 }
 
 // founder returns the only friend of a new vault. She has a password.
@@ -177,7 +177,7 @@ func TestOldLinesOnNewComputer(t *testing.T) {
 	empty := f.person()
 	f.says(empty.joins(exitFailed, used), "✗ This line was used.…\n…coffer recover")
 	f.says(empty.joins(exitFailed, set.Card), "If this is your card: coffer recover")
-	f.says(empty.joins(exitFailed, anna.server.Line().String()), "coffer recover\nOtherwise, destroy its keys")
+	f.says(empty.joins(exitFailed, anna.server.Pairing().String()), "coffer recover\nOtherwise, destroy its keys")
 
 	// The address on the card leads to a new server, or to none.
 	other := f.vault.NewServer()

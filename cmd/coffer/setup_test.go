@@ -405,7 +405,7 @@ func TestJoinFlow(t *testing.T) {
 		p := ready(t)
 		args := []string{"page", "friends", "join"}
 		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
-		sc := invitedBy(testvault.New(t, 0).NewServer().Line().String(), newNotepad(t))
+		sc := invitedBy(testvault.New(t, 0).NewServer().Pairing().String(), newNotepad(t))
 		return trial{person: p, args: args, script: sc, to: "Choose a password", end: end}
 	}).ends(t, exitOK)
 }

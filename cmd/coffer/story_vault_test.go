@@ -278,7 +278,7 @@ func (w *world) typePassword(password string, args ...string) reply {
 	args = append(args, "--json", "--password-file", w.secretFile(password))
 	if !v.joined[w.pc] {
 		v.home.setClock()
-		args = append(args, "--vault", w.secretFile(v.home.server.Line().String()))
+		args = append(args, "--vault", w.secretFile(v.home.server.Pairing().String()))
 	}
 
 	r := w.coffer(args...)

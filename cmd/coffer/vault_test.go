@@ -203,7 +203,7 @@ func TestOwnServer(t *testing.T) {
 	s, disk, c := testvault.New(t, 0).NewServer(), t.TempDir(), newComputer(t)
 	c.coffer(exitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.coffer(exitUsage, "password", "--password-file", c.write("password", vaultPassword))
-	line := s.Line().String()
+	line := s.Pairing().String()
 	closed := c.write("line", "127.0.0.1:1 "+strings.Fields(line)[1])
 	var said bytes.Buffer
 	run([]string{"password", "--vault", closed}, &app{in: os.Stdin, out: &said, err: &said})

@@ -113,7 +113,7 @@ var invitedAttacks = []attack{
 	}},
 	{"new servers", func(p *plan, _ target, c net.Conn) {
 		server := smallCertificate()
-		confirmed := protocol.Confirmed(p.List.Vault, protocol.Public(p.Owner))
+		confirmed := protocol.ConfirmationHash(p.List.Vault, protocol.Public(p.Owner))
 		confirmation := protocol.Confirmation{
 			Info: server.Leaf.RawSubjectPublicKeyInfo,
 			Sig:  must(ecdsa.SignASN1(rand.Reader, server.PrivateKey.(*ecdsa.PrivateKey), confirmed)),

@@ -80,7 +80,7 @@ func newVault(t *testing.T, names ...string) *vault {
 		if i > 0 {
 			invitation, err := v.laptops[0].Invite(t.Context(), name, func() (string, error) { return "", nil })
 			v.must("", err)
-			_, err = c.Join(t.Context(), invitation.Line, "", false)
+			_, err = c.Join(t.Context(), invitation.Access, "", false)
 			v.must("", err)
 			code, err := c.Code()
 			v.must("", err)

@@ -33,7 +33,7 @@ func (v *vault) planAttack() *plan {
 	invitation, err := v.client.Invite(ctx, "Mallory", func() (string, error) { return "", nil })
 	v.must("", err)
 	guest := &client.Client{Path: filepath.Join(v.dir, "Mallory.vault"), Keys: [][32]byte{{99}}}
-	_, err = guest.Join(ctx, invitation.Line, "", false)
+	_, err = guest.Join(ctx, invitation.Access, "", false)
 	v.must("", err)
 	group, err := v.client.Group(ctx)
 	v.must("", err)

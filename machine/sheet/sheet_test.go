@@ -204,7 +204,7 @@ func TestNoteAnswers(t *testing.T) {
 	m := newMachine(t, key)
 	server := testvault.New(t, 0).NewServer()
 	v := keyring.Vault(m.Settings.StateDir, key)
-	_, err := v.Join(ctx, server.Line(), "Anna", false)
+	_, err := v.Join(ctx, server.Pairing(), "Anna", false)
 	testfiles.Must(t, err)
 	set, err := v.Register(ctx, "right", false)
 	testfiles.Must(t, err)

@@ -238,7 +238,7 @@ func (f *findings) votes(r *client.Report) {
 		}
 		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
 	}
-	for _, l := range r.Lines {
+	for _, l := range r.Invitations {
 		switch {
 		case l.Users > 1:
 			f.Warn("vault", InviteAgain(r, l.Name), "two people have used your line for %s", l.Name)
@@ -281,7 +281,7 @@ func InviteAgain(r *client.Report, name string) string {
 }
 
 // voted says why a person is no friend yet, although this friend has voted.
-func (f *findings) voted(r *client.Report, l client.Line) {
+func (f *findings) voted(r *client.Report, l client.SentInvitation) {
 	needed := len(r.Friends)/2 + 1
 	switch {
 	case len(r.Friends) == 1:

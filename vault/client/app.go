@@ -42,13 +42,13 @@ func (c *Client) JoinGroup(text string) error {
 	if err != nil {
 		return err
 	}
-	vault.Hint(group.Addresses...)
+	vault.AddAddresses(group.Addresses...)
 
 	return c.locked(func(s *session) error {
 		if s.Vault != nil && s.Vault.Membership().Vault != group.Membership.Vault {
 			return ErrOtherVault
 		}
-		return s.move(vault)
+		return s.switchVault(vault)
 	})
 }
 
@@ -94,12 +94,12 @@ func joinReasons(reasons []error) string {
 	return strings.Join(texts, "; ")
 }
 
-// noteRefusal remembers the error of a server, if the server has refused parts, guesses or a key request.
-func (s *session) noteRefusal(by server, err error) {
+// recordRefusal remembers the error of a server, if the server has refused parts, guesses or a key request.
+func (s *session) recordRefusal(by server, err error) {
 	switch why := reason(err); {
 	case why == 0:
 		return
-	case why == protocol.Invite && s.Ticket != nil:
+	case why == protocol.NotAdmitted && s.Ticket != nil:
 		err = ErrTicket
 	}
 	s.account.refusals[by.Name] = err

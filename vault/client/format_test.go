@@ -83,7 +83,7 @@ func openExample(t *testing.T) (e *example, dir string) {
 	dir = t.TempDir()
 	testfiles.Must(t, os.CopyFS(dir, os.DirFS(examples)))
 	e = startExample(t, dir)
-	testfiles.Must(t, e.laptop.Hint(t.Context(), e.server.Pair().Address))
+	testfiles.Must(t, e.laptop.AddAddress(t.Context(), e.server.Pair().Address))
 	return e, dir
 }
 
@@ -109,7 +109,7 @@ func writeExamples(t *testing.T) {
 	}
 
 	v := testvault.New(t, 0)
-	v.Join(v.NewLaptop(), v.Line(e.laptop, "Ben"))
+	v.Join(v.NewLaptop(), v.Invitation(e.laptop, "Ben"))
 	_, err = e.laptop.Check(t.Context())
 	testfiles.Must(t, err)
 	e.stop()
@@ -132,7 +132,7 @@ func TestExampleFiles(t *testing.T) {
 	}
 	testfiles.Must(t, e.laptop.Compare("right"))
 	report, err := e.laptop.Check(t.Context())
-	if err != nil || report.Password.Guesses != 1 || len(report.Lines) != 1 {
+	if err != nil || report.Password.Guesses != 1 || len(report.Invitations) != 1 {
 		t.Fatalf("%+v, %v", report, err)
 	}
 

@@ -82,7 +82,7 @@ func (l *loot) opens(password string, secret []byte) bool {
 func TestServersCannotGuessWithoutCard(t *testing.T) {
 	v := testvault.New(t, 1)
 	ben := v.NewLaptop()
-	v.Join(ben, v.Line(v.Laptops[0], "Ben"))
+	v.Join(ben, v.Invitation(v.Laptops[0], "Ben"))
 	set, err := ben.Register(t.Context(), "right", false)
 	testfiles.Must(t, err)
 

@@ -54,14 +54,14 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 			return s.unreachable(nil, 1, "Nothing has changed.")
 		}
 
-		line, err := s.newestLine(name)
+		line, err := s.newestInvitation(name)
 		if err != nil {
 			return err
 		}
 		spelling = line.Name
 
 		vault := s.Vault.Membership().Vault
-		users, _ := s.Vault.Users(line.Line)
+		users, _ := s.Vault.Users(line.Key)
 		if len(users) == 0 {
 			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
 		}
@@ -72,7 +72,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 			return s.wrongCode(code)
 		}
 
-		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Line, users[0])})
+		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Key, users[0])})
 		return s.announce(ctx)
 	})
 	return spelling, err
@@ -82,8 +82,8 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
-	for _, line := range s.Vault.Words(protocol.Public(s.self())) {
-		if users, _ := s.Vault.Users(line.Line); slices.ContainsFunc(users, hasCode) {
+	for _, line := range s.Vault.NewestInvitations(protocol.Public(s.self())) {
+		if users, _ := s.Vault.Users(line.Key); slices.ContainsFunc(users, hasCode) {
 			return &OtherCode{Name: line.Name}
 		}
 	}
@@ -98,11 +98,11 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	}
 
 	admits := func(line protocol.Invitation) bool {
-		users, open := known.Vault.Users(line.Line)
-		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.End()))
+		users, open := known.Vault.Users(line.Key)
+		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.Expires()))
 	}
 	for _, f := range known.Vault.Membership().Friends {
-		if slices.ContainsFunc(known.Vault.Lines(f.Key), admits) {
+		if slices.ContainsFunc(known.Vault.Invitations(f.Key), admits) {
 			names = append(names, f.Name)
 		}
 	}
@@ -125,15 +125,15 @@ func (s *session) oldKeyVotes() bool {
 	return list.Has(protocol.Public(s.self())) && !list.Has(protocol.Public(s.owner()))
 }
 
-// newestLine returns this friend's newest invitation for a name, unless he has removed the name since.
-func (s *session) newestLine(name string) (*protocol.Invitation, error) {
+// newestInvitation returns this friend's newest invitation for a name, unless he has removed the name since.
+func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 	me := protocol.Public(s.self())
 	if !s.Vault.Membership().Has(me) {
 		return nil, ErrNoVote
 	}
 
-	for _, word := range s.Vault.Words(me) {
-		if strings.EqualFold(word.Name, name) && !word.Removes() {
+	for _, word := range s.Vault.NewestInvitations(me) {
+		if strings.EqualFold(word.Name, name) && !word.IsRemoval() {
 			return &word, nil
 		}
 	}
@@ -142,11 +142,11 @@ func (s *session) newestLine(name string) (*protocol.Invitation, error) {
 
 // hasOpenVote reports whether this friend has voted for a person of this name who is not in the list yet.
 func (s *session) hasOpenVote(name string) bool {
-	line, err := s.newestLine(name)
+	line, err := s.newestInvitation(name)
 	if err != nil {
 		return false
 	}
-	users, _ := s.Vault.Users(line.Line)
+	users, _ := s.Vault.Users(line.Key)
 	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
 }
 

@@ -11,10 +11,10 @@ import (
 	"coffer/vault/protocol"
 )
 
-// book contains addresses. They are only hints, because TLS finds the right server. Each source has its own entries, so
+// addressBook contains addresses. They are only hints, because TLS finds the right server. Each source has its own entries, so
 // a hostile server cannot displace true addresses. The keys are owner keys, because a new server often has the address
 // of the old one.
-type book struct {
+type addressBook struct {
 	_       struct{}                        `cbor:",toarray"`
 	Reached map[protocol.PublicKey]string   // the address that has worked last
 	Seen    map[protocol.PublicKey]string   // from which this person's server has called
@@ -29,8 +29,8 @@ func set[V any](m *map[protocol.PublicKey]V, key protocol.PublicKey, value V) {
 	(*m)[key] = value
 }
 
-// tidy returns the first n valid addresses, each once.
-func tidy(n int, addresses ...string) (all []string) {
+// validAddresses returns the first n valid addresses, each once.
+func validAddresses(n int, addresses ...string) (all []string) {
 	for _, a := range addresses {
 		if _, err := protocol.HostPort(a); err == nil && !slices.Contains(all, a) && len(all) < n {
 			all = append(all, a)
@@ -39,30 +39,30 @@ func tidy(n int, addresses ...string) (all []string) {
 	return all
 }
 
-// Hint adds addresses that a user has typed.
-func (v *Vault) Hint(addresses ...string) {
+// AddAddresses adds addresses that a user has typed.
+func (v *Vault) AddAddresses(addresses ...string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.s.Book.Typed = tidy(protocol.MaxAddresses, slices.Concat(addresses, v.s.Book.Typed)...)
+	v.facts.Book.Typed = validAddresses(protocol.MaxAddresses, slices.Concat(addresses, v.facts.Book.Typed)...)
 }
 
 // Addresses returns the addresses that this machine passes on, after the first ones.
 func (v *Vault) Addresses(first ...string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b, all := &v.s.Book, slices.Clone(first)
+	b, all := &v.facts.Book, slices.Clone(first)
 	for _, f := range v.membership().Friends {
 		all = append(all, b.Reached[f.Key], b.Seen[f.Key])
 		all = append(all, b.Told[f.Key][:min(len(b.Told[f.Key]), 1)]...) // a server names itself first
 	}
-	return tidy(protocol.MaxAddresses, append(all, b.Typed...)...)
+	return validAddresses(protocol.MaxAddresses, append(all, b.Typed...)...)
 }
 
 // candidates returns the addresses that have worked last for the friends and for other owners, and all addresses.
 func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b, keys := &v.s.Book, slices.Clone(others)
+	b, keys := &v.facts.Book, slices.Clone(others)
 	for _, f := range v.membership().Friends {
 		keys = append(keys, f.Key)
 	}
@@ -70,17 +70,17 @@ func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
 		best, all = append(best, b.Reached[key]), append(append(all, b.Seen[key]), b.Told[key]...)
 	}
 	all = slices.Concat(best, b.Typed, all)
-	return tidy(len(best), best...), tidy(len(all), all...)
+	return validAddresses(len(best), best...), validAddresses(len(all), all...)
 }
 
-// Private reports whether an address only works in a home network.
-func Private(address string) bool {
+// IsPrivate reports whether an address only works in a home network.
+func IsPrivate(address string) bool {
 	ip := ipOf(address)
 	return ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast()
 }
 
-// Numeric reports whether an address is an IP address, and not a name.
-func Numeric(address string) bool { return ipOf(address).IsValid() }
+// IsNumeric reports whether an address is an IP address, and not a name.
+func IsNumeric(address string) bool { return ipOf(address).IsValid() }
 
 // ipOf returns the zero address for a name.
 func ipOf(address string) netip.Addr {
@@ -89,49 +89,49 @@ func ipOf(address string) netip.Addr {
 	return a.Addr()
 }
 
-// Join returns the shortest form of an address.
-func Join(ip netip.Addr, port uint16) string {
+// FormatAddress returns the shortest form of an address.
+func FormatAddress(ip netip.Addr, port uint16) string {
 	if ip = ip.Unmap().WithZone(""); strconv.Itoa(int(port)) == protocol.DefaultPort {
 		return ip.String()
 	}
 	return netip.AddrPortFrom(ip, port).String()
 }
 
-// call is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
+// discoveryRequest is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
 // server to amplify traffic.
-const call = "coffer vault?"
+const discoveryRequest = "coffer vault?"
 
-// AnswerCalls answers machines that look for servers in the home network, until conn is closed. conn must have the same
+// AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the same
 // port as the server.
-func AnswerCalls(conn net.PacketConn) {
-	b := make([]byte, len(call)+1)
+func AnswerDiscovery(conn net.PacketConn) {
+	b := make([]byte, len(discoveryRequest)+1)
 	for {
 		n, from, err := conn.ReadFrom(b)
 		if err != nil {
 			return
 		}
-		if string(b[:n]) == call {
+		if string(b[:n]) == discoveryRequest {
 			conn.WriteTo(b[:1], from)
 		}
 	}
 }
 
-// callAround returns the addresses of the servers in the home network.
-func callAround(ctx context.Context) (found []string) {
+// discover returns the addresses of the servers in the home network.
+func discover(ctx context.Context) (found []string) {
 	conn, err := net.ListenUDP("udp4", nil)
 	if err != nil {
 		return nil
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.WriteToUDPAddrPort([]byte(call), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
+	conn.WriteToUDPAddrPort([]byte(discoveryRequest), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
 	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
 	for len(found) < protocol.MaxAddresses {
 		_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 1))
 		if err != nil {
 			break
 		}
-		found = append(found, Join(from.Addr(), from.Port()))
+		found = append(found, FormatAddress(from.Addr(), from.Port()))
 	}
 	return found
 }

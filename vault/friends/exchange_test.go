@@ -18,11 +18,11 @@ func withBensServer(t *testing.T) (*circle, Peer) {
 	t.Cleanup(server.Close)
 
 	c := newCircle(t)
-	c.s.Servers = []protocol.Server{{
+	c.facts.Servers = []protocol.Server{{
 		Confirmation: protocol.Confirmation{Info: server.Certificate().RawSubjectPublicKeyInfo},
 		Signed:       protocol.Signed{By: protocol.Public(c.ben)},
 	}}
-	return c, Peer{ID: c.s.Servers[0].ID(), Address: server.Listener.Addr().String()}
+	return c, Peer{ID: c.facts.Servers[0].ID(), Address: server.Listener.Addr().String()}
 }
 
 // A server names a private address that works. It replaces a new private address, but no public one.
@@ -30,7 +30,7 @@ func TestPreferKeepsPublicAddress(t *testing.T) {
 	c, server := withBensServer(t)
 	named := server.Address
 	for reached, want := range map[string]string{"192.168.1.9": named, "ben.example.org": "ben.example.org"} {
-		if got := c.prefer(t.Context(), Peer{ID: server.ID, Address: reached}, []string{named}); got != want {
+		if got := c.preferredAddress(t.Context(), Peer{ID: server.ID, Address: reached}, []string{named}); got != want {
 			t.Errorf("reached at %s: keeps %s, want %s", reached, got, want)
 		}
 	}
@@ -41,11 +41,11 @@ func TestRelayLeavesCardWhenNameWorks(t *testing.T) {
 	c, server := withBensServer(t)
 	name := strings.Replace(server.Address, "127.0.0.1", "localhost", 1)
 	relay := Peer{ID: server.ID, Address: "mallory.example.org"}
-	c.reached(&relay, nil)
+	c.recordAddress(&relay, nil)
 
 	// On a busy machine, an attempt may take too long.
 	for range 100 {
-		if c.prefer(t.Context(), relay, []string{name}) == name {
+		if c.preferredAddress(t.Context(), relay, []string{name}) == name {
 			return
 		}
 	}

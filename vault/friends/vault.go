@@ -12,20 +12,20 @@ import (
 
 // Limits, so that a hostile friend cannot fill the disks of the others.
 const (
-	maxVotes      = 8   // of one friend, for lists that are not in force
-	maxLines      = 30  // of one friend
-	maxRemovals   = 100 // of one friend
-	maxLineKeys   = 3   // that one line admits: its user's key, and two that replace it
-	maxFriendKeys = 10  // that replace the key of one friend
+	maxVotes       = 8   // of one friend, for lists that are not in force
+	maxInvitations = 30  // of one friend
+	maxRemovals    = 100 // of one friend
+	maxInvitedKeys = 3   // that one line admits: its user's key, and two that replace it
+	maxFriendKeys  = 10  // that replace the key of one friend
 
 	// MaxAccounts is how many boxes one friend can admit, including his own. The key of a line can have a box, too.
-	MaxAccounts = 1 + maxFriendKeys + maxLines*(1+maxLineKeys)
+	MaxAccounts = 1 + maxFriendKeys + maxInvitations*(1+maxInvitedKeys)
 )
 
 // Vault is what one machine knows about a vault. It is safe for concurrent use.
 type Vault struct {
-	mu sync.Mutex
-	s  stored
+	mu    sync.Mutex
+	facts stored
 
 	// These follow from s.
 	roots map[protocol.PublicKey]protocol.PublicKey   // for each open line and admitted key: the line or friend that it comes from
@@ -41,7 +41,7 @@ type stored struct {
 	Admissions  []protocol.Admission
 	Servers     []protocol.Server
 	Votes       []protocol.Vote
-	Book        book
+	Book        addressBook
 }
 
 var errMembership = errors.New("the list of friends is not valid")
@@ -49,12 +49,12 @@ var errMembership = errors.New("the list of friends is not valid")
 // New begins with lists that the caller trusts, because a line, a pairing or a record proves them. The last one is the
 // present list. Machines that have missed the others may need them.
 func New(lists ...protocol.SignedMembership) (*Vault, error) {
-	v := &Vault{s: stored{Memberships: lists}}
+	v := &Vault{facts: stored{Memberships: lists}}
 	return v, v.check()
 }
 
 func (v *Vault) check() error {
-	if len(v.s.Memberships) == 0 || !v.membership().Valid() {
+	if len(v.facts.Memberships) == 0 || !v.membership().Valid() {
 		return errMembership
 	}
 	v.rebuild()
@@ -65,12 +65,12 @@ func (v *Vault) check() error {
 func (v *Vault) MarshalBinary() ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return protocol.Encode(&v.s), nil
+	return protocol.Encode(&v.facts), nil
 }
 
 // UnmarshalBinary reads what this machine has stored. It verifies no signatures.
 func (v *Vault) UnmarshalBinary(b []byte) error {
-	if err := protocol.DecodeOwn(b, &v.s); err != nil {
+	if err := protocol.DecodeOwn(b, &v.facts); err != nil {
 		return err
 	}
 	return v.check()
@@ -78,7 +78,7 @@ func (v *Vault) UnmarshalBinary(b []byte) error {
 
 // membership returns the present list. The pointer changes only when another list is in force.
 func (v *Vault) membership() *protocol.Membership {
-	return &v.s.Memberships[len(v.s.Memberships)-1].Membership
+	return &v.facts.Memberships[len(v.facts.Memberships)-1].Membership
 }
 
 // rebuild drops the facts that do not count any more, after a new list or a removal.
@@ -88,19 +88,19 @@ func (v *Vault) rebuild() {
 	for _, f := range present.Friends {
 		v.roots[f.Key] = f.Key
 	}
-	v.s.Invitations = slices.DeleteFunc(v.s.Invitations, func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) })
-	for _, i := range v.s.Invitations {
+	v.facts.Invitations = slices.DeleteFunc(v.facts.Invitations, func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) })
+	for _, i := range v.facts.Invitations {
 		v.open(&i)
 	}
-	admissions := v.s.Admissions
-	v.s.Admissions = nil
+	admissions := v.facts.Admissions
+	v.facts.Admissions = nil
 	for _, a := range admissions {
 		if v.mayAdmit(&a) {
 			v.admit(&a)
 		}
 	}
-	v.s.Servers = slices.DeleteFunc(v.s.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
-	v.s.Votes = slices.DeleteFunc(v.s.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
+	v.facts.Servers = slices.DeleteFunc(v.facts.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
+	v.facts.Votes = slices.DeleteFunc(v.facts.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
 }
 
 // Add verifies items, and keeps those that are new and count. It reports whether there were any.
@@ -148,11 +148,11 @@ func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
 		return false
 	}
 	sum := protocol.SignedMembership{Membership: s.Membership}
-	at := slices.IndexFunc(v.s.Proposed, func(o protocol.SignedMembership) bool {
+	at := slices.IndexFunc(v.facts.Proposed, func(o protocol.SignedMembership) bool {
 		return o.Membership.Number == s.Membership.Number && slices.Equal(o.Membership.Friends, s.Membership.Friends)
 	})
 	if at >= 0 {
-		sum.Votes = slices.Clone(v.s.Proposed[at].Votes)
+		sum.Votes = slices.Clone(v.facts.Proposed[at].Votes)
 	}
 	before := len(sum.Votes)
 	for _, vote := range s.Votes {
@@ -168,8 +168,8 @@ func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
 		return false
 	}
 	if replaces(&sum.Membership, present, signedBy(&sum)) {
-		proposed := v.s.Proposed
-		v.s.Memberships, v.s.Proposed = append(slices.Clip(v.s.Memberships), sum), nil
+		proposed := v.facts.Proposed
+		v.facts.Memberships, v.facts.Proposed = append(slices.Clip(v.facts.Memberships), sum), nil
 		v.rebuild()
 		for _, p := range proposed {
 			v.addMembership(&p)
@@ -177,12 +177,12 @@ func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
 		return true
 	}
 	if at >= 0 {
-		v.s.Proposed = slices.Delete(v.s.Proposed, at, at+1)
+		v.facts.Proposed = slices.Delete(v.facts.Proposed, at, at+1)
 	}
 	// Keep the highest votes of each friend. So nobody can displace the votes of another friend.
-	all, kept := append(v.s.Proposed, sum), make(map[protocol.PublicKey]int)
+	all, kept := append(v.facts.Proposed, sum), make(map[protocol.PublicKey]int)
 	slices.SortStableFunc(all, func(a, b protocol.SignedMembership) int { return cmp.Compare(b.Membership.Number, a.Membership.Number) })
-	v.s.Proposed = slices.DeleteFunc(all, func(p protocol.SignedMembership) bool {
+	v.facts.Proposed = slices.DeleteFunc(all, func(p protocol.SignedMembership) bool {
 		drop := true
 		for _, vote := range p.Votes {
 			kept[vote.By]++
@@ -195,25 +195,25 @@ func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
 
 func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	count := 0
-	for _, o := range v.s.Invitations {
+	for _, o := range v.facts.Invitations {
 		if o.Signed == i.Signed {
 			return false
 		}
-		if o.Signed.By == i.Signed.By && o.Removes() == i.Removes() {
+		if o.Signed.By == i.Signed.By && o.IsRemoval() == i.IsRemoval() {
 			count++
 		}
 	}
 
-	limit := maxLines
-	if i.Removes() {
+	limit := maxInvitations
+	if i.IsRemoval() {
 		limit = maxRemovals
 	}
 	present := v.membership()
 	if count >= limit || i.Membership.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
 		return false
 	}
-	v.s.Invitations = append(v.s.Invitations, *i)
-	if v.open(i); i.Removes() {
+	v.facts.Invitations = append(v.facts.Invitations, *i)
+	if v.open(i); i.IsRemoval() {
 		v.rebuild()
 	}
 	return true
@@ -221,18 +221,18 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 
 // open lets a line admit keys, unless its friend has removed the name since.
 func (v *Vault) open(i *protocol.Invitation) {
-	_, taken := v.roots[i.Line]
-	if !taken && !i.Removes() && !slices.ContainsFunc(v.s.Invitations, func(o protocol.Invitation) bool {
-		return o.Removes() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
+	_, taken := v.roots[i.Key]
+	if !taken && !i.IsRemoval() && !slices.ContainsFunc(v.facts.Invitations, func(o protocol.Invitation) bool {
+		return o.IsRemoval() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
 	}) {
-		v.roots[i.Line], v.users[i.Line] = i.Line, nil
+		v.roots[i.Key], v.users[i.Key] = i.Key, nil
 	}
 }
 
 func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
 	_, line := v.users[a.Signed.By]
-	inTime := func(i protocol.Invitation) bool { return i.Line == a.Signed.By && now.Before(i.End()) }
-	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.s.Invitations, inTime) || !a.Verify(v.membership().Vault) {
+	inTime := func(i protocol.Invitation) bool { return i.Key == a.Signed.By && now.Before(i.Expires()) }
+	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.facts.Invitations, inTime) || !a.Verify(v.membership().Vault) {
 		return false
 	}
 	v.admit(a)
@@ -243,7 +243,7 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bo
 // machines learn that a thief has used it, whichever key they saw first.
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
-	limit := maxLineKeys
+	limit := maxInvitedKeys
 	if v.membership().Has(root) {
 		limit = maxFriendKeys
 	}
@@ -259,7 +259,7 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 
 func (v *Vault) admit(a *protocol.Admission) {
 	root := v.roots[a.Signed.By]
-	v.s.Admissions = append(v.s.Admissions, *a)
+	v.facts.Admissions = append(v.facts.Admissions, *a)
 	v.keys[root]++
 	if users, line := v.users[a.Signed.By]; line {
 		v.users[a.Signed.By] = append(users, a.Owner)
@@ -270,23 +270,23 @@ func (v *Vault) admit(a *protocol.Admission) {
 }
 
 func (v *Vault) addVote(vote *protocol.Vote) bool {
-	if v.hasVote(vote.Signed.By, vote.Line, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
+	if v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
 		return false
 	}
-	v.s.Votes = append(v.s.Votes, *vote)
+	v.facts.Votes = append(v.facts.Votes, *vote)
 	return true
 }
 
 func (v *Vault) hasVote(by, line, user protocol.PublicKey) bool {
-	return slices.ContainsFunc(v.s.Votes, func(vote protocol.Vote) bool {
-		return vote.Signed.By == by && vote.Line == line && vote.Friend == user
+	return slices.ContainsFunc(v.facts.Votes, func(vote protocol.Vote) bool {
+		return vote.Signed.By == by && vote.InvitationKey == line && vote.Friend == user
 	})
 }
 
 // mayVote reports whether a vote is for a user of one of its signer's lines. So a line has two votes at most.
 func (v *Vault) mayVote(vote *protocol.Vote) bool {
-	ownLine := func(i protocol.Invitation) bool { return i.Line == vote.Line && i.Signed.By == vote.Signed.By }
-	return slices.Contains(v.users[vote.Line], vote.Friend) && slices.ContainsFunc(v.s.Invitations, ownLine)
+	ownLine := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
+	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, ownLine)
 }
 
 // mayChoose reports whether a key may choose a server: it is in the list, or has used a line.
@@ -294,12 +294,12 @@ func (v *Vault) mayChoose(key protocol.PublicKey) bool { return v.name(key) != "
 
 // name returns the name of a key in the list, or in the newest line that it has used. It is "" for other keys.
 func (v *Vault) name(key protocol.PublicKey) (name string) {
-	if i := v.membership().Find(key); i >= 0 {
+	if i := v.membership().Index(key); i >= 0 {
 		return v.membership().Friends[i].Name
 	}
 	var newest uint64
-	for _, i := range v.s.Invitations {
-		if i.Number >= newest && slices.Contains(v.users[i.Line], key) {
+	for _, i := range v.facts.Invitations {
+		if i.Number >= newest && slices.Contains(v.users[i.Key], key) {
 			name, newest = i.Name, i.Number
 		}
 	}
@@ -317,14 +317,14 @@ func (v *Vault) addServer(s *protocol.Server) bool {
 	if old != nil {
 		*old = *s
 	} else {
-		v.s.Servers = append(v.s.Servers, *s)
+		v.facts.Servers = append(v.facts.Servers, *s)
 	}
 	return true
 }
 
 func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
-	if i := slices.IndexFunc(v.s.Servers, func(s protocol.Server) bool { return s.Signed.By == owner }); i >= 0 {
-		return &v.s.Servers[i]
+	if i := slices.IndexFunc(v.facts.Servers, func(s protocol.Server) bool { return s.Signed.By == owner }); i >= 0 {
+		return &v.facts.Servers[i]
 	}
 	return nil
 }
@@ -333,19 +333,19 @@ func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
 func (v *Vault) Items() (all []protocol.Item) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, s := range slices.Concat(v.s.Memberships, v.s.Proposed) {
+	for _, s := range slices.Concat(v.facts.Memberships, v.facts.Proposed) {
 		all = append(all, protocol.Item{Membership: &s})
 	}
-	for _, i := range v.s.Invitations {
+	for _, i := range v.facts.Invitations {
 		all = append(all, protocol.Item{Invitation: &i})
 	}
-	for _, a := range v.s.Admissions {
+	for _, a := range v.facts.Admissions {
 		all = append(all, protocol.Item{Admission: &a})
 	}
-	for _, s := range v.s.Servers {
+	for _, s := range v.facts.Servers {
 		all = append(all, protocol.Item{Server: &s})
 	}
-	for _, vote := range v.s.Votes {
+	for _, vote := range v.facts.Votes {
 		all = append(all, protocol.Item{Vote: &vote})
 	}
 	return all

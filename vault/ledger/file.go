@@ -14,7 +14,7 @@ import (
 	"coffer/internal/durable"
 )
 
-// file is an append-only file of lines. A line has a header and a payload:
+// entryFile is an append-only file of lines. A line has a header and a payload:
 //
 //	offset  size  field, big-endian
 //	0       4     size of the payload
@@ -23,18 +23,18 @@ import (
 //	16      8     settled: [Ledger.Settle] has handled all lines before this place
 //	24      8     mark: random, and the same in all lines. No client knows it, so no payload can look like a line
 //	32            payload
-type file struct {
-	f       *os.File
+type entryFile struct {
+	handle  *os.File
 	size    int64  // on the disk
 	pending []byte // appended, not written yet
-	settled int64
+	cleaned int64
 	mark    uint64
 	err     error // error of the first failed write; then the file is not used any more
 }
 
 type header struct {
 	size, sum       uint32
-	synced, settled int64
+	synced, cleaned int64
 	mark            uint64
 }
 
@@ -49,12 +49,12 @@ var ErrStopped = errors.New("the ledger cannot be written")
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // openFile opens or creates the file and hands each line to replay. It removes an incomplete write at the end.
-func openFile(path string, replay func(at int64, h header, payload []byte) error) (*file, error) {
+func openFile(path string, replay func(at int64, h header, payload []byte) error) (*entryFile, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	l := &file{f: f, mark: rand.Uint64()}
+	l := &entryFile{handle: f, mark: rand.Uint64()}
 	if err := l.load(replay); err != nil {
 		f.Close()
 		return nil, err
@@ -63,28 +63,28 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 	return l, errors.Join(f.Sync(), durable.SyncDir(filepath.Dir(path)))
 }
 
-func (l *file) load(replay func(at int64, h header, payload []byte) error) error {
-	r := bufio.NewReaderSize(l.f, 1<<20)
+func (l *entryFile) load(replay func(at int64, h header, payload []byte) error) error {
+	r := bufio.NewReaderSize(l.handle, 1<<20)
 	for buffer := make([]byte, 4096); ; {
-		h, payload, err := readLine(r, buffer)
+		h, payload, err := readEntry(r, buffer)
 		if err == errDamaged {
-			return l.cut()
+			return l.dropTornWrite()
 		}
 		if err == nil {
 			err = replay(l.size, h, payload)
 		}
 		if err != nil {
-			return fmt.Errorf("%s at byte %d: %w", l.f.Name(), l.size, err)
+			return fmt.Errorf("%s at byte %d: %w", l.handle.Name(), l.size, err)
 		}
-		l.settled, l.mark = h.settled, h.mark
+		l.cleaned, l.mark = h.cleaned, h.mark
 		l.size += headerSize + int64(h.size)
 	}
 }
 
 var errDamaged = errors.New("the line is damaged")
 
-// readLine reads the next line, into buffer if it fits. If the line is incomplete, the error is errDamaged.
-func readLine(r io.Reader, buffer []byte) (h header, payload []byte, err error) {
+// readEntry reads the next line, into buffer if it fits. If the line is incomplete, the error is errDamaged.
+func readEntry(r io.Reader, buffer []byte) (h header, payload []byte, err error) {
 	line := buffer[:headerSize]
 	if _, err = io.ReadFull(r, line); err == nil {
 		h = parseHeader(line)
@@ -97,14 +97,14 @@ func readLine(r io.Reader, buffer []byte) (h header, payload []byte, err error) 
 	return h, line[headerSize:], err
 }
 
-// cut removes an incomplete write at the end. If a later line shows that the damaged bytes were synced, cut returns an
+// dropTornWrite removes an incomplete write at the end. If a later line shows that the damaged bytes were synced, cut returns an
 // error, because removing them would lose guesses.
-func (l *file) cut() error {
-	info, err := l.f.Stat()
+func (l *entryFile) dropTornWrite() error {
+	info, err := l.handle.Stat()
 	if err != nil || info.Size() == l.size {
 		return err
 	}
-	rest, err := io.ReadAll(io.NewSectionReader(l.f, l.size, info.Size()-l.size))
+	rest, err := io.ReadAll(io.NewSectionReader(l.handle, l.size, info.Size()-l.size))
 	if err != nil {
 		return err
 	}
@@ -112,10 +112,10 @@ func (l *file) cut() error {
 		h := parseHeader(rest[i:])
 		possible := h.mark == l.mark || l.size == 0 // without the first line, the mark is unknown
 		if h.synced > l.size && possible && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
-			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.f.Name(), l.size)
+			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.handle.Name(), l.size)
 		}
 	}
-	return l.f.Truncate(l.size)
+	return l.handle.Truncate(l.size)
 }
 
 func parseHeader(b []byte) header {
@@ -129,15 +129,15 @@ func (h header) fits(line []byte) bool {
 }
 
 // next returns the offset of the next line.
-func (l *file) next() int64 { return l.size + int64(len(l.pending)) }
+func (l *entryFile) next() int64 { return l.size + int64(len(l.pending)) }
 
 // append adds a line, which [file.sync] writes.
-func (l *file) append(payload []byte) {
+func (l *entryFile) append(payload []byte) {
 	n, start := binary.BigEndian, len(l.pending)
 	b := n.AppendUint32(l.pending, uint32(len(payload)))
 	b = n.AppendUint32(b, 0)
 	b = n.AppendUint64(b, uint64(l.size))
-	b = n.AppendUint64(b, uint64(l.settled))
+	b = n.AppendUint64(b, uint64(l.cleaned))
 	b = n.AppendUint64(b, l.mark)
 	b = append(b, payload...)
 	n.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
@@ -145,14 +145,14 @@ func (l *file) append(payload []byte) {
 }
 
 // sync writes what was appended. When it returns nil, the lines are on the disk.
-func (l *file) sync() error {
+func (l *entryFile) sync() error {
 	if l.err != nil || len(l.pending) == 0 {
 		return l.err
 	}
-	if _, err := l.f.WriteAt(l.pending, l.size); err != nil {
+	if _, err := l.handle.WriteAt(l.pending, l.size); err != nil {
 		return l.fail(err)
 	}
-	if err := l.f.Sync(); err != nil {
+	if err := l.handle.Sync(); err != nil {
 		return l.fail(err)
 	}
 	l.size += int64(len(l.pending))
@@ -161,21 +161,21 @@ func (l *file) sync() error {
 }
 
 // fail stops all use of the file, because its content is unknown after a failed write.
-func (l *file) fail(err error) error {
+func (l *entryFile) fail(err error) error {
 	l.err = fmt.Errorf("%w: %w", ErrStopped, err)
 	return l.err
 }
 
 // read returns the payload of the line at an offset.
-func (l *file) read(at int64) ([]byte, error) {
+func (l *entryFile) read(at int64) ([]byte, error) {
 	if l.err != nil {
 		return nil, l.err
 	}
-	_, payload, err := readLine(io.NewSectionReader(l.f, at, l.size-at), make([]byte, 1024))
+	_, payload, err := readEntry(io.NewSectionReader(l.handle, at, l.size-at), make([]byte, 1024))
 	if err != nil {
-		return nil, fmt.Errorf("%s at byte %d: %w", l.f.Name(), at, err)
+		return nil, fmt.Errorf("%s at byte %d: %w", l.handle.Name(), at, err)
 	}
 	return payload, nil
 }
 
-func (l *file) close() error { return l.f.Close() }
+func (l *entryFile) close() error { return l.handle.Close() }

@@ -27,7 +27,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 		s.put(o, protocol.NewCardPart(o.key, o.card, first), o.part(protocol.KindReset, first, nil))
 		s.ahead += 24 * time.Hour
 
-		before := s.log.size
+		before := s.file.size
 		for n := range uint64(maxChanges + 2) {
 			// A hostile server writes to the log directly.
 			entry := &protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{part(o, first+1+n)}}
@@ -46,7 +46,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 			s.settle()
 		}
 
-		total := (s.log.size - before) * friends.MaxAccounts
+		total := (s.file.size - before) * friends.MaxAccounts
 		t.Logf("%s: %d bytes a day", kind, total)
 		if total > 10_000_000 {
 			t.Errorf("with %ss, a friend adds %d bytes a day", kind, total)

@@ -113,17 +113,17 @@ func TestDestroyFails(t *testing.T) {
 	s.keys.failDestroy = errors.New("the HSM refuses")
 	fails := func() {
 		t.Helper()
-		if err := s.Settle(t.Context()); !errors.Is(err, s.keys.failDestroy) {
+		if err := s.CleanUp(t.Context()); !errors.Is(err, s.keys.failDestroy) {
 			t.Fatal(err)
 		}
 	}
 
 	fails()
-	size := s.log.size
+	size := s.file.size
 	s.keys.evaluations = 0
 	fails()
-	if s.log.size > size || s.keys.evaluations > 0 {
-		t.Errorf("a retry costs %d bytes and %d evaluations", s.log.size-size, s.keys.evaluations)
+	if s.file.size > size || s.keys.evaluations > 0 {
+		t.Errorf("a retry costs %d bytes and %d evaluations", s.file.size-size, s.keys.evaluations)
 	}
 
 	s.put(o, o.part(protocol.KindReset, 1, nil))

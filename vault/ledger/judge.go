@@ -60,10 +60,10 @@ func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, 
 
 	case *protocol.Guess:
 		// A guess for another record counts, too, because other servers may have that record.
-		if c.Account != id || b.Numbers[protocol.KindCard] == 0 || !c.At.Counts(b.Numbers.At()) {
+		if c.Account != id || b.Numbers[protocol.KindCard] == 0 || !c.At.SameBudget(b.Numbers.At()) {
 			return b, false
 		}
-		if r.Spent(b) || b.place(c) >= 0 {
+		if r.Spent(b) || b.guessIndex(c) >= 0 {
 			return b, false
 		}
 		if !r.Verify(c, b.Card) {
@@ -75,14 +75,14 @@ func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, 
 	return b, false
 }
 
-// place returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess in
+// guessIndex returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess in
 // many ways.
-func (b *Account) place(g *protocol.Guess) int {
+func (b *Account) guessIndex(g *protocol.Guess) int {
 	return slices.IndexFunc(b.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
 
-// current reports whether a guess is for the present record. The server answers no other guess.
-func (b *Account) current(g protocol.Guess) bool { return g.At == b.Numbers.At() }
+// isCurrent reports whether a guess is for the present record. The server answers no other guess.
+func (b *Account) isCurrent(g protocol.Guess) bool { return g.At == b.Numbers.At() }
 
 // Spent reports whether all guesses are used up.
 func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
@@ -95,5 +95,5 @@ func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
 // the owner's new card may arrive after the new record.
 func (r Rules) Keeps(b Account, number uint64, named bool) bool {
 	current := b.Numbers[protocol.KindRecord]
-	return number > current || number == current && named && !(r.Spent(b) && slices.ContainsFunc(b.Guesses, b.current))
+	return number > current || number == current && named && !(r.Spent(b) && slices.ContainsFunc(b.Guesses, b.isCurrent))
 }

@@ -9,8 +9,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// pace limits how fast a box changes, so that no owner can fill the disk. A restart resets it.
-type pace struct {
+// quota limits how fast a box changes, so that no owner can fill the disk. A restart resets it.
+type quota struct {
 	day     uint16 // of the last change
 	changes uint8  // accepted parts on this day
 	keys    uint8  // new keys on this day
@@ -28,27 +28,27 @@ const (
 var errChanges = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
 
 // advance clears the counts on a new day.
-func (p *pace) advance(now time.Time) {
+func (p *quota) advance(now time.Time) {
 	if today := uint16(now.Unix() / (24 * 60 * 60)); p.day != today {
-		*p = pace{day: today}
+		*p = quota{day: today}
 	}
 }
 
 // left returns how many parts the box may still accept today.
-func (p *pace) left(now time.Time) int {
+func (p *quota) left(now time.Time) int {
 	p.advance(now)
 	return maxChanges - int(p.changes)
 }
 
 // take counts an accepted part.
-func (p *pace) take(now time.Time) {
+func (p *quota) take(now time.Time) {
 	if p.left(now) > 0 {
 		p.changes++
 	}
 }
 
 // takeKey counts a new key, and reports whether it is within the limit.
-func (p *pace) takeKey(now time.Time) bool {
+func (p *quota) takeKey(now time.Time) bool {
 	p.advance(now)
 	if p.keys == maxNewKeys {
 		return false
@@ -64,26 +64,26 @@ type evaluation struct {
 	element protocol.Element
 }
 
-// memory remembers evaluations. Otherwise, a thief who repeats one guess could keep the HSM from answering the owner.
-type memory struct {
+// evaluationCache remembers evaluations. Otherwise, a thief who repeats one guess could keep the HSM from answering the owner.
+type evaluationCache struct {
 	mu  sync.Mutex
 	all map[evaluation]protocol.Element
 }
 
-func (m *memory) get(e evaluation) (result protocol.Element, ok bool) {
+func (m *evaluationCache) get(e evaluation) (result protocol.Element, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	result, ok = m.all[e]
 	return result, ok
 }
 
-func (m *memory) forget(e evaluation) {
+func (m *evaluationCache) forget(e evaluation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.all, e)
 }
 
-func (m *memory) set(e evaluation, result protocol.Element) {
+func (m *evaluationCache) set(e evaluation, result protocol.Element) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.all == nil || len(m.all) >= 100_000 {

@@ -82,7 +82,7 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 		}
 		p.Owner, p.Parts = e.Put.Owner, append(p.Parts, e.Put.Part)
 	}
-	return p, l.log.err
+	return p, l.file.err
 }
 
 // Knows reports whether this server has a part of the box.

@@ -31,8 +31,8 @@ func TestManyBoxes(t *testing.T) {
 		write(&entry{Put: &protocol.Put{Owner: owner, Part: record}})
 		write(&entry{Put: &protocol.Put{Owner: owner, Part: c}})
 		if i%1000 == 999 {
-			f.settled = f.next()
-			if _, err := f.f.WriteAt(f.pending, f.size); err != nil {
+			f.cleaned = f.next()
+			if _, err := f.handle.WriteAt(f.pending, f.size); err != nil {
 				t.Fatal(err)
 			}
 			f.size, f.pending = f.next(), f.pending[:0]

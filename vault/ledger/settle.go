@@ -18,7 +18,7 @@ func (l *Ledger) Run(ctx context.Context, failed func(error)) {
 			return
 		case <-l.wake:
 		}
-		if err := l.Settle(ctx); err != nil && ctx.Err() == nil {
+		if err := l.CleanUp(ctx); err != nil && ctx.Err() == nil {
 			failed(err)
 			time.AfterFunc(10*time.Second, l.wakeUp)
 		}
@@ -32,31 +32,31 @@ func (l *Ledger) wakeUp() {
 	}
 }
 
-// Settle destroys the keys that are not needed any more after the latest commands.
-func (l *Ledger) Settle(ctx context.Context) error {
+// CleanUp destroys the keys that are not needed any more after the latest commands.
+func (l *Ledger) CleanUp(ctx context.Context) error {
 	l.mu.Lock()
-	changes, upTo := l.unsettled, l.log.next()
-	l.unsettled = nil
+	changes, upTo := l.uncleaned, l.file.next()
+	l.uncleaned = nil
 	l.mu.Unlock()
 	var err error
 	var failed []change
 	for _, c := range changes {
-		if e := l.settle(ctx, c.account); e != nil { // the other boxes must not wait for this one
+		if e := l.cleanUpAccount(ctx, c.account); e != nil { // the other boxes must not wait for this one
 			failed, err = append(failed, c), cmp.Or(err, e)
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		l.log.settled = upTo // the next line records this, so that a restart does not repeat the work
+		l.file.cleaned = upTo // the next line records this, so that a restart does not repeat the work
 	}
-	l.unsettled = append(failed, l.unsettled...)
+	l.uncleaned = append(failed, l.uncleaned...)
 	return err
 }
 
-// settle destroys the keys of one box that the rules do not keep.
-func (l *Ledger) settle(ctx context.Context, id protocol.AccountID) error {
-	done, err := l.turns.wait(id, math.MaxInt)
+// cleanUpAccount destroys the keys of one box that the rules do not keep.
+func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) error {
+	done, err := l.keyLocks.lock(id, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (l *Ledger) settle(ctx context.Context, id protocol.AccountID) error {
 		switch {
 		case l.rules.Keeps(v.Account, k.Number, named):
 		case named:
-			err = l.spend(ctx, id, v, k)
+			err = l.destroySpentKey(ctx, id, v, k)
 		default:
 			err = l.keys.Destroy(id, k)
 		}
@@ -85,9 +85,9 @@ func (l *Ledger) settle(ctx context.Context, id protocol.AccountID) error {
 	return nil
 }
 
-// spend destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
+// destroySpentKey destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
 // have been the right one.
-func (l *Ledger) spend(ctx context.Context, id protocol.AccountID, v *view, k Key) error {
+func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *view, k Key) error {
 	unwritten, err := l.answerAll(ctx, id, v, k)
 	if err != nil && !errors.Is(err, ErrKeyLost) {
 		return err
@@ -112,7 +112,7 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, 
 
 	all := &answers{Account: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
 	for i, g := range v.Guesses {
-		if !v.current(g) {
+		if !v.isCurrent(g) {
 			continue
 		}
 		evaluated, err := l.evaluate(ctx, id, k, g.Element)
@@ -130,7 +130,7 @@ func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.accounts[id].Numbers.At() != v.Numbers.At() {
-		return false, l.log.err
+		return false, l.file.err
 	}
 
 	if unwritten != nil {

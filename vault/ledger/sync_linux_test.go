@@ -20,7 +20,7 @@ func TestRestartSyncsTheFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.append(protocol.Encode(&entry{}))
-	if _, err := l.f.Write(l.pending); err != nil {
+	if _, err := l.handle.Write(l.pending); err != nil {
 		t.Fatal(err)
 	}
 	l.close()

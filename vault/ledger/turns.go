@@ -6,13 +6,13 @@ import (
 	"coffer/vault/protocol"
 )
 
-// turns lets only one goroutine at a time use the keys of a box.
-type turns struct {
+// keyLocks lets only one goroutine at a time use the keys of a box.
+type keyLocks struct {
 	mu       sync.Mutex
-	accounts map[protocol.AccountID]*turn
+	accounts map[protocol.AccountID]*keyLock
 }
 
-type turn struct {
+type keyLock struct {
 	sync.Mutex
 	users int // goroutines that have the turn or wait for it
 }
@@ -21,13 +21,13 @@ type turn struct {
 // whole server.
 const maxWaiting = 8
 
-// wait waits until no other goroutine uses the keys of the box. It refuses if more than most goroutines would wait.
+// lock waits until no other goroutine uses the keys of the box. It refuses if more than most goroutines would wait.
 // Call done afterwards.
-func (t *turns) wait(id protocol.AccountID, most int) (done func(), err error) {
+func (t *keyLocks) lock(id protocol.AccountID, most int) (done func(), err error) {
 	t.mu.Lock()
 	b := t.accounts[id]
 	if b == nil {
-		b = new(turn)
+		b = new(keyLock)
 		t.accounts[id] = b
 	}
 	if b.users > most {

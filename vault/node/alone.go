@@ -45,7 +45,7 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 		return err
 	}
 
-	now := n.c.Now()
+	now := n.config.Now()
 	key := budgetID{g.Account, g.At[protocol.KindCard], g.At[protocol.KindReset]}
 	if wait := n.alone.wait(key, len(before.Guesses) > 0, now); wait > 0 {
 		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}

@@ -6,7 +6,7 @@ import (
 )
 
 func (n *Node) registerMetrics() {
-	f := promauto.With(n.c.Metrics)
+	f := promauto.With(n.config.Metrics)
 	gauge := func(name, help string, value func(*Status) float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(n.Status()) })
 	}

@@ -22,7 +22,7 @@ import (
 
 const gossipEvery = time.Minute
 
-func (n *Node) gossipFile() string { return filepath.Join(n.c.Dir, "news") }
+func (n *Node) gossipFile() string { return filepath.Join(n.config.Dir, "news") }
 
 func (n *Node) load() error {
 	b, err := os.ReadFile(n.gossipFile())
@@ -51,7 +51,7 @@ func (n *Node) save(v *friends.Vault) error {
 	}
 	err := durable.WriteFile(n.gossipFile(), b, 0o600)
 	if err != nil {
-		n.c.Log.Warn("saving the list of friends", zap.Error(err))
+		n.config.Log.Warn("saving the list of friends", zap.Error(err))
 	}
 	return err
 }
@@ -73,13 +73,13 @@ func (n *Node) runGossip(ctx context.Context) {
 	for {
 		wait, pages := gossipEvery, 1
 		if v := n.vault.Load(); v != nil {
-			peers := v.Pull(ctx, friends.Caller{Certificate: &n.c.Certificate, Self: n.id, Port: n.port()})
+			peers := v.Pull(ctx, friends.Caller{Certificate: &n.config.Certificate, Self: n.id, Port: n.port()})
 			n.save(v)
 			v.Push(ctx, peers, nil, nil)
 			pages += len(v.Items()) / protocol.MaxItems
 			s := n.Status()
 			if len(peers) == 0 || s.Owner == "" {
-				n.called.Store(time.Now().Unix())
+				n.lastCalled.Store(time.Now().Unix())
 			}
 			if s.Owner != "" && !s.Leader {
 				wait /= 20
@@ -90,7 +90,7 @@ func (n *Node) runGossip(ctx context.Context) {
 			return
 		case <-time.After(wait):
 		case <-n.wake:
-			sleep(ctx, time.Duration(pages)*look) // an exchange reads all pages, and a hostile friend can send news without end
+			sleep(ctx, time.Duration(pages)*pollEvery) // an exchange reads all pages, and a hostile friend can send news without end
 		}
 	}
 }
@@ -102,9 +102,9 @@ func (n *Node) gossip(r *http.Request, t *protocol.GossipRequest) (*protocol.Gos
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	changed, member := v.HandleGossip(n.c.Now(), t, n.id, protocol.Shown(r.TLS), from.Addr())
+	changed, member := v.HandleGossip(n.config.Now(), t, n.id, protocol.PeerID(r.TLS), from.Addr())
 	if member {
-		n.called.Store(time.Now().Unix())
+		n.lastCalled.Store(time.Now().Unix())
 	}
 	if changed {
 		n.save(v)
@@ -119,14 +119,14 @@ func (n *Node) gossip(r *http.Request, t *protocol.GossipRequest) (*protocol.Gos
 	return news, nil
 }
 
-func (n *Node) port() uint16 { return n.c.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }
+func (n *Node) port() uint16 { return n.config.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }
 
 // address returns the address in the settings, or the present one in the home network.
 func (n *Node) address() string {
-	if n.c.Address != "" {
-		return n.c.Address
+	if n.config.Address != "" {
+		return n.config.Address
 	}
-	ip := n.c.Listener.Addr().(*net.TCPAddr).AddrPort().Addr()
+	ip := n.config.Listener.Addr().(*net.TCPAddr).AddrPort().Addr()
 	if ip.IsUnspecified() {
 		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 		if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil { // sends nothing; the system only chooses a route
@@ -134,5 +134,5 @@ func (n *Node) address() string {
 			conn.Close()
 		}
 	}
-	return friends.Join(ip, n.port())
+	return friends.FormatAddress(ip, n.port())
 }

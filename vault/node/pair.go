@@ -29,7 +29,7 @@ func (n *Node) Pair() protocol.Access {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.code, p.until = protocol.NewCode(), n.c.Now().Add(pairingTime)
+	p.code, p.until = protocol.NewCode(), n.config.Now().Add(pairingTime)
 	return protocol.Access{Address: n.address(), Code: p.code}
 }
 
@@ -41,10 +41,10 @@ func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	want := protocol.PairingProof(p.code, n.id, false)
-	if n.c.Now().After(p.until) || !hmac.Equal(want[:], q.Proof[:]) { // tries need no limit, because a code has 75 random bits
+	if n.config.Now().After(p.until) || !hmac.Equal(want[:], q.Proof[:]) { // tries need no limit, because a code has 75 random bits
 		return nil, refused
 	}
-	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.c.Name}
+	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.config.Name}
 	v := n.vault.Load()
 	if v != nil {
 		answer.Vault = v.Membership().Vault
@@ -59,16 +59,16 @@ func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error)
 	if v == nil {
 		v = offered
 	}
-	v.Hint(q.Addresses...)
+	v.AddAddresses(q.Addresses...)
 	if err := n.save(v); err != nil {
 		return nil, err
 	}
 	n.vault.Store(v)
 	n.wakeUp()
-	if soon := n.c.Now().Add(usedTime); soon.Before(p.until) {
+	if soon := n.config.Now().Add(usedTime); soon.Before(p.until) {
 		p.until = soon
 	}
-	answer.Vault, answer.Confirmation.Info = v.Membership().Vault, n.c.Certificate.Leaf.RawSubjectPublicKeyInfo
-	answer.Confirmation.Sig, err = n.c.Certificate.PrivateKey.(crypto.Signer).Sign(rand.Reader, protocol.Confirmed(answer.Vault, q.Owner), crypto.SHA256)
+	answer.Vault, answer.Confirmation.Info = v.Membership().Vault, n.config.Certificate.Leaf.RawSubjectPublicKeyInfo
+	answer.Confirmation.Sig, err = n.config.Certificate.PrivateKey.(crypto.Signer).Sign(rand.Reader, protocol.ConfirmationHash(answer.Vault, q.Owner), crypto.SHA256)
 	return answer, err
 }

@@ -13,7 +13,7 @@ func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
 		return false
 	}
 	id := vault.Membership().Vault
-	return slices.ContainsFunc(n.c.Apps, func(app protocol.PublicKey) bool {
+	return slices.ContainsFunc(n.config.Apps, func(app protocol.PublicKey) bool {
 		return protocol.VerifyTicket(app, id, owner, ticket)
 	})
 }
@@ -21,13 +21,13 @@ func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
 // putWithTicket stores parts and guesses for the user of an app. They skip the log, because the users would fill it.
 func (n *Node) putWithTicket(p *protocol.Puts) error {
 	if !n.hasTicket(p.Owner, p.Ticket) {
-		return &protocol.Refusal{Reason: protocol.Invite}
+		return &protocol.Refusal{Reason: protocol.NotAdmitted}
 	}
 
 	// Without the lock, concurrent requests could exceed the limit.
 	n.admitting.Lock()
 	defer n.admitting.Unlock()
-	if !n.ledger.Knows(p.Owner.AccountID()) && n.ledger.Accounts() >= n.c.MaxAccounts {
+	if !n.ledger.Knows(p.Owner.AccountID()) && n.ledger.Accounts() >= n.config.MaxAccounts {
 		return &protocol.Refusal{Reason: protocol.Full}
 	}
 	_, err := n.ledger.Put(p)

@@ -25,7 +25,7 @@ func exampleConfirmation(vault VaultID, owner PublicKey) Confirmation {
 	key := must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{3}, 32)))
 	return Confirmation{
 		Info: must(x509.MarshalPKIXPublicKey(key.Public())),
-		Sig:  must(key.Sign(nil, Confirmed(vault, owner), crypto.SHA256)),
+		Sig:  must(key.Sign(nil, ConfirmationHash(vault, owner), crypto.SHA256)),
 	}
 }
 
@@ -38,7 +38,7 @@ func exampleMessages() map[string]any {
 	box := Public(anna).AccountID()
 	card := CardKey(CardCode([32]byte{1}, vault, 1))
 	code := FriendCode(vault, ben)
-	line := LineKeys(code)
+	line := NewInvitationKeys(code)
 	ticket := NewTicket(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), vault, Public(anna))
 	curve := elliptic.P256().Params()
 	element := Element(elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))

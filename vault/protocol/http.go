@@ -40,7 +40,7 @@ func ServerTLS(key *ServerID) *tls.Config {
 		CurvePreferences:   []tls.CurveID{KeyExchange},
 		InsecureSkipVerify: true, // VerifyConnection compares the key instead
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if key != nil && Shown(&s) != *key {
+			if key != nil && PeerID(&s) != *key {
 				return errors.New("another server has this address")
 			}
 			return nil
@@ -51,8 +51,8 @@ func ServerTLS(key *ServerID) *tls.Config {
 // KeyHash returns the hash that names a server. info is the SubjectPublicKeyInfo of its certificate.
 func KeyHash(info []byte) ServerID { return sha256.Sum256(info) }
 
-// Shown returns the id of the other side of a connection, or zero if it has shown no certificate.
-func Shown(s *tls.ConnectionState) (id ServerID) {
+// PeerID returns the id of the other side of a connection, or zero if it has shown no certificate.
+func PeerID(s *tls.ConnectionState) (id ServerID) {
 	if len(s.PeerCertificates) > 0 {
 		id = KeyHash(s.PeerCertificates[0].RawSubjectPublicKeyInfo)
 	}

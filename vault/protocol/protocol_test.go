@@ -68,14 +68,14 @@ func TestNamesCanBePrinted(t *testing.T) {
 
 // A false server knows the public key of a line, but cannot invite with it into its own vault.
 func TestInvitationNeedsCode(t *testing.T) {
-	anna, mallory, line := newKey(t), newKey(t), LineKeys(NewCode())
+	anna, mallory, line := newKey(t), newKey(t), NewInvitationKeys(NewCode())
 	list := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
 	i := NewInvitation(anna, list, "Ben", 1, line)
-	if !line.Opens(i) {
+	if !line.Match(i) {
 		t.Fatal("the line does not open its invitation")
 	}
 	i.Membership.Friends[0].Key = Public(mallory)
-	if i.Signed = sign(mallory, i.signed()); !i.Verify() || line.Opens(i) {
+	if i.Signed = sign(mallory, i.signed()); !i.Verify() || line.Match(i) {
 		t.Error("the line opens a false invitation")
 	}
 }
