@@ -125,7 +125,8 @@ var homes = map[string][]string{
 	"github.com/bep/imagemeta":        {"daemon/web"},
 	"rsc.io/qr":                       {"keyring"},
 	"github.com/coreos/go-systemd":    {"internal/telemetry"},
-	"github.com/prometheus/":          {"internal/telemetry", "machine", "upstream/s3", "backup", "backup/maintenance", "proxy", "daemon", "vault/node", "service", "cmd/"},
+	"github.com/prometheus/":          {"internal/telemetry", "machine", "proxy", "daemon", "vault/node", "service", "cmd/"},
+	"coffer/internal/telemetry":       {"machine", "daemon", "service", "cmd/"}, // it imports Prometheus
 	"github.com/chromedp":             {"none"},
 	"github.com/rogpeppe/go-internal": {"none"},
 	"pgregory.net/rapid":              {"none"},

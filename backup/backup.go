@@ -21,7 +21,6 @@ import (
 	"errors"
 	"path/filepath"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"coffer/backup/browse"
@@ -32,6 +31,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
+	"coffer/internal/metric"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/retry"
@@ -83,13 +83,13 @@ var (
 
 // Config describes a repository. Bucket and Keys are required.
 type Config struct {
-	Bucket   Bucket                // required: the folder of the repository
-	Keys     *seal.Keys            // required: the keys of the target
-	CacheDir string                // private folder for the cache; may be lost or full; empty: no cache
-	StateDir string                // private folder for the history, the same for all targets; may be lost or full; empty: none
-	Log      *zap.Logger           // nil logs nothing
-	Metrics  prometheus.Registerer // nil registers nothing
-	Format   store.Format          // zero: [store.DefaultFormat]
+	Bucket   Bucket          // required: the folder of the repository
+	Keys     *seal.Keys      // required: the keys of the target
+	CacheDir string          // private folder for the cache; may be lost or full; empty: no cache
+	StateDir string          // private folder for the history, the same for all targets; may be lost or full; empty: none
+	Log      *zap.Logger     // nil logs nothing
+	Metrics  metric.Registry // nil registers nothing
+	Format   store.Format    // zero: [store.DefaultFormat]
 }
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.

@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/transfer"
+	"coffer/internal/telemetry"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -55,7 +56,7 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	c := t.config(keys)
 	if using := t.State().Using; using == keys.Store() || using == none && len(t.repos) == 0 {
 		t.metrics.End()
-		c.Metrics = &t.metrics
+		c.Metrics = telemetry.Counters(&t.metrics)
 	}
 	repo, err := backup.Open(c)
 	if err != nil {

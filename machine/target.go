@@ -57,7 +57,7 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Prefix(labels, "store")
+	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Counters(telemetry.Prefix(labels, "store"))
 	u.Verify = t.verify
 	t.guard = u.Guard
 	t.bucket, err = open.Later(u)

@@ -5,21 +5,20 @@
 package maintenance
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
-
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
+	"coffer/internal/metric"
 )
 
 // Maintainer looks after one repository. It is safe for concurrent use, also while backups run.
 type Maintainer struct {
 	cat      *snapshot.Catalog
 	st       *store.Store
-	problems prometheus.Counter
+	problems metric.Counter
 }
 
 // New returns the Maintainer of a repository. It adds the number of problems that checks find to problems.
-func New(c *snapshot.Catalog, problems prometheus.Counter) *Maintainer {
+func New(c *snapshot.Catalog, problems metric.Counter) *Maintainer {
 	return &Maintainer{c, c.Store, problems}
 }
 

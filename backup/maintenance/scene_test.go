@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
@@ -21,6 +20,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
+	"coffer/internal/metric"
 	"coffer/internal/testbucket"
 	"coffer/internal/testfiles"
 	"coffer/seal"
@@ -55,7 +55,7 @@ func open(b upstream.Bucket, keys *seal.Keys) *repo {
 		panic(err)
 	}
 	c := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Repo: keys.Store(), Log: zap.NewNop()}}
-	return &repo{c, New(c, prometheus.NewCounter(prometheus.CounterOpts{Name: "problems"}))}
+	return &repo{c, New(c, metric.Discard)}
 }
 
 // machine is a repo whose requests can be interrupted.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"coffer/internal/metric"
 )
 
 // NewRegistry returns a registry with metrics of the Go runtime, the process and the build.
@@ -31,6 +33,21 @@ func Prefix(r prometheus.Registerer, part string) prometheus.Registerer {
 		part += "_"
 	}
 	return prometheus.WrapRegistererWithPrefix("coffer_"+part, r)
+}
+
+// Counters returns a registry for libraries that do not import Prometheus. It registers their counters with r. If r
+// refuses a counter because it has one with this name, the old counter continues.
+func Counters(r prometheus.Registerer) metric.Registry {
+	return func(name, help string, labels ...string) metric.Family {
+		family := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
+
+		// After any other error, the counter works but is not exported.
+		var twice prometheus.AlreadyRegisteredError
+		if errors.As(r.Register(family), &twice) {
+			family = twice.ExistingCollector.(*prometheus.CounterVec)
+		}
+		return func(labelValues ...string) metric.Counter { return family.WithLabelValues(labelValues...) }
+	}
 }
 
 // Lease is a registerer for a part of the program that may be replaced. End removes all its collectors.

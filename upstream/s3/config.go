@@ -7,9 +7,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"coffer/internal/metric"
 	"coffer/upstream/limit"
 )
 
@@ -40,9 +40,9 @@ type Config struct {
 	Timeout time.Duration // a request fails after this time without progress; 0 means 30 s
 	Retries int           // number of retries of a failed request; 0 means 5, -1 none
 
-	Transport http.RoundTripper     // for tests; nil creates one
-	Log       *zap.Logger           // nil logs nothing
-	Metrics   prometheus.Registerer // nil registers nothing
+	Transport http.RoundTripper // for tests; nil creates one
+	Log       *zap.Logger       // nil logs nothing
+	Metrics   metric.Registry   // nil registers nothing
 }
 
 // Open returns the bucket of c. One request verifies that it exists and can be read.

@@ -25,6 +25,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"coffer/internal/telemetry"
 	"coffer/internal/testminio"
 	"coffer/upstream"
 	"coffer/upstream/buckettest"
@@ -701,7 +702,7 @@ func TestBucketMissing(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := s3Config(t, testminio.Start(t))
-	c.Metrics = reg
+	c.Metrics = telemetry.Counters(reg)
 	for range 2 { // opened again as after a reload
 		b, err := s3.Open(t.Context(), c)
 		if err != nil {

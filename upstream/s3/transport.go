@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -13,8 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"coffer/internal/metric"
 	"coffer/internal/secret"
 	"coffer/upstream"
 	"coffer/upstream/limit"
@@ -36,8 +34,8 @@ type transport struct {
 	base     http.RoundTripper
 	timeout  time.Duration
 	limits   *limit.Limits
-	requests *prometheus.CounterVec
-	bytes    *prometheus.CounterVec
+	requests metric.Family
+	bytes    metric.Family
 }
 
 func newTransport(c Config) (*transport, error) {
@@ -53,19 +51,9 @@ func newTransport(c Config) (*transport, error) {
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities}
 	return &transport{
 		base: cmp.Or[http.RoundTripper](c.Transport, t), timeout: cmp.Or(c.Timeout, 30*time.Second), limits: c.Limits,
-		requests: counter(c.Metrics, "requests_total", "Requests sent to the storage.", "method", "result"),
-		bytes:    counter(c.Metrics, "bytes_total", "Bytes of bodies sent to the storage and received from it.", "direction"),
+		requests: c.Metrics.Family("requests_total", "Requests sent to the storage.", "method", "result"),
+		bytes:    c.Metrics.Family("bytes_total", "Bytes of bodies sent to the storage and received from it.", "direction"),
 	}, nil
-}
-
-// counter registers a counter with r, which may be nil. A bucket that is opened again continues the old counter.
-func counter(r prometheus.Registerer, name, help string, labels ...string) *prometheus.CounterVec {
-	c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-	var twice prometheus.AlreadyRegisteredError
-	if r != nil && errors.As(r.Register(c), &twice) {
-		return twice.ExistingCollector.(*prometheus.CounterVec)
-	}
-	return c
 }
 
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -83,7 +71,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	})
 	req = req.Clone(ctx)
 	if req.Body != nil && req.Body != http.NoBody {
-		limited, sent := t.limits.Upload(ctx, req.Body), t.bytes.WithLabelValues("sent")
+		limited, sent := t.limits.Upload(ctx, req.Body), t.bytes("sent")
 		req.Body = body{req.Body, func(p []byte) (int, error) {
 			timer.Stop() // the network has taken all earlier bytes
 			defer timer.Reset(timeout)
@@ -102,14 +90,14 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	answered.Store(true)
 	timer.Stop()
 	if err != nil {
-		t.requests.WithLabelValues(req.Method, "error").Inc()
+		t.requests(req.Method, "error").Add(1)
 		defer cancel(nil)
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	t.requests.WithLabelValues(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Inc()
+	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
 	a := &answer{
 		ReadCloser: resp.Body, ctx: ctx, cancel: cancel, idle: idle, timeout: timeout,
-		room: maxAnswer, received: t.bytes.WithLabelValues("received"),
+		room: maxAnswer, received: t.bytes("received"),
 	}
 	if req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2 { // an object
 		a.room = math.MaxInt64
@@ -134,7 +122,7 @@ type answer struct {
 	idle     func()
 	timeout  time.Duration
 	room     int64 // bytes that the answer may still have
-	received prometheus.Counter
+	received metric.Counter
 
 	moved  int           // bytes since the last progress
 	waited time.Duration // since the last progress
