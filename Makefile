@@ -34,17 +34,17 @@ restore: ## the page and the restore program for disks, into bin/restore/; tries
 
 .PHONY: demo
 demo: need-demo ## the story: back up, lose the laptop, recover by password, ten wrong guesses
-	go test -count=1 -timeout 1h -v -run '^TestDemo$$' ./internal/e2e
+	go test -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e
 
 .PHONY: recording
 recording: need-demo ## records the picture in README.md from a real session
-	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./internal/e2e -args -picture=$(CURDIR)/docs/demo.svg
+	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
 .PHONY: test
 test: need-test tools check-fast ## all tests, with short searches
-	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./internal/e2e ./...  # the longest package first; many tests only wait
+	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./test/e2e ./...  # the longest package first; many tests only wait
 
-# the tests in internal/e2e that the tag exhaustive adds or extends
+# the tests in test/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
 SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
@@ -53,7 +53,7 @@ test-all: test-race test-programs test-bindings test-packages test-kernel test-s
 
 .PHONY: test-race
 test-race: need-test tools ## the tests of the packages with the race detector
-	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /internal/e2e -e /internal/chaos)
+	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /test/e2e -e /test/chaos)
 
 .PHONY: test-programs
 test-programs: need-test tools sdks ## all client programs of the S3 endpoint, containers, and other slow tests of whole programs
@@ -61,7 +61,7 @@ test-programs: need-test tools sdks ## all client programs of the S3 endpoint, c
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./daemon/web
-	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./internal/e2e
+	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./test/e2e
 
 .PHONY: pictures
 pictures: need-test tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
@@ -71,7 +71,7 @@ pictures: need-test tools ## pictures of the page and the wizard in .cache/pictu
 
 .PHONY: test-packages
 test-packages: need-test tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
-	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(PACKAGED)' ./internal/e2e
+	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(PACKAGED)' ./test/e2e
 
 # The AWS SDKs for Ruby and JavaScript. The second needs Node.js 20 or newer, with npm.
 .PHONY: sdks
@@ -107,19 +107,19 @@ test-mysql: .cache/mysql/bin/mysqld ## dumps a real MySQL 8, and loads the dump;
 
 .PHONY: test-kernel
 test-kernel: .cache/guest/root.img ## pulled disks, power cuts and shares, in a guest with a real kernel (ACCEL=kvm)
-	go test -tags kernel -count=1 -timeout 40m -v ./internal/kernel
+	go test -tags kernel -count=1 -timeout 40m -v ./test/kernel
 
 .PHONY: chaos-disks
 chaos-disks: CUTS ?= 40
 chaos-disks: SEED ?= 1
 chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write; on NTFS only after the last one (CUTS=40 SEED=n ACCEL=kvm)
-	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
+	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
 	  -anytime -only=fat32,exfat,ext4,luks
-	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./internal/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
+	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
 
-.cache/guest/root.img: internal/kernel/build.sh
+.cache/guest/root.img: test/kernel/build.sh
 	@.ci/need cpio e2fsprogs kmod qemu-system-x86
-	internal/kernel/build.sh .cache/guest
+	test/kernel/build.sh .cache/guest
 
 # the files of a newly installed Debian, in which a test installs coffer's packages
 .cache/debian.tar:
@@ -250,7 +250,7 @@ chaos: ROUNDS ?= 3
 chaos: FLOOD ?= 1m
 chaos: ## the vault under kill -9, partitions, full and restored disks, floods, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive -count=1 -timeout 0 -v ./internal/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
+	go test -tags exhaustive -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 
 .PHONY: stories
 stories: SEED ?= 101
@@ -287,13 +287,13 @@ chaos-backup: DURATION ?= 10m
 chaos-backup: tools ## machines that back up, prune, delete and forge in random order, wrong clocks, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
 	go test -count=1 -timeout 0 -v -run TestWorlds ./backup/maintenance -args -worlds=$(ROUNDS) -worlds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestUnreliableUpstream|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
-	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./internal/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
+	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./test/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000
 chaos-s3: tools ## the S3 endpoint under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
-	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./internal/e2e -args -seed=$(SEED) -ops=$(OPS)
+	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./test/e2e -args -seed=$(SEED) -ops=$(OPS)
 
 .PHONY: chaos-hsm
 chaos-hsm: KILLS ?= 500

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/exhaustive"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/exhaustive"
 	"coffer/upstream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testsqlite"
+	"coffer/test/testsqlite"
 )
 
 var benchScale = flag.Float64("phone.scale", 1, "multiplies the sizes in the benchmarks of phones")

@@ -17,9 +17,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/appbackup"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 // appBucket is the bucket "chat" on a real MinIO. Each user has a prefix.

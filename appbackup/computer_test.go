@@ -6,8 +6,8 @@ import (
 	"maps"
 	"testing"
 
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 // The user has only her key, the access key of her bucket, and a computer.

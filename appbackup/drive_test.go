@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 )
 
 func TestDriveIsBucket(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/store"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // ticketWatcher is an account that calls asked when the vault needs a ticket.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/ppss"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

@@ -14,9 +14,9 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/store"
-	"coffer/internal/testbucket"
-	"coffer/internal/testfiles"
 	"coffer/seal"
+	"coffer/test/testbucket"
+	"coffer/test/testfiles"
 )
 
 // small makes many chunks, segments and packs from a few megabytes.

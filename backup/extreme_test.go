@@ -15,7 +15,7 @@ import (
 
 	"coffer/backup/scan"
 	"coffer/backup/tree"
-	"coffer/internal/exhaustive"
+	"coffer/test/exhaustive"
 )
 
 // madeUp is a file or directory of a source that reports values which few real file systems allow.

@@ -20,8 +20,8 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/internal/exhaustive"
-	"coffer/internal/testbucket"
+	"coffer/test/exhaustive"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"coffer/internal/testbucket"
 	"coffer/seal"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

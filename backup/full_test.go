@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )

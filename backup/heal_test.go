@@ -18,9 +18,9 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/transfer"
-	"coffer/internal/testbucket"
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testbucket"
+	"coffer/test/testuser"
 	"coffer/upstream"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"coffer/backup/restic"
 	"coffer/backup/transfer"
-	"coffer/internal/testminio"
+	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )

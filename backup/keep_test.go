@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 
 	"golang.org/x/sys/unix"
 )

@@ -11,8 +11,8 @@ import (
 
 	"coffer/backup/maintenance"
 	"coffer/backup/store"
-	"coffer/internal/testbucket"
-	"coffer/internal/testfiles"
+	"coffer/test/testbucket"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 

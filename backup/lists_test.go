@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"coffer/backup/tree"
-	"coffer/internal/testbucket"
 	"coffer/seal"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

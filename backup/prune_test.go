@@ -17,7 +17,7 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/internal/testbucket"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

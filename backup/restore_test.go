@@ -16,7 +16,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/restore"
 	"coffer/backup/tree"
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 )
 
 // describe returns the files below dir, without those that restores have replaced.

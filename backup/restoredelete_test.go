@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 
 	"golang.org/x/sys/unix"
 )

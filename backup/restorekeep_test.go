@@ -15,7 +15,7 @@ import (
 
 	"coffer/backup/restore"
 	"coffer/backup/store"
-	"coffer/internal/testbucket"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

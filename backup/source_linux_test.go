@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // mount runs a program that mounts a file system on dir. The test must run in its own namespace.

@@ -21,8 +21,8 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testuser"
 	storage "coffer/upstream/folder"
 )
 

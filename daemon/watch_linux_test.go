@@ -12,7 +12,7 @@ import (
 
 	"coffer/backup/ignore"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // watching is a folder with a running watcher, and a job that records changes.

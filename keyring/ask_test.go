@@ -11,9 +11,9 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
-	"coffer/internal/testvault"
 	"coffer/ppss"
 	"coffer/seal"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

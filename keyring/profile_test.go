@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"coffer/seal"
+	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/faulty"
 	"coffer/upstream/folder"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/internal/testvault"
+	"coffer/test/testvault"
 	"coffer/vault/protocol"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/open"
 )

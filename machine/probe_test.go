@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/staging"
 )

@@ -3,7 +3,7 @@ package machine
 import (
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // A user's script is not deleted just because it has the name of a restore program. coffer's older programs are.

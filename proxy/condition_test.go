@@ -3,8 +3,8 @@ package proxy
 import (
 	"testing"
 
+	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/faulty"
 )
 
 // TestIfRange: a client that continues the download of a replaced object gets the whole new object.

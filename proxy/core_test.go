@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testminio"
+	"coffer/test/testminio"
 	"coffer/upstream/s3"
 )
 

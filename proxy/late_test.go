@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/upstream/faulty"
+	"coffer/test/faulty"
 )
 
 // TestLateAnswers: during a long copy or completion, the client receives white space before the XML.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/exhaustive"
+	"coffer/test/exhaustive"
 )
 
 // TestPages: for all prefixes, delimiters, starts and page sizes, the pages together contain each name once, in order.

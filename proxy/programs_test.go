@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testminio"
+	"coffer/test/testminio"
 	"coffer/upstream/s3"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"coffer/internal/exhaustive"
+	"coffer/test/exhaustive"
 	"coffer/upstream"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"coffer/hsm"
-	"coffer/internal/testvault"
 	"coffer/ppss"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"

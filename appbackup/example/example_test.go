@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"coffer/appbackup"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 func TestMain(m *testing.M) { testuser.Main(m, "example", main) }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"coffer/appbackup/mobile"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
 	"coffer/upstream/s3"
 )
 

@@ -18,8 +18,8 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

@@ -9,8 +9,8 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/loss"
-	"coffer/internal/testfiles"
 	"coffer/seal"
+	"coffer/test/testfiles"
 	"coffer/upstream/folder"
 )
 

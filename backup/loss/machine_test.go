@@ -17,8 +17,8 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
-	"coffer/internal/testbucket"
 	"coffer/seal"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // mount mounts an empty file system. The test must run in its own namespace.

@@ -9,7 +9,7 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/internal/testbucket"
+	"coffer/test/testbucket"
 )
 
 // Each rule of FORMAT.md has a schedule that loses saved data without the rule, and loses nothing with it.

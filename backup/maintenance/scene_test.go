@@ -21,9 +21,9 @@ import (
 	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/internal/metric"
-	"coffer/internal/testbucket"
-	"coffer/internal/testfiles"
 	"coffer/seal"
+	"coffer/test/testbucket"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 

@@ -18,9 +18,9 @@ import (
 	"coffer/backup/pack"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/internal/exhaustive"
-	"coffer/internal/testbucket"
 	"coffer/seal"
+	"coffer/test/exhaustive"
+	"coffer/test/testbucket"
 	"coffer/upstream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"coffer/backup/tree"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // Extended attributes are also restored and removed for files and directories that are read-only. Root may always

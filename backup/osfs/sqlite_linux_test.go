@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testsqlite"
+	"coffer/test/testsqlite"
 )
 
 // held returns an app that has a new database open, while HoldLog holds its log.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"coffer/backup/chunk"
-	"coffer/internal/testvector"
+	"coffer/test/testvector"
 )
 
 func id(b byte) chunk.ID { return chunk.ID(bytes.Repeat([]byte{b}, 32)) }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testsqlite"
+	"coffer/test/testsqlite"
 )
 
 func discarding(o *Options) { o.Discard = true }

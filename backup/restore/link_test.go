@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 func TestLinkWithoutSupport(t *testing.T) {

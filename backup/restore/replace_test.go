@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // disks returns a folder that can exchange names. For root, it also returns two that cannot: one with hard links,

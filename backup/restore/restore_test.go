@@ -21,9 +21,9 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/store"
 	"coffer/backup/tree"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )

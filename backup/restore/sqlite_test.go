@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"coffer/backup/store"
-	"coffer/internal/testsqlite"
-	"coffer/internal/testuser"
+	"coffer/test/testsqlite"
+	"coffer/test/testuser"
 )
 
 const inLog = "pragma journal_mode=wal; pragma wal_autocheckpoint=0;"

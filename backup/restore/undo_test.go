@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 var state = testfiles.Describe

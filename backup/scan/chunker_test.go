@@ -11,7 +11,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
-	"coffer/internal/testsqlite"
+	"coffer/test/testsqlite"
 )
 
 // entry returns the entry of a file in the top directory of a result.

@@ -23,9 +23,9 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/store"
 	"coffer/backup/tree"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )

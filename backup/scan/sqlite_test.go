@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/osfs"
-	"coffer/internal/testsqlite"
+	"coffer/test/testsqlite"
 )
 
 // busyDir calls write whenever a large part of the file "db" was read.

@@ -8,7 +8,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 )
 
 var must = testfiles.Must

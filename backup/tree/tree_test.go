@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"coffer/backup/chunk"
-	"coffer/internal/testvector"
+	"coffer/test/testvector"
 )
 
 // example returns one entry of each type, with all fields.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/bench"
-	"coffer/internal/testuser"
+	"coffer/test/bench"
+	"coffer/test/testuser"
 )
 
 // history lists, searches and restores from 1,000 backups of 200,000 files. To save time, restic makes only 16 backups,

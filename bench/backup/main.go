@@ -18,10 +18,10 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/bench"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
+	"coffer/test/bench"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 var (

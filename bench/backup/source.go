@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // makeSource returns a machine whose home folder contains the files of a workload:

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"coffer/bench"
 	"coffer/daemon"
-	"coffer/internal/testsqlite"
-	"coffer/internal/testuser"
 	"coffer/service"
+	"coffer/test/bench"
+	"coffer/test/testsqlite"
+	"coffer/test/testuser"
 )
 
 var (

@@ -15,9 +15,9 @@ import (
 	"coffer/backup/scan"
 	"coffer/backup/store"
 	"coffer/backup/tree"
-	"coffer/internal/testuser"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/test/testuser"
 	"coffer/upstream/layout"
 )
 

@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"coffer/bench"
 	"coffer/daemon"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/service"
+	"coffer/test/bench"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 var (

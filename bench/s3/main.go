@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"coffer/bench"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
+	"coffer/test/bench"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 var (

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"coffer/bench"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/ppss"
+	"coffer/test/bench"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

@@ -22,10 +22,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/bench"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/ppss"
+	"coffer/test/bench"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"

@@ -8,7 +8,7 @@ import (
 
 	"coffer/hsm"
 	"coffer/internal/durable"
-	"coffer/internal/testvault"
+	"coffer/test/testvault"
 	"coffer/vault/node"
 )
 

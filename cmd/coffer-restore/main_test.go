@@ -14,10 +14,10 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/snapshot"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 	"coffer/vault/client"

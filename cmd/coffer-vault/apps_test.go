@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"coffer/hsm/keystore"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/ppss"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

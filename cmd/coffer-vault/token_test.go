@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"coffer/hsm/keystore"
-	"coffer/internal/testtoken"
-	"coffer/internal/testuser"
 	"coffer/ppss"
+	"coffer/test/testtoken"
+	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"

@@ -17,8 +17,8 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/report"
-	"coffer/internal/testuser"
 	"coffer/machine"
+	"coffer/test/testuser"
 )
 
 // Gaps and errors of several parts are each printed once. Damage decides the exit status.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // Find names the files that have disappeared from a folder, and the command that it prints brings them back.

@@ -17,11 +17,11 @@ import (
 	"unicode/utf16"
 
 	"coffer/backup"
-	"coffer/internal/testsqlite"
-	"coffer/internal/testssh"
-	"coffer/internal/testuser"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/test/testsqlite"
+	"coffer/test/testssh"
+	"coffer/test/testuser"
 )
 
 // TestDiskAndPaperKey sets a machine up with a USB disk. Then a new machine recovers with the same disk and the paper

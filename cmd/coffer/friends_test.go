@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/vault/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"coffer/internal/ask"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // portable has an installation with restore programs, and an exFAT disk.

@@ -17,7 +17,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // killAtWrite runs cmd, and kills it when it is about to rename, link or delete a file for the nth time. It reports

@@ -15,10 +15,10 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/internal/config"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
 )
 
 // recovers checks that a new machine restores the file "letter", and returns this machine.

@@ -12,7 +12,7 @@ import (
 	"coffer/backup/scan"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 const lostPhotos = 12

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/internal/testrclone"
+	"coffer/test/testrclone"
 )
 
 // Setup ends with each version of rclone, and one small change costs few requests.

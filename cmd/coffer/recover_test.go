@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/vault"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // hide makes a folder unreachable until show is called.

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"coffer/internal/disk"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 )
 

@@ -11,13 +11,13 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // withSystemd lets the person's commands find a systemd whose systemctl runs a shell script.

@@ -12,12 +12,12 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/machine/sheet"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // printedPage contains the pieces of text on a page of the recovery sheet, in their order.

@@ -29,8 +29,8 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/env"
-	"coffer/internal/testvault"
 	"coffer/ppss"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 func TestMain(m *testing.M) { testuser.Main(m, "coffer", mainOrFlow) }

@@ -13,13 +13,13 @@ import (
 
 	"coffer/internal/disk"
 	"coffer/internal/env"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/ppss"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 )
 

@@ -15,11 +15,11 @@ import (
 	"syscall"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/keyring"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // newVisitor returns a person whose temporary files are in the home folder, so that a test sees them.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // On Linux, the browser gets a link as its argument. All users can see that link, so it works only for its own user.

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testfirefox"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testfirefox"
+	"coffer/test/testuser"
 )
 
 func TestAttacksInFirefox(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // otherUser is the ID of another user of the machine. Tests that play him must run as root.

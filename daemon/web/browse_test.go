@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 func TestDeletedFolderSaysSo(t *testing.T) {

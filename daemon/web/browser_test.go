@@ -11,7 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"coffer/internal/testaxe"
+	"coffer/test/testaxe"
 )
 
 // views are all views that a user can open, with a name for the picture.

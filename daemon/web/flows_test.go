@@ -15,7 +15,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 )
 
 // ordinaryUser is the ID of a user who may run flows.

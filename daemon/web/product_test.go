@@ -16,10 +16,10 @@ import (
 	"testing"
 
 	"coffer/daemon/notify"
-	"coffer/internal/testfiles"
-	"coffer/internal/testminio"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
+	"coffer/test/testfiles"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // These tests run the real program with its real flows, as an ordinary user.

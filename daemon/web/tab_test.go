@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"

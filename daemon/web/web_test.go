@@ -22,7 +22,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // readable are addresses that a signed-in user can read.

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // startSetup gives the port to a process that runs a flow. The flow has asked its first question.

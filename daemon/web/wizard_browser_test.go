@@ -18,11 +18,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
-	"coffer/internal/testaxe"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/testaxe"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // fullBrowser is a [browser] with a keyboard.

@@ -23,7 +23,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 )
 
 // The secrets of the flows in the tests.

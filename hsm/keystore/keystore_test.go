@@ -11,8 +11,8 @@ import (
 
 	"coffer/hsm"
 	"coffer/hsm/keystore"
-	"coffer/internal/testtoken"
 	"coffer/ppss"
+	"coffer/test/testtoken"
 )
 
 // server is the folder of a server, with its token.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // TestPrivate: coffer's own folders are left out under each of their names. Otherwise, each backup

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // Containers reach a local listener, even if their bridge appears later. Neighbours do not, by any address.

@@ -11,7 +11,7 @@ import (
 
 	"coffer/backup/ignore"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // A user or a container plants the files of a server, and starts a process with the name of one.

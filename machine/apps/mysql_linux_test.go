@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/testuser"
 )
 
 // TestMySQL loads a dump into the server that it came from. The server has GTIDs. "make test-mysql" runs this test.

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"coffer/internal/config"
-	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/test/testuser"
 	"coffer/upstream"
 )
 

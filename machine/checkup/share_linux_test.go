@@ -10,13 +10,13 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/errhint"
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 // machineWithNAS returns a machine that backs up dir/home to the targets "disk" and "nas", which are in dir.

@@ -6,8 +6,8 @@ import (
 
 	"coffer/backup"
 	"coffer/internal/config"
-	"coffer/internal/testuser"
 	"coffer/seal"
+	"coffer/test/testuser"
 )
 
 // Backups leave out the folder of a database server only while its dumps work.

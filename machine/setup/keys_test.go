@@ -19,11 +19,11 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
-	"coffer/internal/exhaustive"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/seal"
+	"coffer/test/exhaustive"
 	"coffer/upstream"
 )
 

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
-	"coffer/internal/testvault"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/ppss"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"coffer/proxy/index"
+	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/faulty"
 )
 
 func (s *testStore) must(err error) {

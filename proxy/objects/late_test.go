@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"coffer/proxy/index"
+	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/faulty"
 	"coffer/upstream/staging"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"coffer/proxy/index"
 	"coffer/seal"
+	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/faulty"
 	"coffer/upstream/folder"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/folder"
 )
 

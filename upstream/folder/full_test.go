@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/internal/testuser"
+	"coffer/test/buckettest"
+	"coffer/test/testuser"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/folder"
 )
 

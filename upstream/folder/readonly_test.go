@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/internal/testuser"
+	"coffer/test/buckettest"
+	"coffer/test/testuser"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/folder"
 )
 

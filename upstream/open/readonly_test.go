@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"coffer/internal/config"
-	"coffer/internal/testfiles"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )

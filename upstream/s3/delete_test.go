@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/s3"
 )
 

@@ -26,9 +26,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/internal/telemetry"
-	"coffer/internal/testminio"
+	"coffer/test/buckettest"
+	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/limit"
 	"coffer/upstream/s3"
 )

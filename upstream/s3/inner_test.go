@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"testing"
 
-	"coffer/internal/testminio"
+	"coffer/test/buckettest"
+	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 )
 
 // Large objects are copied in parts. The test uses a smaller limit than 5 GiB.

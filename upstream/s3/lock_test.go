@@ -10,9 +10,9 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"coffer/internal/testminio"
+	"coffer/test/buckettest"
+	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/s3"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/internal/testminio"
+	"coffer/test/buckettest"
+	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/s3"
 )
 

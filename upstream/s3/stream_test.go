@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/testminio"
+	"coffer/test/buckettest"
+	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/s3"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	pkgsftp "github.com/pkg/sftp"
 
+	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/sftp"
 )
 

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/internal/testrclone"
-	"coffer/internal/testssh"
-	"coffer/internal/testuser"
+	"coffer/test/buckettest"
+	"coffer/test/testrclone"
+	"coffer/test/testssh"
+	"coffer/test/testuser"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/sftp"
 )
 

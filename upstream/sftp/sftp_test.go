@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"coffer/internal/errhint"
-	"coffer/internal/testssh"
+	"coffer/test/buckettest"
+	"coffer/test/testssh"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/folder"
 	"coffer/upstream/retry"
 	"coffer/upstream/sftp"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/limit"
 	"coffer/upstream/sftp"
 )

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/internal/testfiles"
+	"coffer/test/buckettest"
+	"coffer/test/testfiles"
 	"coffer/upstream"
-	"coffer/upstream/buckettest"
 	"coffer/upstream/folder"
 )
 

@@ -20,9 +20,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testvault"
 	"coffer/ppss"
+	"coffer/test/testfiles"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/node"
 	"coffer/vault/protocol"

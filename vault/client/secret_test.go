@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testvault"
 	"coffer/ppss"
+	"coffer/test/testfiles"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/ledger"

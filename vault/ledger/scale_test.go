@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/bench"
-	"coffer/internal/exhaustive"
-	"coffer/internal/testuser"
+	"coffer/test/bench"
+	"coffer/test/exhaustive"
+	"coffer/test/testuser"
 	"coffer/vault/protocol"
 )
 

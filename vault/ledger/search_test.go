@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/internal/exhaustive"
+	"coffer/test/exhaustive"
 	"coffer/vault/protocol"
 )
 

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testuser"
-	"coffer/internal/testvault"
 	"coffer/ppss"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"

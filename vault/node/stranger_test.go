@@ -13,8 +13,8 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/internal/testfiles"
-	"coffer/internal/testvault"
+	"coffer/test/testfiles"
+	"coffer/test/testvault"
 	"coffer/vault/friends"
 	"coffer/vault/protocol"
 )

@@ -1,0 +1,107 @@
+//go:build exhaustive
+
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"coffer/test/testuser"
+	"coffer/vault/protocol"
+)
+
+// guessApart sends each server three guesses that the others do not get. It waits long enough for a server to count
+// them without the log. It returns how many guesses the servers have refused with [protocol.Slow].
+func (th *thief) guessApart(ctx context.Context) int {
+	var all sync.WaitGroup
+	var slow atomic.Int32
+	for i, g := range th.guesses[:3*len(th.servers)] {
+		s := th.servers[i%len(th.servers)]
+		all.Go(func() {
+			err := s.Call(ctx, protocol.PathGuess, g, new(protocol.Evaluation))
+			if err == nil {
+				th.note(s, g)
+			}
+			if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.Slow {
+				slow.Add(1)
+			}
+		})
+	}
+	all.Wait()
+	return int(slow.Load())
+}
+
+// separate drops all packets between the servers, but not those of clients. If apart is false, it connects them again.
+func (v *vault) separate(apart bool) {
+	for i, s := range v.servers {
+		for _, other := range v.servers[:i] {
+			s.Split(other, apart)
+		}
+	}
+}
+
+// TestApart keeps the servers apart, and lets a thief give each of them other guesses. Each server counts one guess
+// alone, also if it restarts. Afterwards, the thief has no more than ten.
+func TestApart(t *testing.T) {
+	v := newVault(t, "Anna", "Ben", "Carla")
+	th := v.steal()
+	v.separate(true)
+	for _, when := range []string{"at first", "after a restart"} {
+		testuser.Retry(t, "each server refuses two of its three guesses "+when, func() error {
+			slow := th.guessApart(t.Context())
+			if len(th.answered) > len(v.servers) {
+				t.Fatalf("%s, the servers have answered %d guesses without the log", when, len(th.answered))
+			}
+			if slow != 2*len(v.servers) || len(th.answered) != len(v.servers) {
+				return fmt.Errorf("they refuse %d, and answer %d", slow, len(th.answered))
+			}
+			return nil
+		})
+		for _, s := range v.servers {
+			s.Kill()
+			s.Start()
+		}
+	}
+
+	v.separate(false)
+	th.useUp("the time after the separation")
+	th.report("servers that are apart, and restart", 0, protocol.Budget)
+	v.renews("the time after the separation")
+	v.recovers("the separation")
+}
+
+// TestFloods floods all three servers. Meanwhile, the owner gets the key, and a thief gets no more than ten guesses.
+func TestFloods(t *testing.T) {
+	for name, attacks := range map[string][]attack{"a stranger": strangerAttacks, "an invited person": invitedAttacks} {
+		t.Run(name, func(t *testing.T) {
+			v := newVault(t, "Anna", "Ben", "Carla")
+			what := "a flood by " + name
+			attacker := v.flood(v.planAttack(), attacks...)
+			v.recoversDuring(what, attacker)
+
+			th := v.steal()
+			th.guessApart(t.Context())
+			th.useUp(what)
+			attacker.Kill()
+			th.useUp("the calm after " + what)
+			th.report(what, 0, protocol.Budget)
+
+			v.renews("the calm after " + what)
+			v.recovers(what)
+			t.Logf("%s: the servers have used at most %.0f MiB", what, v.peakMemory())
+		})
+	}
+
+	// Each guess now waits ten seconds for the log.
+	t.Run("guesses without a log", func(t *testing.T) {
+		v := newVault(t, "Anna", "Ben", "Carla")
+		p := v.planAttack()
+		v.separate(true)
+		attacker := v.flood(p, invitedAttacks...)
+		v.recoversDuring("a flood by an invited person while the servers are apart", attacker)
+	})
+}

@@ -1,0 +1,123 @@
+package e2e
+
+import (
+	"errors"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"coffer/daemon/upkeep"
+	computer "coffer/machine"
+	"coffer/test/exhaustive"
+	"coffer/test/testuser"
+)
+
+// newServerMachine returns a machine that is set up, and whose home folder other users can enter.
+func newServerMachine(t *testing.T) *machine {
+	m := newMachine(t)
+	bin, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
+	m.Env = append(m.Env, "PATH="+strings.Join(append(bin, filepath.Dir(testuser.Program(t, "coffer")), "/usr/bin", "/usr/sbin"), ":"))
+	m.Sh("chmod 755 . ..")
+	m.SetUp(m.Path("target"))
+	m.Sh("chmod 755 src")
+	return m
+}
+
+// outputs runs a script whose output must contain texts.
+func (m *machine) outputs(script string, want ...string) string {
+	m.T.Helper()
+	got := m.Sh("{ " + script + "; } 2>&1")
+	for _, w := range want {
+		if !strings.Contains(got, w) {
+			m.T.Fatalf("%s prints\n%s\nwant %q", script, got, w)
+		}
+	}
+	return got
+}
+
+// waitFor repeats a script until it succeeds.
+func (m *machine) waitFor(script string) { m.Shows(0, "", "bash", "-c", script) }
+
+// rehearse runs the weekly rehearsal in this process, because the service waits some minutes before its first task.
+func (m *machine) rehearse() (string, error) {
+	for _, v := range append(m.Env, "INVOCATION_ID=") {
+		name, value, _ := strings.Cut(v, "=")
+		m.T.Setenv(name, value)
+	}
+	c, err := computer.Open(m.Path("coffer.toml"), computer.Options{})
+	must(m.T, err)
+	result, err := upkeep.Tasks(c)[2].Run(m.T.Context(), c.Targets()[0].Name, upkeep.Part{})
+	return result.Text, err
+}
+
+// loadLine returns the command that a restore prints for a dump.
+func loadLine(restore string) string {
+	return regexp.MustCompile(`coffer restore \S+(db|postgres)\.sql .*`).FindString(restore)
+}
+
+const (
+	postgresShop = `create role shop login; create database shop owner shop;
+\c shop
+create extension earthdistance cascade; create table a as select g, md5(g::text) from generate_series(1, 20000) g;
+create table places as select 1.0::float8 x; create index on places using gist (ll_to_earth(x, x));`
+	mariadbShop = "create user shop identified by 'secret'; create database shop; use shop; create table a as select seq, md5(seq) from seq_1_to_20000;"
+)
+
+// TestDatabaseServers follows a server from "coffer add" to the restore into a new server.
+func TestDatabaseServers(t *testing.T) {
+	servers := []struct{ name, user, create, serve, sql, shop, tables string }{{
+		"PostgreSQL", "postgres", "initdb -D src/db --no-sync", "postgres -D src/db -k $HOME/sockets -p 5599 -c listen_addresses= -c fsync=off -c shared_preload_libraries=pg_stat_statements",
+		"runuser -u postgres -- psql -h $HOME/sockets -p 5599 -v ON_ERROR_STOP=1 -At -d",
+		postgresShop + "\nselect current_setting('unix_socket_directories') d \\gset\ncreate tablespace t location :'d';", "2 tables",
+	}, {
+		"MariaDB", "mysql", "mariadb-install-db --no-defaults --datadir=$HOME/src/db", "mariadbd --no-defaults --datadir=$HOME/src/db --socket=$HOME/sockets/s --skip-networking",
+		"mariadb -N", mariadbShop, "1 table",
+	}}
+	for _, c := range servers[:exhaustive.Rounds(1, 2)] {
+		t.Run(c.name, func(t *testing.T) {
+			m := newServerMachine(t)
+			as := "setpriv --pdeathsig KILL --reuid " + c.user + " --regid " + c.user + " --clear-groups "
+			serve := func() *testuser.Process {
+				m.Sh("rm -rf src/db sockets; install -d -m 700 -o " + c.user + " src/db sockets; " + as + c.create)
+				d := m.Start("bash", "-c", "exec "+as+c.serve)
+				m.waitFor("echo 'select 1' | " + c.sql + " " + c.user)
+				return d
+			}
+			m.Sh(`echo photo >src/photo; printf '[client]\nsocket=%s\n' $HOME/sockets/s >.my.cnf`)
+			server := serve()
+			m.Sh(c.sql + " " + c.user + " <<'END'\n" + c.shop + "\nEND")
+
+			m.outputs("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add "+m.Path("src/db"))
+			m.outputs("coffer add src/db", "so coffer saves a dump.\n  Tried it: ")
+			if got := m.outputs("coffer status || coffer add src || :", "backed up already"); strings.Contains(got, "its files") {
+				t.Errorf("with a dump: %s", got)
+			}
+			m.outputs("coffer backup src >/dev/null; coffer restore src --to first; ls first/src", "db\n") // there is no dump yet
+			m.outputs("coffer backup src/db.sql; coffer backup src", "Newly left out: ~/src/db", ": 1 file, 6 B.")
+			if got, err := m.rehearse(); err != nil || !strings.Contains(got, "\nAn empty "+c.name+" server loaded "+c.tables+" from ~/src/db.sql") {
+				t.Errorf("rehearsal: %s, %v", got, err)
+			}
+
+			// Programs in the place of the real ones print parts of a real dump.
+			m.Sh("coffer restore src/db.sql --to - >good; mkdir -m 755 bad")
+			bad := func(filter string) string {
+				return "echo '" + filter + " '$HOME/good >bad/pg_dumpall; chmod 755 bad/*; cp bad/pg_dumpall bad/mariadb-dump; PATH=$HOME/bad:$PATH coffer backup src/db.sql"
+			}
+			m.outputs(bad("head -c 0")+" || :", "it printed nothing")
+			m.outputs(bad("head -c 500000")+" || :", "its dump is cut off")
+
+			load := loadLine(m.outputs("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of "))
+			server.Stop()
+			serve()
+			m.Sh("coffer backup src/db.sql") // a dump of the empty server
+			m.Sh(load)
+			m.outputs("echo 'select count(*) from a' | "+c.sql+" shop", "20000")
+
+			m.Sh(bad(`sed "s/^CREATE TABLE/CREATE FABLE/"`))
+			if _, err := m.rehearse(); !errors.As(err, new(upkeep.Damage)) {
+				t.Errorf("rehearsal of a bad dump: %v", err)
+			}
+		})
+	}
+}

@@ -1,0 +1,256 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+
+	"coffer/internal/config"
+	"coffer/test/testssh"
+	"coffer/test/testuser"
+)
+
+// wantObject fails the test unless an object has this content.
+func wantObject(t *testing.T, c *minio.Client, bucket, key, want string) {
+	t.Helper()
+	if got, err := getObject(t, c, bucket, key); err != nil || got != want {
+		t.Errorf("%s/%s has %d bytes (%.20q), want %d (%.20q): %v", bucket, key, len(got), got, len(want), want, err)
+	}
+}
+
+// The endpoint works on an SSH server and on a cloud drive. A new machine finds each answered write there.
+func TestEndpointOnRemoteTargets(t *testing.T) {
+	t.Parallel()
+	t.Run("sftp", func(t *testing.T) {
+		server, dir := testssh.Start(t), t.TempDir()
+		testRemoteEndpoint(t, "sftp://"+server.Address+dir, dir, "PATH="+server.Path)
+	})
+	t.Run("rclone", func(t *testing.T) {
+		dir := t.TempDir()
+		testRemoteEndpoint(t, "rclone:disk:"+dir, dir, "RCLONE_CONFIG_DISK_TYPE=local")
+	})
+}
+
+func testRemoteEndpoint(t *testing.T, target, dir, env string) {
+	m, ctx := newMachine(t, env), t.Context()
+	m.setUpS3(target)
+	service, c := m.serveS3("films")
+
+	film := random(11 << 20)
+	inParts := minio.PutObjectOptions{PartSize: 5 << 20}
+	_, err := c.PutObject(ctx, "films", "2026/holiday", strings.NewReader(film), int64(len(film)), inParts)
+	must(t, err)
+	for _, key := range []string{"2026/notes", "2025/old"} {
+		must(t, errors.Join(putObject(t, c, "films", key, "first"), putObject(t, c, "films", key, "second")))
+	}
+	source := minio.CopySrcOptions{Bucket: "films", Object: "2026/notes"}
+	_, err = c.CopyObject(ctx, minio.CopyDestOptions{Bucket: "films", Object: "copy"}, source)
+	must(t, errors.Join(err, c.RemoveObject(ctx, "films", "2025/old", minio.RemoveObjectOptions{})))
+
+	service.Kill()
+	m.Sh("rm -r .local/state/coffer/s3 .local/state/coffer/targets/*/staging")
+	_, c = m.serveS3("films")
+	wantObject(t, c, "films", "2026/holiday", film)
+	wantObject(t, c, "films", "2026/notes", "second")
+	wantObject(t, c, "films", "copy", "second")
+	if got := listObjects(t, c, "films"); len(got) != 3 {
+		t.Errorf("the bucket contains %v", got)
+	}
+	notUpstream(t, dir, "holiday", film[:32], film[10<<20:][:32])
+}
+
+// "s3 on" prints no tick unless a test object has arrived, and the service can use the new settings.
+func TestEndpointOnEarnsItsTick(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.SetUp(m.Path("disk"))
+	refuses := func(want string) {
+		t.Helper()
+		out, said, status := m.Run("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+		if status == 0 || strings.Contains(out+said, "✓") || !strings.Contains(said, want) {
+			t.Errorf("s3 on exits with %d, and prints\n%s%s\nwant %q", status, out, said, want)
+		}
+	}
+
+	before := m.Read("coffer.toml")
+	m.Sh("mv disk away")
+	refuses("is not there")
+	m.Sh("mv away disk; touch disk/coffer-test")
+	refuses("Storing a test object")
+	if m.Read("coffer.toml") != before {
+		t.Error("the settings have changed")
+	}
+
+	m.Sh("rm disk/coffer-test")
+	out, said, status := m.Run("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	pending := strings.HasPrefix(out, "○") && strings.Contains(out, "Start the service")
+	if status != 0 || !pending || strings.Contains(out+said, "✓") {
+		t.Errorf("without the service, s3 on exits with %d, and prints\n%s%s", status, out, said)
+	}
+	m.says(0, []string{`"pending": true`}, "s3", "on", "--json")
+
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) {
+		u.S3.TLSCert = "missing.crt"
+		u.S3.TLSKey = "missing.key"
+	}))
+	m.Start("cofferd")
+	m.answers()
+	refuses("missing.key")
+}
+
+// While the requests of programs fail, the status has no tick, and says why.
+func TestStatusShowsEndpoint(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.setUpS3(m.Path("disk"))
+	m.Shows(1, "The S3 endpoint does not run.", "coffer", "status")
+	_, c := m.serveS3("photos")
+	must(t, putObject(t, c, "photos", "cat", "cat"))
+	m.Shows(0, "The S3 endpoint at http://… works, last write", "coffer", "status")
+
+	// The service keeps the folder open for a moment.
+	m.Sh("mv disk away")
+	testuser.Eventually(t, "the endpoint loses its folder", func() bool {
+		m.Sh("sleep 1.1")
+		return putObject(t, c, "photos", "dog", "dog") != nil
+	})
+
+	// The index answers this request, so it proves nothing.
+	listObjects(t, c, "photos")
+	out, _, status := m.Run("coffer", "status")
+	if status != 1 || !strings.HasPrefix(out, `! The S3 endpoint does not work: the disk or folder of "disk"`) {
+		t.Errorf("status exits with %d, and prints\n%s", status, out)
+	}
+
+	m.Sh("mv away disk")
+	wantObject(t, c, "photos", "cat", "cat")
+	m.Shows(0, "works, last write", "coffer", "status")
+}
+
+// One command gives a program a bucket, a key for only this bucket, and backups at another target.
+func TestAddBucket(t *testing.T) {
+	t.Parallel()
+	m, ctx := newMachine(t), t.Context()
+	m.SetUp(m.Path("disk"))
+	m.Append("coffer.toml", "\n[s3]\nlisten = '"+testuser.FreeAddress(t)+"'\n")
+	m.Sh("mkdir second; coffer target add second")
+	m.Shows(2, "is not a name for a bucket", "coffer", "s3", "add", "Photos")
+	m.Shows(1, "the service is not running", "coffer", "s3", "add", "photos")
+
+	m.Start("cofferd")
+	m.answers()
+	m.Shows(0, `It is backed up to "disk" and "second"`, "coffer", "s3", "add", "photos")
+	c := s3Client(t, m.Must("coffer", "s3", "add", "photos", "--json"))
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	m.Must("coffer", "s3", "add", "films")
+	if err := putObject(t, c, "films", "cat", "x"); minio.ToErrorResponse(err).Code != "AccessDenied" {
+		t.Errorf("the key of one bucket writes to another one: %v", err)
+	}
+
+	m.Must("coffer", "backup", "/s3/photos")
+	must(t, c.RemoveObject(ctx, "photos", "cat", minio.RemoveObjectOptions{}))
+	m.Must("coffer", "restore", "/s3/photos", "--target", "second")
+	wantObject(t, c, "photos", "cat", "a cat")
+
+	m.Shows(2, `would delete the access keys "photos" and "films"`, "coffer", "s3", "off")
+	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "n").Ends(1)
+	wantObject(t, c, "photos", "cat", "a cat")
+	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "y").Ends(0)
+	m.Must("coffer", "backup")
+	m.Shows(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
+	m.says(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
+}
+
+// The last backup is from before "s3 on". A new machine recovers from another target, and still finds the objects.
+func TestEndpointAfterOldSettings(t *testing.T) {
+	t.Parallel()
+	old := newMachine(t)
+	old.SetUp(old.Path("disk"))
+	old.Sh("mkdir second; coffer target add second; coffer backup")
+	m := newMachine(t)
+	m.Must("coffer", "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
+
+	old.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	service, c := old.serveS3("photos")
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	service.Kill()
+
+	m.Start("cofferd")
+	m.answers()
+	m.says(0, []string{`only at "disk"`}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	wantObject(t, m.s3Client(), "photos", "cat", "a cat")
+}
+
+// The container starts only with a key and a target that survive it, and never begins again next to backups.
+func TestContainerRefuses(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.SetUp(m.Path("laptop"))
+	m.Sh("coffer backup; mkdir -p volume/data disk; coffer container key | tee volume/key >new.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"),
+		"COFFER_TARGETS="+m.Path("disk"), "COFFER_BUCKET=photos", "COFFER_SECRET_KEY=0123456789",
+		"COFFER_PAPER_KEY_FILE="+m.Path("new.key"))
+
+	laptop := "COFFER_TARGETS=" + m.Path("disk") + " " + m.Path("laptop")
+	for _, tt := range []struct {
+		env  []string
+		want string
+	}{
+		{[]string{"COFFER_PAPER_KEY_FILE="}, "only inside this container"},
+		{[]string{"COFFER_PAPER_KEY_FILE=" + m.Path("volume/key")}, "only inside this container"},
+		{[]string{"COFFER_PAPER_KEY_FILE=", "COFFER_PAPER_KEY=password"}, "COFFER_PAPER_KEY: "},
+		{[]string{"COFFER_SECRET_KEY=short"}, "at least 8 characters"},
+		{[]string{"COFFER_TARGETS="}, "needs COFFER_TARGETS"},
+		{[]string{"COFFER_TARGETS=" + m.Path("volume/data")}, "would be lost with it"},
+		{[]string{"COFFER_TARGETS=" + m.Path("not-mounted")}, "Mount a folder of the host"},
+		{[]string{laptop}, "this key does not open these backups"},
+		{[]string{laptop, "COFFER_PAPER_KEY_FILE=" + m.Path("key")}, "belong to another machine"},
+	} {
+		p := m.Start("env", append(tt.env, "coffer", "container")...)
+		testuser.Eventually(t, "the container ends", p.Ended)
+		if p.Wait() == 0 || !strings.Contains(p.Log(), tt.want) {
+			t.Errorf("with %q, the container prints\n%s\nwant %q", tt.env, p.Log(), tt.want)
+		}
+		if _, err := os.Stat(m.Path("volume/coffer.toml")); err == nil {
+			t.Fatalf("with %q, the container has been set up", tt.env)
+		}
+	}
+}
+
+// A new container writes nothing to an empty target until the user confirms it, because its disk may not be mounted.
+func TestContainerWithUnmountedDisk(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh("mkdir objects backup volume; coffer container key >paper.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"),
+		"COFFER_TARGETS="+m.Path("objects")+" "+m.Path("backup"), "COFFER_BUCKET=photos",
+		"COFFER_SECRET_KEY=0123456789", "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
+
+	// The container needs a fixed port.
+	start := func() *testuser.Process {
+		return m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && exec coffer container")
+	}
+	container := start()
+	container.Until("the first backups", func() bool {
+		out, _, _ := m.Run("coffer", "status")
+		return strings.Contains(container.Log(), "is ready") && strings.Contains(out, "Everything is backed up")
+	})
+	container.Kill()
+
+	m.Sh("rm -r volume; mv objects unmounted; mkdir volume objects")
+	container = start()
+	testuser.Eventually(t, "the container ends", container.Ended)
+	if container.Wait() != 1 || !strings.Contains(container.Log(), "Mount the disk") {
+		t.Errorf("the container prints\n%s", container.Log())
+	}
+	if written := m.Sh("find objects -mindepth 1; find volume -name coffer.toml"); written != "" {
+		t.Fatalf("the container has written\n%s", written)
+	}
+
+	m.says(1, []string{"Mount the disk"}, "container", "--empty", m.Path("backup"))
+	m.says(0, []string{"is set up again", "coffer restore /s3/"}, "container", "--empty", m.Path("objects"))
+	m.says(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
+}

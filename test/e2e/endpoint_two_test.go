@@ -1,0 +1,52 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+
+	"coffer/internal/config"
+	"coffer/test/testuser"
+)
+
+// Two machines with S3 endpoints have the same target. Only one of the endpoints stores objects there, until the user
+// moves the objects to the other endpoint. Then the other endpoint has all of them.
+func TestTwoEndpoints(t *testing.T) {
+	storages(t, func(t *testing.T, up storage) {
+		anna, ben := newMachine(t, up.env...), newMachine(t, up.env...)
+		anna.setUpS3(up.target)
+		anna.Must("coffer", "backup")
+		ben.Must("coffer", "recover", "--yes", "--no-files", "--target", up.target, "--paper-key", anna.Path("key"))
+		must(t, config.SetS3Listen(ben.Path("coffer.toml"), testuser.FreeAddress(t)))
+		anna.serveS3("photos")
+		ben.Start("cofferd")
+		store := func(m *machine, key string) error { return putObject(t, m.s3Client(), "photos", key, m.Home) }
+		check := func(m, other *machine) {
+			t.Helper()
+			testuser.Eventually(t, "the endpoint stores objects", func() bool { return store(m, "same") == nil })
+			testuser.Eventually(t, "the other machine says why its endpoint does not", func() bool {
+				if store(other, "same") == nil {
+					t.Fatal("both endpoints store objects")
+				}
+				out, _, _ := other.Run("coffer", "status")
+				return strings.Contains(out, "another machine's S3 endpoint uses this target")
+			})
+			for key, want := range map[string]string{"same": m.Home, "first": anna.Home} {
+				if got, err := getObject(t, m.s3Client(), "photos", key); got != want {
+					t.Errorf("%s: %q, %v, want %q", key, got, err, want)
+				}
+			}
+		}
+		must(t, store(anna, "first"))
+		check(anna, ben)
+		if _, said, code := ben.Run("coffer", "s3", "on"); code == 0 || !strings.Contains(said, "coffer s3 on --yes") {
+			t.Errorf("a second endpoint: exit status %d, %s", code, said)
+		}
+		ben.Must("coffer", "s3", "on", "--yes")
+		if out, _, _ := ben.Run("coffer", "status"); strings.Contains(out, "does not work") {
+			t.Errorf("after the tick of s3 on, the status is\n%s", out)
+		}
+		check(ben, anna)
+		anna.Must("coffer", "s3", "on", "--yes")
+		check(anna, ben)
+	})
+}

@@ -1,0 +1,287 @@
+//go:build exhaustive
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"coffer/test/testuser"
+)
+
+// home is a friend's home: a server and a laptop behind a router with NAT, and a USB disk.
+type home struct {
+	t          *testing.T
+	name       string
+	router     *testuser.Machine
+	address    string // of the router on the internet
+	pi, laptop *booted
+	user       *machine // on the laptop
+	disk       string
+	card       string // as it was printed on the first day
+	screen     string // what "coffer friends" has printed last
+}
+
+// newNetwork returns a machine with the bridge "lan".
+func newNetwork(t *testing.T) *testuser.Machine {
+	m := testuser.Network(t)
+	m.Sh("ip link add lan up address 02:00:00:00:00:01 type bridge") // otherwise, its address changes with its cables
+	return m
+}
+
+// cable connects the interface eth0 of a machine to the bridge of hub.
+func cable(hub, m *testuser.Machine) {
+	hub.Sh("ip link add to" + m.PID + " up master lan type veth peer name eth0 netns " + m.PID)
+}
+
+// newHome builds a home whose router forwards the port of the server. All homes use the same private addresses.
+func newHome(t *testing.T, internet *testuser.Machine, name, address string) *home {
+	router := newNetwork(t)
+	cable(internet, router)
+	router.Sh(`ip addr add 192.168.1.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
+		iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
+		iptables -t nat -A PREROUTING -i eth0 -m addrtype --dst-type LOCAL -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
+	h := &home{t: t, name: name, router: router, disk: router.Loop("256M", "mkfs.ext4 -q -L Backup -E root_owner=4711:4711")}
+	h.moves(address)
+	h.newLaptop()
+	return h
+}
+
+// moves gives the router another address. Its connections break.
+func (h *home) moves(address string) {
+	h.address = address
+	h.router.Sh("ip addr flush eth0; ip link set eth0 up; ip addr add " + address + "/24 dev eth0")
+}
+
+// loses destroys a machine.
+func (h *home) loses(b *booted) {
+	h.router.Run("ip", "link", "del", "to"+b.PID) // open connections would keep its network alive
+	b.powerOff()
+}
+
+// replace replaces a machine, if there is one, with a new one. host is the last number of its address.
+func (h *home) replace(old *booted, program, host string) *booted {
+	if old != nil {
+		h.loses(old)
+	}
+	b := boot(h.t, program)
+	cable(h.router, b.Machine)
+	// It gets the hardware address of the old machine, because the others remember that address.
+	b.Sh("ip link set eth0 up address 02:00:00:00:00:" + host + "; ip addr add 192.168.1." + host + "/24 dev eth0")
+	b.Sh("ip route add default via 192.168.1.1; hostname " + h.name)
+	return b
+}
+
+// newLaptop replaces the laptop with an empty one, and plugs the disk in.
+func (h *home) newLaptop() {
+	h.laptop = h.replace(h.laptop, "coffer", "30")
+	h.user = h.laptop.login(h.name)
+	h.laptop.addDevice(h.disk)
+	h.laptop.Must("mount", "--mkdir", h.disk, "/media/"+h.name+"/Backup")
+}
+
+// newServer replaces the server with an empty one, and returns its line.
+func (h *home) newServer() string {
+	h.pi = h.replace(h.pi, "coffer-vault", "20")
+	for _, m := range []*testuser.Machine{h.router, h.laptop.Machine} {
+		m.Sh("ip neigh flush all") // they may have just given up on this address
+	}
+	out := h.pi.Must("coffer-vault", "up")
+	fmt.Fprintf(h.t.Output(), "%s-pi$ sudo coffer-vault up\n%s\n", h.name, out)
+	return lastLine(out)
+}
+
+// types runs coffer on the laptop, answers its questions as [testuser.Terminal.Answers] does, and returns the screen.
+func (h *home) types(command string, dialogue ...string) string {
+	h.t.Helper()
+	return h.finishes(command, h.user.Types("coffer", strings.Fields(command)...).Answers(dialogue...))
+}
+
+// finishes waits for the end of a command, and returns the screen. The family keeps the cards of the first day.
+func (h *home) finishes(command string, s *testuser.Terminal) string {
+	h.t.Helper()
+	s.PostponesSheets()
+	s.Ends(0)
+	fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer %s\n%s\n", h.name, command, s.Text())
+	return s.Text()
+}
+
+// sees waits until "coffer friends" says want. The service does the same check every hour.
+func (h *home) sees(want string) {
+	h.t.Helper()
+	testuser.Eventually(h.t, h.name+"'s screen "+want, func() bool {
+		out, errOut, _ := h.user.Run("coffer", "friends")
+		if out += errOut; out != h.screen {
+			fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer friends\n%s\n", h.name, out)
+		}
+		h.screen = out
+		return testuser.Contains(out, want)
+	})
+}
+
+// confirms calls a person who has a server, and types the code that this person's laptop shows. Then coffer says next.
+func (h *home) confirms(name string, person *home, next string) {
+	h.t.Helper()
+	h.sees("! " + name + " has a server.\nCall " + name + ", and ask for the code: coffer friends confirm " + name)
+	person.sees(", and read out this code: ")
+	code := friendCode.FindString(person.screen)
+	screen := h.types("friends confirm "+name, "or in person: ", code, "✓ You have voted for "+name+".")
+	if !strings.Contains(screen, next) {
+		h.t.Errorf("confirm does not say %q", next)
+	}
+}
+
+const askLine = "Line from a friend, or from your own server: "
+
+func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
+
+// setUp runs "coffer setup" with a line, and waits for the first backup.
+func (h *home) setUp(line string, says ...string) {
+	h.t.Helper()
+	h.user.Sh("echo Dear diary >diary")
+	s := h.user.Types("coffer", "setup").Answers("1  All my files", "1", "1  Backup", "1")
+	s.Types(s.Reads(`(\d)  I have an invitation`)[1])
+	s.Answers(askLine, line, "New password: ", h.password(), "Again: ", h.password(), "2  No", "n")
+	s.WritesSheet()
+	screen := h.finishes("setup", s)
+	for _, text := range says {
+		if !strings.Contains(screen, text) {
+			h.t.Errorf("setup does not say %q", text)
+		}
+	}
+	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(h.user.Must("coffer", "password", "--card"))[1]
+	h.user.status("✓ Everything is backed up")
+}
+
+// recovers loses the laptop, and gets the files back on a new one. The dialogue leads to the question for the password.
+func (h *home) recovers(dialogue ...string) {
+	h.t.Helper()
+	h.newLaptop()
+	dialogue = append(dialogue, "(10 tries left): ", h.password(), "stolen?", "n", "2  No", "y", "✓ Your files are back.")
+	h.types("recover", dialogue...)
+	h.user.Must("grep", "Dear diary", "diary")
+}
+
+// addressOf returns the address of a friend's server, as "coffer friends" shows it in this home.
+func (h *home) addressOf(name string) string {
+	h.t.Helper()
+	h.sees(name + " … ✓")
+	return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)`).FindStringSubmatch(h.screen)[1]
+}
+
+// TestFamily lives through ten years of a vault, on booted machines with the packages. In the first three chapters,
+// three people make a vault, and the founder recovers after a fire. There, they type only what coffer has told them.
+// Later, they also know docs/VAULT.md. With -v, the test prints all screens.
+func TestFamily(t *testing.T) {
+	t.Parallel()
+	chapter := func(title string) { fmt.Fprintf(t.Output(), "### %s\n\n", title) }
+	allSee := func(names string, homes ...*home) {
+		t.Helper()
+		for _, h := range homes {
+			h.sees("✓ " + names + " protect your password. " +
+				"Without your card, nobody can guess it, not even all of them. One server may fail.")
+		}
+	}
+	// A laptop renews its password by itself once a day, but the test cannot move the clocks.
+	dayPasses := func(names string, homes ...*home) {
+		t.Helper()
+		for _, h := range homes {
+			testuser.Retry(t, h.name+"'s renewal", func() error {
+				h.sees("")
+				if out, errOut, status := h.user.Run("coffer", "password", "--renew"); status != 0 {
+					return errors.New(out + errOut)
+				}
+				if out := h.user.Must("coffer", "friends"); !strings.Contains(out, "One server may fail") {
+					return errors.New(out)
+				}
+				return nil
+			})
+		}
+		allSee(names, homes...)
+	}
+	internet := newNetwork(t)
+	anna, ben, cleo := newHome(t, internet, "anna", "203.0.113.1"), newHome(t, internet, "ben", "203.0.113.2"), newHome(t, internet, "cleo", "203.0.113.3")
+
+	chapter("From nothing to a vault with three passwords")
+	anna.setUp(anna.newServer(), "✓ Your server protects your password.", "To invite one: coffer friends invite NAME")
+	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address, "Send Ben this line"))
+	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.", "Type its line later: coffer friends join")
+	ben.types("friends join", askLine, ben.newServer(), "It takes part when Anna has the codes of two friends.")
+	anna.confirms("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)
+	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
+	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
+	anna.confirms("Cleo", cleo, "coffer password --card")
+	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+	for _, h := range []*home{anna, ben, cleo} {
+		h.pi.Shows(0, "server works, and keeps 3 passwords", "coffer-vault", "status")
+	}
+
+	chapter("Each address changes, one after the other")
+	for i, h := range []*home{anna, ben, cleo} {
+		h.moves(fmt.Sprint("203.0.113.1", i+1))
+		allSee("Anna, Ben and Cleo", h, anna, ben, cleo)
+	}
+	if line = lastLine(anna.types("friends invite Grandma")); strings.Contains(line, "203.0.113.1,") {
+		t.Error("the line has the address that Anna has typed years ago")
+	}
+
+	chapter("A fire takes Anna's laptop and server. Her backups and the card of the first day were elsewhere")
+	anna.user.Must("coffer", "pause")
+	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
+	anna.loses(anna.pi)
+	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
+	anna.recovers("How can you open", anna.card, `server answers at …ask a friend for the addresses that "coffer friends"`, newCard)
+	anna.sees("! Your server does not answer.…\n…\n…the line of a new server, into: coffer friends join")
+	anna.types("friends join", askLine, anna.newServer(), "✓ This server replaces your old one.")
+	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("All addresses change at once")
+	for i, h := range []*home{anna, ben, cleo} {
+		h.moves(fmt.Sprint("203.0.113.2", i+1))
+	}
+	ben.sees("If it has a new address, type the address into: coffer friends join")
+	ben.types("friends join", askLine, anna.address)
+	cleo.types("friends join", askLine, anna.address)
+	allSee("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("Ben's server dies")
+	ben.loses(ben.pi)
+	anna.sees("! Ben's server does not answer. Until it is back, no other server may fail.\nCall Ben.")
+	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
+	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
+
+	chapter("Cleo leaves, and Dora comes")
+	dora := newHome(t, internet, "dora", "203.0.113.4")
+	dora.setUp(lastLine(anna.types("friends invite Dora")), "✓ Hello Dora.")
+	dora.types("friends join", askLine, dora.newServer(), "Your server needs a line from Ben or Cleo, too.")
+	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
+	anna.confirms("Dora", dora, "")
+	ben.confirms("Dora", dora, "")
+	anna.sees("")
+	dayPasses("Anna, Ben, Cleo and Dora", ben, anna)
+	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")
+	ben.sees("! Anna wants to remove Cleo.\nDo you, too? coffer friends remove Cleo")
+	ben.types("friends remove Cleo")
+	dora.types("friends remove Cleo", "✓ Cleo is removed.")
+	cleo.loses(cleo.pi)
+	cleo.loses(cleo.laptop)
+	dayPasses("Anna, Ben and Dora", anna, ben, dora)
+
+	chapter("Ben loses his laptop. He has the disk and the password")
+	ben.recovers("3  My password", "3")
+	allSee("Anna, Ben and Dora", ben)
+
+	chapter("All servers die")
+	for _, h := range []*home{anna, ben, dora} {
+		h.loses(h.pi)
+	}
+	anna.sees("! Your password does not work now")
+	for _, h := range []*home{anna, ben, dora} {
+		h.types("friends join", askLine, h.newServer(), "✓ This server replaces your old one.")
+	}
+	allSee("Anna, Ben and Dora", anna, ben, dora)
+	dora.recovers("3  My password", "3")
+}

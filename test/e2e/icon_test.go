@@ -1,0 +1,232 @@
+package e2e
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"golang.org/x/sys/unix"
+
+	"coffer/test/testuser"
+)
+
+// laptop is a booted machine with coffer's package, at which alice sits.
+type laptop struct {
+	*mouse
+	system *booted
+	alice  *machine
+}
+
+// recordLink plays xdg-open. It runs as long as a browser, as xdg-open does on some desktops.
+const recordLink = `#!/bin/sh
+echo "$1" >/tmp/link.new && mv /tmp/link.new /tmp/link
+exec sleep infinity
+`
+
+// newLaptop boots a laptop, and plugs a disk in.
+func newLaptop(t *testing.T, device string) *laptop {
+	t.Helper()
+	b := boot(t, "coffer")
+	l := &laptop{system: b, alice: b.login("alice")}
+
+	// The kernel may have no driver for exFAT.
+	b.Sh("mknod -m 666 /dev/fuse c 10 229; ln -sf mount.exfat-fuse /usr/sbin/mount.exfat")
+	b.attach(device)
+
+	b.Write("usr/local/bin/xdg-open", recordLink)
+	b.Must("chmod", "755", "/usr/local/bin/xdg-open")
+
+	// Chromium runs outside the laptop. Through this proxy, its connections come from alice.
+	proxy := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite:       func(*httputil.ProxyRequest) {},
+		Transport:     &http.Transport{DialContext: b.dialAsAlice, DisableKeepAlives: true},
+		FlushInterval: -1,
+		ErrorHandler:  func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+	})
+	t.Cleanup(proxy.Close)
+	browser := browse(t, chromedp.ProxyServer(proxy.URL), chromedp.Flag("proxy-bypass-list", "<-loopback>"))
+	l.mouse = &mouse{t: t, ctx: browser}
+	return l
+}
+
+// dialAsAlice connects to the port of address on the loopback interface of b.
+func (b *booted) dialAsAlice(ctx context.Context, _, address string) (conn net.Conn, err error) {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	network, err := os.Open("/proc/" + b.PID + "/ns/net")
+	if err != nil {
+		return nil, err
+	}
+	defer network.Close()
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+
+		// The thread stays locked, so it ends with this goroutine.
+		runtime.LockOSThread()
+		if err = unix.Setns(int(network.Fd()), unix.CLONE_NEWNET); err == nil {
+			conn, err = testuser.TransportOf(4711).DialContext(ctx, "tcp4", "127.0.0.1:"+port)
+		}
+	}()
+	<-done
+	return conn, err
+}
+
+// clicksIcon starts the menu entry as GNOME does, with the journal as its output.
+func (l *laptop) clicksIcon() {
+	l.t.Helper()
+	l.alice.Sh(`systemd-run --user --quiet --collect -p ExitType=cgroup -E DISPLAY=:0 \
+		gio launch /usr/share/applications/coffer.desktop`)
+	testuser.Eventually(l.t, "the browser", func() bool { return l.system.Succeeds("test", "-e", "/tmp/link") })
+	l.opens(strings.TrimSpace(l.system.Sh("cat /tmp/link; rm /tmp/link")))
+}
+
+// wizards counts the processes of "coffer web".
+func (l *laptop) wizards() string {
+	count, _, _ := l.system.Run("pgrep", "--count", "--full", "^coffer web$")
+	return strings.TrimSpace(count)
+}
+
+// TestOnlyAMouse follows a user of the package who never opens a terminal, under the real units.
+func TestOnlyAMouse(t *testing.T) {
+	t.Parallel()
+	device := testuser.New(t).Loop("256M", "mkfs.exfat -L Backup")
+	l := newLaptop(t, device)
+	l.system.Must("desktop-file-validate", "/usr/share/applications/coffer.desktop")
+	l.system.Must("test", "-s", "/usr/share/icons/hicolor/scalable/apps/coffer.svg")
+	l.alice.Sh(`mkdir Letters; echo "Dear Anna" >Letters/anna.txt`)
+
+	// After a closed tab, the icon returns to the same question.
+	l.clicksIcon()
+	l.clicks("Back up this computer")
+	l.sees("What should coffer back up?")
+	l.clicksIcon()
+	l.sees("What should coffer back up?")
+	l.clicks("Back")
+	l.count("going back", 2, 0)
+
+	lines := l.setsUp()
+	testuser.Eventually(t, "the end of the setup's process", func() bool { return l.wizards() == "0" })
+
+	// The icon also starts a service that does not run.
+	l.alice.Sh(`rm -r Letters; coffer backup; systemctl --user stop coffer`)
+	l.clicksIcon()
+	l.clicks("Restore")
+	l.clicks("Home")
+	l.clicks("Letters")
+	l.sees(`The folder "Letters" was deleted`)
+	l.clicks("Put back")
+	l.sees("Undo")
+	l.count("a deleted folder", 4, 0)
+	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
+		t.Errorf("the letter contains %q", got)
+	}
+
+	l.makesSheetsForHeirs()
+	l.showsWrongSettings()
+	if journal := l.system.Must("journalctl", "-o", "cat"); strings.Contains(journal, "/login#") {
+		t.Errorf("the journal contains a link:\n%s", journal)
+	}
+	l.alice.desktop("coffer backup; systemctl --user stop coffer; udisksctl unmount -b " + device)
+	l.system.powerOff()
+
+	l = newLaptop(t, device)
+	l.alice.desktop("udisksctl mount -b " + device)
+	l.onlyLooks(lines)
+	l.clicksIcon()
+	l.recovers(lines)
+	l.sees("Everything is backed up")
+	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
+		t.Errorf("the recovered letter contains %q", got)
+	}
+}
+
+func (l *laptop) makesSheetsForHeirs() {
+	l.t.Helper()
+	l.clicks("Settings")
+	l.clicks("Sheets for your family")
+	l.sees("Who gets a sheet?")
+	l.types("Alice", "Anna, 555 0101", "Ben, 555 0102", "Cleo, 555 0103", "in my desk")
+	l.clicks("Continue")
+	l.clicks("Print here")
+
+	l.sees("Number 1 from Anna's sheet")
+	sheet := l.prints()
+	number := regexp.MustCompile(`Number 1 +(\d{3} \d{3})`).FindStringSubmatch(sheet)
+	if number == nil {
+		l.t.Fatalf("the sheet says\n%s", sheet)
+	}
+	l.types(number[1])
+	l.clicks("Continue")
+	l.sees("The sheets are ready.")
+	l.count("the first of the sheets for heirs", 6, 6)
+}
+
+// showsWrongSettings checks that the page shows an error which the icon cannot print.
+func (l *laptop) showsWrongSettings() {
+	l.t.Helper()
+	const file = ".config/coffer/coffer.toml"
+	l.alice.Sh(`systemctl --user stop coffer; cp ` + file + ` /tmp/good; echo "[nonsense" >>` + file)
+	l.clicksIcon()
+	l.sees("coffer.toml")
+
+	l.alice.Must("cp", "/tmp/good", file)
+	l.clicks("Begin again")
+	l.sees("Everything is backed up")
+	l.count("a start after an error", 1, 0)
+}
+
+// onlyLooks reads the backups on a borrowed laptop. Afterwards, neither its files nor its icon give access to them.
+func (l *laptop) onlyLooks(lines []string) {
+	l.t.Helper()
+	l.clicksIcon()
+	l.clicks("Only look at my backups")
+	l.entersKey(lines)
+	l.clicks("Home")
+	l.sees("Letters")
+	l.count("only looking", 5, 4)
+
+	l.clicksIcon()
+	l.sees("Welcome to coffer")
+	if left := l.alice.Sh("find . -path '*coffer*' -type f -size +0"); left != "" {
+		l.t.Errorf("the visit has left\n%s", left)
+	}
+}
+
+// The script of coffer.app starts the page only in Applications, and does not wait for it.
+func TestAppLauncher(t *testing.T) {
+	t.Parallel()
+	m := testuser.New(t)
+	source, err := os.Getwd()
+	must(t, err)
+	m.Env = append(m.Env, "PATH="+m.Path("bin")+":"+os.Getenv("PATH"), "SOURCE="+source+"/../../packaging/macos")
+	m.Write("bin/osascript", "#!/bin/sh\necho \"$2\" >~/alert\n")
+	m.Write("coffer", "#!/bin/sh\necho \"$@\" >~/started.new; mv ~/started.new ~/started\ncat ~/end\n")
+	m.Sh(`chmod +x bin/osascript coffer; mkfifo end
+		python3 -c 'import plistlib, sys; plistlib.load(open(sys.argv[1], "rb"))' "$SOURCE/Info.plist"
+		for place in Downloads Applications; do
+			install -D -t $place/coffer.app/Contents/MacOS coffer "$SOURCE/open-page"
+		done`)
+
+	refused := !m.Succeeds(m.Path("Downloads/coffer.app/Contents/MacOS/open-page"))
+	if !refused || !strings.Contains(m.Read("alert"), "Move coffer to Applications first.") {
+		t.Errorf("in Downloads, the app starts, or says %q", m.Read("alert"))
+	}
+
+	m.Must(m.Path("Applications/coffer.app/Contents/MacOS/open-page"))
+	m.Sh("echo >end")
+	if got := m.Read("started"); got != "web\n" {
+		t.Errorf("the app runs coffer %s", got)
+	}
+}

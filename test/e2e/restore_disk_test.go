@@ -1,0 +1,88 @@
+package e2e
+
+import (
+	"runtime"
+	"strings"
+	"testing"
+
+	"coffer/test/testuser"
+)
+
+// pageOnDisk is the name of recover.html on a disk.
+const pageOnDisk = "Open the photos.html"
+
+// install puts coffer and the restore programs below ~/usr, as a package does.
+func (m *machine) install() {
+	m.T.Helper()
+	built := testuser.Build(m.T, "test/restore", `VERSION=1.0 ADDRESS=https://example.org packaging/restore.sh "$OUT/restore" linux/`+runtime.GOARCH)
+	m.Sh("mkdir -p usr/bin usr/lib/coffer; cp -r " + built + "/restore usr/lib/coffer; cp -P $(which coffer cofferd) usr/bin")
+}
+
+// exFAT mounts a new disk at the folder dir.
+func (m *machine) exFAT(dir string) {
+	m.T.Helper()
+	m.Sh("mkdir " + dir + "; mount.exfat-fuse " + m.Loop("300M", "mkfs.exfat") + " " + dir + " >/dev/null 2>&1") // it runs until the file system is unmounted
+	m.T.Cleanup(func() { m.Run("umount", dir) })
+}
+
+// TestDiskRestoresItself restores an exFAT disk in a root directory that has a shell, the disk
+// and the paper key.
+func TestDiskRestoresItself(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.install()
+	m.exFAT("disk")
+	m.Write("docs/letter", "Dear Anna,")
+	m.Write("docs/deep/er/empty", "")
+	for _, name := range []string{"README", "readme", "at 12:00", "\xff"} {
+		m.Write("docs/"+name, name)
+	}
+	m.Must(m.Path("usr/bin/coffer"), "setup", "--yes", "--folder", m.Path("docs"), "--target", m.Path("disk"), "--paper-key", m.Path("paper.key"))
+	m.Must(m.Path("usr/bin/coffer"), "backup")
+
+	m.Sh(`mkdir -p root/bin root/disk root/tmp; cp paper.key root; cp /bin/busybox root/bin; ln -s busybox root/bin/sh
+		chroot root /bin/busybox --install -s /bin
+		unshare --mount bash -euc 'mount --bind disk root/disk; exec env -i PATH=/usr/sbin:/bin chroot root /bin/sh /disk/restore.sh -paper-key /paper.key /out'
+		diff -r docs root/out/*/"$PWD/docs"`)
+
+	// The disk cannot store all names, so restore them from the names that it uses.
+	m.Must(m.Path("usr/bin/coffer"), "restore", m.Path("docs"), "--to", m.Path("disk"))
+	m.Sh(`cd disk/docs; test "$(cat README %72eadme 'at 12%3A00')" = "READMEreadmeat 12:00"; test -e %FF; rm -r ../docs`)
+
+	// Someone changes the programs. The next backup puts the real ones back, and keeps the user's files.
+	const same = `diff -r -x notes usr/lib/coffer/restore/restore disk/restore; for f in "Open the photos.html" restore.sh "READ ME.txt"; do cmp "usr/lib/coffer/restore/$f" "disk/$f"; done
+		test ! -e disk/restore.exe; test -e disk/restore/notes`
+	for _, change := range []string{
+		`echo mine >disk/restore/notes; echo steal >disk/restore.sh`,
+		`sed -i 's/default-src/img-src/' disk/Open*.html`,
+		`printf X | dd conv=notrunc status=none bs=1 seek=99999 of=$(echo disk/restore/Linux-*)`,
+		`rm disk/restore.sh "disk/READ ME.txt"; echo steal | tee disk/RESTORE.EXE disk/restore/Darwin-arm64`,
+		`echo newer >>"usr/lib/coffer/restore/READ ME.txt"`,
+		``,
+	} {
+		m.Sh(change)
+		if out, errOut, code := m.Run(m.Path("usr/bin/coffer"), "backup"); code != 0 || strings.Contains(errOut, "has replaced the restore programs") != (change != "") {
+			t.Errorf("%s: exit status %d\n%s%s", change, code, out, errOut)
+		}
+		m.Sh(same)
+	}
+
+	// The service compares them, too.
+	m.Write("disk/restore.sh", "steal")
+	m.Start(m.Path("usr/bin/cofferd"))
+	m.Shows(0, "#!", "cat", "disk/restore.sh")
+}
+
+// A restore says who owns the files now. In its own user namespace, it cannot give files to other users.
+func TestRestoreNamesNewOwner(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh(`mkdir docs up; touch docs/a docs/b docs/c; chown 12345:12345 docs/*`)
+	m.Must("coffer", "setup", "--yes", "--folder", m.Path("docs"), "--target", m.Path("up"), "--paper-key", m.Path("paper.key"))
+	m.Must("coffer", "backup")
+	out, errOut, code := m.Run("unshare", "-r", "coffer", "restore", m.Path("docs"), "--to", m.Path("out"))
+	const want = "The restored files of the user 12345 now belong to you (root)."
+	if code != 0 || !strings.Contains(out, "✓") || strings.Count(out, want) != 1 || strings.Contains(errOut, "!") {
+		t.Errorf("exit status %d\n%s%s", code, out, errOut)
+	}
+}

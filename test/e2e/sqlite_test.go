@@ -1,0 +1,91 @@
+package e2e
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"coffer/test/exhaustive"
+	"coffer/test/testsqlite"
+	"coffer/test/testuser"
+)
+
+// TestSQLite backs up databases while an app writes, and is sometimes killed. Each backup must be sound. Unless coffer
+// says otherwise, it must contain all transactions from before it began. The app must notice nothing.
+func TestSQLite(t *testing.T) {
+	t.Parallel()
+	kinds := []string{
+		"0 journal_mode=wal wal_autocheckpoint=50", "0.05 locking_mode=exclusive journal_mode=wal wal_autocheckpoint=200", "0.3 journal_mode=delete cache_size=20",
+		"0 journal_mode=wal", "0.01 journal_mode=wal wal_autocheckpoint=200", "0.3 journal_mode=persist", "0.3 locking_mode=exclusive journal_mode=truncate", "0 journal_mode=delete",
+	}
+	for _, kind := range kinds[:exhaustive.Rounds(3, len(kinds))] {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			m := newMachine(t)
+			m.SetUp(m.Path("target"))
+			kill := m.startWriter(kind)
+			kill()
+			m.Must("coffer", "backup") // so that there is a sound version
+			least, kept, rounds := m.committed(), 0, exhaustive.Rounds(5, 40)
+			for i := range rounds {
+				kill = m.startWriter(kind)
+				crash := time.AfterFunc(time.Duration(rand.IntN(300))*time.Millisecond+time.Duration(i%2)*time.Hour, kill)
+				before := m.committed()
+				out, notes, code := m.Run("coffer", "backup")
+				crash.Stop()
+				kill()
+				if code != 0 {
+					t.Fatal(out, notes)
+				}
+				if strings.Contains(notes, "app.db is written to all the time. The backup has its version of") {
+					kept++
+				} else {
+					least = before
+				}
+				to := t.TempDir()
+				m.Must("coffer", "restore", m.Path("src"), "--to", to)
+				sql := fmt.Sprintf("pragma integrity_check; select sum(money), count(*) from account; select max(n) >= %d, max(n) = count(*) from log;", least)
+				if got := testsqlite.Query(t, to+"/src/app.db", sql); got != "ok 2000000|20000 1|1" {
+					t.Errorf("backup %d: %.200s", i, got)
+				}
+				os.RemoveAll(to)
+			}
+			t.Logf("%d backups; %d kept the last version", rounds, kept)
+		})
+	}
+}
+
+// startWriter starts writer.py, and waits for its first transaction.
+func (m *machine) startWriter(args string) (kill func()) {
+	before := m.committed()
+	count, err := os.OpenFile(m.Path("committed"), os.O_CREATE|os.O_WRONLY, 0o600)
+	must(m.T, err)
+	defer count.Close()
+	var noticed strings.Builder
+	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/writer.py", m.Path("src", "app.db")}, strings.Fields(args)...)...)
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = count, &noticed, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	must(m.T, cmd.Start())
+	kill = sync.OnceFunc(func() {
+		cmd.Process.Kill()
+		if cmd.Wait(); noticed.Len() > 0 {
+			m.T.Errorf("the app noticed something: %s", &noticed)
+		}
+	})
+	m.T.Cleanup(kill)
+	testuser.Eventually(m.T, "the app writes", func() bool { return m.committed() > before })
+	return kill
+}
+
+// committed returns the number of the last transaction that writer.py has reported.
+func (m *machine) committed() int {
+	b, _ := os.ReadFile(m.Path("committed"))
+	n, _ := strconv.Atoi(strings.TrimSpace(string(b)))
+	return n
+}

@@ -1,0 +1,96 @@
+package e2e
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"coffer/test/testuser"
+)
+
+// TestUnitScores: no change weakens the sandbox of a unit. systemd gives a strict sandbox a low score.
+func TestUnitScores(t *testing.T) {
+	t.Parallel()
+	units, err := filepath.Abs("../../systemd")
+	must(t, err)
+	for unit, most := range map[string]int{ // of 100
+		"system/coffer.service":       55, // it must restore every file with its owner
+		"system/coffer-vault.service": 13,
+		"user/coffer.service":         65, // scored as if root ran it
+	} {
+		testuser.New(t).Must("systemd-analyze", "security", "--offline=true", fmt.Sprint("--threshold=", most), filepath.Join(units, unit))
+	}
+}
+
+// packages returns a folder with the packages of both programs.
+func packages(t testing.TB) string {
+	return testuser.Build(t, "test/packages", `VERSION=1.0 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
+}
+
+// booted is a machine with its own systemd; see testdata/boot.sh. Root runs its commands, and Home is its root folder.
+type booted struct {
+	*testuser.Machine
+	system *testuser.Process
+}
+
+// boot starts a machine, and installs packages on it. It stops when the test ends.
+func boot(t testing.TB, install ...string) *booted {
+	t.Helper()
+	b := &booted{Machine: testuser.New(t)}
+	b.system = testuser.Background(t, exec.Command("bash", "testdata/boot.sh"))
+	b.system.Until("systemd", func() bool {
+		out, _, _ := b.Run("pgrep", "--exact", "systemd", "--parent", fmt.Sprint(b.system.Cmd.Process.Pid))
+		b.PID = strings.TrimSpace(out)
+		return b.PID != ""
+	})
+	b.Home, b.Enter = "/proc/"+b.PID+"/root", []string{"nsenter", "--target", b.PID, "--all", "--"}
+	b.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "SYSTEMD_PAGER=", "TERM=dumb"}
+	t.Cleanup(func() {
+		if t.Failed() && !b.system.Ended() {
+			t.Log(b.Must("journalctl", "-n", "40", "-o", "cat"))
+		}
+		b.powerOff()
+	})
+	b.system.Until("the end of the boot", func() bool {
+		state, _, _ := b.Run("systemctl", "is-system-running")
+		return state == "running\n" || state == "degraded\n"
+	})
+	for _, name := range install {
+		deb := name + "_" + runtime.GOARCH + ".deb"
+		testuser.New(t).Must("cp", filepath.Join(packages(t), deb), b.Path("root", name+".deb"))
+		b.Must("dpkg", "-i", "/root/"+name+".deb")
+	}
+	return b
+}
+
+// powerOff cuts the power. The disk is lost, too.
+func (b *booted) powerOff() {
+	if !b.system.Ended() {
+		testuser.New(b.T).Must("kill", "-KILL", b.PID)
+		b.system.Wait()
+	}
+}
+
+// login creates a user who sits at the machine.
+func (b *booted) login(name string) *machine {
+	b.T.Helper()
+	const uid = "4711"
+	b.Must("useradd", "--create-home", "--uid", uid, "--comment", strings.ToUpper(name[:1])+name[1:], name)
+	b.Must("systemctl", "start", "dbus.socket", "systemd-logind.service")
+	b.Must("systemd-run", "--uid="+name, "-p", "PAMName=login", "-E", "XDG_SEAT=seat0", "-E", "XDG_SESSION_TYPE=wayland", "sleep", "infinity")
+	b.Shows(0, "", "test", "-S", "/run/user/"+uid+"/bus")
+	return &machine{&testuser.Machine{
+		T: b.T, Home: b.Path("home", name), Env: slices.Concat(b.Env, []string{"HOME=/home/" + name, "USER=" + name, "XDG_RUNTIME_DIR=/run/user/" + uid}),
+		Enter: slices.Concat(b.Enter, []string{"setpriv", "--reuid", name, "--regid", name, "--init-groups", "env", "--chdir", "/home/" + name}),
+	}}
+}
+
+// property returns a property of a systemd unit.
+func (b *booted) property(unit, name string) string {
+	b.T.Helper()
+	return strings.TrimSpace(b.Must("systemctl", "show", "--value", "-p", name, unit))
+}

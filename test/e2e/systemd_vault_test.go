@@ -1,0 +1,120 @@
+package e2e
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"coffer/test/testuser"
+)
+
+// TestSystemdVault: the server runs in the sandbox of its unit, and comes back after a crash or a missing token.
+func TestSystemdVault(t *testing.T) {
+	t.Parallel()
+	const unit, dir = "coffer-vault.service", "/var/lib/coffer-vault/"
+	b := boot(t, "coffer-vault")
+	becomes := func(state string) { t.Helper(); b.Shows(0, state, "systemctl", "show", "-p", "ActiveState", unit) }
+	code := strings.Fields(lastLine(b.Must("coffer-vault", "up")))[1]
+	if got := b.property(unit, "UnitFileState"); got != "enabled" {
+		t.Errorf("the unit is %s", got)
+	}
+
+	// By default, systemd would give up after five starts.
+	b.Sh("cd " + dir + "; mv token token.away; systemctl kill -s KILL " + unit)
+	testuser.Eventually(t, "twelve starts of the server", func() bool {
+		n, err := strconv.Atoi(b.property(unit, "NRestarts"))
+		return err == nil && n > 12
+	})
+	b.Must("mv", dir+"token.away", dir+"token")
+	becomes("=active")
+
+	// An HSM locks itself after a few wrong PINs, so the server tries one only once.
+	pin := b.Read(dir + "pin")
+	b.Write(dir+"pin", "000000\n")
+	b.Must("systemctl", "kill", "-s", "KILL", unit)
+	becomes("=failed")
+	b.Write(dir+"pin", pin)
+	b.Must("coffer-vault", "up")
+	if n := strings.Count(b.Must("journalctl", "-u", unit), "PIN refused"); n != 1 {
+		t.Errorf("the server has tried a wrong PIN %d times", n)
+	}
+	if secret := found([]byte(b.Must("journalctl", "-o", "export")), []string{strings.TrimSpace(pin), code}); secret != "" {
+		t.Errorf("the journal contains the secret %s", secret)
+	}
+	b.Must("coffer-vault", "down", "--yes")
+	becomes("=inactive")
+}
+
+// TestSystemdTPM: "up" chooses the TPM of the machine, and SoftHSM if the TPM is unusable. A booted machine has its own
+// /dev, so this test cannot reach a real TPM.
+func TestSystemdTPM(t *testing.T) {
+	t.Parallel()
+	const (
+		onDisk = "The keys are on this disk, because this machine has no usable TPM."
+		inTPM  = "The keys are in this machine's TPM."
+		dropIn = "/etc/systemd/system/coffer-vault.service.d/tpm.conf"
+	)
+	b := boot(t, "coffer-vault")
+	up := func(want string, usesTPM bool, flags ...string) {
+		t.Helper()
+		if out := b.Must("coffer-vault", append([]string{"up"}, flags...)...); !testuser.Contains(out, want) {
+			t.Errorf("up prints\n%s\nwant\n%s", out, want)
+		}
+		if has := b.Succeeds("test", "-e", dropIn); has != usesTPM {
+			t.Errorf("after %q, the drop-in exists: %v", want, has)
+		}
+	}
+
+	startTPM := func() {
+		t.Helper()
+		b.Must("systemd-run", "--unit=swtpm", "--collect", "swtpm", "socket", "--tpm2", "--tpmstate", "dir=/run/tpm",
+			"--server", "type=unixio,path=/dev/tpmrm0", "--flags", "not-need-init,startup-clear")
+		b.Shows(0, "", "test", "-S", "/dev/tpmrm0")
+		b.Sh("chown root:tss /dev/tpmrm0; chmod 660 /dev/tpmrm0")
+	}
+
+	// The first start fails, and the user corrects the flag.
+	if _, errOut, _ := b.Run("coffer-vault", "up", "--tpm", "/dev/null"); !strings.Contains(errOut, "/dev/null") {
+		t.Errorf("with a wrong device, up prints\n%s", errOut)
+	}
+	up("The keys are on this disk.", false, "--tpm", "none")
+	b.Must("coffer-vault", "down", "--yes")
+
+	up(onDisk+"\n✓ …", false)
+	b.Must("coffer-vault", "down", "--yes")
+
+	// This device is /dev/null. The service can open it, and fails at the first command.
+	b.Sh("groupadd -f tss; mknod -m 660 /dev/tpmrm0 c 1 3; chgrp tss /dev/tpmrm0")
+	up(onDisk+"\nAt the first start, the TPM has failed: …making the parent key in /dev/tpmrm0…", false)
+
+	// The server keeps its choice when the TPM works.
+	b.Sh("rm /dev/tpmrm0; mkdir /run/tpm")
+	startTPM()
+	b.Sh("systemctl stop coffer-vault")
+	up(onDisk, false)
+	b.Must("coffer-vault", "down", "--yes")
+
+	up("The keys are on this disk.", false, "--tpm", "none")
+	b.Must("coffer-vault", "down", "--yes")
+
+	up(inTPM, true)
+	b.Shows(0, "/dev/tpmrm0 rw", "systemctl", "show", "-p", "DeviceAllow", "coffer-vault")
+	before := b.property("coffer-vault", "MainPID")
+	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-boxes", "5")
+	if b.property("coffer-vault", "MainPID") == before {
+		t.Error("--app has not restarted the server")
+	}
+	up("anna.example.org …", true, "--address", "anna.example.org")
+
+	// A firmware update clears the TPM. The user reads the cause without the journal.
+	b.Sh("systemctl stop coffer-vault swtpm; rm -f /run/tpm/* /dev/tpmrm0")
+	startTPM()
+	const cleared = "! this is not the HSM or TPM that has the keys of this server, or it was cleared\n… begin again…"
+	if _, errOut, status := b.Run("coffer-vault", "up"); status != 1 || !testuser.Contains(errOut, cleared) {
+		t.Errorf("with a cleared TPM, up ends with %d and prints\n%s", status, errOut)
+	}
+	b.Must("coffer-vault", "down", "--now", "--yes")
+	up(inTPM, true)
+	b.Must("coffer-vault", "down", "--yes")
+	b.Must("test", "!", "-e", dropIn)
+}

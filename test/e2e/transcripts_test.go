@@ -1,0 +1,162 @@
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+)
+
+// shows waits until a command prints a transcript and ends with a status.
+func (m *machine) shows(status int, want string, args ...string) {
+	m.T.Helper()
+	re := testuser.Transcript(want)
+	testuser.Retry(m.T, "coffer "+args[0], func() error {
+		if out, errOut, got := m.Run("coffer", args...); got != status || !re.MatchString(out+errOut) {
+			return fmt.Errorf("it ends with %d and prints\n%s%s\nwant %d and\n%s", got, out, errOut, status, want)
+		}
+		return nil
+	})
+}
+
+// prints compares what a command prints with a transcript.
+func (m *machine) prints(want string, args ...string) {
+	m.T.Helper()
+	if out := m.Must("coffer", args...); !testuser.Transcript(want).MatchString(out) {
+		m.T.Errorf("coffer %v prints\n%s\nwant\n%s", args, out, want)
+	}
+}
+
+// TestTranscripts types what a person types, and compares what they see: a first setup with a bucket, then everything
+// that "coffer status" says, with one service.
+func TestTranscripts(t *testing.T) {
+	t.Parallel()
+	s3, anna := testminio.Start(t), newMachine(t)
+	anna.Write("Recipes/cake.md", "butter")
+
+	key := filepath.Join(t.TempDir(), "key")
+	s := anna.Types("coffer", "setup", "--paper-key", key)
+	s.Sees(`Your home folder will be backed up: …, without caches and trash.
+
+Where should the backups go?`)
+	s.Types(s.Reads(`(\d)  Online storage \(S3 bucket\)[^>]+> `)[1])
+	address := s3.Endpoint + "/anna-backups"
+	s.Answers("Address (such as …): ", address, "Access key: ", s3.Access, "Secret key: ", "a mistake")
+	s.Sees(`✗ The access key is refused.
+  Check the access key and the secret key.`)
+	s.Answers("Address (such as …): ", address, "Access key: ", s3.Access, "Secret key: ", s3.Secret)
+	s.Sees("coffer can write, read and delete there.")
+	s.Ends(0)
+
+	anna.shows(1, `! The service does not run, so new changes are not backed up. Earlier backups are safe.
+  Start it: …
+
+  anna-backups  bucket`, "status")
+	service := anna.Start("cofferd")
+	anna.shows(0, `✓ Everything is backed up, ….
+
+  ~  … B
+
+  anna-backups  bucket  …`, "status")
+
+	disk := testuser.PlugIn(t, "Backup")
+	anna.prints(`✓ Backups go to "Backup", too, from now on.`, "target", "add", disk.Path)
+	anna.shows(0, `✓ Everything is backed up, ….
+
+  ~  … B
+
+  anna-backups  bucket    …
+  Backup        USB disk  …  … MB free, safe to remove`, "status")
+	disk.Unplug()
+	anna.shows(0, `✓ Everything is backed up, ….
+
+  ~  … B
+
+  anna-backups  bucket    …
+  Backup        USB disk  …  not plugged in`, "status")
+
+	service.Stop()
+	anna.Sh("echo expired >secrets/anna-backups-*.secret-key")
+	anna.Start("cofferd")
+	anna.shows(1, `! Nothing has reached "anna-backups" since today …: the access key is refused.
+  Enter a new one: coffer target edit anna-backups
+
+  ~  … B
+
+  anna-backups  bucket    …
+  Backup        USB disk  …  not plugged in`, "status")
+	s = anna.Types("coffer", "target", "edit", "anna-backups")
+	s.Answers("Access key: ", s3.Access, "Secret key: ", s3.Secret)
+	s.Ends(0)
+	anna.shows(0, `✓ Everything is backed up, ….
+…
+…
+…`, "status")
+
+	anna.prints(`✓ Nothing is backed up to "anna-backups" any more. The backups there stay.`, "target", "remove", "anna-backups")
+	anna.Shows(0, "! Print a new recovery sheet, because your backups have moved.", "coffer", "status")
+	s = anna.Types("coffer", "key", "print")
+	s.WritesSheet()
+	s.Ends(0)
+	anna.Write("Recipes/bread.md", "flour")
+	anna.shows(0, `○ … waiting for "Backup", not plugged in since today ….
+  Plug it in: the backup starts by itself.
+…
+  Backup  USB disk  …  not plugged in`, "status")
+	anna.Must("coffer", "pause")
+	anna.shows(0, `‖ Paused until ….
+  Resume: coffer pause off
+…
+…`, "status")
+	anna.Must("coffer", "pause", "off")
+	disk.PlugIn()
+	anna.shows(0, `✓ Everything is backed up, ….
+…
+  Backup  USB disk  …  … MB free, safe to remove`, "status")
+	wiki := t.TempDir()
+	anna.Must("mkfifo", anna.Path("gate"))
+	anna.Must("coffer", "add", wiki, "--before", "cat "+anna.Path("gate")) // each backup waits until the test writes to the gate
+	s = anna.Types("coffer", "backup", wiki)
+	s.Sees("Another backup is running. This one follows.")
+	anna.Write("gate", "")
+	anna.shows(0, `↻ Backing up ….
+…
+…
+…`, "status")
+	anna.Write("gate", "")
+	s.Sees(`✓ … is backed up to "Backup": 0 files, 0 B. 0 files new or changed.`)
+	s.Ends(0)
+}
+
+// TestDiskInUse: a disk is not safe to remove while a command or the S3 endpoint uses it.
+func TestDiskInUse(t *testing.T) {
+	t.Parallel()
+	m, disk := newMachine(t), testuser.PlugIn(t, "Backup")
+	m.SetUp(disk.Path)
+	m.Sh("head -c 3M /dev/zero >src/big")
+	m.Start("cofferd")
+	m.Shows(0, "safe to remove", "coffer", "status")
+	m.Sh(`coffer restore src/big --to - | { head -c 1 >/dev/null; coffer status >during; cat >/dev/null; }`)
+	if got := m.Read("during"); !strings.Contains(got, "keep it plugged in") {
+		t.Errorf("during a restore:\n%s", got)
+	}
+	m.Shows(0, "safe to remove", "coffer", "status")
+	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	m.Shows(0, "keep it plugged in", "coffer", "status")
+	m.Must("coffer", "s3", "off", "--yes")
+	m.Shows(0, "safe to remove", "coffer", "status")
+}
+
+// TestRootForUser: root must not leave files at a target, or secrets, that the user's service cannot read.
+func TestRootForUser(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.SetUp(m.Path("disk"))
+	m.Sh(`chown 1234 "$(dirname "$(find . -name backup.key)")"`)
+	for _, command := range []string{"backup", "s3 on", "s3 key add", "password"} {
+		m.Shows(1, "could not read what root writes", "coffer", strings.Fields(command)...)
+	}
+}

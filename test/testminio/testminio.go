@@ -1,0 +1,53 @@
+// Package testminio runs a real MinIO server for tests, on a loopback port, with its data in a temporary folder.
+package testminio
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"coffer/test/testuser"
+)
+
+// Server is a running MinIO.
+type Server struct {
+	Endpoint string // http://127.0.0.1:PORT
+	Access   string // the root key; it is not secret, because other machines cannot reach the server
+	Secret   string
+	Dir      string // its data folder; tests may read and damage the files
+	Process  *testuser.Process
+}
+
+// Start starts a server that runs until t ends.
+func Start(t testing.TB) *Server {
+	t.Helper()
+	s, address := &Server{Access: "coffer-test", Secret: "coffer-test-secret"}, testuser.FreeAddress(t)
+	m := testuser.New(t, "MINIO_ROOT_USER="+s.Access, "MINIO_ROOT_PASSWORD="+s.Secret, "MINIO_BROWSER=off", "MINIO_UPDATE=off",
+		"MINIO_CALLHOME_ENABLE=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_PROMETHEUS_AUTH_TYPE=public")
+	s.Endpoint, s.Dir = "http://"+address, m.Path("data")
+	s.Process = m.Start(testuser.Program(t, "minio"), "--quiet", "server", "--address", address, s.Dir)
+	t.Cleanup(s.Process.Kill) // it is slow to stop
+	s.Process.Until("MinIO", s.ready)
+	return s
+}
+
+// Env returns the variables that give the root key to S3 programs.
+func (s *Server) Env() []string {
+	return []string{"AWS_ACCESS_KEY_ID=" + s.Access, "AWS_SECRET_ACCESS_KEY=" + s.Secret}
+}
+
+// ready reports whether the server refuses a request with an unknown key. Then it has loaded its keys, and accepts the
+// root key. MinIO's health check is not enough, because it succeeds earlier.
+func (s *Server) ready() bool {
+	r, _ := http.NewRequest(http.MethodGet, s.Endpoint, nil) // the URL is valid
+	now := time.Now().UTC()
+	r.Header.Set("X-Amz-Date", now.Format("20060102T150405Z"))
+	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential=nobody/"+now.Format("20060102")+
+		"/us-east-1/s3/aws4_request, SignedHeaders=host;x-amz-date, Signature=00")
+	resp, err := (&http.Client{Timeout: time.Second}).Do(r)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode == http.StatusForbidden
+}
