@@ -60,14 +60,14 @@ test-programs: need-test tools sdks ## all client programs of the S3 endpoint, c
 	@.ci/need docker-compose firefox-esr libavcodec59
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
-	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./daemon/web
+	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./service/internal/web
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./test/e2e
 
 .PHONY: pictures
 pictures: need-test tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestWizardInChromium|TestSetupAndRecoveryInChromium' ./daemon/web
+		-run 'TestBrowser$$|TestWizardInChromium|TestSetupAndRecoveryInChromium' ./service/internal/web
 
 .PHONY: test-packages
 test-packages: need-test tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
@@ -305,7 +305,7 @@ chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS
 bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million boxes (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./bench/vault $(ARGS)
-	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyBoxes ./vault/ledger
+	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyBoxes ./vault/internal/ledger
 
 .PHONY: help
 help:

@@ -16,7 +16,7 @@ func TestTickHasOneHome(t *testing.T) {
 	homes := []string{"cmd/coffer/conclude.go", "cmd/coffer-restore/main.go", "cmd/coffer-vault/conclude.go", "daemon/verdict.go"}
 
 	// The wizard only recognizes the tick in a line of a flow.
-	homes = append(homes, "daemon/web/told.go")
+	homes = append(homes, "service/internal/web/told.go")
 	top := os.DirFS(".")
 	var found []string
 	err := fs.WalkDir(top, ".", func(name string, entry fs.DirEntry, err error) error {

@@ -18,11 +18,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
-	"coffer/daemon/notify"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
+	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/upstream"
 	"coffer/upstream/share"

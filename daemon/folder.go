@@ -10,8 +10,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/ignore"
 	"coffer/internal/calendar"
+	"coffer/internal/ignore"
 )
 
 // folder watches one folder and tells its jobs what changed.

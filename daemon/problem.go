@@ -11,9 +11,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/notify"
 	"coffer/upstream/share"
 )
 

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
+	"coffer/internal/notify"
 )
 
 // Status describes the service. Unknown times are absent from the JSON.

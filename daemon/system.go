@@ -5,10 +5,10 @@ import (
 	"os"
 	"time"
 
-	"coffer/daemon/notify"
-	"coffer/daemon/power"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/notify"
+	"coffer/internal/power"
 	"coffer/machine"
 	"coffer/machine/apps"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
+	"coffer/internal/ignore"
 	"coffer/test/testuser"
 )
 

@@ -26,9 +26,9 @@ import (
 	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/limit"
 	"coffer/keyring"
 	"coffer/upstream"
-	"coffer/upstream/limit"
 	"coffer/upstream/open"
 )
 

@@ -9,10 +9,10 @@ import (
 	"runtime"
 	"slices"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 )
 
 // Answers reports false if the target is a folder on a share that does not answer within a few seconds.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/sign"
 )
 

@@ -6,7 +6,7 @@ import (
 	"html"
 	"net/http"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // privateACL is the content of the only ACL: the owner has full control. Its argument is the id of the owner. Package

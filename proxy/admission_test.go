@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // busy returns how many requests run.

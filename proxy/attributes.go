@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"strings"
 
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 )
 
 // getAttributes returns the attributes that the header x-amz-object-attributes names.

@@ -29,7 +29,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest/observer"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/sign"
 	"coffer/seal"
 	"coffer/upstream"

@@ -12,8 +12,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/proxy/sign"
 	"coffer/seal"
 	"coffer/upstream"

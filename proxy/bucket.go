@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 )
 
 const defaultRegion = "us-east-1"

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/seal"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // corsRule applies to all buckets. It allows any origin, because a page can do nothing without a signature. The endpoint

@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // TestDetails: responses to mistakes and to rare requests are those of S3.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"syscall"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/seal"
 	"coffer/upstream"
 )

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"coffer/proxy/index"
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/sign"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"strings"
 
-	"coffer/proxy/index"
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 )
 
 // hostHint is the remedy for a program that puts the bucket into a host name that the endpoint does not know.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/index"
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 )
 
 const maxListed = 1000 // names in one response

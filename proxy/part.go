@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/seal"
 	"coffer/upstream"
 )

@@ -22,8 +22,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
 
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/seal"
 	"coffer/upstream"
 )

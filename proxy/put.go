@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"strconv"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 )
 
 func (p *Endpoint) putObject(w http.ResponseWriter, rq *request) error {

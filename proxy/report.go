@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/http"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // Result says whether the endpoint and its storage have worked for a request.

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/serve"
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 	"coffer/proxy/sign"
 )
 

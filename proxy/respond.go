@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // lateAfter is the longest time in which keepAlive sends no byte. Many clients give up after a minute without data.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 const maxKey = 1024 // bytes in the key of an object

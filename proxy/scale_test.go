@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/proxy/index"
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/seal"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 )
 
 func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {

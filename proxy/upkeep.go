@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
-	"coffer/proxy/s3"
 )
 
 var errFrozen = s3.ErrSlowDown.WithMessage("The objects are being moved, and can only be read. Try again later.")

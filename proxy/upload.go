@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"coffer/proxy/index"
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
 )
 
 func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // wire is a client that signs requests itself, so that a test can change every byte.

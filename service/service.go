@@ -18,17 +18,17 @@ import (
 
 	"coffer"
 	"coffer/daemon"
-	"coffer/daemon/notify"
-	"coffer/daemon/power"
-	"coffer/daemon/web"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/env"
 	"coffer/internal/flock"
+	"coffer/internal/notify"
+	"coffer/internal/power"
 	"coffer/internal/serve"
 	"coffer/internal/telemetry"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/service/internal/web"
 )
 
 // service contains all parts of the process. It adds to the daemon what the page and the control socket need from the

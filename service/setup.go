@@ -14,10 +14,10 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"coffer/daemon/web"
 	"coffer/internal/ask"
 	"coffer/internal/flock"
 	"coffer/internal/serve"
+	"coffer/service/internal/web"
 )
 
 // The files of a running setup in the state folder.

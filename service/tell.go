@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"coffer/daemon"
-	"coffer/daemon/notify"
 	"coffer/internal/config"
+	"coffer/internal/notify"
 )
 
 // tellTimeout is shorter than TimeoutStartSec in coffer-notify.service.

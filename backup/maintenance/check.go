@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/backup/tree"
 	"coffer/upstream/retry"
 )

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
 	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/upstream"
 )
 

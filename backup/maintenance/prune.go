@@ -12,11 +12,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/upstream"
 	"coffer/upstream/retry"
 )

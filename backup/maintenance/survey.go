@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
 	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/seal"
 	"coffer/upstream"
 )

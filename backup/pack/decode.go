@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"coffer/backup/chunk"
-	"coffer/backup/field"
+	"coffer/backup/internal/field"
 )
 
 // decoder reads the fields of a record.

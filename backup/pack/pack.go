@@ -21,7 +21,7 @@ import (
 	"github.com/zeebo/blake3"
 
 	"coffer/backup/chunk"
-	"coffer/backup/field"
+	"coffer/backup/internal/field"
 )
 
 // ErrFormat means that the data does not have the expected format.

@@ -21,13 +21,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/ignore"
+	"coffer/backup/internal/table"
 	"coffer/backup/osfs"
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/store"
-	"coffer/backup/table"
 	"coffer/backup/tree"
+	"coffer/internal/ignore"
 )
 
 // Snapshot says what a snapshot contains. Only Root is required.

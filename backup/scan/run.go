@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/chunk"
-	"coffer/backup/local"
+	"coffer/backup/internal/local"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/reread"

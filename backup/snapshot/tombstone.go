@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/field"
+	"coffer/backup/internal/field"
 	"coffer/backup/pack"
 	"coffer/backup/store"
 	"coffer/upstream"

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/upstream"
 )
 

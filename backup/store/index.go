@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/seal"
 	"coffer/upstream"
 )

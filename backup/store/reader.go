@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/seal"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/seal"
 	"coffer/upstream"
 )

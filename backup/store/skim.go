@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"coffer/backup/chunk"
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 )
 
 // A reader needs few of the chunks in a large repository. So it only skims most index objects: it keeps four bytes of

@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/seal"

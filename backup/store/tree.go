@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"coffer/backup/chunk"
-	"coffer/backup/local"
+	"coffer/backup/internal/local"
 	"coffer/backup/tree"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
+	"coffer/backup/internal/table"
 	"coffer/backup/pack"
-	"coffer/backup/table"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"

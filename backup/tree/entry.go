@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"coffer/backup/chunk"
-	"coffer/backup/field"
+	"coffer/backup/internal/field"
 )
 
 // minEntry is the length of the shortest entry, a FIFO with a name of one byte.

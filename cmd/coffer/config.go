@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
-	"coffer/daemon/notify"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/notify"
 	"coffer/service"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/machine"
 )
 

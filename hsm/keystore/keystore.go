@@ -18,7 +18,7 @@ import (
 	"path/filepath"
 
 	"coffer/hsm"
-	"coffer/hsm/tpm"
+	"coffer/hsm/internal/tpm"
 	"coffer/internal/durable"
 	"coffer/internal/secret"
 	"coffer/ppss"

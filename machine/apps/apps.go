@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/ignore"
 )
 
 // askTime is how long Docker and database servers may take to say what they store.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
+	"coffer/internal/ignore"
 	"coffer/test/testuser"
 )
 

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/upstream"
 )
 

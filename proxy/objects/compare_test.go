@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/test/faulty"
 	"coffer/upstream"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 )
 
 // Copy makes a copy of an object within the storage. The content stays encrypted under its data key; a

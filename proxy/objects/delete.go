@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 )
 

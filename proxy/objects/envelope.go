@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

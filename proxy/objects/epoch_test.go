@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/upstream"
 )
 

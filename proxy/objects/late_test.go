@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/test/faulty"
 	"coffer/upstream"
 	"coffer/upstream/staging"

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/internal/errhint"
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

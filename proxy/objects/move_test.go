@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/upstream"
 )
 

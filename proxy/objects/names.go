@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"coffer/internal/durable"
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

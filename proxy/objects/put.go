@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

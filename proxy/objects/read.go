@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

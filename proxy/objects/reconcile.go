@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

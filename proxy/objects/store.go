@@ -21,7 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/disk"
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/test/faulty"
 	"coffer/upstream"

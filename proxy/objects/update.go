@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"maps"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 )
 

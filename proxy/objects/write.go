@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/proxy/index"
+	"coffer/proxy/internal/index"
 	"coffer/seal"
 	"coffer/upstream"
 )

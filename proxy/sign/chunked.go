@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // Bounds of the aws-chunked framing.

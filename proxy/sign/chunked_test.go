@@ -7,7 +7,7 @@ import (
 	"io"
 	"testing"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // FuzzChunked: the reader returns exactly the framed bytes and io.EOF, or a known error.

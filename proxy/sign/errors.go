@@ -1,6 +1,6 @@
 package sign
 
-import "coffer/proxy/s3"
+import "coffer/proxy/internal/s3"
 
 // The errors of signatures and chunks.
 var (

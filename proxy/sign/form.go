@@ -4,7 +4,7 @@ import (
 	"crypto/hmac"
 	"time"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // VerifyForm returns the key that signed the policy of an upload form. The names of the fields must be in lower case.

@@ -11,7 +11,7 @@ import (
 	"net/url"
 	"strings"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 // Key is an access key.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/proxy/s3"
+	"coffer/proxy/internal/s3"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/internal/limit"
 	"coffer/internal/metric"
-	"coffer/upstream/limit"
 )
 
 // Config describes an S3 bucket and how to reach it.

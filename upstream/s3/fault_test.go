@@ -25,11 +25,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"coffer/internal/limit"
 	"coffer/internal/telemetry"
 	"coffer/test/buckettest"
 	"coffer/test/testminio"
 	"coffer/upstream"
-	"coffer/upstream/limit"
 	"coffer/upstream/s3"
 )
 

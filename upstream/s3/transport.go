@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coffer/internal/limit"
 	"coffer/internal/metric"
 	"coffer/internal/secret"
 	"coffer/upstream"
-	"coffer/upstream/limit"
 )
 
 const (

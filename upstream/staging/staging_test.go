@@ -23,8 +23,8 @@ import (
 	"coffer/test/testssh"
 	"coffer/upstream"
 	"coffer/upstream/folder"
+	"coffer/upstream/internal/sftp"
 	"coffer/upstream/layout"
-	"coffer/upstream/sftp"
 	"coffer/upstream/staging"
 )
 

@@ -17,7 +17,7 @@ import (
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/friends"
-	"coffer/vault/ledger"
+	"coffer/vault/internal/ledger"
 	"coffer/vault/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"coffer/hsm"
-	"coffer/hsm/tpm"
+	"coffer/hsm/internal/tpm"
 	"coffer/ppss"
 	"coffer/test/testtoken"
 )

@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/daemon/notify"
+	"coffer/internal/notify"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"

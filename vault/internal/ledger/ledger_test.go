@@ -544,22 +544,22 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 
 // PROTOCOL.md lists all files of the ledger, and all others that use or destroy keys.
 func TestAuditorFindsAllFiles(t *testing.T) {
-	text, err := os.ReadFile("../PROTOCOL.md")
+	text, err := os.ReadFile("../../PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, listed, _ := strings.Cut(string(text), "To check the limit in the code")
 	listed, _, _ = strings.Cut(listed, "\n\n")
-	sources, _ := filepath.Glob("../*/*.go")
+	sources := append(must(filepath.Glob("../../*/*.go")), must(filepath.Glob("../../internal/*/*.go"))...)
 	for _, path := range sources {
 		source, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		switch name := strings.TrimPrefix(path, "../"); {
+		switch name := strings.TrimPrefix(path, "../../"); {
 		case strings.HasSuffix(name, "_test.go"):
 		case strings.Contains(listed, "("+name+")"):
-		case strings.HasPrefix(name, "ledger/"), regexp.MustCompile(`(?i)(keys|token)\.(Evaluate|Destroy|NewKey|Make)\(`).Match(source):
+		case strings.HasPrefix(name, "internal/ledger/"), regexp.MustCompile(`(?i)(keys|token)\.(Evaluate|Destroy|NewKey|Make)\(`).Match(source):
 			t.Errorf("%s uses keys, and PROTOCOL.md does not list it", name)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"unicode"
 
 	"coffer/internal/errhint"
+	"coffer/internal/limit"
 	"coffer/upstream"
-	"coffer/upstream/limit"
 )
 
 // Connect opens a connection that speaks SFTP. If the connection has failed, its Close may return the reason.

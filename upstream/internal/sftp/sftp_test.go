@@ -19,8 +19,8 @@ import (
 	"coffer/test/testssh"
 	"coffer/upstream"
 	"coffer/upstream/folder"
+	"coffer/upstream/internal/sftp"
 	"coffer/upstream/retry"
-	"coffer/upstream/sftp"
 )
 
 // startServer starts a server at which ssh can log in.

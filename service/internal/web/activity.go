@@ -11,9 +11,9 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
-	"coffer/daemon/notify"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
+	"coffer/internal/notify"
 	"coffer/machine/history"
 )
 

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"coffer/backup/ignore"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/machine"
 	"coffer/machine/setup"
 )

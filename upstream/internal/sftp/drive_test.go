@@ -15,7 +15,7 @@ import (
 
 	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/sftp"
+	"coffer/upstream/internal/sftp"
 )
 
 // drive is a server on which two files can have one name, as on Google Drive. Its lists can be late.

@@ -31,9 +31,9 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
-	"coffer/daemon/notify"
 	"coffer/internal/ask"
 	"coffer/internal/human"
+	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/machine/history"
 )

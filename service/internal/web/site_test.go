@@ -20,8 +20,8 @@ import (
 
 	"coffer/backup"
 	"coffer/daemon"
-	"coffer/daemon/notify"
 	"coffer/internal/config"
+	"coffer/internal/notify"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"

@@ -16,7 +16,7 @@ import (
 	"coffer/test/testssh"
 	"coffer/test/testuser"
 	"coffer/upstream"
-	"coffer/upstream/sftp"
+	"coffer/upstream/internal/sftp"
 )
 
 // TestMain defines the remotes that the tests use.

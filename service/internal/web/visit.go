@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"coffer/daemon"
-	"coffer/daemon/notify"
+	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/machine/history"
 )

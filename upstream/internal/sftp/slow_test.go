@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/limit"
 	"coffer/test/buckettest"
 	"coffer/upstream"
-	"coffer/upstream/limit"
-	"coffer/upstream/sftp"
+	"coffer/upstream/internal/sftp"
 )
 
 // slowLine sends 1 Mbit/s. Like a socket, it accepts more than it can send at once.
