@@ -250,10 +250,10 @@ func TestDeleteRefusesOtherBackups(t *testing.T) {
 	}
 
 	ofComputer := newCloud()
-	bucket := newDriveBucket(ofComputer, filepath.Join(t.TempDir(), recentFile), func(error) {})
+	backend := newDriveBackend(ofComputer, filepath.Join(t.TempDir(), recentFile), func(error) {})
 	keys := seal.NewKey().Repository(seal.NewStoreID())
-	must(t, keyring.SaveTarget(ctx, bucket, keys.Target(), upstream.PutOptions{}))
-	_, err := keyring.SyncProfile(ctx, bucket, keys, keyring.NewProfile(keys, "laptop", time.Now()))
+	must(t, keyring.SaveTarget(ctx, backend, keys.Target(), upstream.PutOptions{}))
+	_, err := keyring.SyncProfile(ctx, backend, keys, keyring.NewProfile(keys, "laptop", time.Now()))
 	must(t, err)
 	p := newPhone(t, ofComputer, nil)
 	wantCode(t, p.Delete(ctx, p.find().ID), ErrInput, "laptop")

@@ -35,7 +35,7 @@ func BucketWithToken(url, accessKey, secretKey, sessionToken string) (Drive, err
 		return nil, fmt.Errorf("%w: a bucket needs an access key and a secret key", ErrInput)
 	}
 
-	bucket, err := s3.New(s3.Config{
+	backend, err := s3.New(s3.Config{
 		Endpoint:     location.Endpoint,
 		Bucket:       location.Bucket,
 		Prefix:       location.Prefix,
@@ -47,16 +47,16 @@ func BucketWithToken(url, accessKey, secretKey, sessionToken string) (Drive, err
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrInput, err)
 	}
-	return s3Drive{bucket}, nil
+	return s3Drive{backend}, nil
 }
 
 // s3Drive is a [Drive] in a bucket. The ID of an object is its name.
 type s3Drive struct {
-	bucket *s3.Bucket
+	backend *s3.Backend
 }
 
 func (d s3Drive) Put(ctx context.Context, name string, data []byte) (string, error) {
-	_, err := d.bucket.Put(ctx, name, bytes.NewReader(data), int64(len(data)), upstream.PutOptions{})
+	_, err := d.backend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), upstream.PutOptions{})
 	if err != nil {
 		return "", s3Error(err)
 	}
@@ -64,7 +64,7 @@ func (d s3Drive) Put(ctx context.Context, name string, data []byte) (string, err
 }
 
 func (d s3Drive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
-	body, _, err := d.bucket.Get(ctx, id, offset, length)
+	body, _, err := d.backend.Get(ctx, id, offset, length)
 	// S3 may answer "denied" instead of "not found" to a key that cannot list the whole bucket.
 	if s3.IsDenied(err) && d.lacks(ctx, id) {
 		return nil, fmt.Errorf("getting %q: %w", id, fs.ErrNotExist)
@@ -84,7 +84,7 @@ func (d s3Drive) Get(ctx context.Context, id string, offset, length int64) ([]by
 // lacks reports whether a listing proves that no object has this name.
 func (d s3Drive) lacks(ctx context.Context, name string) bool {
 	found := false
-	err := d.bucket.List(ctx, name, "", func(info upstream.Info) error {
+	err := d.backend.List(ctx, name, "", func(info upstream.Info) error {
 		found = found || info.Name == name
 		return nil
 	})
@@ -93,7 +93,7 @@ func (d s3Drive) lacks(ctx context.Context, name string) bool {
 
 func (d s3Drive) List(ctx context.Context) ([]Object, error) {
 	var objects []Object
-	err := d.bucket.List(ctx, "", "", func(info upstream.Info) error {
+	err := d.backend.List(ctx, "", "", func(info upstream.Info) error {
 		objects = append(objects, Object{ID: info.Name, Name: info.Name, Size: info.Size, Time: info.ModTime})
 		return nil
 	})
@@ -104,7 +104,7 @@ func (d s3Drive) List(ctx context.Context) ([]Object, error) {
 }
 
 func (d s3Drive) Delete(ctx context.Context, id string) error {
-	return s3Error(d.bucket.Delete(ctx, id))
+	return s3Error(d.backend.Delete(ctx, id))
 }
 
 // s3Error converts an error of package s3 to an error of a [Drive]. It wraps no error that is not public.

@@ -59,7 +59,7 @@ func (c *call) claimsPrefix() string { return keyring.Folder(c.Profile.Store) + 
 // greatestClaim returns the greatest claim in the drive, or "". It also looks at the snapshots, because the drive may
 // list them before their claim.
 func (c *call) greatestClaim(ctx context.Context) (greatest claim, err error) {
-	err = c.bucket.List(ctx, c.claimsPrefix(), "", func(info upstream.Info) error {
+	err = c.backend.List(ctx, c.claimsPrefix(), "", func(info upstream.Info) error {
 		if listed := claim(strings.TrimPrefix(info.Name, c.claimsPrefix())); listed.valid() {
 			greatest = max(greatest, listed)
 		}
@@ -164,14 +164,14 @@ func (p position) after(other position) bool {
 
 // put writes a small object.
 func (c *call) put(ctx context.Context, name, text string) error {
-	_, err := c.bucket.Put(ctx, name, strings.NewReader(text), int64(len(text)), upstream.PutOptions{})
+	_, err := c.backend.Put(ctx, name, strings.NewReader(text), int64(len(text)), upstream.PutOptions{})
 	return err
 }
 
 // get reads the beginning of a small object.
 func (c *call) get(ctx context.Context, name string) (text string, found bool, err error) {
 	const limit = 1 << 10
-	body, _, err := c.bucket.Get(ctx, name, 0, limit)
+	body, _, err := c.backend.Get(ctx, name, 0, limit)
 	if errors.Is(err, upstream.ErrNotExist) {
 		return "", false, nil
 	}

@@ -76,7 +76,7 @@ func (c *call) findInAccount(ctx context.Context) (Found, error) {
 
 // objectsOf lists a repository. The names are relative to its folder.
 func (c *call) objectsOf(ctx context.Context, repository seal.StoreID) (all []upstream.Info, err error) {
-	err = keyring.Repository(c.bucket, repository).List(ctx, "", "", func(info upstream.Info) error {
+	err = keyring.Repository(c.backend, repository).List(ctx, "", "", func(info upstream.Info) error {
 		all = append(all, info)
 		return nil
 	})
@@ -210,7 +210,7 @@ func (c *call) deleteObjects(ctx context.Context, repository seal.StoreID, objec
 	slices.SortStableFunc(objects, func(a, b upstream.Info) int { return cmp.Compare(rank(a), rank(b)) })
 
 	for _, o := range objects {
-		if err := c.bucket.Delete(ctx, keyring.Folder(repository)+o.Name); err != nil {
+		if err := c.backend.Delete(ctx, keyring.Folder(repository)+o.Name); err != nil {
 			return err
 		}
 	}

@@ -53,8 +53,8 @@ type Object struct {
 // listingLasts is how long a call relies on one listing.
 const listingLasts = 10 * time.Minute
 
-// driveBucket is a Drive as an [upstream.Bucket], during one call. It answers Head and List from one listing.
-type driveBucket struct {
+// driveBackend is a Drive as an [upstream.Bucket], during one call. It answers Head and List from one listing.
+type driveBackend struct {
 	drive  Drive
 	policy retry.Policy
 	failed func(error) // gets the error of each request that has failed for good, unless the drive is only full
@@ -66,8 +66,8 @@ type driveBucket struct {
 	recent  recentChanges
 }
 
-func newDriveBucket(drive Drive, recentFile string, failed func(error)) *driveBucket {
-	return &driveBucket{
+func newDriveBackend(drive Drive, recentFile string, failed func(error)) *driveBackend {
+	return &driveBackend{
 		drive:  drive,
 		policy: retry.Policy{Retries: retry.Default},
 		failed: failed,
@@ -76,7 +76,7 @@ func newDriveBucket(drive Drive, recentFile string, failed func(error)) *driveBu
 }
 
 // ask sends a request, and repeats it after temporary errors. Its errors are those of package upstream.
-func ask[T any](ctx context.Context, b *driveBucket, what string, request func() (T, error)) (result T, err error) {
+func ask[T any](ctx context.Context, b *driveBackend, what string, request func() (T, error)) (result T, err error) {
 	// The system starts a backup again when the network is back, so a long task does not wait for it.
 	failures := 0
 	again := func(error) bool {
@@ -89,7 +89,7 @@ func ask[T any](ctx context.Context, b *driveBucket, what string, request func()
 		if err == nil || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		return fmt.Errorf("%s: %w: %v", what, upstreamKind(err), err)
+		return fmt.Errorf("%s: %w: %v", what, backendErrorKind(err), err)
 	})
 	if ctx.Err() == nil && (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)) {
 		b.failed(err)
@@ -119,7 +119,7 @@ func await[T any](ctx context.Context, request func() (T, error)) (none T, err e
 	}
 }
 
-func upstreamKind(err error) error {
+func backendErrorKind(err error) error {
 	switch {
 	case errors.Is(err, ErrFull):
 		return upstream.ErrFull
@@ -140,7 +140,7 @@ func onlyDenied(err error) error {
 }
 
 // view calls read while it holds b.mu. If the last listing is too old, it lists the drive first.
-func (b *driveBucket) view(ctx context.Context, read func()) error {
+func (b *driveBackend) view(ctx context.Context, read func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -155,14 +155,14 @@ func (b *driveBucket) view(ctx context.Context, read func()) error {
 }
 
 // forgetListing makes the next request list the drive again.
-func (b *driveBucket) forgetListing() {
+func (b *driveBackend) forgetListing() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.listed = time.Time{}
 }
 
 // age returns how much older an object is than the newest listed one. Both times come from the clock of the drive.
-func (b *driveBucket) age(ctx context.Context, name string) (age time.Duration, err error) {
+func (b *driveBackend) age(ctx context.Context, name string) (age time.Duration, err error) {
 	o, err := b.newest(ctx, name)
 	if err != nil {
 		return 0, err
@@ -172,7 +172,7 @@ func (b *driveBucket) age(ctx context.Context, name string) (age time.Duration, 
 }
 
 // list fills b.objects from a listing, and adds the recent changes of this phone. The caller holds b.mu.
-func (b *driveBucket) list(ctx context.Context) error {
+func (b *driveBackend) list(ctx context.Context) error {
 	began := time.Now()
 	all, err := ask(ctx, b, "Drive.List", func() ([]Object, error) {
 		all, err := b.drive.List(ctx)
@@ -209,7 +209,7 @@ func (b *driveBucket) list(ctx context.Context) error {
 
 // unlisted returns the changes that a listing lacks. It asks for each of their objects, because the drive may have lost
 // the object, or may be another drive. A backup must not rely on such an object.
-func (b *driveBucket) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
+func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
 	listed := make(map[Object]bool)
 	for _, o := range listing {
 		listed[Object{ID: o.ID, Size: o.Size}] = true
@@ -236,7 +236,7 @@ func (b *driveBucket) unlisted(ctx context.Context, changes []change, listing []
 }
 
 // apply changes b.objects. The caller holds b.mu.
-func (b *driveBucket) apply(c change) {
+func (b *driveBackend) apply(c change) {
 	b.objects[c.Name] = slices.DeleteFunc(b.objects[c.Name], func(o Object) bool { return o.ID == c.ID })
 	if !c.Deleted {
 		b.objects[c.Name] = append(b.objects[c.Name], c.Object)
@@ -244,7 +244,7 @@ func (b *driveBucket) apply(c change) {
 }
 
 // record notes a change that the drive has confirmed.
-func (b *driveBucket) record(c change) error {
+func (b *driveBackend) record(c change) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.apply(c)
@@ -252,7 +252,7 @@ func (b *driveBucket) record(c change) error {
 }
 
 // copies returns the objects with a name, the oldest first.
-func (b *driveBucket) copies(ctx context.Context, name string) (all []Object, err error) {
+func (b *driveBackend) copies(ctx context.Context, name string) (all []Object, err error) {
 	if err := upstream.CheckName(name); err != nil {
 		return nil, err
 	}
@@ -260,7 +260,7 @@ func (b *driveBucket) copies(ctx context.Context, name string) (all []Object, er
 	return all, err
 }
 
-func (b *driveBucket) newest(ctx context.Context, name string) (Object, error) {
+func (b *driveBackend) newest(ctx context.Context, name string) (Object, error) {
 	all, err := b.copies(ctx, name)
 	if err != nil {
 		return Object{}, err
@@ -275,12 +275,12 @@ func (o Object) info() upstream.Info {
 	return upstream.Info{Name: o.Name, Size: o.Size, ModTime: o.Time, ETag: fmt.Sprint(o.ID, "-", o.Time.UnixNano())}
 }
 
-func (b *driveBucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (b *driveBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
 	o, err := b.newest(ctx, name)
 	return o.info(), err
 }
 
-func (b *driveBucket) Put(
+func (b *driveBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, options upstream.PutOptions,
 ) (upstream.Info, error) {
 	if options.IfMatch != "" || options.Meta != nil {
@@ -305,7 +305,7 @@ func (b *driveBucket) Put(
 }
 
 // send stores a new object.
-func (b *driveBucket) send(ctx context.Context, name string, body io.Reader, size int64) (Object, error) {
+func (b *driveBackend) send(ctx context.Context, name string, body io.Reader, size int64) (Object, error) {
 	content, err := contentOf(ctx, body, size)
 	if err != nil {
 		return Object{}, err
@@ -346,7 +346,7 @@ func (b *borrower) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (b *driveBucket) Delete(ctx context.Context, name string) error {
+func (b *driveBackend) Delete(ctx context.Context, name string) error {
 	all, err := b.copies(ctx, name)
 	if err != nil {
 		return err
@@ -354,7 +354,7 @@ func (b *driveBucket) Delete(ctx context.Context, name string) error {
 	return b.remove(ctx, all)
 }
 
-func (b *driveBucket) remove(ctx context.Context, objects []Object) error {
+func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 	for _, o := range objects {
 		_, err := ask(ctx, b, "Drive.Delete of "+o.Name, func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) })
 		if err != nil && !errors.Is(err, upstream.ErrNotExist) {
@@ -369,7 +369,7 @@ func (b *driveBucket) remove(ctx context.Context, objects []Object) error {
 	return nil
 }
 
-func (b *driveBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b *driveBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	o, err := b.newest(ctx, name)
 	if err != nil {
 		return nil, upstream.Info{}, err
@@ -384,7 +384,7 @@ func (b *driveBucket) Get(ctx context.Context, name string, off, n int64) (io.Re
 }
 
 // read returns a range that is inside the object.
-func (b *driveBucket) read(ctx context.Context, o Object, offset, length int64) ([]byte, error) {
+func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64) ([]byte, error) {
 	if length == 0 {
 		return nil, nil
 	}
@@ -414,7 +414,7 @@ func (r contextReader) Read(p []byte) (int, error) {
 	return r.data.Read(p)
 }
 
-func (b *driveBucket) List(ctx context.Context, prefix, after string, visit func(upstream.Info) error) error {
+func (b *driveBackend) List(ctx context.Context, prefix, after string, visit func(upstream.Info) error) error {
 	var found []Object
 	err := b.view(ctx, func() {
 		for name, copies := range b.objects {
@@ -436,7 +436,7 @@ func (b *driveBucket) List(ctx context.Context, prefix, after string, visit func
 	return nil
 }
 
-func (b *driveBucket) ListsLate() bool                     { return true }
-func (b *driveBucket) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
-func (b *driveBucket) Locker() upstream.Locker             { return nil }
-func (b *driveBucket) Close() error                        { return nil }
+func (b *driveBackend) ListsLate() bool                     { return true }
+func (b *driveBackend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
+func (b *driveBackend) Locker() upstream.Locker             { return nil }
+func (b *driveBackend) Close() error                        { return nil }

@@ -13,9 +13,9 @@ import (
 	"coffer/upstream"
 )
 
-func TestDriveIsBucket(t *testing.T) {
-	buckettest.Run(t, buckettest.Store{Open: func(t *testing.T) upstream.Bucket {
-		return newDriveBucket(newCloud(), filepath.Join(t.TempDir(), recentFile), func(err error) { t.Error(err) })
+func TestDriveIsBackend(t *testing.T) {
+	buckettest.Run(t, buckettest.Subject{Open: func(t *testing.T) upstream.Backend {
+		return newDriveBackend(newCloud(), filepath.Join(t.TempDir(), recentFile), func(err error) { t.Error(err) })
 	}})
 }
 

@@ -83,7 +83,7 @@ func (c *call) prepareRepository(ctx context.Context) error {
 		return nil
 	}
 
-	target, err := keyring.LoadTarget(ctx, c.bucket)
+	target, err := keyring.LoadTarget(ctx, c.backend)
 	if errors.Is(err, keyring.ErrNoStore) {
 		target = seal.NewStoreID()
 	} else if err != nil {
@@ -120,15 +120,15 @@ func (c *call) turnOn(ctx context.Context) error {
 
 // syncKeyFiles writes the small public objects that are missing or out of date. The caller saves the state.
 func (c *call) syncKeyFiles(ctx context.Context) error {
-	_, err := keyring.LoadTarget(ctx, c.bucket)
+	_, err := keyring.LoadTarget(ctx, c.backend)
 	if errors.Is(err, keyring.ErrNoStore) {
-		err = keyring.SaveTarget(ctx, c.bucket, c.keys().Target(), upstream.PutOptions{})
+		err = keyring.SaveTarget(ctx, c.backend, c.keys().Target(), upstream.PutOptions{})
 	}
 	if err != nil {
 		return err
 	}
 
-	profile, err := keyring.SyncProfile(ctx, c.bucket, c.keys(), c.Profile)
+	profile, err := keyring.SyncProfile(ctx, c.backend, c.keys(), c.Profile)
 	if err != nil {
 		return err
 	}
@@ -150,12 +150,12 @@ func (b *Backup) UnlockWithKey(ctx context.Context, typed string) error {
 		if err != nil {
 			return err
 		}
-		target, _, err := keyring.Open(ctx, c.bucket, key)
+		target, _, err := keyring.Open(ctx, c.backend, key)
 		if err != nil {
 			return err
 		}
 
-		profile, err := keyring.LoadProfile(ctx, c.bucket, key.Repository(target), profileHost)
+		profile, err := keyring.LoadProfile(ctx, c.backend, key.Repository(target), profileHost)
 		if err != nil {
 			return err
 		}

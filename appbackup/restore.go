@@ -55,7 +55,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 		}
 
 		// The download may have taken hours, in which the old phone was still the owner.
-		c.bucket.forgetListing()
+		c.backend.forgetListing()
 		again, newest, err := c.chooseBackup(ctx, o)
 		if err != nil {
 			return err

@@ -82,9 +82,9 @@ type call struct {
 	*Backup
 	state
 
-	bucket *driveBucket
-	key    seal.Key     // set if the state has a Key
-	repo   *backup.Repo // nil until openRepo is called
+	backend *driveBackend
+	key     seal.Key     // set if the state has a Key
+	repo    *backup.Repo // nil until openRepo is called
 
 	// stop ends the context of the call. The call then fails with this cause.
 	stop context.CancelCauseFunc
@@ -131,7 +131,7 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		c := &call{Backup: b, state: s, stop: stop}
-		c.bucket = newDriveBucket(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), stop)
+		c.backend = newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), stop)
 		if s.Key != nil {
 			if c.key, err = seal.KeyFromBytes(s.Key); err != nil {
 				return err
@@ -204,7 +204,7 @@ func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Store) }
 // openRepo sets c.repo. It sends no request.
 func (c *call) openRepo() (err error) {
 	c.repo, err = backup.Open(backup.Config{
-		Bucket:   keyring.Repository(c.bucket, c.Profile.Store),
+		Backend:  keyring.Repository(c.backend, c.Profile.Store),
 		Keys:     c.keys(),
 		CacheDir: c.path(cacheDir),
 		StateDir: c.dir,
@@ -216,7 +216,7 @@ func (c *call) openRepo() (err error) {
 // look returns the profile of the newest repository in the drive. It is not verified. The error is [keyring.ErrNoStore]
 // if the drive has no repository.
 func (c *call) look(ctx context.Context) (keyring.Profile, error) {
-	public, err := keyring.Look(ctx, c.bucket)
+	public, err := keyring.Look(ctx, c.backend)
 
 	// Look takes a profile that it cannot read for a lost one.
 	if ctx.Err() != nil {

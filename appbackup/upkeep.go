@@ -109,7 +109,7 @@ func (c *call) clean(ctx context.Context) error {
 	}
 
 	// The clock of the phone may have jumped, so the clock of the drive must agree.
-	owned, err := c.bucket.age(ctx, c.claimsPrefix()+string(c.Claim))
+	owned, err := c.backend.age(ctx, c.claimsPrefix()+string(c.Claim))
 	if err != nil {
 		return err
 	}

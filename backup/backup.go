@@ -39,7 +39,7 @@ import (
 
 // Types in the methods of a Repo. Their packages describe them.
 type (
-	Bucket = upstream.Bucket
+	Backend = upstream.Backend
 
 	Statistics = report.Statistics
 	Progress   = report.Progress
@@ -83,7 +83,7 @@ var (
 
 // Config describes a repository. Bucket and Keys are required.
 type Config struct {
-	Bucket   Bucket          // required: the folder of the repository
+	Backend  Backend         // required: the folder of the repository
 	Keys     *seal.Keys      // required: the keys of the target
 	CacheDir string          // private folder for the cache; may be lost or full; empty: no cache
 	StateDir string          // private folder for the history, the same for all targets; may be lost or full; empty: none
@@ -105,7 +105,7 @@ type Repo struct {
 // the caller must check first that the right disk is mounted.
 func Open(c Config) (*Repo, error) {
 	log := cmp.Or(c.Log, zap.NewNop())
-	st, err := store.Open(store.Config{Bucket: c.Bucket, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.Format, Log: log})
+	st, err := store.Open(store.Config{Backend: c.Backend, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.Format, Log: log})
 	if err != nil {
 		return nil, err
 	}

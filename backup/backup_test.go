@@ -25,21 +25,21 @@ var small = store.Format{Chunk: chunk.Params{Min: 1 << 10, Normal: 4 << 10, Max:
 
 // fixture is a repository in memory, and a tree to back up.
 type fixture struct {
-	tb     testing.TB
-	bucket Bucket
-	src    string
-	conf   Config
-	repo   *Repo
+	tb      testing.TB
+	backend Backend
+	src     string
+	conf    Config
+	repo    *Repo
 }
 
 func newFixture(tb testing.TB) *fixture {
 	tb.Helper()
 	dir := tb.TempDir()
-	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), bucket: testbucket.New()}
+	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), backend: testbucket.New()}
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}
-	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Format: small}
+	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Format: small}
 	f.reopen()
 	return f
 }
@@ -248,9 +248,9 @@ func TestFailedRunSameProcess(t *testing.T) {
 	f.fill()
 	f.settle()
 	for _, cache := range []string{f.conf.CacheDir, ""} {
-		d := &dying{Bucket: f.bucket}
+		d := &dying{Backend: f.backend}
 		d.left.Store(1 << 30)
-		f.conf.Bucket, f.conf.CacheDir = d, cache
+		f.conf.Backend, f.conf.CacheDir = d, cache
 		r := f.reopen()
 		d.left.Store(9)
 		o := BackupOptions{Source: "src" + cache, Path: f.src, Host: "host"}

@@ -25,10 +25,10 @@ type tracked struct {
 // newTracked makes the first backup of a source with 30 directories.
 func newTracked(t *testing.T) *tracked {
 	s := &tracked{t: t, target: filepath.Join(t.TempDir(), "target"), cache: t.TempDir()}
-	bucket, err := folder.Create(s.target)
+	backend, err := folder.Create(s.target)
 	s.must(err)
-	t.Cleanup(func() { bucket.Close() })
-	s.repo, err = Open(Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: s.cache})
+	t.Cleanup(func() { backend.Close() })
+	s.repo, err = Open(Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: s.cache})
 	s.must(err)
 
 	s.options = BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(Baseline), RereadDir: t.TempDir()}

@@ -56,10 +56,10 @@ func BenchmarkBackup(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
 				f := &fixture{tb: outer, src: src}
-				bucket, err := folder.Create(outer.TempDir())
+				backend, err := folder.Create(outer.TempDir())
 				must(b, err)
-				f.bucket = bucket
-				f.conf = Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: outer.TempDir()}
+				f.backend = backend
+				f.conf = Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: outer.TempDir()}
 				f.reopen()
 				b.StartTimer()
 				_, rep := f.backup()

@@ -53,7 +53,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 			continue
 		}
 		if harmed++; harmed%2 == 0 {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		} else {
 			b[100] ^= 1
 			f.put(name, b)

@@ -24,7 +24,7 @@ import (
 // dying is a Bucket that fails after a number of calls, as if the process was killed or the network failed.
 // If late is set, the first failing call still takes effect.
 type dying struct {
-	Bucket
+	Backend
 	left atomic.Int64 // calls that are still answered
 	late bool
 }
@@ -46,12 +46,12 @@ func (d *dying) call(do func() error) error {
 }
 
 func (d *dying) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
-	err = d.call(func() error { i, err = d.Bucket.Put(ctx, name, body, size, o); return err })
+	err = d.call(func() error { i, err = d.Backend.Put(ctx, name, body, size, o); return err })
 	return i, err
 }
 
 func (d *dying) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
-	err = d.call(func() error { rc, i, err = d.Bucket.Get(ctx, name, off, n); return err })
+	err = d.call(func() error { rc, i, err = d.Backend.Get(ctx, name, off, n); return err })
 	if err != nil && rc != nil {
 		rc.Close()
 	}
@@ -59,23 +59,23 @@ func (d *dying) Get(ctx context.Context, name string, off, n int64) (rc io.ReadC
 }
 
 func (d *dying) Head(ctx context.Context, name string) (i upstream.Info, err error) {
-	err = d.call(func() error { i, err = d.Bucket.Head(ctx, name); return err })
+	err = d.call(func() error { i, err = d.Backend.Head(ctx, name); return err })
 	return i, err
 }
 
 func (d *dying) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return d.call(func() error { return d.Bucket.List(ctx, prefix, after, fn) })
+	return d.call(func() error { return d.Backend.List(ctx, prefix, after, fn) })
 }
 
 func (d *dying) Delete(ctx context.Context, name string) error {
-	return d.call(func() error { return d.Bucket.Delete(ctx, name) })
+	return d.call(func() error { return d.Backend.Delete(ctx, name) })
 }
 
 // sound checks the repository and restores the newest snapshot, on a machine that has only the key.
 func (f *fixture) sound(want string) {
 	f.tb.Helper()
 	conf := f.conf
-	conf.Bucket, conf.CacheDir, conf.StateDir = f.bucket, "", ""
+	conf.Backend, conf.CacheDir, conf.StateDir = f.backend, "", ""
 	fresh := &fixture{tb: f.tb, conf: conf}
 	r := fresh.reopen()
 	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
@@ -106,9 +106,9 @@ func TestDyingAtEachCall(t *testing.T) {
 		f.settle()
 		calls, read := 0, int64(0)
 		for ; ; calls++ {
-			d := &dying{Bucket: f.bucket, late: late}
+			d := &dying{Backend: f.backend, late: late}
 			d.left.Store(int64(calls))
-			f.conf.Bucket = d
+			f.conf.Backend = d
 			r, err := Open(f.conf)
 			var rep Report
 			if err == nil {
@@ -131,7 +131,7 @@ func TestDyingAtEachCall(t *testing.T) {
 				f.sound(want)
 			}
 		}
-		f.conf.Bucket = f.bucket
+		f.conf.Backend = f.backend
 		f.sound(f.src)
 		if calls < 25 {
 			t.Errorf("a run makes only %d calls, so the test proves nothing", calls)
@@ -207,7 +207,7 @@ func child(store, cache, src, key, id string) error {
 	if err != nil {
 		return err
 	}
-	r, err := Open(Config{Bucket: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
+	r, err := Open(Config{Backend: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
 	if err != nil {
 		return err
 	}
@@ -234,8 +234,8 @@ func TestKilled(t *testing.T) {
 	dir := t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)
-	f.bucket = b
-	f.conf = Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Format: small}
+	f.backend = b
+	f.conf = Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Format: small}
 	f.fill()
 	for i := range 20 {
 		f.write(fmt.Sprintf("big%d", i), random(uint64(i)+50, 300<<10))
@@ -275,14 +275,14 @@ func TestKilled(t *testing.T) {
 
 // slowPacks is a Bucket that takes some time for each pack, and that a test can watch.
 type slowPacks struct {
-	Bucket
+	Backend
 	packs     atomic.Int64
 	snapshots atomic.Int64
 	after     func()
 }
 
 func (b *slowPacks) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	i, err := b.Bucket.Put(ctx, name, body, size, o)
+	i, err := b.Backend.Put(ctx, name, body, size, o)
 	switch folderOf(name) {
 	case "packs":
 		b.packs.Add(1)
@@ -303,23 +303,23 @@ func TestCheckpoints(t *testing.T) {
 		f.write(fmt.Sprintf("dir%d/file%d", i%10, i), random(uint64(i), size))
 	}
 	f.settle()
-	mem, read := f.bucket, int64(0)
+	mem, read := f.backend, int64(0)
 	o := BackupOptions{Source: "src", Path: f.src, Host: "host", Every: 10 * time.Millisecond}
 	for kill := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
-		b := &slowPacks{Bucket: mem}
+		b := &slowPacks{Backend: mem}
 		b.after = func() { // some time after a checkpoint
 			if b.snapshots.Load() > 0 && b.packs.Load() > 20 {
 				cancel()
 			}
 		}
-		f.conf.Bucket = b
+		f.conf.Backend = b
 		_, rep, err := f.reopen().Backup(ctx, o)
 		if err == nil {
 			t.Fatalf("run %d succeeded before it was killed", kill)
 		}
 		read += rep.Read
-		f.conf.Bucket = mem
+		f.conf.Backend = mem
 		r := f.reopen()
 		s, err := latest(t.Context(), r, "")
 		if err != nil || !s.Incomplete {

@@ -155,10 +155,10 @@ func foreseen(err error) bool {
 
 // While the storage has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
 // finds no problem after the faults have ended. Lists may be as old as the waiting period.
-func TestUnreliableUpstream(t *testing.T) {
+func TestUnreliableBackend(t *testing.T) {
 	f := newFixture(t)
-	u := &unreliable{Memory: f.bucket.(*testbucket.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
-	f.conf.Bucket = u
+	u := &unreliable{Memory: f.backend.(*testbucket.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
+	f.conf.Backend = u
 	f.fill()
 	f.settle()
 	known := make(map[string]map[string]string)

@@ -292,8 +292,8 @@ func copyFile(dst, src string) error {
 // The default parameters work too, with large chunks and several packs.
 func TestDefaultFormat(t *testing.T) {
 	f := newFixture(t)
-	f.bucket = testbucket.New()
-	f.conf = Config{Bucket: f.bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	f.backend = testbucket.New()
+	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
 	f.reopen()
 	for i := range 5 {
 		f.write(fmt.Sprint("large", i), random(uint64(i), 12<<20+i))
@@ -303,7 +303,7 @@ func TestDefaultFormat(t *testing.T) {
 	if rep.Packs != 3 {
 		t.Errorf("%d packs for 60 MiB", rep.Packs)
 	}
-	must(t, f.bucket.List(t.Context(), "packs/", "", func(i upstream.Info) error {
+	must(t, f.backend.List(t.Context(), "packs/", "", func(i upstream.Info) error {
 		if i.Size > 25<<20 {
 			t.Errorf("a pack of %d bytes", i.Size)
 		}

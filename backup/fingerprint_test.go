@@ -12,8 +12,8 @@ import (
 	"coffer/backup/pack"
 )
 
-// upstreamSizes returns the sizes of the packs that the storage sees for a file.
-func upstreamSizes(tb testing.TB, data []byte, secret string) (sizes []int) {
+// storedSizes returns the sizes of the packs that the storage sees for a file.
+func storedSizes(tb testing.TB, data []byte, secret string) (sizes []int) {
 	c, err := chunk.NewCutter(small.Chunk, sha256.Sum256([]byte(secret)))
 	must(tb, err)
 	fill, footer := 0, 100
@@ -69,14 +69,14 @@ func TestFingerprint(t *testing.T) {
 		var seen [2][][]int
 		for file := range files {
 			for i := range samples {
-				seen[file] = append(seen[file], upstreamSizes(t, files[file], secret(2*i+file)))
+				seen[file] = append(seen[file], storedSizes(t, files[file], secret(2*i+file)))
 			}
 		}
 		rng := rand.New(rand.NewPCG(1, 1))
 		right := 0
 		for i := range trials {
 			file := rng.IntN(2)
-			if guess(seen, upstreamSizes(t, files[file], secret(1000+i))) == file {
+			if guess(seen, storedSizes(t, files[file], secret(1000+i))) == file {
 				right++
 			}
 		}

@@ -27,8 +27,8 @@ import (
 // second returns a second target of the same backup key, with a machine that saves the same source.
 func (f *fixture) second(key seal.Key) *fixture {
 	dir := f.tb.TempDir()
-	g := &fixture{tb: f.tb, src: f.src, bucket: testbucket.New(), conf: f.conf}
-	g.conf.Bucket, g.conf.Keys = g.bucket, key.Keys(seal.NewStoreID())
+	g := &fixture{tb: f.tb, src: f.src, backend: testbucket.New(), conf: f.conf}
+	g.conf.Backend, g.conf.Keys = g.backend, key.Keys(seal.NewStoreID())
 	g.conf.CacheDir, g.conf.StateDir = filepath.Join(dir, "cache"), filepath.Join(dir, "state")
 	g.reopen()
 	return g
@@ -50,7 +50,7 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 	s, _ := f.backup()
 	for name := range f.all() {
 		if folderOf(name) == "packs" {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	f.loseCache()
@@ -84,13 +84,13 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 }
 
 // noPacks is a target that cannot read packs now.
-type noPacks struct{ Bucket }
+type noPacks struct{ Backend }
 
 func (b noPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if folderOf(name) == "packs" {
 		return nil, upstream.Info{}, upstream.ErrUnavailable
 	}
-	return b.Bucket.Get(ctx, name, off, n)
+	return b.Backend.Get(ctx, name, off, n)
 }
 
 // A repair must not give up files as long as another target may have their data, but does not answer.
@@ -106,16 +106,16 @@ func TestGiveUpNothingWhileOffline(t *testing.T) {
 	other.backup()
 	for name := range f.all() {
 		if folderOf(name) == "packs" {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	f.reopen()
-	other.conf.Bucket = noPacks{other.bucket}
+	other.conf.Backend = noPacks{other.backend}
 	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true, Others: []*snapshot.Catalog{other.reopen().Catalog}})
 	if !errors.Is(err, upstream.ErrUnavailable) || len(rep.GivenUp) > 0 {
 		t.Errorf("%d snapshots were given up, %v", len(rep.GivenUp), err)
 	}
-	other.conf.Bucket = other.bucket
+	other.conf.Backend = other.backend
 	rep, err = f.repo.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true, Others: []*snapshot.Catalog{other.reopen().Catalog}})
 	if err != nil || len(rep.GivenUp) > 0 || rep.Chunks > 0 {
 		t.Errorf("%+v, %v", rep, err)
@@ -131,7 +131,7 @@ func TestRepairLostDirectories(t *testing.T) {
 	s, _ := f.backup()
 	for name := range f.all() {
 		if folderOf(name) == "packs" {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	f.reopen()
@@ -163,7 +163,7 @@ func TestRepairLostList(t *testing.T) {
 	f.backup()
 	for name := range old {
 		if folderOf(name) == "packs" {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	f.loseCache()

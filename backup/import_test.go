@@ -57,16 +57,16 @@ func TestImportResticS3(t *testing.T) {
 		f.write(fmt.Sprint("new", i), random(uint64(100+i), 30<<10))
 		runRestic(t, env, "-r", repo, "backup", "--host", "host", "--tag", fmt.Sprint(i), f.src)
 	}
-	bucket, err := s3.Open(t.Context(), s3.Config{Endpoint: server.Endpoint, Bucket: "restic", Prefix: "some/prefix/",
+	backend, err := s3.Open(t.Context(), s3.Config{Endpoint: server.Endpoint, Bucket: "restic", Prefix: "some/prefix/",
 		AccessKey: server.Access, SecretKey: s3.NewSecret(server.Secret)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := transfer.ResticBucket(bucket)
-	mem, most := f.bucket, 0
+	files := transfer.ResticBackend(backend)
+	mem, most := f.backend, 0
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
-		d := &dying{Bucket: mem}
-		f.conf.Bucket = d
+		d := &dying{Backend: mem}
+		f.conf.Backend = d
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
@@ -79,7 +79,7 @@ func TestImportResticS3(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f.conf.Bucket = mem
+	f.conf.Backend = mem
 	f.reopen()
 	all, err := f.repo.Snapshots(t.Context())
 	if err != nil || len(all) != 3 || most == 0 {

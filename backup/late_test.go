@@ -23,31 +23,31 @@ func TestCloudDriveWaits(t *testing.T) {
 	c, err := open.FromConfig(config.Target{URL: "rclone:drive:" + t.TempDir()}, nil)
 	must(t, err)
 	c.Create = true
-	now, err := open.Bucket(t.Context(), c)
+	now, err := open.Now(t.Context(), c)
 	must(t, err)
 	defer now.Close()
 	later, err := open.Later(c)
 	must(t, err)
 	defer later.Close()
 	f := newFixture(t)
-	for _, b := range []upstream.Bucket{now, later, upstream.Sub(now, "folder/")} {
-		f.conf.Bucket = b
+	for _, b := range []upstream.Backend{now, later, upstream.Sub(now, "folder/")} {
+		f.conf.Backend = b
 		if _, err := f.reopen().Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, maintenance.ErrListsLate) {
 			t.Errorf("%T: %v", b, err)
 		}
 	}
 }
 
-// lateBucket may list objects late.
-type lateBucket struct{ Bucket }
+// lateBackend may list objects late.
+type lateBackend struct{ Backend }
 
-func (lateBucket) ListsLate() bool { return true }
+func (lateBackend) ListsLate() bool { return true }
 
 // On a cloud drive, no clock that is wrong or jumps lets a prune delete at once: neither the clock of the machine that
 // wrote the tombstone, nor the clock of the machine that prunes.
 func TestWaitForOwnClock(t *testing.T) {
 	f := newFixture(t)
-	f.conf.Bucket = lateBucket{f.bucket}
+	f.conf.Backend = lateBackend{f.backend}
 	f.reopen()
 	f.fill()
 	s, _ := f.backup()
@@ -74,14 +74,14 @@ func TestWaitForOwnClock(t *testing.T) {
 	}
 }
 
-// cachingBucket hides some objects until a time, as rclone does with the new objects of other processes.
-type cachingBucket struct {
-	lateBucket
+// cachingBackend hides some objects until a time, as rclone does with the new objects of other processes.
+type cachingBackend struct {
+	lateBackend
 	hiddenUntil map[string]time.Time
 }
 
-func (b cachingBucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return b.Bucket.List(ctx, prefix, after, func(i upstream.Info) error {
+func (b cachingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return b.Backend.List(ctx, prefix, after, func(i upstream.Info) error {
 		if time.Now().Before(b.hiddenUntil[i.Name]) {
 			return nil
 		}
@@ -89,11 +89,11 @@ func (b cachingBucket) List(ctx context.Context, prefix, after string, fn func(u
 	})
 }
 
-func (b cachingBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b cachingBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if time.Now().Before(b.hiddenUntil[name]) {
 		return nil, upstream.Info{}, upstream.ErrNotExist
 	}
-	return b.Bucket.Get(ctx, name, off, n)
+	return b.Backend.Get(ctx, name, off, n)
 }
 
 // A command changes the snapshots on a cloud drive, and the service has an old listing. The service must neither take
@@ -103,8 +103,8 @@ func (b cachingBucket) Get(ctx context.Context, name string, off, n int64) (io.R
 func TestCommandNextToService(t *testing.T) {
 	f := newFixture(t)
 	command := f.repo
-	drive := cachingBucket{lateBucket{f.bucket}, make(map[string]time.Time)}
-	f.conf.Bucket = drive
+	drive := cachingBackend{lateBackend{f.backend}, make(map[string]time.Time)}
+	f.conf.Backend = drive
 	f.reopen()
 	hiding := func(change func() error) {
 		before := f.all()

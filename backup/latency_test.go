@@ -16,13 +16,13 @@ import (
 	"coffer/upstream"
 )
 
-// distantBucket answers each Get after a delay.
-type distantBucket struct {
+// distantBackend answers each Get after a delay.
+type distantBackend struct {
 	*testbucket.Memory
 	delay time.Duration
 }
 
-func (b *distantBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b *distantBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	time.Sleep(b.delay)
 	return b.Memory.Get(ctx, name, off, n)
 }
@@ -44,8 +44,8 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		// The clock must be later than the times of the files.
 		time.Sleep(time.Until(time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
 		f := newFixture(t)
-		bucket := &distantBucket{Memory: testbucket.New()}
-		f.conf.Bucket = bucket
+		backend := &distantBackend{Memory: testbucket.New()}
+		f.conf.Backend = backend
 
 		// With the usual sizes, the test would spend its time on clearing buffers.
 		f.conf.Format.Segment = 32 << 10
@@ -60,7 +60,7 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 
-		bucket.delay = 50 * time.Millisecond
+		backend.delay = 50 * time.Millisecond
 		count := func(what string, most int, read func(all []*Snapshot)) {
 			f.loseCache()
 			began := time.Now()
@@ -68,7 +68,7 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 			testfiles.Must(t, err)
 			read(all)
 
-			trips := int(time.Since(began) / bucket.delay)
+			trips := int(time.Since(began) / backend.delay)
 			t.Logf("%s: %d round trips", what, trips)
 			if trips > most {
 				t.Errorf("%s waits for %d round trips, want at most %d", what, trips, most)

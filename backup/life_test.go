@@ -55,17 +55,17 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-// countingBucket counts the packs that are read.
-type countingBucket struct {
-	Bucket
+// countingBackend counts the packs that are read.
+type countingBackend struct {
+	Backend
 	packs atomic.Int64
 }
 
-func (c *countingBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (c *countingBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if strings.HasPrefix(name, store.PackDir) {
 		c.packs.Add(1)
 	}
-	return c.Bucket.Get(ctx, name, off, n)
+	return c.Backend.Get(ctx, name, off, n)
 }
 
 // Listing all snapshots reads each directory from the storage only once, even in several processes.
@@ -76,8 +76,8 @@ func TestDirectoriesAreCached(t *testing.T) {
 		f.write("dir1/edit", []byte{byte(i)})
 		f.backup()
 	}
-	count := &countingBucket{Bucket: f.bucket}
-	f.conf.Bucket, f.conf.CacheDir = count, t.TempDir() // of another machine
+	count := &countingBackend{Backend: f.backend}
+	f.conf.Backend, f.conf.CacheDir = count, t.TempDir() // of another machine
 	for _, cached := range []bool{false, true} {
 		r := f.reopen()
 		all, err := r.Snapshots(t.Context())
@@ -117,7 +117,7 @@ func testRepair(t *testing.T, lose func(*fixture)) {
 			b[len(b)/2] ^= 1
 			f.put(name, b)
 		case folderOf(name) == "index":
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	lose(f)
@@ -155,7 +155,7 @@ func TestRepairHeals(t *testing.T) {
 	}
 	for i, name := range packs {
 		if i%3 == 0 {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		} else if i%3 == 1 {
 			b := f.all()[name]
 			b[len(b)/3] ^= 1

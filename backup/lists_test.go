@@ -17,7 +17,7 @@ import (
 
 // packCounter counts the requests that read packs.
 type packCounter struct {
-	upstream.Bucket
+	upstream.Backend
 	reads atomic.Int64
 }
 
@@ -25,7 +25,7 @@ func (c *packCounter) Get(ctx context.Context, name string, off, n int64) (io.Re
 	if strings.Contains(name, "packs/") {
 		c.reads.Add(1)
 	}
-	return c.Bucket.Get(ctx, name, off, n)
+	return c.Backend.Get(ctx, name, off, n)
 }
 
 // Scans fetch the lists of ids of an unchanged database only once after the cache was deleted.
@@ -37,21 +37,21 @@ func TestUnchangedDatabaseNeedsNoPack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	bucket := &packCounter{Bucket: testbucket.New()}
+	backend := &packCounter{Backend: testbucket.New()}
 	keys := seal.NewKey().Keys(seal.NewStoreID())
 	for _, cache := range []string{t.TempDir(), t.TempDir()} {
 		for scan := range 4 {
-			repo, err := Open(Config{Bucket: bucket, Keys: keys, CacheDir: cache})
+			repo, err := Open(Config{Backend: backend, Keys: keys, CacheDir: cache})
 			if err != nil {
 				t.Fatal(err)
 			}
 
-			bucket.reads.Store(0)
+			backend.reads.Store(0)
 			s, _, err := repo.Backup(t.Context(), BackupOptions{Source: "docs", Path: source})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if n := bucket.reads.Load(); scan > 0 && n > 0 {
+			if n := backend.reads.Load(); scan > 0 && n > 0 {
 				t.Errorf("scan %d has read packs %d times", scan, n)
 			}
 

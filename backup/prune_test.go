@@ -36,7 +36,7 @@ func atOnce(o *maintenance.PruneOptions) { o.Now = true }
 
 // age makes all objects older.
 func (f *fixture) age(by time.Duration) {
-	m := f.bucket.(*testbucket.Memory)
+	m := f.backend.(*testbucket.Memory)
 	m.Lock()
 	defer m.Unlock()
 	for name, t := range m.Times {
@@ -45,13 +45,13 @@ func (f *fixture) age(by time.Duration) {
 }
 
 func (f *fixture) count(prefix string) (n int) {
-	must(f.tb, f.bucket.List(context.Background(), prefix, "", func(upstream.Info) error { n++; return nil }))
+	must(f.tb, f.backend.List(context.Background(), prefix, "", func(upstream.Info) error { n++; return nil }))
 	return n
 }
 
 // stored returns the size of all packs.
 func (f *fixture) stored() (bytes int64) {
-	must(f.tb, f.bucket.List(context.Background(), store.PackDir, "", func(i upstream.Info) error { bytes += i.Size; return nil }))
+	must(f.tb, f.backend.List(context.Background(), store.PackDir, "", func(i upstream.Info) error { bytes += i.Size; return nil }))
 	return bytes
 }
 
@@ -139,11 +139,11 @@ func TestForget(t *testing.T) {
 	f.sound(f.src)
 }
 
-// aheadBucket is storage whose clock is a minute ahead.
-type aheadBucket struct{ Bucket }
+// aheadBackend is storage whose clock is a minute ahead.
+type aheadBackend struct{ Backend }
 
-func (b aheadBucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return b.Bucket.List(ctx, prefix, after, func(i upstream.Info) error {
+func (b aheadBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return b.Backend.List(ctx, prefix, after, func(i upstream.Info) error {
 		i.ModTime = i.ModTime.Add(time.Minute)
 		return fn(i)
 	})
@@ -156,7 +156,7 @@ func TestPruneClockAhead(t *testing.T) {
 	old, _ := f.backup()
 	f.write("old", nil)
 	f.backup()
-	f.conf.Bucket = aheadBucket{f.bucket}
+	f.conf.Backend = aheadBackend{f.backend}
 	r, err := Open(f.conf)
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
@@ -166,24 +166,24 @@ func TestPruneClockAhead(t *testing.T) {
 	}
 }
 
-// fullBucket has only reserved space until a pack is deleted.
-type fullBucket struct {
-	Bucket
+// fullBackend has only reserved space until a pack is deleted.
+type fullBackend struct {
+	Backend
 	freed atomic.Bool
 }
 
-func (b *fullBucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b *fullBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if !o.Reserve && !b.freed.Load() {
 		return upstream.Info{}, upstream.ErrFull
 	}
-	return b.Bucket.Put(ctx, name, body, size, o)
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
-func (b *fullBucket) Delete(ctx context.Context, name string) error {
+func (b *fullBackend) Delete(ctx context.Context, name string) error {
 	if strings.HasPrefix(name, store.PackDir) {
 		b.freed.Store(true)
 	}
-	return b.Bucket.Delete(ctx, name)
+	return b.Backend.Delete(ctx, name)
 }
 
 // If there is no space to copy needed chunks or to merge index objects, a prune first deletes the packs that need no
@@ -198,7 +198,7 @@ func TestPruneFull(t *testing.T) {
 		f.write("new", []byte{byte(i)})
 		f.backup()
 	}
-	f.conf.Bucket = &fullBucket{Bucket: f.bucket}
+	f.conf.Backend = &fullBackend{Backend: f.backend}
 	r, err := Open(f.conf)
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
@@ -211,7 +211,7 @@ func TestPruneFull(t *testing.T) {
 
 // quota is storage with a limited size.
 type quota struct {
-	Bucket
+	Backend
 	f    *fixture
 	most int64
 }
@@ -220,7 +220,7 @@ func (b *quota) Put(ctx context.Context, name string, body io.Reader, size int64
 	if !o.Reserve && b.f.stored()+size > b.most {
 		return upstream.Info{}, upstream.ErrFull
 	}
-	return b.Bucket.Put(ctx, name, body, size, o)
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
 func (b *quota) Free(context.Context) (int64, error) { return b.most - b.f.stored(), nil }
@@ -237,8 +237,8 @@ func TestPruneLeavesRoom(t *testing.T) {
 		f.write(fmt.Sprint(1000+i), nil)
 	}
 	f.backup()
-	disk := &quota{f.bucket, f, f.stored() + free}
-	f.conf.Bucket = disk
+	disk := &quota{f.backend, f, f.stored() + free}
+	f.conf.Backend = disk
 	_, err := f.reopen().Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
 	f.age(25 * time.Hour)
@@ -266,7 +266,7 @@ func TestPruneFullOfNeeded(t *testing.T) {
 		s, _ := f.backup()
 		ids = append(ids, s.ID)
 	}
-	f.conf.Bucket = &quota{f.bucket, f, f.stored() + 10*size}
+	f.conf.Backend = &quota{f.backend, f, f.stored() + 10*size}
 	r, err := Open(f.conf)
 	must(t, err)
 	_, err = r.Forget(t.Context(), ForgetOptions{IDs: ids[:runs-1]})
@@ -387,7 +387,7 @@ func TestPruneRefuses(t *testing.T) {
 		}
 		f.put(name, b)
 	}
-	must(t, f.bucket.Delete(t.Context(), store.SnapshotDir+s.ID))
+	must(t, f.backend.Delete(t.Context(), store.SnapshotDir+s.ID))
 	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, ErrRollback) {
 		t.Errorf("a snapshot is missing: %v", err)
 	}
@@ -399,7 +399,7 @@ func TestPruneRefuses(t *testing.T) {
 
 // onPut calls a function once, before the first object with a prefix is written.
 type onPut struct {
-	Bucket
+	Backend
 	prefix string
 	done   atomic.Bool
 	do     func()
@@ -409,7 +409,7 @@ func (b *onPut) Put(ctx context.Context, name string, body io.Reader, size int64
 	if strings.HasPrefix(name, b.prefix) && b.done.CompareAndSwap(false, true) {
 		b.do()
 	}
-	return b.Bucket.Put(ctx, name, body, size, o)
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
 // A backup relies on old packs that nobody needs. A prune removes them just before the backup writes its
@@ -422,7 +422,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		old, _ := f.backup()
 		f.age(25 * time.Hour)
 		pruner := f.reopen()
-		f.conf.Bucket = &onPut{Bucket: f.bucket, prefix: store.SnapshotDir, do: func() {
+		f.conf.Backend = &onPut{Backend: f.backend, prefix: store.SnapshotDir, do: func() {
 			_, err := pruner.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
 			must(t, err)
 			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Now: deleted})
@@ -449,7 +449,7 @@ func TestBackupsBesideEachOther(t *testing.T) {
 	f.fill()
 	f.write("other/letter", []byte("dear"))
 	saved := make(chan error)
-	f.conf.Bucket = &onPut{Bucket: f.bucket, prefix: store.PackDir, do: func() {
+	f.conf.Backend = &onPut{Backend: f.backend, prefix: store.PackDir, do: func() {
 		go func() {
 			_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "other", Path: filepath.Join(f.src, "other")})
 			saved <- err
@@ -470,8 +470,8 @@ func TestBackupsBesideEachOther(t *testing.T) {
 func TestConnectionLostBeforeConfirming(t *testing.T) {
 	f := newFixture(t)
 	f.write("letter", []byte("dear"))
-	away := &outOfReach{Bucket: f.bucket}
-	f.conf.Bucket = &onPut{Bucket: away, prefix: store.SnapshotDir, do: func() { away.now.Store(true) }}
+	away := &outOfReach{Backend: f.backend}
+	f.conf.Backend = &onPut{Backend: away, prefix: store.SnapshotDir, do: func() { away.now.Store(true) }}
 	o := BackupOptions{Source: "src", Path: f.src, SkipUnchanged: true}
 	if _, _, err := f.reopen().Backup(t.Context(), o); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, snapshot.ErrUnconfirmed) {
 		t.Errorf("got %v", err)
@@ -484,7 +484,7 @@ func TestConnectionLostBeforeConfirming(t *testing.T) {
 
 // outOfReach is a Bucket whose lists fail.
 type outOfReach struct {
-	Bucket
+	Backend
 	now atomic.Bool
 }
 
@@ -492,7 +492,7 @@ func (b *outOfReach) List(ctx context.Context, prefix, after string, fn func(ups
 	if b.now.Load() {
 		return upstream.ErrUnavailable
 	}
-	return b.Bucket.List(ctx, prefix, after, fn)
+	return b.Backend.List(ctx, prefix, after, fn)
 }
 
 // TestOneDelete: the safety of all data depends on when objects are deleted. So this happens in one file.

@@ -12,17 +12,17 @@ import (
 	"coffer/upstream"
 )
 
-// lockingBucket records which objects are locked. upstream/s3/lock_test.go tests a real server.
-type lockingBucket struct {
-	Bucket
+// lockingBackend records which objects are locked. upstream/s3/lock_test.go tests a real server.
+type lockingBackend struct {
+	Backend
 	mu       sync.Mutex
 	extended map[string]time.Time
 	err      error
 }
 
-func (b *lockingBucket) Locker() upstream.Locker { return b }
+func (b *lockingBackend) Locker() upstream.Locker { return b }
 
-func (b *lockingBucket) Extend(_ context.Context, name string, written time.Time) (bool, error) {
+func (b *lockingBackend) Extend(_ context.Context, name string, written time.Time) (bool, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.extended[name] = written
@@ -36,8 +36,8 @@ func TestRelock(t *testing.T) {
 	f.fill()
 	f.settle()
 	f.backup()
-	b := &lockingBucket{Bucket: f.bucket, extended: make(map[string]time.Time)}
-	f.conf.Bucket = b
+	b := &lockingBackend{Backend: f.backend, extended: make(map[string]time.Time)}
+	f.conf.Backend = b
 	f.reopen()
 	f.prune()
 	total := f.count("")

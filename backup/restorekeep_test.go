@@ -84,8 +84,8 @@ func openBelow(tb testing.TB, dir string) (names []string) {
 // interruptible makes the storage of the repository fail on request. It returns the last snapshot.
 func (f *fixture) interruptible() (*outage, *Snapshot) {
 	f.tb.Helper()
-	o := &outage{Memory: f.bucket.(*testbucket.Memory)}
-	f.conf.Bucket = o
+	o := &outage{Memory: f.backend.(*testbucket.Memory)}
+	f.conf.Backend = o
 	f.reopen()
 	s, err := latest(f.tb.Context(), f.repo, "")
 	must(f.tb, err)
@@ -216,8 +216,8 @@ func TestRestoreTargetItself(t *testing.T) {
 	hourAgo := time.Now().Add(-time.Hour)
 	must(t, os.Chtimes(f.src, hourAgo, hourAgo))
 	s, _ := f.backup()
-	o := &outage{Memory: f.bucket.(*testbucket.Memory)}
-	f.conf.Bucket = o
+	o := &outage{Memory: f.backend.(*testbucket.Memory)}
+	f.conf.Backend = o
 	f.reopen()
 	o.left.Store(1 << 30)
 	there, made, part, broken := filepath.Join(t.TempDir(), "there"), filepath.Join(t.TempDir(), "made"), filepath.Join(t.TempDir(), "part"), filepath.Join(t.TempDir(), "broken")

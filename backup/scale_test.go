@@ -78,7 +78,7 @@ func TestManyChunks(t *testing.T) {
 	id, dir := seal.NewStoreID(), t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)
-	conf := Config{Bucket: b, Keys: key.Keys(id), CacheDir: t.TempDir()}
+	conf := Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir()}
 	r, err := Open(conf)
 	must(t, err)
 	describeMany(t, r.Store, *manyChunks)

@@ -55,8 +55,8 @@ func TestBackupStream(t *testing.T) {
 // If the backup is stopped, there is no snapshot.
 func TestBackupStreamStopped(t *testing.T) {
 	f := newFixture(t)
-	d := &dying{Bucket: f.bucket}
-	f.conf.Bucket = d
+	d := &dying{Backend: f.backend}
+	f.conf.Backend = d
 	d.left.Store(1)
 	f.reopen()
 	d.left.Store(5)
@@ -64,7 +64,7 @@ func TestBackupStreamStopped(t *testing.T) {
 		t.Error("stored in a bucket that does not answer")
 	}
 	n := 0
-	if err := f.bucket.List(t.Context(), store.SnapshotDir, "", func(upstream.Info) error { n++; return nil }); err != nil || n != 0 {
+	if err := f.backend.List(t.Context(), store.SnapshotDir, "", func(upstream.Info) error { n++; return nil }); err != nil || n != 0 {
 		t.Errorf("%d snapshots, %v", n, err)
 	}
 }

@@ -20,8 +20,8 @@ import (
 func (f *fixture) all() map[string][]byte {
 	f.tb.Helper()
 	out := make(map[string][]byte)
-	must(f.tb, f.bucket.List(context.Background(), "", "", func(i upstream.Info) error {
-		rc, _, err := f.bucket.Get(context.Background(), i.Name, 0, -1)
+	must(f.tb, f.backend.List(context.Background(), "", "", func(i upstream.Info) error {
+		rc, _, err := f.backend.Get(context.Background(), i.Name, 0, -1)
 		if err != nil {
 			return err
 		}
@@ -34,7 +34,7 @@ func (f *fixture) all() map[string][]byte {
 
 func (f *fixture) put(name string, b []byte) {
 	f.tb.Helper()
-	_, err := f.bucket.Put(context.Background(), name, bytes.NewReader(b), int64(len(b)), upstream.PutOptions{})
+	_, err := f.backend.Put(context.Background(), name, bytes.NewReader(b), int64(len(b)), upstream.PutOptions{})
 	must(f.tb, err)
 }
 
@@ -72,7 +72,7 @@ func TestTampering(t *testing.T) {
 	gone, _ := f.backup()
 	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{gone.ID}})
 	must(t, err)
-	must(t, f.bucket.Delete(t.Context(), store.SnapshotDir+gone.ID))
+	must(t, f.backend.Delete(t.Context(), store.SnapshotDir+gone.ID))
 	all := f.all()
 	kinds := make(map[string]int)
 	for name, b := range all {
@@ -82,7 +82,7 @@ func TestTampering(t *testing.T) {
 		}
 		for what, c := range harm(name, b, all) {
 			if c == nil {
-				must(t, f.bucket.Delete(t.Context(), name))
+				must(t, f.backend.Delete(t.Context(), name))
 			} else {
 				f.put(name, c)
 			}
@@ -169,7 +169,7 @@ func TestRollback(t *testing.T) {
 	after := f.all()
 	for name := range after {
 		if _, ok := before[name]; !ok {
-			must(t, f.bucket.Delete(t.Context(), name))
+			must(t, f.backend.Delete(t.Context(), name))
 		}
 	}
 	rep, err := f.reopen().Check(t.Context(), maintenance.CheckOptions{})
@@ -197,7 +197,7 @@ func TestForgetBesideBackup(t *testing.T) {
 		f.backup()
 	}
 	other := f.reopen()
-	f.conf.Bucket = &onPut{Bucket: f.bucket, prefix: store.PackDir, do: func() {
+	f.conf.Backend = &onPut{Backend: f.backend, prefix: store.PackDir, do: func() {
 		_, err := other.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
 		must(t, err)
 	}}

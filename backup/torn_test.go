@@ -93,9 +93,9 @@ func TestInterruptedWrites(t *testing.T) {
 		{during: store.TombstoneDir, leaves: "a part"},
 	} {
 		dir := stick.during
-		stick.Bucket = f.bucket
+		stick.Backend = f.backend
 		f.write("letter", fmt.Append(nil, "dear ", n))
-		f.conf.Bucket = stick
+		f.conf.Backend = stick
 		f.reopen()
 		_, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 		if dir == store.TombstoneDir {
@@ -105,7 +105,7 @@ func TestInterruptedWrites(t *testing.T) {
 			t.Fatalf("%s: %v", dir, err)
 		}
 
-		f.conf.Bucket = f.bucket
+		f.conf.Backend = f.backend
 		if _, err := f.reopen().Snapshots(t.Context()); err != nil {
 			t.Errorf("%s: %v", dir, err)
 		}
@@ -118,16 +118,16 @@ func TestInterruptedWrites(t *testing.T) {
 
 // pulledStick leaves a short object when something is written to the folder during.
 type pulledStick struct {
-	Bucket
+	Backend
 	during, leaves string
 }
 
 func (p pulledStick) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if !strings.HasPrefix(name, p.during) {
-		return p.Bucket.Put(ctx, name, body, size, o)
+		return p.Backend.Put(ctx, name, body, size, o)
 	}
 
-	_, err := p.Bucket.Put(ctx, name, strings.NewReader(p.leaves), int64(len(p.leaves)), o)
+	_, err := p.Backend.Put(ctx, name, strings.NewReader(p.leaves), int64(len(p.leaves)), o)
 	return upstream.Info{}, errors.Join(err, upstream.ErrUnavailable)
 }
 
@@ -157,7 +157,7 @@ func TestTornSnapshotOfAnotherMachine(t *testing.T) {
 
 // badFolder cannot read the folder of one pack.
 type badFolder struct {
-	Bucket
+	Backend
 	pack string
 }
 
@@ -165,19 +165,19 @@ func (b badFolder) List(ctx context.Context, prefix, after string, fn func(upstr
 	if prefix == store.PackDir {
 		return &fs.PathError{Op: "open", Path: b.pack, Err: syscall.EIO}
 	}
-	return b.Bucket.List(ctx, prefix, after, fn)
+	return b.Backend.List(ctx, prefix, after, fn)
 }
 
 func (b badFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
 	if name == b.pack {
 		return upstream.Info{}, &fs.PathError{Op: "open", Path: b.pack, Err: syscall.EIO}
 	}
-	return b.Bucket.Head(ctx, name)
+	return b.Backend.Head(ctx, name)
 }
 
 // brokenName lists a snapshot that the disk cannot open.
 type brokenName struct {
-	Bucket
+	Backend
 	name string
 }
 
@@ -185,7 +185,7 @@ func (b brokenName) Get(ctx context.Context, name string, off, n int64) (io.Read
 	if name == b.name {
 		return nil, upstream.Info{}, errors.Join(upstream.ErrUnavailable, syscall.EIO)
 	}
-	return b.Bucket.Get(ctx, name, off, n)
+	return b.Backend.Get(ctx, name, off, n)
 }
 
 func TestBrokenName(t *testing.T) {
@@ -195,7 +195,7 @@ func TestBrokenName(t *testing.T) {
 
 	name := store.SnapshotDir + pack.NewName(nil).String()
 	f.put(name, nil)
-	f.conf.Bucket = brokenName{Bucket: f.bucket, name: name}
+	f.conf.Backend = brokenName{Backend: f.backend, name: name}
 	all, err := f.reopen().Snapshots(t.Context())
 	if len(all) != 1 || !errors.Is(err, snapshot.ErrBadSnapshot) {
 		t.Errorf("%d snapshots, %v", len(all), err)
@@ -211,7 +211,7 @@ func TestUnreadableFolderOfPacks(t *testing.T) {
 
 	for name := range f.all() {
 		if strings.HasPrefix(name, store.PackDir) {
-			f.conf.Bucket = badFolder{Bucket: f.bucket, pack: name}
+			f.conf.Backend = badFolder{Backend: f.backend, pack: name}
 		}
 	}
 	f.reopen()
@@ -222,7 +222,7 @@ func TestUnreadableFolderOfPacks(t *testing.T) {
 
 // stuckName cannot replace one object.
 type stuckName struct {
-	Bucket
+	Backend
 	name string
 }
 
@@ -230,7 +230,7 @@ func (b stuckName) Put(ctx context.Context, name string, body io.Reader, size in
 	if name == b.name {
 		return upstream.Info{}, errors.Join(upstream.ErrUnavailable, syscall.EIO)
 	}
-	return b.Bucket.Put(ctx, name, body, size, o)
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
 // Each report of lost packs makes the service back up again.
@@ -241,7 +241,7 @@ func TestUnmendableDocumentIsNoNewDoubt(t *testing.T) {
 	first, _ := f.backup()
 	f.tear(store.SnapshotDir, 0)
 	f.tear(store.PackDir, 0)
-	f.conf.Bucket = stuckName{Bucket: f.bucket, name: store.SnapshotDir + first.Name.String()}
+	f.conf.Backend = stuckName{Backend: f.backend, name: store.SnapshotDir + first.Name.String()}
 	f.reopen()
 	f.backup()
 

@@ -14,10 +14,10 @@ func TestReplaceSnapshot(t *testing.T) {
 	f.fill()
 	f.settle()
 	first, _ := f.backup()
-	mem := f.bucket
+	mem := f.backend
 	for n := int64(1); ; n++ {
-		d := &dying{Bucket: mem, late: n%2 == 0}
-		f.conf.Bucket = d
+		d := &dying{Backend: mem, late: n%2 == 0}
+		f.conf.Backend = d
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
@@ -28,7 +28,7 @@ func TestReplaceSnapshot(t *testing.T) {
 			next.Partial = true
 			err = p.Replace(t.Context(), old, &next)
 		}
-		f.conf.Bucket = mem
+		f.conf.Backend = mem
 		f.reopen()
 		all, lerr := f.repo.Snapshots(t.Context())
 		if lerr != nil || len(all) != 1 || all[0].Root.Subtree != first.Root.Subtree || !all[0].Time.Equal(first.Time) {

@@ -18,7 +18,7 @@ import (
 
 // busyLine is a slow target. It stores large objects only after the channel open is closed.
 type busyLine struct {
-	upstream.Bucket
+	upstream.Backend
 	busy func() // is called for each large object
 	open chan struct{}
 }
@@ -28,7 +28,7 @@ func (b busyLine) Put(ctx context.Context, name string, body io.Reader, size int
 		b.busy()
 		<-b.open
 	}
-	return b.Bucket.Put(ctx, name, body, size, o)
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
 // TestLetterDuringFirstBackup: during the long first backup of a large folder, a new letter in that folder reaches the
@@ -46,21 +46,21 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(film)
 	write(t, filepath.Join(home.Path, "film"), string(film))
 	write(t, filepath.Join(notes.Path, "note"), "buy milk")
-	store, err := storage.Create(filepath.Join(dir, "store"))
+	backend, err := storage.Create(filepath.Join(dir, "store"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer store.Close()
+	defer backend.Close()
 	keys := seal.NewKey().Keys(seal.NewStoreID())
-	connect := func(b upstream.Bucket) *backup.Repo {
-		r, err := backup.Open(backup.Config{Bucket: b, Keys: keys})
+	connect := func(b upstream.Backend) *backup.Repo {
+		r, err := backup.Open(backup.Config{Backend: b, Keys: keys})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r
 	}
 	busy := make(chan struct{})
-	line := busyLine{store, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
+	line := busyLine{backend, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
 	slow := connect(line)
 	b := begin(t, t.TempDir(), func(_ bench, c *setup) {
 		c.stores["home"] = &realRepo{open: func() (*backup.Repo, error) { return slow, nil }}
@@ -72,7 +72,7 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 			if time.Now().After(end) {
 				t.Fatalf("%s at the target is %q, want %q", name, got, want)
 			}
-			got = readLatest(t, connect(store), folder, name)
+			got = readLatest(t, connect(backend), folder, name)
 		}
 	}
 	defer sync.OnceFunc(func() { close(line.open) })()

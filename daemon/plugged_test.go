@@ -45,7 +45,7 @@ func TestPluggedIn(t *testing.T) {
 			return nil, err
 		}
 		b.Close()
-		return backup.Open(backup.Config{Bucket: storage.NewLater(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
+		return backup.Open(backup.Config{Backend: storage.NewLater(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
 	}
 	docs := testFolder("docs")
 	docs.Path, docs.ScanOnly, docs.Quiet, docs.MaxWait = t.TempDir(), false, config.Duration(10*time.Millisecond), config.Duration(time.Second)

@@ -104,11 +104,11 @@ func inMemory(t *testing.T) string {
 func newShaker(t *testing.T, seed int) *shaker {
 	s := &shaker{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), outside: t.TempDir()}
 	own := inMemory(t)
-	bucket, err := storage.Create(filepath.Join(own, "target"))
+	backend, err := storage.Create(filepath.Join(own, "target"))
 	s.must(err)
-	t.Cleanup(func() { bucket.Close() })
+	t.Cleanup(func() { backend.Close() })
 	keys := seal.NewKey().Keys(seal.NewStoreID())
-	repo, err := backup.Open(backup.Config{Bucket: bucket, Keys: keys, CacheDir: filepath.Join(own, "cache")})
+	repo, err := backup.Open(backup.Config{Backend: backend, Keys: keys, CacheDir: filepath.Join(own, "cache")})
 	s.must(err)
 	s.repo = &lastBackup{realRepo: realRepo{open: func() (*backup.Repo, error) { return repo, nil }}}
 

@@ -24,7 +24,7 @@ func encode(v any) []byte {
 const maxObject = 64 << 10
 
 // load reads the first n bytes of an object of a target. It returns nil if the object was deleted or damaged.
-func load(ctx context.Context, b upstream.Bucket, name string, n int64) (content []byte, err error) {
+func load(ctx context.Context, b upstream.Backend, name string, n int64) (content []byte, err error) {
 	r, _, err := b.Get(ctx, name, 0, n)
 	if err == nil {
 		content, err = io.ReadAll(io.LimitReader(r, n))
@@ -39,7 +39,7 @@ func load(ctx context.Context, b upstream.Bucket, name string, n int64) (content
 	return content, nil
 }
 
-func put(ctx context.Context, b upstream.Bucket, name string, data []byte, o upstream.PutOptions) error {
+func put(ctx context.Context, b upstream.Backend, name string, data []byte, o upstream.PutOptions) error {
 	if _, err := b.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
@@ -47,7 +47,7 @@ func put(ctx context.Context, b upstream.Bucket, name string, data []byte, o ups
 }
 
 // names returns the first n names of [upstream.Bucket.List].
-func names(ctx context.Context, b upstream.Bucket, prefix, after string, n int) (all []string, err error) {
+func names(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
 	enough := errors.New("enough names")
 	err = b.List(ctx, prefix, after, func(i upstream.Info) error {
 		if all = append(all, i.Name); len(all) == n {

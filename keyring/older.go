@@ -31,7 +31,7 @@ type Newer struct {
 
 // Sync writes the small files that describe and link the keys at the target b, if they are missing or out of date. It
 // also reads what other machines have written there about the newest key. It returns the profile of this key.
-func (r *Ring) Sync(ctx context.Context, b upstream.Bucket, target seal.StoreID) (Profile, error) {
+func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.StoreID) (Profile, error) {
 	s := r.State()
 	newest := s.Own[0].Repository(target)
 	p, err := SyncProfile(ctx, b, newest, s.Profile)
@@ -67,7 +67,7 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Bucket, target seal.StoreID)
 }
 
 // keepSealed writes an object to the repository of keys, unless an undamaged object has this name.
-func keepSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, name string, plain []byte) error {
+func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name string, plain []byte) error {
 	repo := Repository(b, keys.Store())
 	raw, err := load(ctx, repo, name, maxObject)
 	if err != nil {
@@ -80,7 +80,7 @@ func keepSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, name st
 }
 
 // readSealed returns the contents of the undamaged objects in a folder of the repository of keys, in byte order.
-func readSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, dir string) ([]string, error) {
+func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir string) ([]string, error) {
 	repo, found := Repository(b, keys.Store()), make(map[string]bool)
 	all, err := names(ctx, repo, dir, "", math.MaxInt)
 	for _, name := range all {
@@ -97,7 +97,7 @@ func readSealed(ctx context.Context, b upstream.Bucket, keys *seal.Keys, dir str
 
 // Reach returns keys, followed by the older keys that they open at a target. After an error, it returns those that it
 // has found so far.
-func Reach(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys ...seal.Key) ([]seal.Key, error) {
+func Reach(ctx context.Context, b upstream.Backend, target seal.StoreID, keys ...seal.Key) ([]seal.Key, error) {
 	for i := 0; i < len(keys); i++ {
 		older, err := olderKeys(ctx, b, keys[i].Repository(target))
 		if keys = Union(keys, older...); err != nil {
@@ -108,7 +108,7 @@ func Reach(ctx context.Context, b upstream.Bucket, target seal.StoreID, keys ...
 }
 
 // olderKeys returns the keys in the repository of keys, the newest first.
-func olderKeys(ctx context.Context, b upstream.Bucket, keys *seal.Keys) (older []seal.Key, err error) {
+func olderKeys(ctx context.Context, b upstream.Backend, keys *seal.Keys) (older []seal.Key, err error) {
 	all, err := readSealed(ctx, b, keys, olderFolder)
 	for _, plain := range all {
 		if key, err := seal.KeyFromBytes([]byte(plain[min(1, len(plain)):])); err == nil {
@@ -129,7 +129,7 @@ func Union(keys []seal.Key, more ...seal.Key) []seal.Key {
 }
 
 // FindNewer returns the last replacement of keys that the target b knows, or the zero value.
-func FindNewer(ctx context.Context, b upstream.Bucket, keys *seal.Keys) (last Newer, err error) {
+func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (last Newer, err error) {
 	all, err := readSealed(ctx, b, keys, newerFolder)
 	for _, plain := range all {
 		var n Newer

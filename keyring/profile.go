@@ -125,7 +125,7 @@ func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), e
 
 // profiles returns both copies of the profile of a repository. They are not verified. In a lost, damaged or
 // unreadable copy, only Store is set.
-func profiles(ctx context.Context, b upstream.Bucket, id seal.StoreID) (copies []Profile, err error) {
+func profiles(ctx context.Context, b upstream.Backend, id seal.StoreID) (copies []Profile, err error) {
 	for _, name := range profileNames {
 		var p Profile
 		raw, e := load(ctx, Repository(b, id), name, maxObject)
@@ -151,7 +151,7 @@ func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 
 // SyncProfile merges p with the profile in the repository of keys, and returns the result. It writes the result
 // where a copy at the target b differs.
-func SyncProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, p Profile) (Profile, error) {
+func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Profile) (Profile, error) {
 	copies, err := profiles(ctx, b, keys.Store())
 	p = p.mergeSigned(keys, copies)
 	for i, c := range copies {
@@ -164,7 +164,7 @@ func SyncProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, p Prof
 
 // LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one
 // for the machine host, without methods.
-func LoadProfile(ctx context.Context, b upstream.Bucket, keys *seal.Keys, host string) (Profile, error) {
+func LoadProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, host string) (Profile, error) {
 	copies, err := profiles(ctx, b, keys.Store())
 	if p := new(Profile).mergeSigned(keys, copies); !p.Created.IsZero() {
 		return p, err

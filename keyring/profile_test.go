@@ -17,7 +17,7 @@ import (
 )
 
 // newTarget returns an empty folder that can fail.
-func newTarget(t *testing.T) *faulty.Bucket {
+func newTarget(t *testing.T) *faulty.Backend {
 	t.Helper()
 	f, err := folder.Create(t.TempDir())
 	if err != nil {

@@ -39,7 +39,7 @@ type targetFile struct {
 }
 
 // LoadTarget reads the id of a target. No key proves it. The error is [ErrNoStore] if it is missing or damaged.
-func LoadTarget(ctx context.Context, b upstream.Bucket) (seal.StoreID, error) {
+func LoadTarget(ctx context.Context, b upstream.Backend) (seal.StoreID, error) {
 	var f targetFile
 	raw, err := load(ctx, b, TargetName, maxObject)
 	switch damaged := json.Unmarshal(raw, &f); {
@@ -53,7 +53,7 @@ func LoadTarget(ctx context.Context, b upstream.Bucket) (seal.StoreID, error) {
 }
 
 // SaveTarget writes the id of a target.
-func SaveTarget(ctx context.Context, b upstream.Bucket, id seal.StoreID, o upstream.PutOptions) error {
+func SaveTarget(ctx context.Context, b upstream.Backend, id seal.StoreID, o upstream.PutOptions) error {
 	return put(ctx, b, TargetName, encode(targetFile{targetFormat, 1, id}), o)
 }
 
@@ -61,7 +61,7 @@ func SaveTarget(ctx context.Context, b upstream.Bucket, id seal.StoreID, o upstr
 func Folder(id seal.StoreID) string { return repositories + id.String() + "/" }
 
 // Repository returns the objects of one repository of the target b.
-func Repository(b upstream.Bucket, id seal.StoreID) upstream.Bucket {
+func Repository(b upstream.Backend, id seal.StoreID) upstream.Backend {
 	return upstream.Sub(b, Folder(id))
 }
 
@@ -69,7 +69,7 @@ func Repository(b upstream.Bucket, id seal.StoreID) upstream.Bucket {
 // verifies nothing. The error is [ErrNoStore] if there is no repository.
 //
 // It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
-func list(ctx context.Context, b upstream.Bucket) (all []Profile, err error) {
+func list(ctx context.Context, b upstream.Backend) (all []Profile, err error) {
 	if _, err := LoadTarget(ctx, b); errors.Is(err, ErrVersion) {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ type Public struct {
 }
 
 // Look reads the public files of a target. The error is [ErrNoStore] if it has no repository.
-func Look(ctx context.Context, b upstream.Bucket) (Public, error) {
+func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 	all, err := list(ctx, b)
 	if err != nil {
 		return Public{}, err
@@ -118,7 +118,7 @@ func Look(ctx context.Context, b upstream.Bucket) (Public, error) {
 
 // Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
 // public file. The error is [ErrNoStore] if the target has no repository, and [seal.ErrKey] if the keys open none.
-func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal.StoreID, _ []seal.Key, err error) {
+func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (target seal.StoreID, _ []seal.Key, err error) {
 	all, err := list(ctx, b)
 	if err != nil {
 		return target, nil, err
@@ -148,7 +148,7 @@ func Open(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (target seal
 }
 
 // opens reports whether keys have written the profile of a repository, or one of its sealed objects.
-func opens(ctx context.Context, repo upstream.Bucket, p Profile, keys *seal.Keys) (bool, error) {
+func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Keys) (bool, error) {
 	if p.signedBy(keys) {
 		return true, nil
 	}

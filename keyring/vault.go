@@ -31,7 +31,7 @@ func Vault(dir string, keys ...seal.Key) *client.Client {
 
 // SaveCard stores the card next to the backups. Then the disk and the password are enough to recover. b must be on the
 // user's own disk, because anyone with the card can use up the tries for the password.
-func SaveCard(ctx context.Context, b upstream.Bucket, card client.Card) error {
+func SaveCard(ctx context.Context, b upstream.Backend, card client.Card) error {
 	if there, _ := loadCard(ctx, b); there != nil && *there == card {
 		return nil
 	}
@@ -40,7 +40,7 @@ func SaveCard(ctx context.Context, b upstream.Bucket, card client.Card) error {
 }
 
 // loadCard returns the card in a repository, or nil if there is none.
-func loadCard(ctx context.Context, b upstream.Bucket) (*client.Card, error) {
+func loadCard(ctx context.Context, b upstream.Backend) (*client.Card, error) {
 	text, err := load(ctx, b, cardName, maxObject)
 	if text == nil {
 		return nil, err

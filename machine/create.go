@@ -38,7 +38,7 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID,
 		return id, err
 	}
 	c.Create = true
-	b, err := open.Bucket(ctx, c)
+	b, err := open.Now(ctx, c)
 	if err != nil {
 		return id, err
 	}

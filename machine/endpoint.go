@@ -249,7 +249,7 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 }
 
 func (c *claims) get(ctx context.Context) error {
-	body, info, err := c.t.bucket.Get(ctx, c.name, 0, 4096)
+	body, info, err := c.t.backend.Get(ctx, c.name, 0, 4096)
 	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
@@ -293,7 +293,7 @@ func (c *claims) put(ctx context.Context) error {
 	plain, _ := json.Marshal(c.known.claim) // never fails for this type
 	sealed, o := c.keys.Seal(c.name, plain), c.unchanged
 	o.Reserve = true
-	_, err := c.t.bucket.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
+	_, err := c.t.backend.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
 	return err
 }
 

@@ -25,9 +25,9 @@ import (
 func TestEndpointEpoch(t *testing.T) { synctest.Test(t, testEndpointEpoch) }
 
 func testEndpointEpoch(t *testing.T) {
-	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
+	backend, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	if err == nil {
-		err = bucket.Create(t.Context())
+		err = backend.Create(t.Context())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func testEndpointEpoch(t *testing.T) {
 		dir := t.TempDir()
 		err := keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
 		ring, e := keyring.Load(dir)
-		x := &Target{Target: config.Target{Name: "target"}, Machine: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, bucket: bucket}
+		x := &Target{Target: config.Target{Name: "target"}, Machine: &Machine{Settings: &config.User{Host: host, StateDir: dir}, Ring: ring}, backend: backend}
 		if err := errors.Join(err, e, x.Remember(id)); err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +74,7 @@ func testEndpointEpoch(t *testing.T) {
 	old.unchanged = upstream.PutOptions{}
 	forged := *old
 	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.Store()), 100
-	lose := func(ctx context.Context) error { return bucket.Delete(ctx, old.name) }
+	lose := func(ctx context.Context) error { return backend.Delete(ctx, old.name) }
 	for what, damage := range map[string]func(context.Context) error{"older": old.put, "forged": forged.put, "lost": lose} {
 		must(damage(t.Context()))
 		expect(what, a, "1 2 0s")
@@ -105,15 +105,15 @@ func testEndpointEpoch(t *testing.T) {
 
 // newTestTarget returns the target of a new machine, in an empty folder.
 func newTestTarget(t *testing.T) *Target {
-	bucket, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
-	testfiles.Must(t, errors.Join(err, bucket.Create(t.Context())))
+	backend, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
+	testfiles.Must(t, errors.Join(err, backend.Create(t.Context())))
 	key, id, dir := seal.NewKey(), seal.NewStoreID(), t.TempDir()
 	testfiles.Must(t, keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
 	ring, err := keyring.Load(dir)
 	m := &Machine{Settings: &config.User{StateDir: dir}, Ring: ring}
-	target := &Target{Target: config.Target{Name: "target"}, Machine: m, bucket: bucket}
+	target := &Target{Target: config.Target{Name: "target"}, Machine: m, backend: backend}
 	testfiles.Must(t, errors.Join(err, target.Remember(id)))
-	testfiles.Must(t, keyring.SaveTarget(t.Context(), bucket, id, upstream.PutOptions{}))
+	testfiles.Must(t, keyring.SaveTarget(t.Context(), backend, id, upstream.PutOptions{}))
 	return target
 }
 
@@ -122,7 +122,7 @@ func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
 	c := target.claimsOf(target.keysOf(target.newest()))
 	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "format": 2}`))
-	_, err := target.bucket.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
+	_, err := target.backend.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 
 	_, _, err = target.Endpoint("here").Epoch(t.Context())
@@ -141,7 +141,7 @@ func TestUnfinishedCopy(t *testing.T) {
 	testfiles.Must(t, target.UseEndpoint(t.Context(), false))
 
 	name := upstream.ObjectsFolder(c.keys.Store()) + "copy"
-	_, err = target.bucket.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
+	_, err = target.backend.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 	_, _, err = target.Endpoint("here").Epoch(t.Context())
 	if !errors.Is(err, ErrUnfinishedCopy) || !errors.Is(target.UseEndpoint(t.Context(), true), ErrUnfinishedCopy) {

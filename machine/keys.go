@@ -22,9 +22,9 @@ import (
 func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
 	var keys []seal.Key
 	for _, t := range m.targets {
-		id, more, e := keyring.Open(ctx, t.bucket, key)
+		id, more, e := keyring.Open(ctx, t.backend, key)
 		if e == nil && keys == nil {
-			p, e = keyring.LoadProfile(ctx, t.bucket, key.Repository(id), m.Settings.Host)
+			p, e = keyring.LoadProfile(ctx, t.backend, key.Repository(id), m.Settings.Host)
 		}
 		if e != nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", t.Name, e))
@@ -46,12 +46,12 @@ func (t *Target) SyncKey(ctx context.Context) error {
 		return err
 	}
 	folder := keyring.Folder(t.newest())
-	if _, err := t.bucket.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
-		if err := open.CreateFolders(ctx, t.bucket, folder); err != nil {
+	if _, err := t.backend.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
+		if err := open.CreateFolders(ctx, t.backend, folder); err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}
-	p, err := t.Machine.Ring.Sync(ctx, t.bucket, id)
+	p, err := t.Machine.Ring.Sync(ctx, t.backend, id)
 	if err == nil {
 		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), t.chooseKey(ctx, p.Store))
 	}
@@ -139,7 +139,7 @@ func (m *Machine) missing(old, next []*backup.Snapshot) (size int64, complete bo
 // HasRoom reports whether size more bytes fit on the target, and leave room for the next backups.
 func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 	const spare = 32 << 20
-	free, err := t.bucket.Free(ctx)
+	free, err := t.backend.Free(ctx)
 	return free >= size+size/20+spare, err
 }
 
@@ -248,9 +248,9 @@ func (t *Target) EndpointHasOldKey() bool {
 }
 
 // NewestFolder returns the folder of the target that belongs to the newest key.
-func (t *Target) NewestFolder(ctx context.Context) (upstream.Bucket, error) {
+func (t *Target) NewestFolder(ctx context.Context) (upstream.Backend, error) {
 	_, err := t.identify(ctx, false)
-	return keyring.Repository(t.bucket, t.newest()), err
+	return keyring.Repository(t.backend, t.newest()), err
 }
 
 // AddWay adds a way to open the backups, such as a password, to the public description of each connected target.

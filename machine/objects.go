@@ -98,7 +98,7 @@ func (t *Target) OwnRepositories() []seal.StoreID {
 
 // HasObjects reports whether the target lists an S3 bucket or object in a repository.
 func (t *Target) HasObjects(ctx context.Context, repository seal.StoreID) (bool, error) {
-	return upstream.HasAny(ctx, t.Bucket(), upstream.ObjectsFolder(repository))
+	return upstream.HasAny(ctx, t.Backend(), upstream.ObjectsFolder(repository))
 }
 
 // KeyChanged reports whether a move has given the endpoint another key at its target. It then needs a new Endpoint.

@@ -26,24 +26,24 @@ func (t *Target) ProbeObjects(ctx context.Context) error {
 	if _, err := t.identify(ctx, false); err != nil {
 		return t.Explain(err)
 	}
-	return t.probe(ctx, t.ObjectStore())
+	return t.probe(ctx, t.ObjectBackend())
 }
 
 // probe tests the store of the target.
-func (t *Target) probe(ctx context.Context, store upstream.ObjectStore) error {
+func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) error {
 	name := probeFolder + strings.ToLower(rand.Text())
 	content := rand.Text()
 	meta := map[string]string{"test": rand.Text()}
-	if err := storeInParts(ctx, store, name, content, meta); err != nil {
+	if err := storeInParts(ctx, backend, name, content, meta); err != nil {
 		return t.Explain(fmt.Errorf("storing a test object at %q: %w", t.Name, err))
 	}
 
-	err := readBack(ctx, store, name, content, meta)
+	err := readBack(ctx, backend, name, content, meta)
 	if err != nil && !errors.Is(err, staging.ErrHidden) {
-		_ = store.Delete(ctx, name) // its error would say less than err
+		_ = backend.Delete(ctx, name) // its error would say less than err
 		return t.Explain(fmt.Errorf("reading a test object at %q: %w", t.Name, err))
 	}
-	if err := deleteProbes(ctx, store, name); err != nil {
+	if err := deleteProbes(ctx, backend, name); err != nil {
 		return t.Explain(fmt.Errorf("deleting a test object at %q: %w", t.Name, err))
 	}
 	return nil
@@ -51,7 +51,7 @@ func (t *Target) probe(ctx context.Context, store upstream.ObjectStore) error {
 
 // deleteProbes deletes the test object with a name, unless the storage hides it. It also deletes the test objects that
 // were hidden in earlier tests.
-func deleteProbes(ctx context.Context, b upstream.Bucket, name string) error {
+func deleteProbes(ctx context.Context, b upstream.Backend, name string) error {
 	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, staging.ErrHidden) {
 		return err
 	}
@@ -73,24 +73,24 @@ func deleteProbes(ctx context.Context, b upstream.Bucket, name string) error {
 }
 
 // storeInParts stores content as an upload with one part.
-func storeInParts(ctx context.Context, store upstream.ObjectStore, name, content string, meta map[string]string) error {
-	id, err := store.StartMultipart(ctx, name, upstream.PutOptions{Meta: meta})
+func storeInParts(ctx context.Context, backend upstream.ObjectBackend, name, content string, meta map[string]string) error {
+	id, err := backend.StartMultipart(ctx, name, upstream.PutOptions{Meta: meta})
 	if err != nil {
 		return err
 	}
 
-	etag, err := store.PutPart(ctx, name, id, 1, strings.NewReader(content), int64(len(content)))
+	etag, err := backend.PutPart(ctx, name, id, 1, strings.NewReader(content), int64(len(content)))
 	if err == nil {
-		_, err = store.CompleteMultipart(ctx, name, id, []upstream.Part{{Number: 1, ETag: etag}}, upstream.PutOptions{})
+		_, err = backend.CompleteMultipart(ctx, name, id, []upstream.Part{{Number: 1, ETag: etag}}, upstream.PutOptions{})
 	}
 	if err != nil {
-		_ = store.AbortMultipart(ctx, name, id) // its error would say less than err
+		_ = backend.AbortMultipart(ctx, name, id) // its error would say less than err
 	}
 	return err
 }
 
 // readBack returns an error unless the object has this content and this metadata.
-func readBack(ctx context.Context, b upstream.Bucket, name, content string, meta map[string]string) error {
+func readBack(ctx context.Context, b upstream.Backend, name, content string, meta map[string]string) error {
 	body, info, err := b.Get(ctx, name, 0, -1)
 	if err != nil {
 		return err

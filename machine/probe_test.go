@@ -13,7 +13,7 @@ import (
 
 // slowDrive denies that objects exist until the test declares them old.
 type slowDrive struct {
-	upstream.Bucket
+	upstream.Backend
 	old map[string]bool
 }
 
@@ -23,18 +23,18 @@ func (d *slowDrive) Head(ctx context.Context, name string) (upstream.Info, error
 	if !d.old[name] {
 		return upstream.Info{}, upstream.ErrNotExist
 	}
-	return d.Bucket.Head(ctx, name)
+	return d.Backend.Head(ctx, name)
 }
 
 func (d *slowDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !d.old[name] {
 		return nil, upstream.Info{}, upstream.ErrNotExist
 	}
-	return d.Bucket.Get(ctx, name, off, n)
+	return d.Backend.Get(ctx, name, off, n)
 }
 
 func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return d.Bucket.List(ctx, prefix, after, func(info upstream.Info) error {
+	return d.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
 		if !d.old[info.Name] {
 			return nil
 		}
@@ -46,15 +46,15 @@ func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upst
 // The test of the endpoint works on a drive that hides new objects. The next test deletes the object of the last one.
 func TestProbeOnSlowDrive(t *testing.T) {
 	target := newTestTarget(t)
-	drive := &slowDrive{Bucket: target.Bucket(), old: make(map[string]bool)}
-	store := staging.New(drive, t.TempDir())
-	defer store.Close()
+	drive := &slowDrive{Backend: target.Backend(), old: make(map[string]bool)}
+	backend := staging.New(drive, t.TempDir())
+	defer backend.Close()
 
 	for range 2 {
-		testfiles.Must(t, target.probe(t.Context(), store))
+		testfiles.Must(t, target.probe(t.Context(), backend))
 
 		var left []string
-		testfiles.Must(t, drive.Bucket.List(t.Context(), probeFolder, "", func(info upstream.Info) error {
+		testfiles.Must(t, drive.Backend.List(t.Context(), probeFolder, "", func(info upstream.Info) error {
 			left = append(left, info.Name)
 			drive.old[info.Name] = true
 			return nil

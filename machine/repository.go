@@ -133,7 +133,7 @@ func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bo
 func (t *Target) Cached() ([]*Repository, error) {
 	return t.repositories(func(keys *seal.Keys) (*backup.Repo, error) {
 		c := t.config(keys)
-		c.Bucket = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
+		c.Backend = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
 		return backup.Open(c)
 	})
 }

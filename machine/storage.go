@@ -54,7 +54,7 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 		return err
 	}
 	c.AccessKey, c.SecretKey, c.Create = access, s3.NewSecret(secret), true
-	b, err := open.Bucket(ctx, c)
+	b, err := open.Now(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -63,13 +63,13 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 	return err
 }
 
-// OpenStorage opens the storage of a target that is not set up on this machine. The storage must exist.
-func OpenStorage(ctx context.Context, t config.Target) (open.Storage, error) {
+// OpenBackend opens the storage of a target that is not set up on this machine. The storage must exist.
+func OpenBackend(ctx context.Context, t config.Target) (open.Backend, error) {
 	c, err := open.FromConfig(t, nil)
 	if err != nil {
 		return nil, err
 	}
-	return open.Bucket(ctx, c)
+	return open.Now(ctx, c)
 }
 
 // probeFolder contains the objects that test a storage.
@@ -77,7 +77,7 @@ const probeFolder = "coffer-test/"
 
 // Probe writes a small object, reads it back and deletes it. skew is how far the clock of the storage is ahead.
 // S3 returns whole seconds, so a skew of a second means nothing.
-func Probe(ctx context.Context, b upstream.Bucket) (skew time.Duration, err error) {
+func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err error) {
 	began := time.Now()
 	name, body := probeFolder+rand.Text(), []byte(rand.Text())
 	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {

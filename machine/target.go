@@ -40,13 +40,13 @@ type Target struct {
 
 	Machine *Machine
 
-	bucket  open.Storage
+	backend open.Backend
 	guard   *share.Guard // for each access to the folder that does not use bucket
 	metrics telemetry.Lease
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
 	repos   map[seal.StoreID]*backup.Repo
-	staging *staging.Store // nil until ObjectStore needs it
+	staging *staging.Backend // nil until ObjectStore needs it
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
@@ -60,26 +60,26 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Counters(telemetry.Prefix(labels, "store"))
 	u.Verify = t.verify
 	t.guard = u.Guard
-	t.bucket, err = open.Later(u)
+	t.backend, err = open.Later(u)
 	return t, err
 }
 
-// Bucket returns the storage of the target. While the disk of the target is not mounted, each call
+// Backend returns the storage of the target. While the disk of the target is not mounted, each call
 // fails with [upstream.ErrUnavailable].
-func (t *Target) Bucket() upstream.Bucket { return t.bucket }
+func (t *Target) Backend() upstream.Backend { return t.backend }
 
-// ObjectStore returns the storage of the target for the S3 endpoint. For an SSH server or a cloud drive, it collects
+// ObjectBackend returns the storage of the target for the S3 endpoint. For an SSH server or a cloud drive, it collects
 // uploads in the state folder.
-func (t *Target) ObjectStore() upstream.ObjectStore {
-	if store, ok := t.Bucket().(upstream.ObjectStore); ok {
-		return store
+func (t *Target) ObjectBackend() upstream.ObjectBackend {
+	if backend, ok := t.Backend().(upstream.ObjectBackend); ok {
+		return backend
 	}
 
 	// All callers share one store, because it counts the parts that are arriving.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.staging == nil {
-		t.staging = staging.New(t.bucket, filepath.Join(t.StateDir(), "staging"))
+		t.staging = staging.New(t.backend, filepath.Join(t.StateDir(), "staging"))
 	}
 	return t.staging
 }
@@ -156,7 +156,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 	if id := t.State().ID; id != none {
 		return id, nil
 	}
-	id, err := findTarget(ctx, t.bucket, t.Machine.Ring.State().All())
+	id, err := findTarget(ctx, t.backend, t.Machine.Ring.State().All())
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(ctx, err))
 	}
@@ -164,7 +164,7 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 }
 
 // findTarget returns the id of the target b. If it has repositories, one of the keys must open one.
-func findTarget(ctx context.Context, b upstream.Bucket, keys []seal.Key) (seal.StoreID, error) {
+func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.StoreID, error) {
 	id, _, err := keyring.Open(ctx, b, keys...)
 	switch {
 	case errors.Is(err, keyring.ErrNoStore):
@@ -190,7 +190,7 @@ func (t *Target) Remember(id seal.StoreID) error {
 
 func (t *Target) config(keys *seal.Keys) backup.Config {
 	u := t.Machine.Settings
-	c := backup.Config{Bucket: keyring.Repository(t.bucket, keys.Store()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
+	c := backup.Config{Backend: keyring.Repository(t.backend, keys.Store()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
 	if u.CacheDir != "" {
 		c.CacheDir = filepath.Join(u.CacheDir, keys.Store().String())
 	}
@@ -202,7 +202,7 @@ var ErrOtherTarget = upstream.ErrOtherTarget
 
 // verify returns [ErrOtherTarget] if b is not this target. The storage calls it by itself, so no caller can write to
 // the wrong disk.
-func (t *Target) verify(ctx context.Context, b upstream.Bucket) error {
+func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 	id := t.State().ID
 	if id == none {
 		return nil
@@ -233,7 +233,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 	if err != nil {
 		return id, err
 	}
-	there, err := keyring.LoadTarget(ctx, t.bucket)
+	there, err := keyring.LoadTarget(ctx, t.backend)
 	if err == nil && there == id {
 		return id, nil
 	}
@@ -243,13 +243,13 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 	case errors.Is(err, ErrOtherTarget):
 		err = ErrOtherTarget
 	case err == nil, errors.Is(err, keyring.ErrNoStore):
-		err = t.verify(ctx, t.bucket)
+		err = t.verify(ctx, t.backend)
 	case !repair && !errors.Is(err, upstream.ErrUnavailable):
 		// A damaged file must not stop backups.
 		err = nil
 	}
 	if err == nil && repair {
-		err = keyring.SaveTarget(ctx, t.bucket, id, upstream.PutOptions{Reserve: true})
+		err = keyring.SaveTarget(ctx, t.backend, id, upstream.PutOptions{Reserve: true})
 	}
 	if err != nil {
 		err = fmt.Errorf("%s: %w", t.Name, err)

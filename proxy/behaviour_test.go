@@ -233,7 +233,7 @@ func TestPresigned(t *testing.T) {
 }
 
 // uploadsEnded is an upstream that knows no upload any more.
-type uploadsEnded struct{ upstream.ObjectStore }
+type uploadsEnded struct{ upstream.ObjectBackend }
 
 func (uploadsEnded) PutPart(context.Context, string, string, int, io.Reader, int64) (string, error) {
 	return "", fmt.Errorf("no such upload: %w", upstream.ErrNotExist)
@@ -241,7 +241,7 @@ func (uploadsEnded) PutPart(context.Context, string, string, int, io.Reader, int
 
 // TestUploadEnded: a part for an upload that has ended is not reported as a corrupt object.
 func TestUploadEnded(t *testing.T) {
-	w := newBucket(t, func(c *Config) { c.Bucket = uploadsEnded{c.Bucket} })
+	w := newBucket(t, func(c *Config) { c.Backend = uploadsEnded{c.Backend} })
 	var started struct{ UploadId string }
 	if err := xml.Unmarshal(w.must(call{method: "POST", path: "/bucket/key", query: "uploads="}, 200).body, &started); err != nil {
 		t.Fatal(err)

@@ -13,21 +13,21 @@ import (
 
 // slowCopies copies once gate is closed.
 type slowCopies struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	begun, gate chan struct{}
 }
 
 func (s slowCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	close(s.begun)
 	<-s.gate
-	return s.ObjectStore.Copy(ctx, dst, src, o)
+	return s.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
 // TestRemovedWhileWriting: the removal of a bucket does not wait for a long copy elsewhere, and does
 // not delay it.
 func TestRemovedWhileWriting(t *testing.T) {
 	slow := slowCopies{begun: make(chan struct{}), gate: make(chan struct{})}
-	w := newBucket(t, func(c *Config) { slow.ObjectStore = c.Bucket; c.Bucket = slow })
+	w := newBucket(t, func(c *Config) { slow.ObjectBackend = c.Backend; c.Backend = slow })
 	w.must(call{method: "PUT", path: "/other"}, 200)
 	w.must(call{method: "PUT", path: "/bucket/a", body: []byte("x")}, 200)
 	copied := make(chan int)
@@ -152,21 +152,21 @@ func TestForeignObject(t *testing.T) {
 
 // slowStarts begins uploads once gate is closed.
 type slowStarts struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	begun, gate chan struct{}
 }
 
 func (s slowStarts) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	close(s.begun)
 	<-s.gate
-	return s.ObjectStore.StartMultipart(ctx, name, o)
+	return s.ObjectBackend.StartMultipart(ctx, name, o)
 }
 
 // TestRemovedWhileStarting: an upload that starts while its bucket is deleted does not appear in a new
 // bucket of the same name.
 func TestRemovedWhileStarting(t *testing.T) {
 	slow := slowStarts{begun: make(chan struct{}), gate: make(chan struct{})}
-	w := newBucket(t, func(c *Config) { slow.ObjectStore = c.Bucket; c.Bucket = slow })
+	w := newBucket(t, func(c *Config) { slow.ObjectBackend = c.Backend; c.Backend = slow })
 	started, removed := make(chan int, 1), make(chan int, 1)
 	go func() { started <- w.do(call{method: "POST", path: "/bucket/key", query: "uploads="}).status }()
 	<-slow.begun

@@ -40,20 +40,20 @@ func TestRemovalOfVersionIfMatch(t *testing.T) {
 // TestConditionAfterUnsureWrite: a condition refers to the stored object, even if the answer to the
 // last write was lost.
 func TestConditionAfterUnsureWrite(t *testing.T) {
-	var store *faulty.Bucket
-	w := newBucket(t, func(c *Config) { store = faulty.New(c.Bucket); c.Bucket = store })
+	var backend *faulty.Backend
+	w := newBucket(t, func(c *Config) { backend = faulty.New(c.Backend); c.Backend = backend })
 	old := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200).header.Get("Etag")
-	store.Add(faulty.Fault{Op: faulty.Put, After: true, Err: upstream.ErrUnavailable})
-	store.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
+	backend.Add(faulty.Fault{Op: faulty.Put, After: true, Err: upstream.ErrUnavailable})
+	backend.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("new")}, 503)
-	store.Reset()
+	backend.Reset()
 	w.must(call{method: "DELETE", path: "/bucket/key", header: header("If-Match", old)}, 412)
 	if a := w.get("/bucket/key"); string(a.body) != "new" {
 		t.Errorf("got %s", a.body)
 	}
-	store.Add(faulty.Fault{Op: faulty.Delete, After: true, Err: upstream.ErrUnavailable})
-	store.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
+	backend.Add(faulty.Fault{Op: faulty.Delete, After: true, Err: upstream.ErrUnavailable})
+	backend.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
 	w.must(call{method: "DELETE", path: "/bucket/key"}, 503)
-	store.Reset()
+	backend.Reset()
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("newer"), header: header("If-None-Match", "*")}, 200)
 }

@@ -244,7 +244,7 @@ func TestCoreOverMinIO(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWire(t, startEndpoint(t, func(c *Config) { c.Bucket = b }))
+	w := newWire(t, startEndpoint(t, func(c *Config) { c.Backend = b }))
 	runCore(t, w, slices.DeleteFunc(slices.Clone(coreScripts), func(s coreScript) bool {
 		return !slices.Contains([]string{"multipart", "copy", "versions", "object"}, s.group)
 	}))

@@ -33,20 +33,20 @@ func TestMain(m *testing.M) {
 }
 
 // dying kills its process as soon as an upload has started at the storage.
-type dying struct{ upstream.ObjectStore }
+type dying struct{ upstream.ObjectBackend }
 
 func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	if _, err := d.ObjectStore.StartMultipart(ctx, name, o); err != nil {
+	if _, err := d.ObjectBackend.StartMultipart(ctx, name, o); err != nil {
 		return "", err
 	}
 	return "", errors.Join(syscall.Kill(os.Getpid(), syscall.SIGKILL), errors.New("still alive"))
 }
 
 // aged is a storage whose uploads have started nine days ago.
-type aged struct{ upstream.ObjectStore }
+type aged struct{ upstream.ObjectBackend }
 
 func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	return a.ObjectStore.ListMultipart(ctx, prefix, func(u upstream.Upload) error {
+	return a.ObjectBackend.ListMultipart(ctx, prefix, func(u upstream.Upload) error {
 		u.Started = u.Started.Add(-9 * 24 * time.Hour)
 		return fn(u)
 	})
@@ -64,7 +64,7 @@ func crashConfig(dir, key string) (Config, error) {
 	}
 	folder, err := folder.Create(filepath.Join(dir, "upstream"))
 	return Config{
-		Bucket: folder, Keys: knownKeys{backup.Keys(seal.StoreID{1})}, StateDir: filepath.Join(dir, "state"),
+		Backend: folder, Keys: knownKeys{backup.Keys(seal.StoreID{1})}, StateDir: filepath.Join(dir, "state"),
 		Access: []AccessKey{{Key: sign.NewKey(testAccess, testSecret)}},
 	}, err
 }
@@ -75,7 +75,7 @@ func beginUpload(dir, key string) error {
 	if err != nil {
 		return err
 	}
-	c.Bucket = dying{c.Bucket}
+	c.Backend = dying{c.Backend}
 	p, err := New(c)
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func TestKilledStartingUpload(t *testing.T) {
 		}
 	})
 	upstreams := func() (n int) {
-		if err := g.config.Bucket.ListMultipart(t.Context(), "s3/", func(upstream.Upload) error { n++; return nil }); err != nil {
+		if err := g.config.Backend.ListMultipart(t.Context(), "s3/", func(upstream.Upload) error { n++; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		return n
@@ -130,7 +130,7 @@ func TestKilledStartingUpload(t *testing.T) {
 	if tidy(); upstreams() != 1 {
 		t.Fatalf("%d uploads upstream, want the one that was begun", upstreams())
 	}
-	g.config.Bucket = aged{g.config.Bucket}
+	g.config.Backend = aged{g.config.Backend}
 	g.restart()
 	if tidy(); upstreams() != 0 {
 		t.Error("it is still there")

@@ -46,12 +46,12 @@ func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	t.Helper()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "upstream")
-	bucket, err := folder.Create(path)
+	backend, err := folder.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := Config{
-		Bucket: bucket, Keys: knownKeys{seal.NewKey().Keys(seal.NewStoreID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
+		Backend: backend, Keys: knownKeys{seal.NewKey().Keys(seal.NewStoreID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
 		Access: []AccessKey{{Key: sign.NewKey(testAccess, testSecret)}},
 	}
 	for _, f := range change {
@@ -145,7 +145,7 @@ func (g *testEndpoint) storedName(bucket, key, version string) string {
 // fileWith returns the name in the storage that begins with prefix, or "" if there is none.
 func (g *testEndpoint) fileWith(prefix string) (name string) {
 	g.t.Helper()
-	err := g.config.Bucket.List(g.t.Context(), prefix, "", func(info upstream.Info) error {
+	err := g.config.Backend.List(g.t.Context(), prefix, "", func(info upstream.Info) error {
 		if name != "" || len(info.Name) != len(prefix)+16 {
 			return fmt.Errorf("unexpected file %q", info.Name)
 		}

@@ -14,10 +14,10 @@ import (
 
 // TestLateAnswers: during a long copy or completion, the client receives white space before the XML.
 func TestLateAnswers(t *testing.T) {
-	var slow *faulty.Bucket
+	var slow *faulty.Backend
 	w := newBucket(t, func(c *Config) {
-		slow = faulty.New(c.Bucket)
-		c.Bucket = slow
+		slow = faulty.New(c.Backend)
+		c.Backend = slow
 	})
 	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte(`<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>`)}, 200)
 	source := w.must(call{method: "PUT", path: "/bucket/source", body: []byte("data")}, 200).header.Get("X-Amz-Version-Id")

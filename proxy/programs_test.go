@@ -45,14 +45,14 @@ func upstreams(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 // overMinIO starts an endpoint that stores its objects in MinIO.
 func overMinIO(t testing.TB) func(*Config) {
 	server := testminio.Start(t)
-	bucket, err := s3.Open(t.Context(), s3.Config{
+	backend, err := s3.Open(t.Context(), s3.Config{
 		Endpoint: server.Endpoint, Bucket: fmt.Sprintf("proxy-%d", rand.Uint32()), Region: "us-east-1",
 		AccessKey: server.Access, SecretKey: s3.NewSecret(server.Secret), Create: true,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(c *Config) { c.Bucket = bucket }
+	return func(c *Config) { c.Backend = backend }
 }
 
 // TestAWS: the endpoint works with both major versions of the AWS command line, if they are installed.

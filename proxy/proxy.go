@@ -35,11 +35,11 @@ type Keys interface {
 
 // Config describes an endpoint.
 type Config struct {
-	Bucket   upstream.ObjectStore // required: where the encrypted objects are stored
-	Keys     Keys                 // required
-	Epoch    objects.Epoch        // nil: nobody else writes to Bucket
-	StateDir string               // required: folder for the index and the spool
-	Access   []AccessKey          // keys of programs; see SetAccess
+	Backend  upstream.ObjectBackend // required: where the encrypted objects are stored
+	Keys     Keys                   // required
+	Epoch    objects.Epoch          // nil: nobody else writes to Bucket
+	StateDir string                 // required: folder for the index and the spool
+	Access   []AccessKey            // keys of programs; see SetAccess
 
 	Region string // region that the endpoint reports; "" means us-east-1. Clients may sign for any region
 	Domain string // host name of the endpoint; if it is set, the host name BUCKET.DOMAIN selects a bucket
@@ -81,7 +81,7 @@ type Endpoint struct {
 
 // New checks the configuration. It does not open the store. Run or the first request opens it.
 func New(c Config) (*Endpoint, error) {
-	if c.Bucket == nil || c.Keys == nil || c.StateDir == "" {
+	if c.Backend == nil || c.Keys == nil || c.StateDir == "" {
 		return nil, errors.New("endpoint: Bucket, Keys and StateDir are required")
 	}
 	if c.Region == "" {
@@ -166,7 +166,7 @@ func (p *Endpoint) openStore() error {
 		return s3.ErrSlowDown.WithCause(err)
 	}
 	s, err := objects.Open(p.ending, objects.Config{
-		Storage: p.config.Bucket, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
+		Backend: p.config.Backend, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
 	})
 	if err == nil {
 		p.open.Store(s)

@@ -101,7 +101,7 @@ func TestBucketTags(t *testing.T) {
 
 // heldCopies is a storage whose copies wait for the test.
 type heldCopies struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	begun, released chan struct{}
 }
 
@@ -111,15 +111,15 @@ func (h *heldCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOp
 	if err := ctx.Err(); err != nil {
 		return upstream.Info{}, err
 	}
-	return h.ObjectStore.Copy(ctx, dst, src, o)
+	return h.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
 // A change of tags outlasts a client that gives up, so its next try does not begin the copy again.
 func TestSlowChangeOfTags(t *testing.T) {
-	storage := &heldCopies{begun: make(chan struct{}, 2), released: make(chan struct{})}
+	backend := &heldCopies{begun: make(chan struct{}, 2), released: make(chan struct{})}
 	w := newBucket(t, func(c *Config) {
-		storage.ObjectStore = c.Bucket
-		c.Bucket = storage
+		backend.ObjectBackend = c.Backend
+		c.Backend = backend
 	})
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("film")}, 200)
 
@@ -129,14 +129,14 @@ func TestSlowChangeOfTags(t *testing.T) {
 	w.sign(r)
 	r.Header.Set("Content-Length", fmt.Sprint(r.ContentLength))
 	go func() {
-		<-storage.begun
+		<-backend.begun
 		giveUp()
-		close(storage.released)
+		close(backend.released)
 	}()
 	w.g.ServeHTTP(httptest.NewRecorder(), r)
 
 	w.must(change, 200)
-	if len(storage.begun) > 0 {
+	if len(backend.begun) > 0 {
 		t.Error("the object was copied again")
 	}
 }

@@ -210,7 +210,7 @@ func (l *liar) ListMultipart(context.Context, string, func(upstream.Upload) erro
 // startLying starts an endpoint over a liar.
 func startLying(t testing.TB) (*testEndpoint, *liar) {
 	l := newLiar()
-	return startEndpoint(t, func(c *Config) { c.Bucket = l }), l
+	return startEndpoint(t, func(c *Config) { c.Backend = l }), l
 }
 
 // randomBytes are always the same for one seed.

@@ -9,18 +9,18 @@ import (
 	"coffer/upstream"
 )
 
-// gatedStorage tells of each write that begins, and delays it until the gate is closed.
-type gatedStorage struct {
-	upstream.ObjectStore
+// gatedBackend tells of each write that begins, and delays it until the gate is closed.
+type gatedBackend struct {
+	upstream.ObjectBackend
 	began, gate chan struct{}
 }
 
-func (g gatedStorage) Put(
+func (g gatedBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	g.began <- struct{}{}
 	<-g.gate
-	return g.ObjectStore.Put(ctx, name, body, size, o)
+	return g.ObjectBackend.Put(ctx, name, body, size, o)
 }
 
 // A freeze waits for a running write. Meanwhile, programs can read, and new writes get an error that they retry.
@@ -28,7 +28,7 @@ func TestFreeze(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/old", body: []byte("old")}, 200)
 	began, gate, done := make(chan struct{}, 10), make(chan struct{}), make(chan answered, 1)
-	w.g.config.Bucket = gatedStorage{w.g.config.Bucket, began, gate}
+	w.g.config.Backend = gatedBackend{w.g.config.Backend, began, gate}
 	w.g.restart()
 	go func() { done <- w.do(call{method: "PUT", path: "/bucket/running", body: []byte("data")}) }()
 	<-began

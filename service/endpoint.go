@@ -187,7 +187,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 func (g *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
 	e.claim = target.Endpoint(place(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
-		Bucket: target.ObjectStore(), Keys: e.claim, Epoch: g.epoch(e), Access: keys, Report: e.health.noteRequest,
+		Backend: target.ObjectBackend(), Keys: e.claim, Epoch: g.epoch(e), Access: keys, Report: e.health.noteRequest,
 		StateDir: endpointDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: g.log, Metrics: &g.metrics,
 	})

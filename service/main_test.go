@@ -108,7 +108,7 @@ func (m *computer) repoConfig(p keyring.Profile) backup.Config {
 	b, err := folder.Create(m.Path("upstream"))
 	must(m.t, err)
 	m.t.Cleanup(func() { b.Close() })
-	return backup.Config{Bucket: keyring.Repository(b, p.Store), Keys: m.key.Keys(p.Store)}
+	return backup.Config{Backend: keyring.Repository(b, p.Store), Keys: m.key.Keys(p.Store)}
 }
 
 // repo opens the repository like another machine with the key.

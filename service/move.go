@@ -431,7 +431,7 @@ func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectPlace
 		}
 	}()
 	copies, err := objects.Open(ctx, objects.Config{
-		Storage: t.ObjectStore(), Keys: keys, Dir: endpointDir(m.Settings), Log: log, Epoch: claim.Epoch,
+		Backend: t.ObjectBackend(), Keys: keys, Dir: endpointDir(m.Settings), Log: log, Epoch: claim.Epoch,
 	})
 	if err != nil {
 		return err
@@ -480,7 +480,7 @@ func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repos
 	if err != nil || role != machine.ObjectsMoved {
 		return err
 	}
-	return objects.Erase(ctx, t.ObjectStore(), repository, endpointDir(t.Machine.Settings))
+	return objects.Erase(ctx, t.ObjectBackend(), repository, endpointDir(t.Machine.Settings))
 }
 
 // eraseLeftovers deletes the files that moves have left behind at the targets.
@@ -514,7 +514,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 		return err
 	}
 	if role != machine.ObjectsInUse {
-		if err := objects.Erase(ctx, t.ObjectStore(), repository, endpointDir(t.Machine.Settings)); err != nil {
+		if err := objects.Erase(ctx, t.ObjectBackend(), repository, endpointDir(t.Machine.Settings)); err != nil {
 			return err
 		}
 
@@ -522,7 +522,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 		if v.erased[repository].IsZero() {
 			v.erased[repository] = time.Now()
 		}
-		if t.Bucket().ListsLate() && time.Since(v.erased[repository]) < objects.LateAfter {
+		if t.Backend().ListsLate() && time.Since(v.erased[repository]) < objects.LateAfter {
 			return nil
 		}
 	}

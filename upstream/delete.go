@@ -10,7 +10,7 @@ import (
 
 // DeleteAll deletes objects concurrently, and returns the first error. It continues after an error, unless the storage
 // is unavailable.
-func DeleteAll(ctx context.Context, b Bucket, names []string) error {
+func DeleteAll(ctx context.Context, b Backend, names []string) error {
 	var g errgroup.Group
 	g.SetLimit(16)
 	var away atomic.Bool

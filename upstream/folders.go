@@ -10,7 +10,7 @@ import (
 func ObjectsFolder(repository fmt.Stringer) string { return "s3/" + repository.String() + "/" }
 
 // HasAny reports whether b lists a name that begins with prefix.
-func HasAny(ctx context.Context, b Bucket, prefix string) (bool, error) {
+func HasAny(ctx context.Context, b Backend, prefix string) (bool, error) {
 	found := errors.New("found a file")
 	err := b.List(ctx, prefix, "", func(Info) error { return found })
 	if errors.Is(err, found) {

@@ -8,10 +8,10 @@ import (
 )
 
 // Sub returns the folder dir of b as a bucket. dir ends with a slash. Closing the result closes b.
-func Sub(b Bucket, dir string) Bucket { return sub{b, dir} }
+func Sub(b Backend, dir string) Backend { return sub{b, dir} }
 
 type sub struct {
-	Bucket
+	Backend
 	dir string
 }
 
@@ -21,17 +21,17 @@ func (s sub) info(i Info) Info {
 }
 
 func (s sub) Put(ctx context.Context, name string, body io.Reader, size int64, o PutOptions) (Info, error) {
-	i, err := s.Bucket.Put(ctx, s.dir+name, body, size, o)
+	i, err := s.Backend.Put(ctx, s.dir+name, body, size, o)
 	return s.info(i), err
 }
 
 func (s sub) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, Info, error) {
-	r, i, err := s.Bucket.Get(ctx, s.dir+name, off, n)
+	r, i, err := s.Backend.Get(ctx, s.dir+name, off, n)
 	return r, s.info(i), err
 }
 
 func (s sub) Head(ctx context.Context, name string) (Info, error) {
-	i, err := s.Bucket.Head(ctx, s.dir+name)
+	i, err := s.Backend.Head(ctx, s.dir+name)
 	return s.info(i), err
 }
 
@@ -39,18 +39,18 @@ func (s sub) List(ctx context.Context, prefix, after string, fn func(Info) error
 	if after != "" {
 		after = s.dir + after
 	}
-	return s.Bucket.List(ctx, s.dir+prefix, after, func(i Info) error { return fn(s.info(i)) })
+	return s.Backend.List(ctx, s.dir+prefix, after, func(i Info) error { return fn(s.info(i)) })
 }
 
-func (s sub) Delete(ctx context.Context, name string) error { return s.Bucket.Delete(ctx, s.dir+name) }
+func (s sub) Delete(ctx context.Context, name string) error { return s.Backend.Delete(ctx, s.dir+name) }
 
 func (s sub) Locker() Locker {
-	if s.Bucket.Locker() == nil {
+	if s.Backend.Locker() == nil {
 		return nil
 	}
 	return s
 }
 
 func (s sub) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
-	return s.Bucket.Locker().Extend(ctx, s.dir+name, written)
+	return s.Backend.Locker().Extend(ctx, s.dir+name, written)
 }

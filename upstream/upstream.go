@@ -21,12 +21,12 @@ import (
 // happened.
 const CacheAge = 5 * time.Second
 
-// Bucket stores objects by name. A name has 1 to [MaxName] bytes and uses "/" as
+// Backend stores objects by name. A name has 1 to [MaxName] bytes and uses "/" as
 // its separator. Every store accepts names of "a" to "z", "0" to "9", "-", "_",
 // "." and "/", without empty segments and without segments that begin with ".".
 //
 // All methods are safe for concurrent use and return when ctx is done.
-type Bucket interface {
+type Backend interface {
 	// Put stores size bytes of body as an object called name. If size is -1, it stores
 	// the whole body. The object appears completely or not at all, and it is
 	// durable when Put returns nil, unless o.Deferred is set. A body that is longer or shorter than size is
@@ -68,10 +68,10 @@ type Bucket interface {
 	Close() error
 }
 
-// ObjectStore is a Bucket that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
+// ObjectBackend is a Bucket that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
 // object in parts.
-type ObjectStore interface {
-	Bucket
+type ObjectBackend interface {
+	Backend
 
 	// Copy replaces dst with a copy of src. The copy gets the metadata o.Meta. dst
 	// may be src. If the metadata of src is not o.Source, the error is ErrNotExist.
@@ -206,8 +206,8 @@ func (o PutOptions) CheckSource(src Info) error {
 	return nil
 }
 
-// CheckTarget returns ErrExists if the object that head describes does not meet the conditions IfAbsent and IfMatch.
-func (o PutOptions) CheckTarget(head func() (Info, error)) error {
+// CheckConditions returns ErrExists if the object that head describes does not meet the conditions IfAbsent and IfMatch.
+func (o PutOptions) CheckConditions(head func() (Info, error)) error {
 	if !o.IfAbsent && o.IfMatch == "" {
 		return nil
 	}

@@ -42,8 +42,8 @@ type machine struct {
 
 type target struct {
 	*backup.Repo
-	bucket *counted
-	keys   *seal.Keys
+	backend *counted
+	keys    *seal.Keys
 }
 
 // counted counts the requests that read objects.
@@ -81,7 +81,7 @@ func (m *machine) check(err error) {
 }
 
 func (m *machine) addTarget() *target {
-	t := &target{bucket: &counted{Memory: testbucket.New()}, keys: m.key.Repository(seal.NewStoreID())}
+	t := &target{backend: &counted{Memory: testbucket.New()}, keys: m.key.Repository(seal.NewStoreID())}
 	m.open(t)
 	m.repos = append(m.repos, t)
 	return t
@@ -90,7 +90,7 @@ func (m *machine) addTarget() *target {
 func (m *machine) open(t *target) {
 	var err error
 	cache := filepath.Join(m.cache, t.keys.Store().String())
-	t.Repo, err = backup.Open(backup.Config{Bucket: t.bucket, Keys: t.keys, StateDir: m.state, CacheDir: cache})
+	t.Repo, err = backup.Open(backup.Config{Backend: t.backend, Keys: t.keys, StateDir: m.state, CacheDir: cache})
 	m.check(err)
 }
 

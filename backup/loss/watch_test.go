@@ -412,7 +412,7 @@ func TestNoRequestWhileCacheIsWarm(t *testing.T) {
 	each(album, 0, 20, m.remove)
 	m.move("files/data", "files/moved")
 	m.restart()
-	reads := func() int64 { return m.repos[0].bucket.reads.Load() + second.bucket.reads.Load() }
+	reads := func() int64 { return m.repos[0].backend.reads.Load() + second.backend.reads.Load() }
 	before := reads()
 	m.backUp()
 	m.create("files/more")
@@ -525,13 +525,13 @@ func TestDamagedSnapshotKeepsLossOpen(t *testing.T) {
 		m.remove("files/Photos")
 		m.hasLoss(m.backUp(), lost)
 
-		objects := m.repos[0].bucket.State()
+		objects := m.repos[0].backend.State()
 		for name, data := range objects {
 			if strings.HasSuffix(name, damaged.ID) {
 				objects[name] = data[1:]
 			}
 		}
-		m.repos[0].bucket.Restore(objects)
+		m.repos[0].backend.Restore(objects)
 		m.loseCache()
 
 		each(album, 0, 60, m.create)

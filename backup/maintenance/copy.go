@@ -62,7 +62,7 @@ func (p *pruner) needs(id chunk.ID) bool {
 // affordable chooses the packs that need the least space. The copies of a pass take at most half of the free space,
 // because the originals stay for a day, and backups need space, too.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
-	free, err := p.m.st.Bucket().Free(ctx)
+	free, err := p.m.st.Backend().Free(ctx)
 	room, some := (free-p.copied)/2, make(map[int]bool)
 	for _, n := range slices.SortedFunc(maps.Keys(from), func(a, b int) int { return cmp.Compare(p.needed[a].bytes, p.needed[b].bytes) }) {
 		if p.table.State(n) == table.Lost {

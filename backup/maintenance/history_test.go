@@ -79,7 +79,7 @@ func TestRepairAdoptsNothing(t *testing.T) {
 	forged := *good
 	forged.Root, forged.Time, forged.Unrecorded = thief.store(2, 3).Root, time.Now().Add(day), true
 	must(t, thief.begin().Write(t.Context(), &forged))
-	delete(s.bucket.Objects, store.PackName(lost))
+	delete(s.backend.Objects, store.PackName(lost))
 	rep, err := owner.Repair(t.Context(), RepairOptions{GiveUp: true})
 	must(t, err)
 	owner.keeps(snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}, good, rep.GivenUp[0])
@@ -129,10 +129,10 @@ func TestDeletedByOthers(t *testing.T) {
 	owner.Accept()
 	reports(0)
 
-	before := s.bucket.State() // a backup is deleted without a tombstone, and comes back
-	must(t, s.bucket.Delete(t.Context(), store.SnapshotDir+last.ID))
+	before := s.backend.State() // a backup is deleted without a tombstone, and comes back
+	must(t, s.backend.Delete(t.Context(), store.SnapshotDir+last.ID))
 	reports(1)
-	s.bucket.Restore(before)
+	s.backend.Restore(before)
 	reports(0)
 }
 

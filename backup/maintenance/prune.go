@@ -57,7 +57,7 @@ type PruneReport struct {
 func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (rep PruneReport, err error) {
 	wait, passes := snapshot.Waiting, 1
 	if o.Now {
-		if m.st.Bucket().ListsLate() {
+		if m.st.Backend().ListsLate() {
 			return rep, ErrListsLate
 		}
 		wait, passes = 0, 2
@@ -281,7 +281,7 @@ func (p *pruner) delete(ctx context.Context) error {
 	if !p.stuck {
 		names = append(names, p.merged()...)
 	}
-	return upstream.DeleteAll(ctx, p.m.st.Bucket(), names)
+	return upstream.DeleteAll(ctx, p.m.st.Backend(), names)
 }
 
 // merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
@@ -368,7 +368,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 // dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So data
 // may be lost if another prune is running, or is paused on a sleeping machine.
 func (m *Maintainer) dropTombstone(ctx context.Context, n pack.Name) error {
-	if err := m.st.Bucket().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
+	if err := m.st.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
 		return fmt.Errorf("dropping a tombstone: %w", err)
 	}
 	return nil

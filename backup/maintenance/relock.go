@@ -18,7 +18,7 @@ const relockers = 8
 // [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as well:
 // without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {
-	l := m.st.Bucket().Locker()
+	l := m.st.Backend().Locker()
 	if l == nil {
 		return nil
 	}
@@ -27,7 +27,7 @@ func (m *Maintainer) Relock(ctx context.Context) error {
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(relockers)
-	err := m.st.Bucket().List(ctx, "", "", func(i upstream.Info) error {
+	err := m.st.Backend().List(ctx, "", "", func(i upstream.Info) error {
 		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && m.st.Removed(n) {
 			return nil
 		}

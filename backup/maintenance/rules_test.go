@@ -91,17 +91,17 @@ func lookForOwnTombstone(s *scene, rule bool) bool {
 func readBack(s *scene, rule bool) bool {
 	w := s.machine()
 	w.save(1)
-	old := s.bucket.State()
+	old := s.backend.State()
 	if rule {
 		w.before("list index/", func() {
-			w.before("list index/", func() { s.bucket.Restore(old) }) // the second is from look
+			w.before("list index/", func() { s.backend.Restore(old) }) // the second is from look
 		})
 		return s.intact(w.save(1))
 	}
 	p := w.begin()
 	snap := w.store(1)
 	must(s.t, p.Write(s.t.Context(), snap))
-	s.bucket.Restore(old)
+	s.backend.Restore(old)
 	must(s.t, w.Store.Refresh(s.t.Context()))
 	return !w.lacks(snap) && s.intact(snap)
 }
@@ -109,10 +109,10 @@ func readBack(s *scene, rule bool) bool {
 // The storage is rolled back to a state without a pack that the writer relies on.
 func listIndexAgain(s *scene, rule bool) bool {
 	w := s.machine()
-	old := s.bucket.State()
+	old := s.backend.State()
 	w.save(1)
 	p := w.begin() // the last time that it lists the index, without the rule
-	s.bucket.Restore(old)
+	s.backend.Restore(old)
 	w.Accept()
 	if rule {
 		return s.intact(w.save(1))
@@ -302,8 +302,8 @@ func missingSnapshot(s *scene, rule bool) bool {
 	x := s.machine()
 	saved := x.save(1)
 	name := store.SnapshotDir + saved.ID
-	object := s.bucket.Objects[name]
-	delete(s.bucket.Objects, name) // hidden
+	object := s.backend.Objects[name]
+	delete(s.backend.Objects, name) // hidden
 	if !rule {
 		x.Accept()
 	}
@@ -313,7 +313,7 @@ func missingSnapshot(s *scene, rule bool) bool {
 			s.t.Fatal(err)
 		}
 	}
-	s.bucket.Objects[name] = object
+	s.backend.Objects[name] = object
 	return s.intact(saved)
 }
 
@@ -323,10 +323,10 @@ func otherTarget(s *scene, rule bool) bool {
 	p := y.pass()
 	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex)
 	if !rule {
-		other := &scene{t: s.t, bucket: testbucket.New(), keys: s.keys}
+		other := &scene{t: s.t, backend: testbucket.New(), keys: s.keys}
 		m := other.machine()
 		n := m.orphan(1)
-		i, err := other.bucket.Head(s.t.Context(), store.PackName(n))
+		i, err := other.backend.Head(s.t.Context(), store.PackName(n))
 		must(s.t, err)
 		rec, err := m.Store.Footer(s.t.Context(), n, i)
 		must(s.t, err)
@@ -356,7 +356,7 @@ func (s *scene) deleteTombstones() {
 	found, err := m.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
 	for _, n := range found {
-		must(s.t, s.bucket.Delete(s.t.Context(), store.TombstoneDir+n.String()))
+		must(s.t, s.backend.Delete(s.t.Context(), store.TombstoneDir+n.String()))
 	}
 }
 
@@ -385,7 +385,7 @@ func dropped(s *scene, rule bool) bool {
 	found, err := x.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
 	for _, n := range found { // damage each tombstone; no machine has it in its cache
-		s.bucket.Objects[store.TombstoneDir+n.String()][100] ^= 1
+		s.backend.Objects[store.TombstoneDir+n.String()][100] ^= 1
 	}
 	rep, err := s.machine().Repair(s.t.Context(), RepairOptions{GiveUp: !rule})
 	if err != nil || rule != (len(rep.Lost) > 0) {
@@ -406,7 +406,7 @@ func dropped(s *scene, rule bool) bool {
 func lateLists(s *scene, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
-	old := s.bucket.Infos()
+	old := s.backend.Infos()
 	saved := overtakenBy(s, w, x)
 	wait := time.Duration(0)
 	if rule {

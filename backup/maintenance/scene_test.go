@@ -30,13 +30,13 @@ import (
 // A scene is a target with machines that interrupt each other at chosen requests. The machines run the real code. A
 // test can leave out a rule by calling the steps of a backup or prune itself.
 type scene struct {
-	t      *testing.T
-	bucket *testbucket.Memory
-	keys   *seal.Keys
+	t       *testing.T
+	backend *testbucket.Memory
+	keys    *seal.Keys
 }
 
 func newScene(t *testing.T) *scene {
-	return &scene{t: t, bucket: testbucket.New(), keys: seal.NewKey().Keys(seal.NewStoreID())}
+	return &scene{t: t, backend: testbucket.New(), keys: seal.NewKey().Keys(seal.NewStoreID())}
 }
 
 var must = testfiles.Must
@@ -47,10 +47,10 @@ type repo struct {
 	*Maintainer
 }
 
-func open(b upstream.Bucket, keys *seal.Keys) *repo {
+func open(b upstream.Backend, keys *seal.Keys) *repo {
 	small := store.Format{Chunk: chunk.Params{Min: 1 << 10, Normal: 4 << 10, Max: 16 << 10, Candidate: 4, Short: 9, Long: 6},
 		PackSize: 64 << 10, Segment: 8 << 10, InMemory: 400}
-	st, err := store.Open(store.Config{Bucket: b, Keys: keys, Format: small})
+	st, err := store.Open(store.Config{Backend: b, Keys: keys, Format: small})
 	if err != nil {
 		panic(err)
 	}
@@ -66,7 +66,7 @@ type machine struct {
 }
 
 func (s *scene) machine() *machine {
-	p := &port{Memory: s.bucket}
+	p := &port{Memory: s.backend}
 	return &machine{open(p, s.keys), s, p}
 }
 

@@ -107,7 +107,7 @@ func TestOddLists(t *testing.T) {
 	s.machine().save(1)
 	m := s.machine()
 	var all []upstream.Info
-	must(t, s.bucket.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
+	must(t, s.backend.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
 	ghost := upstream.Info{Name: store.IndexDir + strings.Repeat("0", 32), Size: 1000}
 	m.port.stale = append([]upstream.Info{ghost}, all...)
 	saved := m.save(2)
@@ -116,7 +116,7 @@ func TestOddLists(t *testing.T) {
 		t.Error("the backup is not complete")
 	}
 	all = nil
-	must(t, s.bucket.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
+	must(t, s.backend.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
 	m.port.stale = slices.Concat(all, all)
 	if _, err := m.Begin(t.Context()); !errors.Is(err, store.ErrCorrupt) {
 		t.Errorf("a list that repeats its names: got %v, want store.ErrCorrupt", err)
@@ -160,23 +160,23 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 		saved, preferred := m.save(1), slices.MinFunc([]pack.Name{first, second}, pack.Name.Compare)
 		switch fault {
 		case "damaged":
-			s.bucket.Objects[store.PackName(preferred)][100] ^= 1
+			s.backend.Objects[store.PackName(preferred)][100] ^= 1
 		case "damaged and not preferred":
-			s.bucket.Objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
+			s.backend.Objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
 			x := s.machine()
 			p := x.pass()
 			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
 			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
 			must(t, x.WriteTombstone(t.Context(), []pack.Name{preferred}, nil))
 		default: // as after a killed backup
-			for name := range s.bucket.State() {
+			for name := range s.backend.State() {
 				if index, _, _ := m.Store.GetDoc(t.Context(), name); strings.HasPrefix(name, store.IndexDir) && bytes.Contains(index, preferred[:]) {
-					delete(s.bucket.Objects, name)
+					delete(s.backend.Objects, name)
 				}
 			}
 			lost := m.orphan(2) // so that each pass is stuck
 			m.save(2, 3)
-			delete(s.bucket.Objects, store.PackName(lost))
+			delete(s.backend.Objects, store.PackName(lost))
 		}
 		s.machine().prunes()
 		s.machine().prunes()
@@ -191,7 +191,7 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 	s := newScene(t)
 	m, format := s.machine(), store.DefaultFormat
 	format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
-	st, err := store.Open(store.Config{Bucket: s.bucket, Keys: s.keys, Format: format})
+	st, err := store.Open(store.Config{Backend: s.backend, Keys: s.keys, Format: format})
 	must(t, err)
 	m.Store, m.st = st, st
 	snap, in := m.store(), scan.NewIntake(t.Context(), st)

@@ -122,7 +122,7 @@ func (v *survey) examine(ctx context.Context, n int) error {
 		return nil
 	}
 	if v.table.State(n) == table.Valid {
-		i, err := v.m.st.Bucket().Head(ctx, store.PackName(name))
+		i, err := v.m.st.Backend().Head(ctx, store.PackName(name))
 		switch {
 		case errors.Is(err, upstream.ErrNotExist):
 			err = store.ErrNotExist

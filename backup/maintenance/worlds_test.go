@@ -290,7 +290,7 @@ func (m *worldMachine) promise(s *snapshot.Snapshot) {
 
 // still is a read-only view of the bucket, for world.judge.
 type still struct {
-	upstream.Bucket
+	upstream.Backend
 	w *world
 }
 

@@ -70,12 +70,12 @@ func restoreWhileSaving(f *fixture, moment int, save func()) (saved bool) {
 		steps++
 	}
 	beforeMove = step
-	f.bucket.before = step
+	f.backend.before = step
 
 	_, err := Run(f.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record, Discard: true})
 	must(f.T, err)
 	beforeMove = func() {}
-	f.bucket.before = nil
+	f.backend.before = nil
 	return steps > moment
 }
 
@@ -83,7 +83,7 @@ func restoreWhileSaving(f *fixture, moment int, save func()) (saved bool) {
 func TestUpdateDuringDiscard(t *testing.T) {
 	f, db, app := newDatabase(t)
 	updated := false
-	f.bucket.before = func() {
+	f.backend.before = func() {
 		temps, _ := filepath.Glob(filepath.Join(f.dir, tempPrefix+"*"))
 		if len(temps) > 0 && !updated {
 			updated = true

@@ -31,36 +31,36 @@ import (
 // fixture is a folder and its backup. Restores write to the same folder.
 type fixture struct {
 	*testing.T
-	st     *store.Store
-	bucket *slowBucket
-	dir    string
-	saved  *scan.Result
-	record string
+	st      *store.Store
+	backend *slowBackend
+	dir     string
+	saved   *scan.Result
+	record  string
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	storage, err := folder.Create(t.TempDir())
+	disk, err := folder.Create(t.TempDir())
 	must(t, err)
-	bucket := &slowBucket{Bucket: storage}
-	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID()), Format: store.DefaultFormat}
+	backend := &slowBackend{Backend: disk}
+	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), Format: store.DefaultFormat}
 	conf.Format.InMemory = 1 // each chunk is a batch
 	st, err := store.Open(conf)
 	must(t, err)
-	return &fixture{T: t, st: st, bucket: bucket, dir: t.TempDir(), record: filepath.Join(t.TempDir(), "last-restore")}
+	return &fixture{T: t, st: st, backend: backend, dir: t.TempDir(), record: filepath.Join(t.TempDir(), "last-restore")}
 }
 
-// slowBucket is storage that calls a function before it reads a pack.
-type slowBucket struct {
-	upstream.Bucket
+// slowBackend is storage that calls a function before it reads a pack.
+type slowBackend struct {
+	upstream.Backend
 	before func()
 }
 
-func (b *slowBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b *slowBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if b.before != nil && strings.HasPrefix(name, store.PackDir) {
 		b.before()
 	}
-	return b.Bucket.Get(ctx, name, off, n)
+	return b.Backend.Get(ctx, name, off, n)
 }
 
 var must = testfiles.Must

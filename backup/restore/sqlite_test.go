@@ -122,7 +122,7 @@ func TestDatabaseWithLostLog(t *testing.T) {
 	ids, err2 := f.st.FileIDs(t.Context(), &log)
 	must(t, errors.Join(err, err2))
 	at, _ := f.st.Lookup(ids[len(ids)-1])
-	must(t, f.bucket.Delete(t.Context(), store.PackName(at.Name)))
+	must(t, f.backend.Delete(t.Context(), store.PackName(at.Name)))
 	r, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir})
 	if err != nil || len(r.Failed) != 2 || len(f.files()) != 3 {
 		t.Errorf("%+v, %v", r, err)

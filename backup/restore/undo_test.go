@@ -172,7 +172,7 @@ func TestKilledRestore(t *testing.T) {
 			command := func(o *Options) { o.Command, o.Exact = "the same", true }
 			stopped, done := make(chan bool), make(chan bool)
 			left := files
-			f.bucket.before = func() {
+			f.backend.before = func() {
 				if left--; left < 0 {
 					close(stopped)
 					select {}
@@ -184,7 +184,7 @@ func TestKilledRestore(t *testing.T) {
 			case <-done:
 				killed = false
 			}
-			f.bucket.before = nil
+			f.backend.before = nil
 			if again && killed {
 				f.restore(command)
 				if got, err := os.ReadFile(filepath.Join(f.dir, "deep/lost")); string(got) != "saved 4" {
@@ -255,7 +255,7 @@ func TestUndoTwoAtOnce(t *testing.T) {
 	f.write(map[string]string{"a": "saved", "b": "saved too"})
 	f.backup()
 	to, second := t.TempDir(), false
-	f.bucket.before = func() {
+	f.backend.before = func() {
 		if all, _ := os.ReadDir(to); len(all) > 0 && !second {
 			second = true
 			f.write(map[string]string{"b": "mine"})

@@ -40,9 +40,9 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	bucket, err := folder.Create(t.TempDir())
+	backend, err := folder.Create(t.TempDir())
 	must(t, err)
-	conf := store.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
 	st, err := store.Open(conf)
 	must(t, err)
 	return &fixture{T: t, st: st, src: t.TempDir()}
@@ -285,10 +285,10 @@ func TestTargetInside(t *testing.T) {
 	f.write("photo", "smile")
 	f.write("media/disk/coffer.json", fmt.Sprintf(`{"key_id":"%s"}`, id))
 	f.write("media/disk/repo/pack", "sealed")
-	store, err := folder.Create(filepath.Join(f.src, "third")) // as it is on a disk
+	backend, err := folder.Create(filepath.Join(f.src, "third")) // as it is on a disk
 	must(t, err)
 	profile := fmt.Sprintf(`{"key_id":"%s"}`, id)
-	_, err = store.Put(t.Context(), "coffer.json", strings.NewReader(profile), int64(len(profile)), upstream.PutOptions{})
+	_, err = backend.Put(t.Context(), "coffer.json", strings.NewReader(profile), int64(len(profile)), upstream.PutOptions{})
 	must(t, err)
 	f.write("second/coffer.json", `{"key_id": "0123456789abcdef"}`)
 	f.write("second/repo", "sealed")

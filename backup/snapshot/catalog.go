@@ -203,7 +203,7 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 
 // awaitChanges waits until the storage shows what other processes have changed so far.
 func (c *Catalog) awaitChanges(ctx context.Context) error {
-	if !c.Store.Bucket().ListsLate() {
+	if !c.Store.Backend().ListsLate() {
 		return nil
 	}
 

@@ -202,7 +202,7 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missi
 	if err := c.Store.Confirm(ctx); err != nil {
 		return false, nil, err
 	}
-	_, err = c.Store.Bucket().Head(ctx, store.SnapshotDir+s.ID)
+	_, err = c.Store.Backend().Head(ctx, store.SnapshotDir+s.ID)
 	gone := errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
 	if err != nil && !gone {
 		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)

@@ -115,7 +115,7 @@ func (c *Catalog) NoteTombstones(ctx context.Context) error {
 // machine. So this machine waits twice for half the period, beginning when it first reads the tombstone. A clock that
 // jumps can shorten only one half.
 func (c *Catalog) writeTime(n pack.Name, i upstream.Info) time.Time {
-	if !c.Store.Bucket().ListsLate() {
+	if !c.Store.Backend().ListsLate() {
 		return i.ModTime
 	}
 	if _, waited := c.Store.Kept("waited", n); !waited && c.Store.KeptFor("tombstones", n) >= Waiting/2 {

@@ -85,7 +85,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 	g.SetLimit(Fetchers)
 	for i, w := range todo {
 		g.Go(func() error {
-			info, err := s.bucket.Head(gctx, w.object)
+			info, err := s.backend.Head(gctx, w.object)
 			lost[i] = errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) || (err == nil && info.Size != w.size)
 			if err != nil && !lost[i] {
 				return fmt.Errorf("confirming %s: %w", w.object, err)

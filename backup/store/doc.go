@@ -93,7 +93,7 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 	}
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
 	done := s.noteWriting(name, sealed)
-	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
+	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	done()
@@ -152,7 +152,7 @@ func (s *Store) OpenDoc(name string, sealed []byte) ([]byte, error) {
 
 // Fetch reads a whole small object.
 func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
-	body, info, err := s.bucket.Get(ctx, name, 0, -1)
+	body, info, err := s.backend.Get(ctx, name, 0, -1)
 	if err != nil {
 		return nil, Damaged(name, err)
 	}

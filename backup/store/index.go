@@ -29,7 +29,7 @@ const indexFetchers = 8
 // whose names are not well formed.
 func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
 	last, count := "", 0
-	err := s.bucket.List(ctx, dir, "", func(i upstream.Info) error {
+	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
 		if count++; i.Name < last || count > maxListed { // otherwise, a hostile storage could send an endless list
 			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, ErrCorrupt)
 		}
@@ -162,7 +162,7 @@ func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.In
 // these chunks again, which is harmless.
 func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.Info) error {
 	for n, i := range listed {
-		if _, err := s.bucket.Head(ctx, i.Name); errors.Is(err, upstream.ErrNotExist) {
+		if _, err := s.backend.Head(ctx, i.Name); errors.Is(err, upstream.ErrNotExist) {
 			delete(listed, n)
 		} else if err != nil {
 			return fmt.Errorf("looking for %s: %w", i.Name, err)

@@ -76,7 +76,7 @@ func (s *Store) putPack(ctx context.Context, n pack.Name, sealed []byte) error {
 
 	// Nothing relies on a pack before an index object describes it.
 	o := upstream.PutOptions{Deferred: true}
-	if _, err := s.bucket.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
+	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil

@@ -143,7 +143,7 @@ func (s *Store) lookup(id chunk.ID) (Location, bool) {
 // another size than sealedSize.
 func (s *Store) source(name string, sealedSize int64) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.bucket.Get(ctx, name, off, n)
+		body, info, err := s.backend.Get(ctx, name, off, n)
 		if err != nil {
 			return nil, err
 		}

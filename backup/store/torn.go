@@ -146,7 +146,7 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 		return false, nil
 	}
 
-	info, err := s.bucket.Head(ctx, object)
+	info, err := s.backend.Head(ctx, object)
 	switch {
 	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
 		return false, nil
@@ -185,7 +185,7 @@ func (s *Store) SuspectLoss(t time.Time) {
 func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.bucket.ListsLate() || s.compared {
+	if s.backend.ListsLate() || s.compared {
 		return 0, nil
 	}
 
@@ -250,7 +250,7 @@ func isMediaError(err error) bool {
 // headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
 func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.Name, upstream.Info)) error {
 	for _, name := range packs {
-		info, err := s.bucket.Head(ctx, PackName(name))
+		info, err := s.backend.Head(ctx, PackName(name))
 		if err == nil {
 			see(name, info)
 		} else if !concernsObject(ctx, err) {

@@ -20,7 +20,7 @@ import (
 
 func newStoreIn(t *testing.T, dir string) *Store {
 	t.Helper()
-	bucket, err := folder.Create(dir)
+	backend, err := folder.Create(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf := Config{Bucket: bucket, Keys: key.Keys(seal.NewStoreID()), CacheDir: t.TempDir()}
+	conf := Config{Backend: backend, Keys: key.Keys(seal.NewStoreID()), CacheDir: t.TempDir()}
 	s, err := Open(conf)
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestManySmallChunks(t *testing.T) {
 	const chunks, each = 210_000, 500
 	most := 0 // in open packs, in packs on their way, and in packs that no index object describes
 	var w *Writer
-	s.bucket = afterPut{s.bucket, func() {
+	s.backend = afterPut{s.backend, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		held := len(w.claims)
@@ -171,12 +171,12 @@ func TestManySmallChunks(t *testing.T) {
 
 // afterPut is a Bucket that calls a function after each write.
 type afterPut struct {
-	upstream.Bucket
+	upstream.Backend
 	do func()
 }
 
 func (a afterPut) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	i, err := a.Bucket.Put(ctx, name, body, size, o)
+	i, err := a.Backend.Put(ctx, name, body, size, o)
 	a.do()
 	return i, err
 }

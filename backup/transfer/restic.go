@@ -21,13 +21,13 @@ import (
 	"coffer/upstream"
 )
 
-// ResticBucket opens the files of a restic repository in a bucket.
-func ResticBucket(b upstream.Bucket) restic.Files { return resticBucket{b} }
+// ResticBackend opens the files of a restic repository in a bucket.
+func ResticBackend(b upstream.Backend) restic.Files { return resticBackend{b} }
 
-type resticBucket struct{ b upstream.Bucket }
+type resticBackend struct{ b upstream.Backend }
 
 // Get implements [restic.Files].
-func (r resticBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, error) {
+func (r resticBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, error) {
 	body, _, err := r.b.Get(ctx, name, off, n)
 	if errors.Is(err, upstream.ErrNotExist) {
 		err = fmt.Errorf("%w: %w", restic.ErrNotExist, err)
@@ -36,7 +36,7 @@ func (r resticBucket) Get(ctx context.Context, name string, off, n int64) (io.Re
 }
 
 // List implements [restic.Files].
-func (r resticBucket) List(ctx context.Context, folder string, fn func(string) error) error {
+func (r resticBackend) List(ctx context.Context, folder string, fn func(string) error) error {
 	return r.b.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
 }
 

@@ -46,14 +46,14 @@ type contents struct {
 }
 
 // openBackups chooses the backups that keys open on the disk b. It returns an error only if there are none.
-func openBackups(ctx context.Context, b upstream.Bucket, keys ...seal.Key) (contents, error) {
+func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
 	var list []saved
 	var sides []loss.Side
 	repos := make(map[*backup.Snapshot]*backup.Repo)
 	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
 		k := key.Repository(target)
-		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, k.Store()), Keys: k})
+		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, k.Store()), Keys: k})
 		if err != nil {
 			return contents{}, err
 		}

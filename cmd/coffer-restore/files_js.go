@@ -18,7 +18,7 @@ import (
 
 // files is a target that consists of the Files of a browser. It cannot write.
 type files struct {
-	upstream.Bucket // nil: reading backups needs no other methods
+	upstream.Backend // nil: reading backups needs no other methods
 
 	byName map[string]blob
 	names  []string // sorted

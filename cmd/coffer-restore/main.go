@@ -69,21 +69,21 @@ func (r *restorer) run(ctx context.Context) error {
 		}
 		*from = filepath.Dir(program)
 	}
-	bucket, err := folder.Open(*from)
+	backend, err := folder.Open(*from)
 	if err != nil {
 		return fmt.Errorf("there are no backups in %s. Name their folder with -from FOLDER: %w", *from, err)
 	}
-	defer bucket.Close()
-	public, err := keyring.Look(ctx, bucket)
+	defer backend.Close()
+	public, err := keyring.Look(ctx, backend)
 	if err != nil {
 		return err
 	}
 	say("This disk has backups%s.", public.Profile.Of())
-	keys, err := r.keys(ctx, bucket, public, *paper)
+	keys, err := r.keys(ctx, backend, public, *paper)
 	if err != nil {
 		return err
 	}
-	all, err := openBackups(ctx, bucket, keys...)
+	all, err := openBackups(ctx, backend, keys...)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (r *restorer) run(ctx context.Context) error {
 }
 
 // keys reads the paper key from a file, or asks for a key.
-func (r *restorer) keys(ctx context.Context, b upstream.Bucket, public keyring.Public, file string) ([]seal.Key, error) {
+func (r *restorer) keys(ctx context.Context, b upstream.Backend, public keyring.Public, file string) ([]seal.Key, error) {
 	if file == "" {
 		return r.askKeys(ctx, b, public)
 	}
@@ -104,7 +104,7 @@ func (r *restorer) keys(ctx context.Context, b upstream.Bucket, public keyring.P
 }
 
 // askKeys asks for a key of the backups in b.
-func (r *restorer) askKeys(ctx context.Context, b upstream.Bucket, public keyring.Public) (keys []seal.Key, err error) {
+func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyring.Public) (keys []seal.Key, err error) {
 	d := &keyring.Dialog{Public: public}
 	d.Face = &ask.Terminal{
 		Out:        os.Stdout,

@@ -71,7 +71,7 @@ func TestNamesakes(t *testing.T) {
 	key, files := seal.NewKey(), t.TempDir()
 	keys := key.Repository(seal.NewStoreID())
 	machine := func(state string) *backup.Repo {
-		r, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: state})
+		r, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: state})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestOlderKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	newer, err := backup.Open(backup.Config{Bucket: b, Keys: seal.NewKey().Keys(seal.NewStoreID()), StateDir: t.TempDir()})
+	newer, err := backup.Open(backup.Config{Backend: b, Keys: seal.NewKey().Keys(seal.NewStoreID()), StateDir: t.TempDir()})
 	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: t.TempDir(), Host: "vm"})
 	if err != nil || e != nil {
 		t.Fatal(err, e)
@@ -209,7 +209,7 @@ func newRepository(t *testing.T, disk string) (*backup.Repo, seal.Key) {
 
 	key := seal.NewKey()
 	keys := key.Repository(seal.NewStoreID())
-	repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
+	repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -292,16 +292,16 @@ func TestReplacedMachine(t *testing.T) {
 		}
 	}
 	disk, home, music, to := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
-	bucket, err := folder.Create(disk)
+	backend, err := folder.Create(disk)
 	must(err)
-	defer bucket.Close()
+	defer backend.Close()
 
 	key := seal.NewKey()
 	keys := key.Repository(seal.NewStoreID())
 	save := func(state, host, path string) *backup.Snapshot {
 		t.Helper()
-		objects := keyring.Repository(bucket, keys.Store())
-		repo, err := backup.Open(backup.Config{Bucket: objects, Keys: keys, StateDir: state})
+		objects := keyring.Repository(backend, keys.Store())
+		repo, err := backup.Open(backup.Config{Backend: objects, Keys: keys, StateDir: state})
 		must(err)
 		options := backup.BackupOptions{Source: path, Path: path, Host: host, Sources: []string{home, music}}
 		s, _, err := repo.Backup(t.Context(), options)
@@ -323,7 +323,7 @@ func TestReplacedMachine(t *testing.T) {
 	must(os.RemoveAll(filepath.Join(home, "album")))
 	save(newState, "new-laptop", home)
 
-	all, err := openBackups(t.Context(), bucket, key)
+	all, err := openBackups(t.Context(), backend, key)
 	must(err)
 	must(new(restorer).restore(t.Context(), all, to))
 	for file, want := range map[string]string{
@@ -350,16 +350,16 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 	}
 	disk, home, music, to := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
 	pictures := filepath.Join(home, "Pictures")
-	bucket, err := folder.Create(disk)
+	backend, err := folder.Create(disk)
 	must(err)
-	defer bucket.Close()
+	defer backend.Close()
 
 	key := seal.NewKey()
 	keys := key.Repository(seal.NewStoreID())
 	save := func(state, host, path string, sources ...string) *backup.Snapshot {
 		t.Helper()
 		repo, err := backup.Open(backup.Config{
-			Bucket: keyring.Repository(bucket, keys.Store()), Keys: keys, StateDir: state,
+			Backend: keyring.Repository(backend, keys.Store()), Keys: keys, StateDir: state,
 		})
 		must(err)
 		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: host, Sources: sources})
@@ -377,7 +377,7 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 	testfiles.Write(t, pictures, "cat.jpg", "new photo")
 	save(newState, "new-laptop", home, home, music)
 
-	all, err := openBackups(t.Context(), bucket, key)
+	all, err := openBackups(t.Context(), backend, key)
 	must(err)
 	must(new(restorer).restore(t.Context(), all, to))
 	for file, want := range map[string]string{

@@ -141,9 +141,9 @@ func resticFiles(ctx context.Context, place string) (restic.Files, error) {
 	if !strings.Contains(place, "://") {
 		return restic.Folder(absolute(place))
 	}
-	b, err := machine.OpenStorage(ctx, config.Target{URL: place})
+	b, err := machine.OpenBackend(ctx, config.Target{URL: place})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", place, err)
 	}
-	return transfer.ResticBucket(b), nil
+	return transfer.ResticBackend(b), nil
 }

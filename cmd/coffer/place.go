@@ -308,7 +308,7 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 // restore programs there, if any computer can read its disk.
 func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) {
 	// This is no error, because compression may be enough.
-	if free, err := t.Bucket().Free(ctx); err == nil && free < need {
+	if free, err := t.Backend().Free(ctx); err == nil && free < need {
 		a.note("! %q has %s free, but your files have %s, so they may not fit.", t.Name, human.Size(free), human.Size(need))
 		a.note("  You can leave some files out, or add a larger disk.")
 	}

@@ -293,42 +293,42 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: "pipe"} }
 
-// simulatedStorage is the storage on a disk. It has the fake clock, can be full, and can kill a command at a write. On
+// simulatedBackend is the storage on a disk. It has the fake clock, can be full, and can kill a command at a write. On
 // the share, it can hang.
-type simulatedStorage struct {
+type simulatedBackend struct {
 	share.Folder
 	sim  *simulation
 	disk string
 }
 
-func (s *simulation) WrapStorage(uuid string, real share.Folder) share.Folder {
-	return simulatedStorage{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
+func (s *simulation) WrapBackend(uuid string, real share.Folder) share.Folder {
+	return simulatedBackend{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
 }
 
 // reach returns when the storage answers.
-func (s simulatedStorage) reach() {
+func (s simulatedBackend) reach() {
 	if s.disk == nas {
 		s.sim.AwaitShare()
 	}
 }
 
-func (s simulatedStorage) Open(ctx context.Context) error {
+func (s simulatedBackend) Open(ctx context.Context) error {
 	s.reach()
 	return s.Folder.Open(ctx)
 }
 
-func (s simulatedStorage) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (s simulatedBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
 	s.reach()
 	return s.Folder.Head(ctx, name)
 }
 
-func (s simulatedStorage) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s simulatedBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	s.reach()
 	return s.Folder.Get(ctx, name, off, n)
 }
 
 // admit counts a write, and returns an error if it must fail.
-func (s simulatedStorage) admit(needsRoom bool) error {
+func (s simulatedBackend) admit(needsRoom bool) error {
 	s.sim.mu.Lock()
 	defer s.sim.mu.Unlock()
 
@@ -343,7 +343,7 @@ func (s simulatedStorage) admit(needsRoom bool) error {
 	return nil
 }
 
-func (s simulatedStorage) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	s.reach()
 	s.sim.writing.Lock()
 	defer s.sim.writing.Unlock()
@@ -380,7 +380,7 @@ func (s simulatedStorage) Put(ctx context.Context, name string, body io.Reader, 
 	return info, nil
 }
 
-func (s simulatedStorage) Delete(ctx context.Context, name string) error {
+func (s simulatedBackend) Delete(ctx context.Context, name string) error {
 	s.reach()
 	err := s.admit(false)
 	if err != nil {
@@ -391,7 +391,7 @@ func (s simulatedStorage) Delete(ctx context.Context, name string) error {
 	return s.Folder.Delete(ctx, name)
 }
 
-func (s simulatedStorage) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (s simulatedBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	s.reach()
 	return s.Folder.List(ctx, prefix, after, func(info upstream.Info) error {
 		s.sim.locked(func() { info.ModTime = s.sim.storedAt[path.Join(s.disk, info.Name)] })

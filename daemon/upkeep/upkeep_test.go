@@ -29,27 +29,27 @@ import (
 
 // home is a machine with a folder to back up, and a repository.
 type home struct {
-	other  *backup.Repo // as another machine opens it
-	t      *testing.T
-	repo   *backup.Repo
-	source string
-	store  string
-	bucket upstream.Bucket
-	c      keeper
+	other   *backup.Repo // as another machine opens it
+	t       *testing.T
+	repo    *backup.Repo
+	source  string
+	store   string
+	backend upstream.Backend
+	c       keeper
 }
 
 func newHome(t *testing.T) *home {
 	t.Helper()
 	dir := t.TempDir()
 	h := &home{t: t, source: filepath.Join(dir, "docs"), store: filepath.Join(dir, "store")}
-	bucket, err := folder.Create(h.store)
+	backend, err := folder.Create(h.store)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.bucket = bucket
-	t.Cleanup(func() { bucket.Close() })
+	h.backend = backend
+	t.Cleanup(func() { backend.Close() })
 	key := seal.NewKey()
-	bc := backup.Config{Bucket: bucket, Keys: key.Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache")}
+	bc := backup.Config{Backend: backend, Keys: key.Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache")}
 	if h.repo, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func TestClean(t *testing.T) {
 	if _, err := h.run("clean"); err != nil {
 		t.Error(err)
 	}
-	if err := h.bucket.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
+	if err := h.backend.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
 		t.Fatal(err)
 	}
 	_, err = h.run("clean")

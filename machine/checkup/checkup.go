@@ -85,7 +85,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		skew, err = machine.Probe(ctx, t.Bucket())
+		skew, err = machine.Probe(ctx, t.Backend())
 	}()
 	select {
 	case <-done:

@@ -21,10 +21,10 @@ func TestSummaryOfDamaged(t *testing.T) {
 		}
 	}
 	target, source := t.TempDir(), t.TempDir()
-	bucket, err := folder.Create(target)
+	backend, err := folder.Create(target)
 	must(err)
-	defer bucket.Close()
-	conf := backup.Config{Bucket: bucket, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	defer backend.Close()
+	conf := backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
 	r, err := backup.Open(conf)
 	must(err)
 	for _, name := range []string{"a", "b"} {

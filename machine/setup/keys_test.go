@@ -225,7 +225,7 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 func (w *keyWorld) reach(keys []seal.Key) []seal.Key {
 	for range 2 {
 		for disk := range w.last {
-			b, err := machine.OpenStorage(w.Context(), config.Target{Path: w.path(disk)})
+			b, err := machine.OpenBackend(w.Context(), config.Target{Path: w.path(disk)})
 			w.must(err)
 			id, err := keyring.LoadTarget(w.Context(), b)
 			w.must(err)
@@ -389,7 +389,7 @@ func TestEndpointWithOldKey(t *testing.T) {
 		w.step(step)
 	}
 	target := w.open("A").Targets()[0]
-	_, err := target.Bucket().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
+	_, err := target.Backend().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 	if _, err := target.ResolveEndpointKeys(t.Context()); err != nil || !target.EndpointHasOldKey() {
 		t.Errorf("the old key is not noticed: %v", err)
@@ -404,7 +404,7 @@ func TestEndpointWithLostClaim(t *testing.T) {
 	}
 	target := w.open("A").Targets()[0]
 	old := w.papers[0].Repository(target.State().ID).Store()
-	_, err := target.Bucket().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
+	_, err := target.Backend().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 
 	keys, err := target.ResolveEndpointKeys(t.Context())

@@ -30,7 +30,7 @@ type place struct {
 	config.Target
 
 	err     error // why its backups cannot be read
-	bucket  open.Storage
+	backend open.Backend
 	profile keyring.Profile // of its newest key; not verified
 	id      seal.StoreID
 	all     *history.History // the backups of all machines
@@ -105,24 +105,24 @@ func (p *place) connect(ctx context.Context, file string, hurry bool) error {
 		ctx, cancel = context.WithTimeout(ctx, answerTime)
 		defer cancel()
 	}
-	if p.bucket, err = machine.OpenStorage(ctx, t); err != nil {
+	if p.backend, err = machine.OpenBackend(ctx, t); err != nil {
 		return err
 	}
-	public, err := keyring.Look(ctx, p.bucket)
+	public, err := keyring.Look(ctx, p.backend)
 	p.profile = public.Profile
 	return err
 }
 
 // unlock finds the id of p, and what p says about older and newer keys.
 func (r *Recovery) unlock(ctx context.Context, p *place) error {
-	id, keys, err := keyring.Open(ctx, p.bucket, r.keys...)
+	id, keys, err := keyring.Open(ctx, p.backend, r.keys...)
 	if err != nil {
 		return err
 	}
 	p.id = id
 	r.keys = keys
 
-	newer, err := keyring.FindNewer(ctx, p.bucket, keys[0].Repository(id))
+	newer, err := keyring.FindNewer(ctx, p.backend, keys[0].Repository(id))
 	if newer.Since.After(r.newer.Since) {
 		r.newer = newer
 	}
@@ -131,15 +131,15 @@ func (r *Recovery) unlock(ctx context.Context, p *place) error {
 
 // gather lists the backups at p with all keys, unless p has failed. It sets p.all or p.err, and closes the storage.
 func (r *Recovery) gather(ctx context.Context, p *place) {
-	if p.bucket != nil {
-		defer p.bucket.Close()
+	if p.backend != nil {
+		defer p.backend.Close()
 	}
 	if p.err != nil {
 		p.err = fmt.Errorf("%s: %w", p.Name, p.err)
 		return
 	}
 
-	repos, err := repositories(p.bucket, p.Name, p.id, r.keys)
+	repos, err := repositories(p.backend, p.Name, p.id, r.keys)
 	if err != nil {
 		p.err = fmt.Errorf("%s: %w", p.Name, err)
 		return
@@ -150,10 +150,10 @@ func (r *Recovery) gather(ctx context.Context, p *place) {
 }
 
 // repositories opens a repository for each key at the target b, which has this name and id.
-func repositories(b open.Storage, name string, id seal.StoreID, keys []seal.Key) (all []*machine.Repository, err error) {
+func repositories(b open.Backend, name string, id seal.StoreID, keys []seal.Key) (all []*machine.Repository, err error) {
 	for age, key := range keys {
 		keys := key.Repository(id)
-		repo, err := backup.Open(backup.Config{Bucket: keyring.Repository(b, keys.Store()), Keys: keys})
+		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys})
 		if err != nil {
 			return nil, err
 		}
@@ -164,7 +164,7 @@ func repositories(b open.Storage, name string, id seal.StoreID, keys []seal.Key)
 
 // OpenBackups opens the repositories that a key opens at a target that is not set up on this machine, the newest first.
 func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine.Repository, error) {
-	b, err := machine.OpenStorage(ctx, t)
+	b, err := machine.OpenBackend(ctx, t)
 	if err != nil {
 		return nil, err
 	}

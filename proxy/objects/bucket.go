@@ -107,7 +107,7 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 	name := at.file(b.Generation)
 	sealed := s.keys.Seal(name, plain)
 	err = s.write(ctx, at, b.Generation, func(ctx context.Context) error {
-		_, err := s.storage.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
+		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}, func(c *index.Change) { c.PutBucket(at.bucket, b) })
 	if err != nil || previous == 0 {
@@ -121,7 +121,7 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 
 // readBucket reads the settings of a bucket from the storage.
 func (s *Store) readBucket(ctx context.Context, name string) (*index.Bucket, error) {
-	body, _, err := s.storage.Get(ctx, name, 0, maxSettings)
+	body, _, err := s.backend.Get(ctx, name, 0, maxSettings)
 	if err != nil {
 		return nil, err
 	}

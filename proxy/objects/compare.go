@@ -85,7 +85,7 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	slices.Sort(foreign)
 	s.foreign.Store(&foreign)
 	s.lastSize.Store(c.bytes)
-	if !s.storage.ListsLate() || start.Sub(s.opened) >= LateAfter {
+	if !s.backend.ListsLate() || start.Sub(s.opened) >= LateAfter {
 		s.compared.Store(true)
 	}
 	s.log.Info("index compared with the storage", zap.Duration("took", time.Since(start)))
@@ -154,7 +154,7 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 			return reconcile(current, collected)
 		}
 
-		err := c.storage.List(ctx, c.prefix(), "", func(info upstream.Info) error {
+		err := c.backend.List(ctx, c.prefix(), "", func(info upstream.Info) error {
 			at, f, wanted, err := c.classify(ctx, info)
 			if err != nil || !wanted {
 				return err
@@ -342,7 +342,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 	}
 	at, generation, err := s.parseName(ctx, name)
 	if s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist) {
-		return s.storage.Delete(ctx, name)
+		return s.backend.Delete(ctx, name)
 	}
 	if err != nil {
 		return err
@@ -353,7 +353,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 		if err != nil || (o != nil && o.Envelope == generation) {
 			return err
 		}
-		return s.storage.Delete(ctx, name)
+		return s.backend.Delete(ctx, name)
 	})
 }
 

@@ -46,7 +46,7 @@ func (s *testStore) fileOf(key, version string) string {
 func (s *testStore) stored(key string) (name string, bringBack func(flip ...int)) {
 	s.t.Helper()
 	name = s.fileOf(key, "")
-	body, info, err := s.storage.Get(s.t.Context(), name, 0, -1)
+	body, info, err := s.backend.Get(s.t.Context(), name, 0, -1)
 	s.must(err)
 	defer body.Close()
 	data, err := io.ReadAll(body)
@@ -56,7 +56,7 @@ func (s *testStore) stored(key string) (name string, bringBack func(flip ...int)
 		for _, i := range flip {
 			data[i] ^= 1
 		}
-		_, err := s.storage.Put(s.t.Context(), name, bytes.NewReader(data), info.Size, upstream.PutOptions{Meta: info.Meta})
+		_, err := s.backend.Put(s.t.Context(), name, bytes.NewReader(data), info.Size, upstream.PutOptions{Meta: info.Meta})
 		s.must(err)
 	}
 }
@@ -101,11 +101,11 @@ func TestLost(t *testing.T) {
 	settings, _ := s.stored("")
 	s.must(s.put("older", nil))
 	newer, _ := s.stored("older")
-	s.must(s.storage.Delete(ctx, newer))
+	s.must(s.backend.Delete(ctx, newer))
 	rollBack()
 	read(500)
 	rotten(500)
-	s.must(errors.Join(s.storage.Delete(ctx, missing), s.storage.Delete(ctx, settings)))
+	s.must(errors.Join(s.backend.Delete(ctx, missing), s.backend.Delete(ctx, settings)))
 	const all = "missing older read rotten sound, lost:"
 	s.Tidy(ctx)
 	s.expect("first day", all+" missing older")
@@ -191,7 +191,7 @@ func TestDeleteUnknown(t *testing.T) {
 	s.in(newer, 1, 1)
 	s.must(errors.Join(s.put("unseen", nil), s.put("late", nil)))
 	late, arrive := s.stored("late")
-	s.must(s.storage.Delete(t.Context(), late))
+	s.must(s.backend.Delete(t.Context(), late))
 	s.in(older, 1, 2)
 	s.remove("unseen")
 	s.remove("late")
@@ -210,7 +210,7 @@ func TestLostMarker(t *testing.T) {
 	s.must(s.put("key", nil))
 	marker, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
 	s.must(err)
-	s.must(s.storage.Delete(ctx, s.fileOf("key", marker.Version)))
+	s.must(s.backend.Delete(ctx, s.fileOf("key", marker.Version)))
 	s.must(errors.Join(s.Compare(ctx, nil), s.GiveUp(ctx), s.Compare(ctx, All)))
 	s.expect("given up", ", lost:")
 	s.reopen(true)
@@ -218,7 +218,7 @@ func TestLostMarker(t *testing.T) {
 }
 
 // unlisted is a storage whose listings are empty.
-type unlisted struct{ upstream.ObjectStore }
+type unlisted struct{ upstream.ObjectBackend }
 
 func (unlisted) List(context.Context, string, string, func(upstream.Info) error) error { return nil }
 
@@ -229,14 +229,14 @@ func TestUnlisted(t *testing.T) {
 	s.must(errors.Join(s.put("rotten", make([]byte, 1000)), s.put("sound", nil)))
 	_, rotten := s.stored("rotten")
 	rotten(500)
-	s.storage = unlisted{s.storage}
+	s.backend = unlisted{s.backend}
 	s.must(s.Compare(t.Context(), All))
 	s.expect("full check", "rotten sound, lost: rotten")
 }
 
 // badSectors is a disk that cannot read the objects whose names begin with bad.
 type badSectors struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	bad string
 }
 
@@ -248,7 +248,7 @@ func (b *badSectors) fail(name string) error {
 }
 
 func (b *badSectors) Head(ctx context.Context, name string) (upstream.Info, error) {
-	info, err := b.ObjectStore.Head(ctx, name)
+	info, err := b.ObjectBackend.Head(ctx, name)
 	return info, cmp.Or(b.fail(name), err)
 }
 
@@ -256,7 +256,7 @@ func (b *badSectors) Get(ctx context.Context, name string, off, n int64) (io.Rea
 	if err := b.fail(name); err != nil {
 		return nil, upstream.Info{}, err
 	}
-	return b.ObjectStore.Get(ctx, name, off, n)
+	return b.ObjectBackend.Get(ctx, name, off, n)
 }
 
 // A bad sector loses one object, and stops no comparison. A disk that reads nothing loses no object.
@@ -267,14 +267,14 @@ func TestBadSector(t *testing.T) {
 	bad, _ := s.stored("bad")
 	missing, _ := s.stored("missing")
 	disk := &badSectors{s.faults, ""}
-	s.config.Storage = disk
+	s.config.Backend = disk
 	s.reopen(false)
 	if err := s.Compare(ctx, All); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("without the disk: %v", err)
 	}
 	s.expect("without the disk", "bad missing sound, lost:")
 	disk.bad = bad
-	s.must(errors.Join(s.storage.Delete(ctx, missing), s.Compare(ctx, nil)))
+	s.must(errors.Join(s.backend.Delete(ctx, missing), s.Compare(ctx, nil)))
 	s.expect("with a bad sector", "bad missing sound, lost: bad missing")
 	s.reopen(true)
 	s.expect("a new index", "bad sound, lost: bad")

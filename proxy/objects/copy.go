@@ -61,7 +61,7 @@ func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *inde
 
 	// Without this check, the envelope of the copy might authenticate another object.
 	from := src.at.file(src.Object.Envelope)
-	info, err := s.storage.Head(ctx, from)
+	info, err := s.backend.Head(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -70,6 +70,6 @@ func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *inde
 	}
 
 	options.Source = info.Meta
-	_, err = s.storage.Copy(ctx, at.file(o.Envelope), from, options)
+	_, err = s.backend.Copy(ctx, at.file(o.Envelope), from, options)
 	return err
 }

@@ -80,7 +80,7 @@ func footerRecord(at location, o *index.Object) seal.Record {
 // source returns a Source that reads the stored object of o. It compares the metadata in each response with o.
 func (s *Store) source(at location, o *index.Object) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.storage.Get(ctx, at.file(o.Envelope), off, n)
+		body, info, err := s.backend.Get(ctx, at.file(o.Envelope), off, n)
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) er
 // unchanged reads the stored object that info describes. It fails if another object has replaced it.
 func (s *Store) unchanged(name string, info upstream.Info) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, again, err := s.storage.Get(ctx, name, off, n)
+		body, again, err := s.backend.Get(ctx, name, off, n)
 		if err == nil && again.ETag != info.ETag {
 			return nil, errors.Join(fmt.Errorf("the object changed while it was read: %w", upstream.ErrUnavailable), body.Close())
 		}

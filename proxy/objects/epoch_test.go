@@ -14,7 +14,7 @@ import (
 )
 
 // slow is a storage whose writes take effect after two seconds.
-type slow struct{ upstream.ObjectStore }
+type slow struct{ upstream.ObjectBackend }
 
 func wait(ctx context.Context) error {
 	select {
@@ -30,14 +30,14 @@ func (s slow) Put(ctx context.Context, name string, body io.Reader, _ int64, o u
 	if err = errors.Join(err, wait(ctx)); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.ObjectStore.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
+	return s.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
 }
 
 func (s slow) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	if err := wait(ctx); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.ObjectStore.Copy(ctx, dst, src, o)
+	return s.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
 // A write that takes long must not replace the objects of another endpoint, which has taken over the storage meanwhile.
@@ -49,7 +49,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.storage = slow{s.storage}
+	s.backend = slow{s.backend}
 	var began atomic.Int64
 	s.epoch.fresh = 100 * time.Millisecond
 	s.epoch.ask = func(context.Context) (first, number uint64, err error) {

@@ -36,7 +36,7 @@ func withFiles(generations []uint64, files []file) []uint64 {
 // listFiles asks the storage for the files of a location.
 func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
 	var files []file
-	err := s.storage.List(ctx, at.name, "", func(info upstream.Info) error {
+	err := s.backend.List(ctx, at.name, "", func(info upstream.Info) error {
 		if name, generation, ok := cutGeneration(info.Name); ok && name == at.name {
 			files = append(files, file{generation: generation, size: info.Size})
 		}
@@ -66,7 +66,7 @@ func (s *Store) sweep(ctx context.Context, at location, generations []uint64) er
 	for i, generation := range generations {
 		err := s.CheckEpoch(ctx)
 		if err == nil {
-			err = s.storage.Delete(ctx, at.file(generation))
+			err = s.backend.Delete(ctx, at.file(generation))
 		}
 		if err != nil {
 			s.strays.add(at, generations[i:]...)

@@ -18,7 +18,7 @@ import (
 
 // tardy is a storage that can refuse changes and execute them later, and that can list late.
 type tardy struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 
 	mu      sync.Mutex
 	holding bool
@@ -30,11 +30,11 @@ type tardy struct {
 // newTardyStore returns a store with a bucket.
 func newTardyStore(t *testing.T) (*testStore, *tardy) {
 	s := newStore(t)
-	storage := &tardy{ObjectStore: s.faults, written: make(map[string]int)}
-	s.config.Storage = storage
+	backend := &tardy{ObjectBackend: s.faults, written: make(map[string]int)}
+	s.config.Backend = backend
 	s.reopen(true)
 	s.bucket("bucket", "")
-	return s, storage
+	return s, backend
 }
 
 // change calls do now, or keeps it for later.
@@ -80,19 +80,19 @@ func (l *tardy) Put(
 		if l.hidden != nil {
 			l.hidden[name] = true
 		}
-		_, err := l.ObjectStore.Put(context.WithoutCancel(ctx), name, bytes.NewReader(data), int64(len(data)), o)
+		_, err := l.ObjectBackend.Put(context.WithoutCancel(ctx), name, bytes.NewReader(data), int64(len(data)), o)
 		return err
 	})
 }
 
 func (l *tardy) Delete(ctx context.Context, name string) error {
-	return l.change(func() error { return l.ObjectStore.Delete(context.WithoutCancel(ctx), name) })
+	return l.change(func() error { return l.ObjectBackend.Delete(context.WithoutCancel(ctx), name) })
 }
 
 func (l *tardy) ListsLate() bool { return l.hidden != nil }
 
 func (l *tardy) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return l.ObjectStore.List(ctx, prefix, after, func(info upstream.Info) error {
+	return l.ObjectBackend.List(ctx, prefix, after, func(info upstream.Info) error {
 		l.mu.Lock()
 		hidden := l.hidden[info.Name]
 		l.mu.Unlock()
@@ -131,9 +131,9 @@ func TestLateRequests(t *testing.T) {
 
 	for name, late := range lates {
 		for want, later := range map[string]func(*testStore) error{"new": put([]byte("new")), "": remove} {
-			s, storage := newTardyStore(t)
+			s, backend := newTardyStore(t)
 			s.must(s.put("key", []byte("old")))
-			arrive := storage.delay(t, func() error { return late(s) })
+			arrive := backend.delay(t, func() error { return late(s) })
 			s.must(later(s))
 			arrive()
 
@@ -149,7 +149,7 @@ func TestLateRequests(t *testing.T) {
 			s.expectFiles(name, 1+min(len(want), 1))
 			s.reopen(true)
 			check("with a new index")
-			for file, times := range storage.written {
+			for file, times := range backend.written {
 				if times > 1 {
 					t.Errorf("%s was written %d times", file, times)
 				}
@@ -160,9 +160,9 @@ func TestLateRequests(t *testing.T) {
 
 // A write arrives after the deletion of its key. The next call of Tidy deletes its file, so a new index lacks it, too.
 func TestLateWriteAfterDeletion(t *testing.T) {
-	s, storage := newTardyStore(t)
+	s, backend := newTardyStore(t)
 	s.Tidy(t.Context())
-	arrive := storage.delay(t, func() error { return s.put("key", []byte("late")) })
+	arrive := backend.delay(t, func() error { return s.put("key", []byte("late")) })
 	s.remove("key")
 	s.Tidy(t.Context())
 
@@ -174,14 +174,14 @@ func TestLateWriteAfterDeletion(t *testing.T) {
 
 // A deletion that arrives late is no loss, and late settings of a bucket do not replace newer ones.
 func TestLateDeletionAndSettings(t *testing.T) {
-	s, storage := newTardyStore(t)
+	s, backend := newTardyStore(t)
 	ctx := t.Context()
 	s.must(s.put("key", []byte("old")))
-	deletion := storage.delay(t, func() error {
+	deletion := backend.delay(t, func() error {
 		_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
 		return err
 	})
-	settings := storage.delay(t, func() error { return s.SetVersioning(ctx, "bucket", "Suspended") })
+	settings := backend.delay(t, func() error { return s.SetVersioning(ctx, "bucket", "Suspended") })
 	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
 	s.reopen(false)
 	deletion()
@@ -198,9 +198,9 @@ func TestLateDeletionAndSettings(t *testing.T) {
 // A client repeats the completion of an upload, and just then the index learns that the first attempt has arrived. Both
 // attempts have the same file, which must stay.
 func TestLateCompletion(t *testing.T) {
-	s, storage := newTardyStore(t)
+	s, backend := newTardyStore(t)
 	ctx := t.Context()
-	s.config.Storage = staging.New(storage, t.TempDir())
+	s.config.Backend = staging.New(backend, t.TempDir())
 	s.reopen(false)
 
 	w := &Write{Bucket: "bucket", Key: "key"}
@@ -213,7 +213,7 @@ func TestLateCompletion(t *testing.T) {
 		_, err := s.Complete(ctx, w, u.ID, all)
 		return err
 	}
-	arrive := storage.delay(t, complete)
+	arrive := backend.delay(t, complete)
 	arrive()
 
 	// With Absent, the write itself learns the file, at the moment when a comparison could do so.
@@ -294,7 +294,7 @@ func TestEachFileIsAccountedFor(t *testing.T) {
 	_, repair := s.stored("cut")
 	foreign := []string{s.fileOf(long, ""), sound.file(1 << 62), s.prefix() + "stranger"}
 	for _, name := range append([]string{s.fileOf("cut", ""), s.fileOf("", "")}, foreign...) {
-		_, err := s.storage.Put(ctx, name, strings.NewReader("junk"), 4, upstream.PutOptions{})
+		_, err := s.backend.Put(ctx, name, strings.NewReader("junk"), 4, upstream.PutOptions{})
 		s.must(err)
 	}
 

@@ -46,7 +46,7 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	if err != nil {
 		return err
 	}
-	if s.storage.ListsLate() && time.Since(takeover).Abs() < LateAfter {
+	if s.backend.ListsLate() && time.Since(takeover).Abs() < LateAfter {
 		return ErrRecent
 	}
 	if err := s.CheckSound(ctx); err != nil {
@@ -332,12 +332,12 @@ func (s *Store) sendCopy(
 			return err
 		}
 		o.Sealed = int64(sealed.Len())
-		_, err := s.storage.Put(ctx, name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
 		return err
 	}
 
 	up := startTransfer(func(body io.Reader) error {
-		_, err := s.storage.Put(ctx, name, body, -1, options)
+		_, err := s.backend.Put(ctx, name, body, -1, options)
 		return err
 	})
 	if err := sealCopy(up, key, at, o, parts, content); err != nil {
@@ -420,29 +420,29 @@ func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 
 // Erase deletes all files and uploads of the store with an id, and its index and spool in the state folder dir. The
 // store must be closed.
-func Erase(ctx context.Context, storage upstream.ObjectStore, id seal.StoreID, dir string) error {
+func Erase(ctx context.Context, backend upstream.ObjectBackend, id seal.StoreID, dir string) error {
 	if err := errors.Join(os.RemoveAll(index.Path(dir, id)), os.RemoveAll(spoolOf(dir, id))); err != nil {
 		return fmt.Errorf("removing the old index: %w", err)
 	}
 
 	const batch = 1000
 	var names []string
-	err := storage.List(ctx, upstream.ObjectsFolder(id), "", func(info upstream.Info) error {
+	err := backend.List(ctx, upstream.ObjectsFolder(id), "", func(info upstream.Info) error {
 		names = append(names, info.Name)
 		if len(names) < batch {
 			return nil
 		}
 		full := names
 		names = nil
-		return upstream.DeleteAll(ctx, storage, full)
+		return upstream.DeleteAll(ctx, backend, full)
 	})
 	if err != nil {
 		return err
 	}
-	if err := upstream.DeleteAll(ctx, storage, names); err != nil {
+	if err := upstream.DeleteAll(ctx, backend, names); err != nil {
 		return err
 	}
 
-	abort := func(u upstream.Upload) error { return storage.AbortMultipart(ctx, u.Name, u.ID) }
-	return storage.ListMultipart(ctx, upstream.ObjectsFolder(id), abort)
+	abort := func(u upstream.Upload) error { return backend.AbortMultipart(ctx, u.Name, u.ID) }
+	return backend.ListMultipart(ctx, upstream.ObjectsFolder(id), abort)
 }

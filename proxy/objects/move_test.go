@@ -80,7 +80,7 @@ func (s *testStore) fill() {
 
 // failing is a storage that loses the answer of each write after the first ones.
 type failing struct {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	left atomic.Int64
 	flip bool // it damages large objects
 }
@@ -96,7 +96,7 @@ func (f *failing) Put(
 		data[len(data)/2] ^= 1
 	}
 
-	info, err := f.ObjectStore.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
+	info, err := f.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
 	if f.left.Add(-1) < 0 {
 		return info, upstream.ErrUnavailable
 	}
@@ -108,12 +108,12 @@ func TestCopyTo(t *testing.T) {
 	s, dst, ctx := newStore(t), newStore(t), t.Context()
 	s.fill()
 	s.bucket("deleted", "")
-	storage := &failing{ObjectStore: dst.faults}
-	dst.config.Storage = storage
+	backend := &failing{ObjectBackend: dst.faults}
+	dst.config.Backend = backend
 
 	for attempt := 0; ; attempt++ {
 		dst.reopen(false)
-		storage.left.Store(1)
+		backend.left.Store(1)
 		err := s.CopyTo(ctx, dst.Store, func(Progress) {})
 		if err == nil {
 			break
@@ -123,7 +123,7 @@ func TestCopyTo(t *testing.T) {
 		}
 	}
 
-	storage.left.Store(100)
+	backend.left.Store(100)
 	s.must(s.DeleteBucket(ctx, "deleted"))
 	_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "copy", ID: index.NullVersion})
 	s.must(errors.Join(err, s.put("versions", []byte("three"))))
@@ -147,15 +147,15 @@ func TestCopyToVerifies(t *testing.T) {
 	s, dst := newStore(t), newStore(t)
 	s.bucket("bucket", "")
 	s.must(s.put("key", make([]byte, smallObject+1)))
-	storage := &failing{ObjectStore: dst.faults, flip: true}
-	storage.left.Store(100)
-	dst.config.Storage = storage
+	backend := &failing{ObjectBackend: dst.faults, flip: true}
+	backend.left.Store(100)
+	dst.config.Backend = backend
 	dst.reopen(false)
 
 	if err := s.CopyTo(t.Context(), dst.Store, func(Progress) {}); !errors.Is(err, upstream.ErrDamaged) {
 		t.Errorf("with a damaged copy: %v", err)
 	}
-	storage.flip = false
+	backend.flip = false
 	s.must(s.CopyTo(t.Context(), dst.Store, func(Progress) {}))
 	if got, want := dst.describeAll(), s.describeAll(); got != want {
 		t.Errorf("the copy has\n%s\nwant\n%s", got, want)
@@ -165,13 +165,13 @@ func TestCopyToVerifies(t *testing.T) {
 // A failed write of an earlier attempt does not bring back an object that a program has deleted since.
 func TestCopyToWithLateWrite(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
-	dst, storage := newTardyStore(t)
+	dst, backend := newTardyStore(t)
 	copyAll := func() error { return s.CopyTo(ctx, dst.Store, func(Progress) {}) }
 	s.bucket("bucket", "")
 	s.must(copyAll())
 
 	s.must(s.put("key", nil))
-	arrive := storage.delay(t, copyAll)
+	arrive := backend.delay(t, copyAll)
 	s.remove("key")
 	s.must(copyAll())
 	arrive()

@@ -103,7 +103,7 @@ func (s *Store) parseName(ctx context.Context, name string) (at location, genera
 	if !errors.Is(err, seal.ErrLongName) {
 		return at, generation, err
 	}
-	info, err := s.storage.Head(ctx, name)
+	info, err := s.backend.Head(ctx, name)
 	if err != nil {
 		return at, 0, err
 	}

@@ -10,11 +10,11 @@ import (
 
 // FuzzStoredName: if parseName accepts a name, locate returns the same name for its result.
 func FuzzStoredName(f *testing.F) {
-	storage, err := folder.Create(f.TempDir())
+	backend, err := folder.Create(f.TempDir())
 	if err != nil {
 		f.Fatal(err)
 	}
-	s := &Store{storage: storage, keys: seal.NewKey().Keys(seal.NewStoreID())}
+	s := &Store{backend: backend, keys: seal.NewKey().Keys(seal.NewStoreID())}
 	for _, version := range []string{"", strings.Repeat("0f", 16)} {
 		at, err := s.locate("bucket", "some/key", version)
 		if err != nil {

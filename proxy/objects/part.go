@@ -53,7 +53,7 @@ func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upl
 	name := at.file(u.Object.Envelope)
 	up := startTransfer(func(body io.Reader) error {
 		var err error
-		part.Upstream, err = s.storage.PutPart(ctx, name, u.Upstream, part.Number, body, seal.SealedSize(b.Size()))
+		part.BackendETag, err = s.backend.PutPart(ctx, name, u.BackendID, part.Number, body, seal.SealedSize(b.Size()))
 		return uploadEnded(err)
 	})
 	pw, err := object.NewPartWriter(up, part.Number)
@@ -263,7 +263,7 @@ func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index
 	for i, part := range parts {
 		o.Sealed += table[i].Sealed()
 		if part.Spool == "" {
-			pieces = append(pieces, upstream.Part{Number: part.Number, ETag: part.Upstream})
+			pieces = append(pieces, upstream.Part{Number: part.Number, ETag: part.BackendETag})
 		}
 	}
 	last := parts[len(parts)-1]
@@ -279,11 +279,11 @@ func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index
 		body = io.MultiReader(f, body)
 	}
 	name := at.file(o.Envelope)
-	etag, err := s.storage.PutPart(ctx, name, u.Upstream, number, body, size)
+	etag, err := s.backend.PutPart(ctx, name, u.BackendID, number, body, size)
 	if err != nil {
 		return err
 	}
 	pieces = append(pieces, upstream.Part{Number: number, ETag: etag})
-	_, err = s.storage.CompleteMultipart(ctx, name, u.Upstream, pieces, upstream.PutOptions{})
+	_, err = s.backend.CompleteMultipart(ctx, name, u.BackendID, pieces, upstream.PutOptions{})
 	return err
 }

@@ -133,7 +133,7 @@ func (s *Store) putSealed(
 	if err != nil {
 		return err
 	}
-	_, err = s.storage.Put(ctx, at.file(o.Envelope), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+	_, err = s.backend.Put(ctx, at.file(o.Envelope), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
 	return err
 }
 
@@ -162,7 +162,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 	sending, stop := context.WithCancel(ctx)
 	defer stop()
 	up := startTransfer(func(body io.Reader) error {
-		_, err := s.storage.Put(sending, name, body, size, options)
+		_, err := s.backend.Put(sending, name, body, size, options)
 		return err
 	})
 	sw, err := key.NewWriter(up)

@@ -214,7 +214,7 @@ func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, 
 
 // checkFile compares the envelope and the size of the file of o with o.
 func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) error {
-	info, err := s.storage.Head(ctx, at.file(o.Envelope))
+	info, err := s.backend.Head(ctx, at.file(o.Envelope))
 	if err != nil {
 		return err
 	}
@@ -348,11 +348,11 @@ func (s *Store) inspect(ctx context.Context, at location, f file) (*index.Object
 // request is enough.
 func (s *Store) fetch(ctx context.Context, name string, listed int64) (upstream.Info, seal.Source, error) {
 	if listed == 0 || listed > smallSealed {
-		info, err := s.storage.Head(ctx, name)
+		info, err := s.backend.Head(ctx, name)
 		return info, s.unchanged(name, info), err
 	}
 
-	body, info, err := s.storage.Get(ctx, name, 0, smallSealed)
+	body, info, err := s.backend.Get(ctx, name, 0, smallSealed)
 	if err != nil {
 		return info, nil, err
 	}

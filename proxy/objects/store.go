@@ -57,7 +57,7 @@ var (
 
 // Config describes a store.
 type Config struct {
-	Storage upstream.ObjectStore
+	Backend upstream.ObjectBackend
 	Keys    *seal.Keys
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
@@ -71,7 +71,7 @@ type Epoch func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.
 type Store struct {
-	storage upstream.ObjectStore
+	backend upstream.ObjectBackend
 	keys    *seal.Keys
 	ix      *index.Index
 	dir     string
@@ -109,7 +109,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{storage: c.Storage, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log, opened: time.Now().Round(0)}
+	s := &Store{backend: c.Backend, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log, opened: time.Now().Round(0)}
 	s.epoch.ask, s.epoch.first, s.epoch.fresh = c.Epoch, first, epochCheckInterval
 	s.epoch.number = number
 	ix.Seen(number << epochBits)
@@ -181,7 +181,7 @@ func (s *Store) CheckRoom(removal bool) error {
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
 	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone
-		_, err := s.storage.Head(ctx, s.prefix()+"none")
+		_, err := s.backend.Head(ctx, s.prefix()+"none")
 		return errors.Is(err, upstream.ErrNotExist)
 	}
 	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion) || errors.Is(err, upstream.ErrDamaged)

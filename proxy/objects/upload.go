@@ -54,7 +54,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 	u := &index.Upload{ID: newUploadID(time.Now(), o.ID), Started: time.Now().UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
-	u.Upstream, err = s.storage.StartMultipart(ctx, at.file(o.Envelope), upstream.PutOptions{Meta: meta})
+	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.Envelope), upstream.PutOptions{Meta: meta})
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err != nil {
 		return err
 	}
-	if err := s.storage.AbortMultipart(ctx, at.file(u.Object.Envelope), u.Upstream); err != nil {
+	if err := s.backend.AbortMultipart(ctx, at.file(u.Object.Envelope), u.BackendID); err != nil {
 		return err
 	}
 	parts, err := s.ix.UploadedParts(u.ID)
@@ -144,11 +144,11 @@ func (s *Store) expireUploads(ctx context.Context) error {
 // sweepUploads removes uploads from the storage that the index no longer knows, because of a crash.
 // MinIO does not list them, but removes them itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
-	return s.storage.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {
+	return s.backend.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {
 		if time.Since(u.Started) < sweepAge {
 			return nil
 		}
-		return s.storage.AbortMultipart(ctx, u.Name, u.ID)
+		return s.backend.AbortMultipart(ctx, u.Name, u.ID)
 	})
 }
 

@@ -21,42 +21,42 @@ import (
 	"coffer/upstream"
 )
 
-// Store is an implementation under test.
-type Store struct {
-	Open  func(t *testing.T) upstream.Bucket // returns an empty bucket
-	Names []string                           // unusual names that the store accepts
-	Flat  bool                               // does not list "a/b" if an object "a" exists
-	Page  int                                // names that one request lists; 0 means all
+// Subject is an implementation under test.
+type Subject struct {
+	Open  func(t *testing.T) upstream.Backend // returns an empty bucket
+	Names []string                            // unusual names that the store accepts
+	Flat  bool                                // does not list "a/b" if an object "a" exists
+	Page  int                                 // names that one request lists; 0 means all
 }
 
 // Run tests the contract of [upstream.Bucket].
-func Run(t *testing.T, s Store) {
-	run(t, s, map[string]func(*testing.T, upstream.Bucket){
+func Run(t *testing.T, s Subject) {
+	run(t, s, map[string]func(*testing.T, upstream.Backend){
 		"PutGet": testPutGet, "Ranges": testRanges, "Absent": testAbsent, "UnknownSize": testUnknownSize,
 		"WrongSize": testWrongSize, "Rewind": testRewind,
 		"BadNames": testBadNames, "Cancelled": testCancelled, "Free": testFree,
-		"List":     func(t *testing.T, b upstream.Bucket) { testList(t, b, s.Flat) },
-		"ListMany": func(t *testing.T, b upstream.Bucket) { testListMany(t, b, s.Page+50) },
-		"Names":    func(t *testing.T, b upstream.Bucket) { testNames(t, b, s.Names) },
+		"List":     func(t *testing.T, b upstream.Backend) { testList(t, b, s.Flat) },
+		"ListMany": func(t *testing.T, b upstream.Backend) { testListMany(t, b, s.Page+50) },
+		"Names":    func(t *testing.T, b upstream.Backend) { testNames(t, b, s.Names) },
 	})
 }
 
-// RunObjectStore tests the contract of [upstream.ObjectStore].
-func RunObjectStore(t *testing.T, s Store) {
+// RunObjectBackend tests the contract of [upstream.ObjectStore].
+func RunObjectBackend(t *testing.T, s Subject) {
 	Run(t, s)
-	run(t, s, map[string]func(*testing.T, upstream.ObjectStore){
+	run(t, s, map[string]func(*testing.T, upstream.ObjectBackend){
 		"Conditions": testConditions, "Race": testRace, "Replace": testReplace, "Meta": testMeta, "Copy": testCopy,
 		"Multipart": testMultipart, "Abort": testAbort,
 	})
 }
 
-func run[B upstream.Bucket](t *testing.T, s Store, tests map[string]func(*testing.T, B)) {
+func run[B upstream.Backend](t *testing.T, s Subject, tests map[string]func(*testing.T, B)) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) { test(t, s.Open(t).(B)) })
 	}
 }
 
-func testPutGet(t *testing.T, b upstream.Bucket) {
+func testPutGet(t *testing.T, b upstream.Backend) {
 	for _, size := range []int{0, 1, 4095, 1 << 20} {
 		want := Bytes(size)
 		info := Put(t, b, "dir/object", want, upstream.PutOptions{})
@@ -79,7 +79,7 @@ func testPutGet(t *testing.T, b upstream.Bucket) {
 	wantAbsent(t, b, "dir/object", "after Delete")
 }
 
-func testRanges(t *testing.T, b upstream.Bucket) {
+func testRanges(t *testing.T, b upstream.Backend) {
 	data := Bytes(1000)
 	Put(t, b, "object", data, upstream.PutOptions{})
 	Put(t, b, "empty", nil, upstream.PutOptions{})
@@ -102,7 +102,7 @@ func testRanges(t *testing.T, b upstream.Bucket) {
 	}
 }
 
-func testAbsent(t *testing.T, b upstream.Bucket) {
+func testAbsent(t *testing.T, b upstream.Backend) {
 	for _, name := range []string{"absent", "no/such/dir"} {
 		_, _, err := b.Get(t.Context(), name, 0, -1)
 		_, errRange := GetError(t, b, name, -10, -1)
@@ -122,7 +122,7 @@ func testAbsent(t *testing.T, b upstream.Bucket) {
 	}
 }
 
-func testUnknownSize(t *testing.T, b upstream.Bucket) {
+func testUnknownSize(t *testing.T, b upstream.Backend) {
 	for _, size := range []int{0, 100, 16 << 20, 16<<20 + 1} {
 		want := Bytes(size)
 		info, err := b.Put(t.Context(), "stream", Stream(bytes.NewReader(want)), -1, upstream.PutOptions{})
@@ -138,7 +138,7 @@ func testUnknownSize(t *testing.T, b upstream.Bucket) {
 
 // An incomplete body must not become an object. If a client disconnects, an HTTP server's body returns
 // io.ErrUnexpectedEOF.
-func testWrongSize(t *testing.T, b upstream.Bucket) {
+func testWrongSize(t *testing.T, b upstream.Backend) {
 	data := Bytes(300_000)
 	broken := errors.New("broken")
 	failing := func(data []byte, err error) io.Reader {
@@ -170,7 +170,7 @@ func testWrongSize(t *testing.T, b upstream.Bucket) {
 }
 
 // A seekable body is stored from its current offset.
-func testRewind(t *testing.T, b upstream.Bucket) {
+func testRewind(t *testing.T, b upstream.Backend) {
 	r := bytes.NewReader([]byte("headbody"))
 	if _, err := r.Seek(4, io.SeekStart); err != nil {
 		t.Fatal(err)
@@ -182,7 +182,7 @@ func testRewind(t *testing.T, b upstream.Bucket) {
 }
 
 // Conditions hold for each kind of write.
-func testConditions(t *testing.T, b upstream.ObjectStore) {
+func testConditions(t *testing.T, b upstream.ObjectBackend) {
 	for kind, write := range map[string]func(name, text string, o upstream.PutOptions) error{
 		"put": func(name, text string, o upstream.PutOptions) error { return putText(t, b, name, text, o) },
 		"stream": func(name, text string, o upstream.PutOptions) error {
@@ -214,7 +214,7 @@ func testConditions(t *testing.T, b upstream.ObjectStore) {
 }
 
 // Of several concurrent writers with the same condition, only one succeeds.
-func testRace(t *testing.T, b upstream.ObjectStore) {
+func testRace(t *testing.T, b upstream.ObjectBackend) {
 	for round := range 5 {
 		name := fmt.Sprintf("race/%d", round)
 		base := Put(t, b, name+"/base", []byte("base"), upstream.PutOptions{})
@@ -238,7 +238,7 @@ func testRace(t *testing.T, b upstream.ObjectStore) {
 }
 
 // A reader gets one version of an object, even if it is replaced meanwhile.
-func testReplace(t *testing.T, b upstream.ObjectStore) {
+func testReplace(t *testing.T, b upstream.ObjectBackend) {
 	old := bytes.Repeat([]byte("o"), 256<<10)
 	Put(t, b, "object", old, upstream.PutOptions{})
 	r, info, err := b.Get(t.Context(), "object", 0, -1)
@@ -255,7 +255,7 @@ func testReplace(t *testing.T, b upstream.ObjectStore) {
 	must(t, r.Close())
 }
 
-func testMeta(t *testing.T, b upstream.ObjectStore) {
+func testMeta(t *testing.T, b upstream.ObjectBackend) {
 	want := map[string]string{"a": "1", "expires": "never = soon; \"x\"", "content-type": "none", "coffer-envelope": strings.Repeat("A+/=", 300)}
 	Put(t, b, "object", []byte("x"), upstream.PutOptions{Meta: want})
 	_, info := Get(t, b, "object", 0, 1)
@@ -278,7 +278,7 @@ func testMeta(t *testing.T, b upstream.ObjectStore) {
 	}
 }
 
-func testList(t *testing.T, b upstream.Bucket, flat bool) {
+func testList(t *testing.T, b upstream.Backend, flat bool) {
 	names := []string{"a-b", "a.b", "a/b-c", "a/b/c", "a/b/d", "a0", "ab", "b/x", "b/y", "b/z", "c & <d>", "c d", "c+d", "d~/e", "é/ü", "z"}
 	if !flat {
 		names = append(names, "a", "a/b", "d~", "é")
@@ -320,7 +320,7 @@ func testList(t *testing.T, b upstream.Bucket, flat bool) {
 }
 
 // A list is complete even if it needs several pages.
-func testListMany(t *testing.T, b upstream.Bucket, n int) {
+func testListMany(t *testing.T, b upstream.Backend, n int) {
 	var want []string
 	for i := range n {
 		want = append(want, fmt.Sprintf("many/%02d/%04d", i%7, i))
@@ -346,7 +346,7 @@ func testListMany(t *testing.T, b upstream.Bucket, n int) {
 	}
 }
 
-func testCopy(t *testing.T, b upstream.ObjectStore) {
+func testCopy(t *testing.T, b upstream.ObjectBackend) {
 	data := Bytes(100_000)
 	first := Put(t, b, "src", data, upstream.PutOptions{Meta: map[string]string{"old": "1", "both": "1"}})
 	meta := map[string]string{"new": "2", "both": "2"}
@@ -365,7 +365,7 @@ func testCopy(t *testing.T, b upstream.ObjectStore) {
 	}
 }
 
-func testMultipart(t *testing.T, b upstream.ObjectStore) {
+func testMultipart(t *testing.T, b upstream.ObjectBackend) {
 	id, err := b.StartMultipart(t.Context(), "dir/big", upstream.PutOptions{Meta: map[string]string{"k": "v"}})
 	must(t, err)
 	bodies := map[int][]byte{2: Bytes(5 << 20), 5: Bytes(5<<20 + 1), 9: Bytes(17)}
@@ -406,7 +406,7 @@ func testMultipart(t *testing.T, b upstream.ObjectStore) {
 }
 
 // An aborted upload accepts no more parts, and no upload accepts invalid arguments.
-func testAbort(t *testing.T, b upstream.ObjectStore) {
+func testAbort(t *testing.T, b upstream.ObjectBackend) {
 	if _, err := b.StartMultipart(t.Context(), "", upstream.PutOptions{}); err == nil {
 		t.Error("an empty name is accepted")
 	}
@@ -433,7 +433,7 @@ func testAbort(t *testing.T, b upstream.ObjectStore) {
 	wantAbsent(t, b, "object", "after the abort")
 }
 
-func testBadNames(t *testing.T, b upstream.Bucket) {
+func testBadNames(t *testing.T, b upstream.Backend) {
 	for _, name := range []string{"", strings.Repeat("x", 1025)} {
 		errPut := putText(t, b, name, "", upstream.PutOptions{})
 		_, _, errGet := b.Get(t.Context(), name, 0, -1)
@@ -446,7 +446,7 @@ func testBadNames(t *testing.T, b upstream.Bucket) {
 	}
 }
 
-func testCancelled(t *testing.T, b upstream.Bucket) {
+func testCancelled(t *testing.T, b upstream.Backend) {
 	Put(t, b, "object", Bytes(4<<20), upstream.PutOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	r, _, err := b.Get(ctx, "object", 0, -1)
@@ -464,7 +464,7 @@ func testCancelled(t *testing.T, b upstream.Bucket) {
 }
 
 // Unusual names are stored and listed unchanged.
-func testNames(t *testing.T, b upstream.Bucket, names []string) {
+func testNames(t *testing.T, b upstream.Backend, names []string) {
 	for _, name := range names {
 		Put(t, b, name, []byte(name), upstream.PutOptions{})
 	}
@@ -481,7 +481,7 @@ func testNames(t *testing.T, b upstream.Bucket, names []string) {
 	}
 }
 
-func testFree(t *testing.T, b upstream.Bucket) {
+func testFree(t *testing.T, b upstream.Backend) {
 	if free, err := b.Free(t.Context()); err != nil || free < 1<<20 {
 		t.Errorf("an empty bucket has room for %d bytes: %v", free, err)
 	}
@@ -501,26 +501,26 @@ func wantError(t *testing.T, what string, err, want error) {
 	}
 }
 
-func wantAbsent(t *testing.T, b upstream.Bucket, name, what string) {
+func wantAbsent(t *testing.T, b upstream.Backend, name, what string) {
 	t.Helper()
 	_, err := b.Head(t.Context(), name)
 	wantError(t, what, err, upstream.ErrNotExist)
 }
 
-func wantText(t *testing.T, b upstream.Bucket, name, want string) {
+func wantText(t *testing.T, b upstream.Backend, name, want string) {
 	t.Helper()
 	if got, _ := Get(t, b, name, 0, -1); string(got) != want {
 		t.Errorf("%.60q contains %.60q, want %.60q", name, got, want)
 	}
 }
 
-func putText(t *testing.T, b upstream.Bucket, name, text string, o upstream.PutOptions) error {
+func putText(t *testing.T, b upstream.Backend, name, text string, o upstream.PutOptions) error {
 	_, err := b.Put(t.Context(), name, strings.NewReader(text), int64(len(text)), o)
 	return err
 }
 
 // Start begins an upload and returns its id.
-func Start(t *testing.T, b upstream.ObjectStore, name string) string {
+func Start(t *testing.T, b upstream.ObjectBackend, name string) string {
 	t.Helper()
 	id, err := b.StartMultipart(t.Context(), name, upstream.PutOptions{})
 	must(t, err)
@@ -536,14 +536,14 @@ func Bytes(n int) []byte {
 	return b
 }
 
-func Put(t *testing.T, b upstream.Bucket, name string, data []byte, o upstream.PutOptions) upstream.Info {
+func Put(t *testing.T, b upstream.Backend, name string, data []byte, o upstream.PutOptions) upstream.Info {
 	t.Helper()
 	info, err := b.Put(t.Context(), name, bytes.NewReader(data), int64(len(data)), o)
 	must(t, err)
 	return info
 }
 
-func Part(t *testing.T, b upstream.ObjectStore, name, id string, number int, data []byte) upstream.Part {
+func Part(t *testing.T, b upstream.ObjectBackend, name, id string, number int, data []byte) upstream.Part {
 	t.Helper()
 	etag, err := b.PutPart(t.Context(), name, id, number, bytes.NewReader(data), int64(len(data)))
 	if err != nil || etag == "" {
@@ -552,7 +552,7 @@ func Part(t *testing.T, b upstream.ObjectStore, name, id string, number int, dat
 	return upstream.Part{Number: number, ETag: etag}
 }
 
-func Get(t *testing.T, b upstream.Bucket, name string, off, n int64) ([]byte, upstream.Info) {
+func Get(t *testing.T, b upstream.Backend, name string, off, n int64) ([]byte, upstream.Info) {
 	t.Helper()
 	r, info, err := b.Get(t.Context(), name, off, n)
 	must(t, err)
@@ -561,7 +561,7 @@ func Get(t *testing.T, b upstream.Bucket, name string, off, n int64) ([]byte, up
 	return data, info
 }
 
-func GetError(t *testing.T, b upstream.Bucket, name string, off, n int64) ([]byte, error) {
+func GetError(t *testing.T, b upstream.Backend, name string, off, n int64) ([]byte, error) {
 	r, _, err := b.Get(t.Context(), name, off, n)
 	if err != nil {
 		return nil, err
@@ -570,7 +570,7 @@ func GetError(t *testing.T, b upstream.Bucket, name string, off, n int64) ([]byt
 	return data, errors.Join(err, r.Close())
 }
 
-func List(t *testing.T, b upstream.Bucket, prefix, after string) []string {
+func List(t *testing.T, b upstream.Backend, prefix, after string) []string {
 	t.Helper()
 	var names []string
 	err := b.List(t.Context(), prefix, after, func(i upstream.Info) error {

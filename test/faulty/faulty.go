@@ -29,9 +29,9 @@ type Fault struct {
 	Delay time.Duration // before the call
 }
 
-// Bucket is a bucket with faults. It is safe for concurrent use.
-type Bucket struct {
-	upstream.ObjectStore
+// Backend is a bucket with faults. It is safe for concurrent use.
+type Backend struct {
+	upstream.ObjectBackend
 
 	mu     sync.Mutex
 	faults map[string]Fault // by kind of call
@@ -39,35 +39,35 @@ type Bucket struct {
 }
 
 // New returns a Bucket that forwards all calls to b. Add adds faults.
-func New(b upstream.ObjectStore) *Bucket {
-	f := &Bucket{ObjectStore: b}
+func New(b upstream.ObjectBackend) *Backend {
+	f := &Backend{ObjectBackend: b}
 	f.Reset()
 	return f
 }
 
 // Add adds a fault to one kind of call. It replaces the earlier fault of this kind.
-func (b *Bucket) Add(f Fault) {
+func (b *Backend) Add(f Fault) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.faults[f.Op] = f
 }
 
 // Reset removes all faults and counts.
-func (b *Bucket) Reset() {
+func (b *Backend) Reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.faults, b.calls = make(map[string]Fault), make(map[string]int)
 }
 
 // Calls returns the number of calls of a kind.
-func (b *Bucket) Calls(op string) int {
+func (b *Backend) Calls(op string) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.calls[op]
 }
 
 // call calls fn, and applies the fault for calls of kind op. It also counts the call.
-func (b *Bucket) call(ctx context.Context, op string, fn func() (upstream.Info, error)) (upstream.Info, error) {
+func (b *Backend) call(ctx context.Context, op string, fn func() (upstream.Info, error)) (upstream.Info, error) {
 	b.mu.Lock()
 	b.calls[op]++
 	f := b.faults[op]
@@ -84,31 +84,31 @@ func (b *Bucket) call(ctx context.Context, op string, fn func() (upstream.Info, 
 	return info, cmp.Or(err, f.Err)
 }
 
-func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	return b.call(ctx, Put, func() (upstream.Info, error) { return b.ObjectStore.Put(ctx, name, body, size, o) })
+func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Put, func() (upstream.Info, error) { return b.ObjectBackend.Put(ctx, name, body, size, o) })
 }
 
-func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
+func (b *Backend) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
 	info, err = b.call(ctx, Get, func() (upstream.Info, error) {
-		r, info, err = b.ObjectStore.Get(ctx, name, off, n)
+		r, info, err = b.ObjectBackend.Get(ctx, name, off, n)
 		return info, err
 	})
 	return r, info, err
 }
 
-func (b *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
-	return b.call(ctx, Head, func() (upstream.Info, error) { return b.ObjectStore.Head(ctx, name) })
+func (b *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
+	return b.call(ctx, Head, func() (upstream.Info, error) { return b.ObjectBackend.Head(ctx, name) })
 }
 
-func (b *Bucket) Delete(ctx context.Context, name string) error {
-	_, err := b.call(ctx, Delete, func() (upstream.Info, error) { return upstream.Info{}, b.ObjectStore.Delete(ctx, name) })
+func (b *Backend) Delete(ctx context.Context, name string) error {
+	_, err := b.call(ctx, Delete, func() (upstream.Info, error) { return upstream.Info{}, b.ObjectBackend.Delete(ctx, name) })
 	return err
 }
 
-func (b *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return b.call(ctx, Copy, func() (upstream.Info, error) { return b.ObjectStore.Copy(ctx, dst, src, o) })
+func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Copy, func() (upstream.Info, error) { return b.ObjectBackend.Copy(ctx, dst, src, o) })
 }
 
-func (b *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	return b.call(ctx, Complete, func() (upstream.Info, error) { return b.ObjectStore.CompleteMultipart(ctx, name, id, parts, o) })
+func (b *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+	return b.call(ctx, Complete, func() (upstream.Info, error) { return b.ObjectBackend.CompleteMultipart(ctx, name, id, parts, o) })
 }

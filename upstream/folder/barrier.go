@@ -21,7 +21,7 @@ import (
 
 // barrier makes all earlier changes durable. The first one of a Bucket always flushes, because another process may have
 // been killed before its own barrier.
-func (f *Bucket) barrier() error {
+func (f *Backend) barrier() error {
 	f.flushing.Lock()
 	defer f.flushing.Unlock()
 	if !f.fragile || f.flushed.Swap(true) {
@@ -37,7 +37,7 @@ func (f *Bucket) barrier() error {
 
 // CreateFolders creates folders in advance, if the file system has no journal. There, a cut while a folder is created
 // can damage it, and the kernel then makes the whole disk read-only. No order of calls prevents this.
-func (f *Bucket) CreateFolders(ctx context.Context, names []string) (err error) {
+func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
 	defer explain(&err, "creating folders")
 	if !f.fragile {
 		return nil
@@ -56,7 +56,7 @@ func (f *Bucket) CreateFolders(ctx context.Context, names []string) (err error) 
 }
 
 // syncTmp makes the allocation of clusters durable, and also the names that have left .coffer/tmp.
-func (f *Bucket) syncTmp() error {
+func (f *Backend) syncTmp() error {
 	if !f.fragile {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (f *Bucket) syncTmp() error {
 }
 
 // hold keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
-func (f *Bucket) hold(p string) (release func()) {
+func (f *Backend) hold(p string) (release func()) {
 	// FUSE would rename an open file to a hidden name, which a cut leaves behind.
 	if !f.fragile || durable.OnFUSE(f.tmp) {
 		return func() {}
@@ -79,7 +79,7 @@ func (f *Bucket) hold(p string) (release func()) {
 }
 
 // discard removes a file or a folder that is no object.
-func (f *Bucket) discard(p string) error {
+func (f *Backend) discard(p string) error {
 	if !f.fragile {
 		return f.root.RemoveAll(p)
 	}

@@ -14,7 +14,7 @@ import (
 // objects of its folder, nor vanish without a word. So a listing shows it as an empty object.
 
 // readDamagedDir is like readDir, for a folder in which some objects cannot be described.
-func (f *Bucket) readDamagedDir(dir string) ([]fs.DirEntry, error) {
+func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 	names, err := f.names(dir)
 	if err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func (f *Bucket) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 }
 
 // names lists a folder without describing its entries.
-func (f *Bucket) names(dir string) ([]string, error) {
+func (f *Backend) names(dir string) ([]string, error) {
 	d, err := f.root.Open("./" + dir)
 	if err != nil {
 		return nil, err

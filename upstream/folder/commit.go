@@ -20,7 +20,7 @@ import (
 
 // writeTemp writes an object to a new file in .coffer/tmp. fill writes its content. The content is
 // durable when writeTemp returns, but the name is not.
-func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, error)) (name string, info upstream.Info, err error) {
+func (f *Backend) writeTemp(meta map[string]string, fill func(io.Writer) (int64, error)) (name string, info upstream.Info, err error) {
 	temp := rand.Text()
 	w, err := f.root.OpenFile(layout.Tmp+"/"+temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -57,7 +57,7 @@ func (f *Bucket) writeTemp(meta map[string]string, fill func(io.Writer) (int64, 
 
 // commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable
 // when commit returns nil, unless it is deferred.
-func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
+func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
 	if !o.Deferred {
 		if err := f.barrier(); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (f *Bucket) commit(ctx context.Context, temp, name string, o upstream.PutOp
 }
 
 // syncRenamed makes a file durable that was moved to the folder d.
-func (f *Bucket) syncRenamed(d *os.File, deferred bool) error {
+func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 	f.flushed.Store(false)
 	if err := f.syncTmp(); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (f *Bucket) syncRenamed(d *os.File, deferred bool) error {
 }
 
 // rename replaces the object atomically.
-func (f *Bucket) rename(ctx context.Context, temp string, d *os.File, base, name string, o upstream.PutOptions) error {
+func (f *Backend) rename(ctx context.Context, temp string, d *os.File, base, name string, o upstream.PutOptions) error {
 	unlock, err := f.lock(name)
 	if err != nil {
 		return err
@@ -120,12 +120,12 @@ func (f *Bucket) rename(ctx context.Context, temp string, d *os.File, base, name
 }
 
 // condition returns an error if the conditions of o do not hold.
-func (f *Bucket) condition(ctx context.Context, name string, o upstream.PutOptions) error {
-	return o.CheckTarget(func() (upstream.Info, error) { return f.Head(ctx, name) })
+func (f *Backend) condition(ctx context.Context, name string, o upstream.PutOptions) error {
+	return o.CheckConditions(func() (upstream.Info, error) { return f.Head(ctx, name) })
 }
 
 // remove deletes p, the file of an object, and the folders that are then empty.
-func (f *Bucket) remove(p, name string) error {
+func (f *Backend) remove(p, name string) error {
 	if err := f.barrier(); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (f *Bucket) remove(p, name string) error {
 }
 
 // sweep removes temporary files and uploads that have not changed for a long time.
-func (f *Bucket) sweep() error {
+func (f *Backend) sweep() error {
 	f.swept.Store(time.Now().Unix())
 	for sub, age := range map[string]time.Duration{layout.Tmp: tmpAge, partsFolder: partsAge} {
 		names, err := f.names(sub)
@@ -265,7 +265,7 @@ func (l *locks) close() error {
 }
 
 // lock waits for the lock of name. It is held only for a rename or a removal.
-func (f *Bucket) lock(name string) (unlock func(), err error) {
+func (f *Backend) lock(name string) (unlock func(), err error) {
 	l := &f.locks
 	file, err := l.open(f.root)
 	if err != nil {

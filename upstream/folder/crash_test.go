@@ -156,7 +156,7 @@ func TestTwoProcesses(t *testing.T) {
 		}
 		var made, changed atomic.Int32
 		var wg sync.WaitGroup
-		for _, b := range []*Bucket{f, g, f, g} {
+		for _, b := range []*Backend{f, g, f, g} {
 			wg.Go(func() {
 				_, err := b.Put(t.Context(), fmt.Sprint("new", round), strings.NewReader("x"), 1, upstream.PutOptions{IfAbsent: true})
 				if err == nil {

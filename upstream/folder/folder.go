@@ -30,10 +30,10 @@ const (
 	partsAge = 7 * 24 * time.Hour // age at which unfinished uploads are removed
 )
 
-// Bucket is an [upstream.ObjectStore] in a folder of a file system. Several processes
+// Backend is an [upstream.ObjectStore] in a folder of a file system. Several processes
 // may use one folder. Bucket never follows a symbolic link out of the folder. It sets
 // no deadlines, because system calls cannot be cancelled.
-type Bucket struct {
+type Backend struct {
 	dir   string
 	root  *os.Root
 	tmp   *os.File // .coffer/tmp
@@ -50,7 +50,7 @@ type Bucket struct {
 
 // Create opens the folder dir as a bucket and first creates what is missing: dir, its
 // parents, and the files of an empty bucket.
-func Create(dir string) (*Bucket, error) {
+func Create(dir string) (*Backend, error) {
 	if dir == "" {
 		return nil, errors.New("creating a folder: no path given")
 	}
@@ -69,7 +69,7 @@ func Create(dir string) (*Bucket, error) {
 
 // Open opens the bucket in the folder dir. If there is none, for example because its
 // disk is not mounted, it creates nothing and returns [fs.ErrNotExist].
-func Open(dir string) (*Bucket, error) { return open(dir, writing) }
+func Open(dir string) (*Backend, error) { return open(dir, writing) }
 
 // notMounted is the error for a folder that is not a bucket. It contains the path.
 type notMounted string
@@ -89,7 +89,7 @@ const (
 	reading              // changes nothing
 )
 
-func open(dir string, m mode) (*Bucket, error) {
+func open(dir string, m mode) (*Backend, error) {
 	root, err := os.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notMounted(dir)
@@ -97,7 +97,7 @@ func open(dir string, m mode) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening folder %s: %w", dir, folderError(err))
 	}
-	f := &Bucket{dir: dir, root: root}
+	f := &Backend{dir: dir, root: root}
 	f.dirs = dirs{root: root, known: make(map[string]bool)}
 	if err := f.prepare(m); err != nil {
 		_ = f.Close() // nothing was written through it
@@ -112,7 +112,7 @@ func open(dir string, m mode) (*Bucket, error) {
 // prepare checks the marker, the file that makes a folder a bucket. If it is missing, and m is creating or the folder
 // is a copy without hidden files, prepare creates the folders of a bucket and then the marker. It also removes what
 // interrupted writers left behind.
-func (f *Bucket) prepare(m mode) error {
+func (f *Backend) prepare(m mode) error {
 	create := m == creating
 	mark, err := f.root.ReadFile(layout.Marker)
 	if err == nil && len(mark) < len(layout.Version) && strings.HasPrefix(layout.Version, string(mark)) {
@@ -161,11 +161,11 @@ func (f *Bucket) prepare(m mode) error {
 	return f.sweep()
 }
 
-func (f *Bucket) ListsLate() bool { return false }
+func (f *Backend) ListsLate() bool { return false }
 
-func (f *Bucket) Locker() upstream.Locker { return nil }
+func (f *Backend) Locker() upstream.Locker { return nil }
 
-func (f *Bucket) Close() error {
+func (f *Backend) Close() error {
 	err := errors.Join(f.root.Close(), f.locks.close())
 	if f.tmp != nil {
 		err = errors.Join(err, f.tmp.Close())
@@ -173,7 +173,7 @@ func (f *Bucket) Close() error {
 	return err
 }
 
-func (f *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	put := f.putPlain
 	if o.Reserve {
 		put = f.putReserved
@@ -190,7 +190,7 @@ func (f *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 
 // putPlain writes body again if the temporary file has disappeared. After a change of the clock, or on a machine with a
 // wrong clock, sweep may have removed it.
-func (f *Bucket) putPlain(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) putPlain(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
 	rewind := upstream.Rewinder(body)
 	info, err := f.put(ctx, name, o, fill)
@@ -201,7 +201,7 @@ func (f *Bucket) putPlain(ctx context.Context, name string, body io.Reader, size
 }
 
 // put stores an object. fill writes its content.
-func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fill func(io.Writer) (int64, error)) (upstream.Info, error) {
+func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill func(io.Writer) (int64, error)) (upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
 	}
@@ -225,7 +225,7 @@ func (f *Bucket) put(ctx context.Context, name string, o upstream.PutOptions, fi
 	return info, nil
 }
 
-func (f *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	file, info, err := f.open(ctx, name)
 	if err != nil {
 		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
@@ -234,7 +234,7 @@ func (f *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadClo
 	return &fileBody{ctx: ctx, file: file, off: off, left: n}, info, nil
 }
 
-func (f *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
 	file, info, err := f.open(ctx, name)
 	if err != nil {
 		return upstream.Info{}, fmt.Errorf("describing %q: %w", name, err)
@@ -242,7 +242,7 @@ func (f *Bucket) Head(ctx context.Context, name string) (upstream.Info, error) {
 	return info, file.Close()
 }
 
-func (f *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var called error // by fn
 	err := layout.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
 		called = fn(i)
@@ -252,7 +252,7 @@ func (f *Bucket) List(ctx context.Context, prefix, after string, fn func(upstrea
 	return cmp.Or(called, err)
 }
 
-func (f *Bucket) readDir(dir string) (entries []fs.DirEntry, err error) {
+func (f *Backend) readDir(dir string) (entries []fs.DirEntry, err error) {
 	d, err := f.root.Open("./" + dir)
 	if err == nil {
 		entries, err = d.ReadDir(-1)
@@ -267,7 +267,7 @@ func (f *Bucket) readDir(dir string) (entries []fs.DirEntry, err error) {
 	return entries, err
 }
 
-func (f *Bucket) Delete(ctx context.Context, name string) (err error) {
+func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 	defer explain(&err, "deleting %q", name)
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return err
@@ -278,7 +278,7 @@ func (f *Bucket) Delete(ctx context.Context, name string) (err error) {
 	return f.alive()
 }
 
-func (f *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 	file, info, err := f.open(ctx, src)
 	if err != nil {
@@ -292,7 +292,7 @@ func (f *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOption
 }
 
 // open opens the file of an object. The caller closes it.
-func (f *Bucket) open(ctx context.Context, name string) (*os.File, upstream.Info, error) {
+func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err
 	}
@@ -308,7 +308,7 @@ func (f *Bucket) open(ctx context.Context, name string) (*os.File, upstream.Info
 }
 
 // openPath opens the file of an object. If the error is [upstream.ErrDamaged], Info contains the size of the file.
-func (f *Bucket) openPath(p string) (*os.File, upstream.Info, error) {
+func (f *Backend) openPath(p string) (*os.File, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
 	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
 	missing := errors.Is(err, fs.ErrNotExist) // on Windows, a missing folder is also ENOTDIR
@@ -342,7 +342,7 @@ func describe(file *os.File) (upstream.Info, error) {
 
 // alive returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was unplugged.
 // Objects whose files are missing may then still exist on the disk.
-func (f *Bucket) alive() error {
+func (f *Backend) alive() error {
 	_, err := f.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = f.root.Stat(layout.Profile)

@@ -22,8 +22,8 @@ var hostileNames = []string{
 }
 
 func TestFolder(t *testing.T) {
-	buckettest.RunObjectStore(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket {
+	buckettest.RunObjectBackend(t, buckettest.Subject{
+		Open: func(t *testing.T) upstream.Backend {
 			f, err := folder.Create(t.TempDir())
 			if err != nil {
 				t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 	"coffer/upstream/layout"
 )
 
-func newTestFolder(t *testing.T) (*Bucket, string) {
+func newTestFolder(t *testing.T) (*Backend, string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	f, err := Create(dir)

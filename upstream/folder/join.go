@@ -10,7 +10,7 @@ import (
 
 // ReadParts calls use with the content and the metadata that [Bucket.CompleteMultipart] would give the object. The
 // upload stays. body is valid until use returns, and an error of use is returned unchanged.
-func (f *Bucket) ReadParts(
+func (f *Backend) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
 ) error {
 	meta, err := f.uploadOf(name, id)
@@ -21,7 +21,7 @@ func (f *Bucket) ReadParts(
 		return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
 	}
 
-	joined := &joinedParts{bucket: f, id: id, parts: parts}
+	joined := &joinedParts{backend: f, id: id, parts: parts}
 	var size int64
 	for _, part := range parts {
 		file, info, err := f.openPart(id, part)
@@ -38,10 +38,10 @@ func (f *Bucket) ReadParts(
 
 // joinedParts reads the parts of an upload as one file. It keeps no file open, because there may be 10,000 parts.
 type joinedParts struct {
-	bucket *Bucket
-	id     string
-	parts  []upstream.Part
-	ends   []int64 // for each part, the offset after its last byte
+	backend *Backend
+	id      string
+	parts   []upstream.Part
+	ends    []int64 // for each part, the offset after its last byte
 }
 
 func (j *joinedParts) ReadAt(p []byte, off int64) (total int, err error) {
@@ -60,7 +60,7 @@ func (j *joinedParts) readPart(p []byte, off int64) (int, error) {
 		return 0, io.EOF
 	}
 
-	file, info, err := j.bucket.openPart(j.id, j.parts[i])
+	file, info, err := j.backend.openPart(j.id, j.parts[i])
 	if err != nil {
 		return 0, err
 	}

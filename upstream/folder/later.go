@@ -20,14 +20,14 @@ const idleAfter = time.Second
 type Later struct {
 	// Verify may refuse the folder each time it is opened. An open folder stays the same, even if another disk is
 	// mounted at its path. Set Verify before the first call.
-	Verify func(context.Context, upstream.Bucket) error
+	Verify func(context.Context, upstream.Backend) error
 
 	find func() (string, error) // where the folder is now
 	mode mode
 
 	mu    sync.Mutex
-	b     *Bucket // nil while closed
-	users int     // calls that use b
+	b     *Backend // nil while closed
+	users int      // calls that use b
 	idle  *time.Timer
 }
 
@@ -40,7 +40,7 @@ func NewReader(find func() (string, error)) *Later { return &Later{find: find, m
 
 // Open checks that the folder contains a bucket.
 func (l *Later) Open(context.Context) error {
-	return l.do(func(*Bucket) error { return nil })
+	return l.do(func(*Backend) error { return nil })
 }
 
 // Create creates the folder and the files of an empty bucket, unless they exist.
@@ -57,7 +57,7 @@ func (l *Later) Create(context.Context) error {
 }
 
 // acquire returns the open folder. The caller calls release after its last use.
-func (l *Later) acquire() (*Bucket, error) {
+func (l *Later) acquire() (*Backend, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.b == nil {
@@ -72,7 +72,7 @@ func (l *Later) acquire() (*Bucket, error) {
 }
 
 // open finds, opens and verifies the folder.
-func (l *Later) open() (*Bucket, error) {
+func (l *Later) open() (*Backend, error) {
 	dir, err := l.find()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
@@ -122,7 +122,7 @@ func (l *Later) ListsLate() bool { return false }
 func (l *Later) Locker() upstream.Locker { return nil }
 
 // with calls fn with the open folder.
-func with[T any](l *Later, fn func(*Bucket) (T, error)) (T, error) {
+func with[T any](l *Later, fn func(*Backend) (T, error)) (T, error) {
 	b, err := l.acquire()
 	if err != nil {
 		var zero T
@@ -133,27 +133,27 @@ func with[T any](l *Later, fn func(*Bucket) (T, error)) (T, error) {
 }
 
 // do is like [with], but fn returns only an error.
-func (l *Later) do(fn func(*Bucket) error) error {
-	_, err := with(l, func(b *Bucket) (struct{}, error) { return struct{}{}, fn(b) })
+func (l *Later) do(fn func(*Backend) error) error {
+	_, err := with(l, func(b *Backend) (struct{}, error) { return struct{}{}, fn(b) })
 	return err
 }
 
 // CreateFolders is [Bucket.CreateFolders].
 func (l *Later) CreateFolders(ctx context.Context, names []string) error {
-	return l.do(func(b *Bucket) error { return b.CreateFolders(ctx, names) })
+	return l.do(func(b *Backend) error { return b.CreateFolders(ctx, names) })
 }
 
 func (l *Later) Free(ctx context.Context) (int64, error) {
-	return with(l, func(b *Bucket) (int64, error) { return b.Free(ctx) })
+	return with(l, func(b *Backend) (int64, error) { return b.Free(ctx) })
 }
 
 func (l *Later) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	return with(l, func(b *Bucket) (upstream.Info, error) { return b.Put(ctx, name, body, size, o) })
+	return with(l, func(b *Backend) (upstream.Info, error) { return b.Put(ctx, name, body, size, o) })
 }
 
 // Get implements [upstream.Bucket]. The reader stays valid after the folder is closed.
 func (l *Later) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
-	err = l.do(func(b *Bucket) (err error) {
+	err = l.do(func(b *Backend) (err error) {
 		r, info, err = b.Get(ctx, name, off, n)
 		return err
 	})
@@ -161,44 +161,44 @@ func (l *Later) Get(ctx context.Context, name string, off, n int64) (r io.ReadCl
 }
 
 func (l *Later) Head(ctx context.Context, name string) (upstream.Info, error) {
-	return with(l, func(b *Bucket) (upstream.Info, error) { return b.Head(ctx, name) })
+	return with(l, func(b *Backend) (upstream.Info, error) { return b.Head(ctx, name) })
 }
 
 func (l *Later) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return l.do(func(b *Bucket) error { return b.List(ctx, prefix, after, fn) })
+	return l.do(func(b *Backend) error { return b.List(ctx, prefix, after, fn) })
 }
 
 func (l *Later) Delete(ctx context.Context, name string) error {
-	return l.do(func(b *Bucket) error { return b.Delete(ctx, name) })
+	return l.do(func(b *Backend) error { return b.Delete(ctx, name) })
 }
 
 func (l *Later) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return with(l, func(b *Bucket) (upstream.Info, error) { return b.Copy(ctx, dst, src, o) })
+	return with(l, func(b *Backend) (upstream.Info, error) { return b.Copy(ctx, dst, src, o) })
 }
 
 func (l *Later) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	return with(l, func(b *Bucket) (string, error) { return b.StartMultipart(ctx, name, o) })
+	return with(l, func(b *Backend) (string, error) { return b.StartMultipart(ctx, name, o) })
 }
 
 func (l *Later) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
-	return with(l, func(b *Bucket) (string, error) { return b.PutPart(ctx, name, id, number, body, size) })
+	return with(l, func(b *Backend) (string, error) { return b.PutPart(ctx, name, id, number, body, size) })
 }
 
 func (l *Later) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	return with(l, func(b *Bucket) (upstream.Info, error) { return b.CompleteMultipart(ctx, name, id, parts, o) })
+	return with(l, func(b *Backend) (upstream.Info, error) { return b.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
 // ReadParts is [Bucket.ReadParts].
 func (l *Later) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
 ) error {
-	return l.do(func(b *Bucket) error { return b.ReadParts(name, id, parts, use) })
+	return l.do(func(b *Backend) error { return b.ReadParts(name, id, parts, use) })
 }
 
 func (l *Later) AbortMultipart(ctx context.Context, name, id string) error {
-	return l.do(func(b *Bucket) error { return b.AbortMultipart(ctx, name, id) })
+	return l.do(func(b *Backend) error { return b.AbortMultipart(ctx, name, id) })
 }
 
 func (l *Later) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	return l.do(func(b *Bucket) error { return b.ListMultipart(ctx, prefix, fn) })
+	return l.do(func(b *Backend) error { return b.ListMultipart(ctx, prefix, fn) })
 }

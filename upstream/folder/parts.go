@@ -22,7 +22,7 @@ const partsFolder = layout.Own + "/parts"
 // An upload is the folder .coffer/parts/ID. Its file "upload" contains the name and the metadata of the
 // object. "00001" is part 1.
 
-func (f *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
+func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
 	defer explain(&err, "starting upload of %q", name)
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
@@ -46,7 +46,7 @@ func (f *Bucket) StartMultipart(ctx context.Context, name string, o upstream.Put
 func partsDir(id string) string { return partsFolder + "/" + id }
 
 // moveIn moves the temporary file temp to the folder of an upload, and names it base.
-func (f *Bucket) moveIn(temp, id, base string) error {
+func (f *Backend) moveIn(temp, id, base string) error {
 	d, err := f.root.Open(partsDir(id))
 	if err == nil {
 		err = f.move(temp, d, base, false)
@@ -65,7 +65,7 @@ func (f *Bucket) moveIn(temp, id, base string) error {
 }
 
 // upload reads what StartMultipart wrote.
-func (f *Bucket) upload(id string) (upstream.Upload, map[string]string, error) {
+func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) {
 	if b, err := hex.DecodeString(id); err != nil || len(b) != 16 || id != strings.ToLower(id) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
 	}
@@ -84,7 +84,7 @@ func (f *Bucket) upload(id string) (upstream.Upload, map[string]string, error) {
 }
 
 // uploadOf is like [Bucket.upload], but returns an error if the upload belongs to another object than name.
-func (f *Bucket) uploadOf(name, id string) (map[string]string, error) {
+func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
 	u, meta, err := f.upload(id)
 	if err == nil && u.Name != name {
 		err = fmt.Errorf("upload %s is for another object: %w", id, upstream.ErrNotExist)
@@ -92,7 +92,7 @@ func (f *Bucket) uploadOf(name, id string) (map[string]string, error) {
 	return meta, err
 }
 
-func (f *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+func (f *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
 	defer explain(&err, "putting part %d of %q", number, name)
 	if number < 1 || number > upstream.MaxParts {
 		return "", fmt.Errorf("part number, want 1 to %d", upstream.MaxParts)
@@ -109,7 +109,7 @@ func (f *Bucket) PutPart(ctx context.Context, name, id string, number int, body 
 
 func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 
-func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (info upstream.Info, err error) {
+func (f *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (info upstream.Info, err error) {
 	defer upstream.Describe(&err, "completing upload of %q", name)
 	o.Meta, err = f.uploadOf(name, id)
 	if err = cmp.Or(folderError(err), upstream.CheckParts(parts)); err != nil {
@@ -131,7 +131,7 @@ func (f *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts [
 }
 
 // copyPart writes a part to w, if it has the ETag of p.
-func (f *Bucket) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
+func (f *Backend) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
 	file, info, err := f.openPart(id, p)
 	if err != nil {
 		return 0, err
@@ -141,7 +141,7 @@ func (f *Bucket) copyPart(ctx context.Context, w io.Writer, id string, p upstrea
 }
 
 // openPart opens the file of a part, if it has the ETag of p. The caller closes it.
-func (f *Bucket) openPart(id string, p upstream.Part) (*os.File, upstream.Info, error) {
+func (f *Backend) openPart(id string, p upstream.Part) (*os.File, upstream.Info, error) {
 	file, info, err := f.openPath(partsDir(id) + "/" + partFile(p.Number))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, info, fmt.Errorf("part %d was not uploaded", p.Number)
@@ -157,7 +157,7 @@ func (f *Bucket) openPart(id string, p upstream.Part) (*os.File, upstream.Info, 
 	return file, info, nil
 }
 
-func (f *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
+func (f *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	_, err := f.uploadOf(name, id)
 	if err == nil {
 		err = f.discard(partsDir(id))
@@ -168,7 +168,7 @@ func (f *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
 	return nil
 }
 
-func (f *Bucket) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (f *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	entries, err := fs.ReadDir(f.root.FS(), partsFolder)
 	if err != nil {
 		return fmt.Errorf("listing uploads: %w", folderError(err))

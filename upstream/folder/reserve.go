@@ -21,7 +21,7 @@ const (
 )
 
 // putReserved is like putPlain. If the disk is full, it frees space from the reserve and tries again.
-func (f *Bucket) putReserved(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) putReserved(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	rewind := upstream.Rewinder(body)
 	info, err := f.putPlain(ctx, name, body, size, o)
 	if rewind == nil || size < 0 || !errors.Is(err, upstream.ErrFull) || !f.drawReserve(size) || rewind() != nil {
@@ -32,7 +32,7 @@ func (f *Bucket) putReserved(ctx context.Context, name string, body io.Reader, s
 
 // drawReserve frees enough of the reserve to write size bytes and their folders. It reports false if
 // there was no reserve.
-func (f *Bucket) drawReserve(size int64) bool {
+func (f *Backend) drawReserve(size int64) bool {
 	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
 	if err != nil {
 		return false
@@ -48,7 +48,7 @@ func (f *Bucket) drawReserve(size int64) bool {
 
 // keepReserve creates or enlarges the reserve if the disk has room. It ignores errors, because the folder
 // also works without a reserve until the disk is full.
-func (f *Bucket) keepReserve() {
+func (f *Backend) keepReserve() {
 	if f.reserved.Swap(true) {
 		return
 	}
@@ -76,7 +76,7 @@ func (f *Bucket) keepReserve() {
 }
 
 // Free implements [upstream.Bucket]. Some network and FUSE file systems do not report their size.
-func (f *Bucket) Free(context.Context) (int64, error) {
+func (f *Backend) Free(context.Context) (int64, error) {
 	free, whole, err := disk.Room(f.dir)
 	if err != nil || whole <= 0 {
 		return math.MaxInt64, nil

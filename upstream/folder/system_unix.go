@@ -22,7 +22,7 @@ var (
 )
 
 // move moves a temporary file. If absent is set, an existing name is an error. The caller holds the lock of the name.
-func (f *Bucket) move(temp string, toDir *os.File, to string, absent bool) error {
+func (f *Backend) move(temp string, toDir *os.File, to string, absent bool) error {
 	return renameat(int(f.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
 }
 

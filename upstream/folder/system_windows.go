@@ -25,7 +25,7 @@ var (
 )
 
 // move moves a temporary file. The caller holds the lock of the name, and has checked whether it exists.
-func (f *Bucket) move(temp string, toDir *os.File, to string, _ bool) error {
+func (f *Backend) move(temp string, toDir *os.File, to string, _ bool) error {
 	dir, err := filepath.Rel(f.root.Name(), toDir.Name())
 	if err != nil {
 		return err

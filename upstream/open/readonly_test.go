@@ -20,14 +20,14 @@ func TestReadOnly(t *testing.T) {
 	c, err := FromConfig(config.Target{Path: dir}, nil)
 	testfiles.Must(t, err)
 	c.Create = true
-	b, err := Bucket(ctx, c)
+	b, err := Now(ctx, c)
 	testfiles.Must(t, err)
 	_, err = b.Put(ctx, "coffer.json", strings.NewReader("old"), 3, upstream.PutOptions{})
 	testfiles.Must(t, errors.Join(err, b.Close(), os.RemoveAll(filepath.Join(dir, layout.Own))))
 
 	c, err = FromConfig(config.Target{Path: dir, ReadOnly: true}, nil)
 	testfiles.Must(t, err)
-	b, err = Bucket(ctx, c)
+	b, err = Now(ctx, c)
 	testfiles.Must(t, err)
 	defer b.Close()
 
@@ -37,7 +37,7 @@ func TestReadOnly(t *testing.T) {
 			t.Errorf("%s returns %v", name, err)
 		}
 	}
-	if _, ok := b.(upstream.ObjectStore); ok {
+	if _, ok := b.(upstream.ObjectBackend); ok {
 		t.Error("the storage has the methods that copy and upload")
 	}
 

@@ -14,10 +14,10 @@ import (
 const verifiedFor = 5 * time.Second
 
 // verify returns b with the check of [Config].Verify. The result is an [upstream.ObjectStore] if b is one.
-func verify(b Storage, check func(context.Context, upstream.Bucket) error) Storage {
-	v := &verified{Storage: b, check: check}
-	if store, ok := b.(upstream.ObjectStore); ok {
-		return &verifiedStore{verified: v, store: store}
+func verify(b Backend, check func(context.Context, upstream.Backend) error) Backend {
+	v := &verified{Backend: b, check: check}
+	if backend, ok := b.(upstream.ObjectBackend); ok {
+		return &verifiedObjectBackend{verified: v, backend: backend}
 	}
 	return v
 }
@@ -25,8 +25,8 @@ func verify(b Storage, check func(context.Context, upstream.Bucket) error) Stora
 // verified is a storage at a server. It verifies the storage before each change, and before it reports that an object
 // is missing. Other reads need no check, because another target cannot have the same objects.
 type verified struct {
-	Storage
-	check func(context.Context, upstream.Bucket) error
+	Backend
+	check func(context.Context, upstream.Backend) error
 	last  atomic.Int64 // of the last success, in Unix nanoseconds: the monotonic clock stops during sleep
 }
 
@@ -36,7 +36,7 @@ func (v *verified) ensure(ctx context.Context) error {
 	if age := time.Duration(now - v.last.Load()); age >= 0 && age < verifiedFor {
 		return nil
 	}
-	if err := v.check(ctx, v.Storage); err != nil {
+	if err := v.check(ctx, v.Backend); err != nil {
 		return err
 	}
 	v.last.Store(now)
@@ -69,26 +69,26 @@ func (v *verified) change(ctx context.Context, write func() (upstream.Info, erro
 func (v *verified) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return v.change(ctx, func() (upstream.Info, error) { return v.Storage.Put(ctx, name, body, size, o) })
+	return v.change(ctx, func() (upstream.Info, error) { return v.Backend.Put(ctx, name, body, size, o) })
 }
 
 func (v *verified) Delete(ctx context.Context, name string) error {
-	_, err := v.change(ctx, func() (upstream.Info, error) { return upstream.Info{}, v.Storage.Delete(ctx, name) })
+	_, err := v.change(ctx, func() (upstream.Info, error) { return upstream.Info{}, v.Backend.Delete(ctx, name) })
 	return err
 }
 
 func (v *verified) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	body, info, err := v.Storage.Get(ctx, name, off, n)
+	body, info, err := v.Backend.Get(ctx, name, off, n)
 	return body, info, v.confirmAbsence(ctx, err)
 }
 
 func (v *verified) Head(ctx context.Context, name string) (upstream.Info, error) {
-	info, err := v.Storage.Head(ctx, name)
+	info, err := v.Backend.Head(ctx, name)
 	return info, v.confirmAbsence(ctx, err)
 }
 
 func (v *verified) CreateFolders(ctx context.Context, names []string) error {
-	creator, ok := v.Storage.(folderCreator)
+	creator, ok := v.Backend.(folderCreator)
 	if !ok {
 		return nil
 	}
@@ -98,40 +98,40 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 	return creator.CreateFolders(ctx, names)
 }
 
-// verifiedStore is like verified, for an [upstream.ObjectStore]. The parts of an upload need no check, because only the
+// verifiedObjectBackend is like verified, for an [upstream.ObjectStore]. The parts of an upload need no check, because only the
 // storage that has started it accepts them.
-type verifiedStore struct {
+type verifiedObjectBackend struct {
 	*verified
-	store upstream.ObjectStore
+	backend upstream.ObjectBackend
 }
 
-func (v *verifiedStore) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return v.change(ctx, func() (upstream.Info, error) { return v.store.Copy(ctx, dst, src, o) })
+func (v *verifiedObjectBackend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return v.change(ctx, func() (upstream.Info, error) { return v.backend.Copy(ctx, dst, src, o) })
 }
 
-func (v *verifiedStore) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (v *verifiedObjectBackend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	if err := v.ensure(ctx); err != nil {
 		return "", err
 	}
-	return v.store.StartMultipart(ctx, name, o)
+	return v.backend.StartMultipart(ctx, name, o)
 }
 
-func (v *verifiedStore) PutPart(
+func (v *verifiedObjectBackend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (string, error) {
-	return v.store.PutPart(ctx, name, id, number, body, size)
+	return v.backend.PutPart(ctx, name, id, number, body, size)
 }
 
-func (v *verifiedStore) CompleteMultipart(
+func (v *verifiedObjectBackend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return v.change(ctx, func() (upstream.Info, error) { return v.store.CompleteMultipart(ctx, name, id, parts, o) })
+	return v.change(ctx, func() (upstream.Info, error) { return v.backend.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-func (v *verifiedStore) AbortMultipart(ctx context.Context, name, id string) error {
-	return v.store.AbortMultipart(ctx, name, id)
+func (v *verifiedObjectBackend) AbortMultipart(ctx context.Context, name, id string) error {
+	return v.backend.AbortMultipart(ctx, name, id)
 }
 
-func (v *verifiedStore) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	return v.store.ListMultipart(ctx, prefix, fn)
+func (v *verifiedObjectBackend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	return v.backend.ListMultipart(ctx, prefix, fn)
 }

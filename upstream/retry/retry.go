@@ -49,7 +49,7 @@ func Always(error) bool { return true }
 
 // Put is like [Policy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
 // with a condition may find the object of an attempt whose answer was lost. This counts as success.
-func (p *Policy) Put(ctx context.Context, b upstream.Bucket, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
+func (p *Policy) Put(ctx context.Context, b upstream.Backend, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
 	rewind, repeated := upstream.Rewinder(body), false
 	err = p.Do(ctx, func(error) bool {
 		repeated = rewind != nil && rewind() == nil
@@ -68,7 +68,7 @@ func (p *Policy) Put(ctx context.Context, b upstream.Bucket, name string, body i
 }
 
 // compare describes the object at name if its content is body. Otherwise, it returns [upstream.ErrExists].
-func compare(ctx context.Context, b upstream.Bucket, name string, body io.Reader) (upstream.Info, error) {
+func compare(ctx context.Context, b upstream.Backend, name string, body io.Reader) (upstream.Info, error) {
 	there, info, err := b.Get(ctx, name, 0, -1)
 	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 		err = upstream.ErrExists

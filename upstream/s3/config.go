@@ -46,7 +46,7 @@ type Config struct {
 }
 
 // Open returns the bucket of c. One request verifies that it exists and can be read.
-func Open(ctx context.Context, c Config) (*Bucket, error) {
+func Open(ctx context.Context, c Config) (*Backend, error) {
 	b, err := New(c)
 	if err != nil {
 		return nil, err

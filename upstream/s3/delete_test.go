@@ -14,7 +14,7 @@ import (
 )
 
 // fill puts n objects into b.
-func fill(t *testing.T, b upstream.Bucket, dir string, n int) (names []string) {
+func fill(t *testing.T, b upstream.Backend, dir string, n int) (names []string) {
 	t.Helper()
 	for i := range n {
 		names = append(names, fmt.Sprintf("%s/%d", dir, i))

@@ -27,7 +27,7 @@ var (
 )
 
 // do sends a request that may be repeated after any failure.
-func (s *Bucket) do(ctx context.Context, try func() error) error {
+func (s *Backend) do(ctx context.Context, try func() error) error {
 	return s.retry.Do(ctx, retry.Always, func() error { return classify(ctx, try()) })
 }
 

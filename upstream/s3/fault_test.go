@@ -108,7 +108,7 @@ func (c *cutBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func openWire(t *testing.T, retries int) (*s3.Bucket, *wire) {
+func openWire(t *testing.T, retries int) (*s3.Backend, *wire) {
 	t.Helper()
 	w := &wire{}
 	c := s3Config(t, testminio.Start(t))

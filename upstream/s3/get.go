@@ -14,7 +14,7 @@ import (
 	"coffer/upstream"
 )
 
-func (s *Bucket) Get(ctx context.Context, name string, off, n int64) (_ io.ReadCloser, _ upstream.Info, err error) {
+func (s *Backend) Get(ctx context.Context, name string, off, n int64) (_ io.ReadCloser, _ upstream.Info, err error) {
 	defer upstream.Describe(&err, "getting %q", name)
 	return s.retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		if n != 0 {
@@ -32,7 +32,7 @@ func (s *Bucket) Get(ctx context.Context, name string, off, n int64) (_ io.ReadC
 }
 
 // get requests a range. n must not be 0. The answer may be longer than n.
-func (s *Bucket) get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s *Backend) get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	key, err := s.key(name)
 	if err != nil {
 		return nil, upstream.Info{}, err

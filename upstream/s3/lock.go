@@ -25,7 +25,7 @@ func (l Lock) mode() minio.RetentionMode { return minio.RetentionMode(strings.To
 
 func (l Lock) until() time.Time { return time.Now().AddDate(0, 0, l.Days).UTC().Truncate(time.Second) }
 
-func (s *Bucket) Locker() upstream.Locker {
+func (s *Backend) Locker() upstream.Locker {
 	if s.lock.Mode == "" {
 		return nil
 	}
@@ -33,11 +33,11 @@ func (s *Bucket) Locker() upstream.Locker {
 }
 
 // locks reports whether objects of this name are locked when they are written.
-func (s *Bucket) locks(name string) bool {
+func (s *Backend) locks(name string) bool {
 	return s.lock.Mode != "" && strings.HasPrefix(name, s.lock.Prefix)
 }
 
-func (s *Bucket) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
+func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
 	if !s.locks(name) || time.Since(written) < time.Duration(s.lock.Days)*12*time.Hour { // more than half of the time is left
 		return false, nil
 	}
@@ -60,7 +60,7 @@ func (s *Bucket) Extend(ctx context.Context, name string, written time.Time) (bo
 
 // removable returns the version to delete. It returns "" if the object is locked. Then a deletion only hides the
 // object.
-func (s *Bucket) removable(ctx context.Context, key string) (version string, err error) {
+func (s *Backend) removable(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
 	err = s.do(ctx, func() error {
 		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
@@ -78,7 +78,7 @@ func (s *Bucket) removable(ctx context.Context, key string) (version string, err
 }
 
 // checkLock returns an error if the bucket has no object lock.
-func (s *Bucket) checkLock(ctx context.Context) error {
+func (s *Backend) checkLock(ctx context.Context) error {
 	err := s.do(ctx, func() error {
 		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
 		return err

@@ -18,7 +18,7 @@ import (
 
 // lockedBucket returns a real bucket that locks names below "repo/", and a client for a thief of the
 // access key.
-func lockedBucket(t *testing.T, mode string) (*s3.Bucket, *minio.Client, s3.Config) {
+func lockedBucket(t *testing.T, mode string) (*s3.Backend, *minio.Client, s3.Config) {
 	t.Helper()
 	server := testminio.Start(t)
 	c := s3Config(t, server)

@@ -19,7 +19,7 @@ import (
 	"coffer/upstream"
 )
 
-func (s *Bucket) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	key, err := s.key(name)
 	err = errors.Join(err, upstream.CheckMeta(o.Meta))
 	var id string
@@ -38,7 +38,7 @@ func (s *Bucket) StartMultipart(ctx context.Context, name string, o upstream.Put
 	return id, nil
 }
 
-func (s *Bucket) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
 	defer upstream.Describe(&err, "putting part %d of %q", number, name)
 	key, err := s.key(name)
 	if err != nil {
@@ -61,7 +61,7 @@ func (s *Bucket) PutPart(ctx context.Context, name, id string, number int, body 
 	return unquote(done.ETag), err
 }
 
-func (s *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
 	info, err := s.complete(ctx, name, id, parts, o)
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
 		if cond := s.condition(ctx, name, o); errors.Is(cond, upstream.ErrExists) { // the upload exists, but the object does not
@@ -72,7 +72,7 @@ func (s *Bucket) CompleteMultipart(ctx context.Context, name, id string, parts [
 	return info, err
 }
 
-func (s *Bucket) complete(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) complete(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
 	key, err := s.key(name)
 	if err = errors.Join(err, upstream.CheckParts(parts)); err != nil {
 		return upstream.Info{}, err
@@ -123,7 +123,7 @@ func joinedETag(parts []upstream.Part) string {
 	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
-func (s *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	key, err := s.key(name)
 	if err == nil {
 		err = s.do(ctx, func() error {
@@ -138,7 +138,7 @@ func (s *Bucket) AbortMultipart(ctx context.Context, name, id string) error {
 
 // ListMultipart implements [upstream.ObjectStore]. MinIO lists uploads only if the prefix is the whole name
 // of an object.
-func (s *Bucket) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var uploads []upstream.Upload
 	key, id := "", ""
 	for {
@@ -170,7 +170,7 @@ func (s *Bucket) ListMultipart(ctx context.Context, prefix string, fn func(upstr
 }
 
 // upload stores an object in parts. send sends the parts, and returns them with the sum of their sizes.
-func (s *Bucket) upload(ctx context.Context, name string, o upstream.PutOptions, send sendParts) (info upstream.Info, err error) {
+func (s *Backend) upload(ctx context.Context, name string, o upstream.PutOptions, send sendParts) (info upstream.Info, err error) {
 	id, err := s.StartMultipart(ctx, name, o)
 	if err != nil {
 		return info, err
@@ -203,7 +203,7 @@ func readPart(body io.Reader) ([]byte, error) {
 }
 
 // putUnknown stores a body of unknown size.
-func (s *Bucket) putUnknown(ctx context.Context, name string, body io.Reader, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) putUnknown(ctx context.Context, name string, body io.Reader, o upstream.PutOptions) (upstream.Info, error) {
 	next, err := readPart(body)
 	if err == nil && len(next) < partSize {
 		return s.put(ctx, name, bytes.NewReader(next), int64(len(next)), o)

@@ -19,7 +19,7 @@ import (
 
 // Put implements [upstream.Bucket]. It sends a long body of unknown size as a multipart upload, with
 // at most four buffers.
-func (s *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	info, err := s.put(ctx, name, body, size, o)
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
 		err = fmt.Errorf("%w: %w", upstream.ErrExists, err) // the ETag does not match an absent object
@@ -28,7 +28,7 @@ func (s *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 	return info, err
 }
 
-func (s *Bucket) put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	key, err := s.key(name)
 	if err = errors.Join(err, upstream.CheckMeta(o.Meta)); err != nil {
 		return upstream.Info{}, err
@@ -100,7 +100,7 @@ func answered(etag string, err error) error {
 }
 
 // writeOptions returns the attributes of a new object.
-func (s *Bucket) writeOptions(name string, o upstream.PutOptions) minio.PutObjectOptions {
+func (s *Backend) writeOptions(name string, o upstream.PutOptions) minio.PutObjectOptions {
 	opts := minio.PutObjectOptions{UserMetadata: metaHeaders(o.Meta), StorageClass: s.class}
 	if s.locks(name) {
 		opts.Mode, opts.RetainUntilDate = s.lock.mode(), s.lock.until()
@@ -228,7 +228,7 @@ func (b *sentBody) stop(wait bool) error {
 
 // Copy implements [upstream.ObjectStore]. S3 has no conditions for the destination of a copy. So Copy checks them
 // before it copies, which is not atomic.
-func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 	from, err := s.key(src)
 	to, err2 := s.key(dst)
@@ -267,12 +267,12 @@ func (s *Bucket) Copy(ctx context.Context, dst, src string, o upstream.PutOption
 }
 
 // condition returns an error if the conditions of o do not hold.
-func (s *Bucket) condition(ctx context.Context, name string, o upstream.PutOptions) error {
-	return o.CheckTarget(func() (upstream.Info, error) { return s.Head(ctx, name) })
+func (s *Backend) condition(ctx context.Context, name string, o upstream.PutOptions) error {
+	return o.CheckConditions(func() (upstream.Info, error) { return s.Head(ctx, name) })
 }
 
 // copyParts copies an object that is too large for one request.
-func (s *Bucket) copyParts(ctx context.Context, dst, to, from string, info upstream.Info, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) copyParts(ctx context.Context, dst, to, from string, info upstream.Info, o upstream.PutOptions) (upstream.Info, error) {
 	return s.upload(ctx, dst, o, func(id string) (parts []upstream.Part, size int64, err error) {
 		for off := int64(0); off < info.Size && err == nil; off += s.maxCopy {
 			var done minio.CompletePart

@@ -30,7 +30,7 @@ const (
 // refuses the request, negotiate tries it with fewer features, and remembers which ones it had to leave out. Services
 // do not agree on an error code, so only a request that succeeds shows what was refused. again says whether send may be
 // called twice.
-func (s *Bucket) negotiate(want features, again bool, send func(use features) error) (err error) {
+func (s *Backend) negotiate(want features, again bool, send func(use features) error) (err error) {
 	want &^= features(s.refused.Load())
 	for _, without := range []features{0, checksums, conditions, checksums | conditions} {
 		if without&^want != 0 {
@@ -56,8 +56,8 @@ func (s *Bucket) negotiate(want features, again bool, send func(use features) er
 
 // write sends a request that creates the object at name, if the conditions of o hold. It looks at the object first,
 // because some services refuse conditions and others ignore them. Only a service that supports them makes this atomic.
-func (s *Bucket) write(ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error) error {
-	if err := o.CheckTarget(func() (upstream.Info, error) { return s.stat(ctx, name) }); err != nil {
+func (s *Backend) write(ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error) error {
+	if err := o.CheckConditions(func() (upstream.Info, error) { return s.stat(ctx, name) }); err != nil {
 		return err
 	}
 	if o.IfAbsent || o.IfMatch != "" {

@@ -17,13 +17,13 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Bucket is an [upstream.ObjectStore] in a bucket of an S3 service. It repeats failed
+// Backend is an [upstream.ObjectStore] in a bucket of an S3 service. It repeats failed
 // requests if that is safe.
 //
 // Every read verifies a sealed object, so uploads use the cheapest checksum that is safe. This is a CRC32C if the body
 // can be read twice; a service that refuses it gets an MD5 instead. Other bodies are protected by TLS. Over
 // plain HTTP, they get a CRC32C in a trailer if the service verifies it, and otherwise signed chunks (SHA-256).
-type Bucket struct {
+type Backend struct {
 	core     minio.Core
 	class    string // storage class
 	lock     Lock
@@ -37,7 +37,7 @@ type Bucket struct {
 }
 
 // New returns the bucket of c. It reads the access key, and sends no request.
-func New(c Config) (_ *Bucket, err error) {
+func New(c Config) (_ *Backend, err error) {
 	defer upstream.Describe(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
 	u, err := url.Parse(c.Endpoint)
 	if err != nil {
@@ -61,22 +61,22 @@ func New(c Config) (_ *Bucket, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Bucket{
+	return &Backend{
 		core: *core, class: c.Class, lock: c.Lock, bucket: c.Bucket, prefix: c.Prefix, region: c.Region,
 		retry: retry.Policy{Retries: max(cmp.Or(c.Retries, retry.Default), 0), Log: c.Log}, maxCopy: maxCopy,
 	}, nil
 }
 
 // Open returns an error if the bucket does not exist or cannot be read.
-func (s *Bucket) Open(ctx context.Context) error { return s.check(ctx, false) }
+func (s *Backend) Open(ctx context.Context) error { return s.check(ctx, false) }
 
 // Create creates the bucket, unless it exists.
-func (s *Bucket) Create(ctx context.Context) error { return s.check(ctx, true) }
+func (s *Backend) Create(ctx context.Context) error { return s.check(ctx, true) }
 
 // Close implements [upstream.Bucket]. Idle connections expire.
-func (s *Bucket) Close() error { return nil }
+func (s *Backend) Close() error { return nil }
 
-func (s *Bucket) check(ctx context.Context, create bool) error {
+func (s *Backend) check(ctx context.Context, create bool) error {
 	err := s.do(ctx, func() error {
 		ok, err := s.core.BucketExists(ctx, s.bucket)
 		if err == nil && !ok {
@@ -109,7 +109,7 @@ const (
 )
 
 // key returns the name of an object in the bucket.
-func (s *Bucket) key(name string) (string, error) {
+func (s *Backend) key(name string) (string, error) {
 	if err := upstream.CheckName(name); err != nil {
 		return "", err
 	}
@@ -119,11 +119,11 @@ func (s *Bucket) key(name string) (string, error) {
 	return s.prefix + name, nil
 }
 
-func (s *Bucket) ListsLate() bool { return false }
+func (s *Backend) ListsLate() bool { return false }
 
-func (s *Bucket) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
+func (s *Backend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
-func (s *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
+func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
 	err = s.retry.Do(ctx, retry.Always, func() error {
 		info, err = s.stat(ctx, name)
 		return err
@@ -132,7 +132,7 @@ func (s *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err
 }
 
 // stat is one attempt of Head.
-func (s *Bucket) stat(ctx context.Context, name string) (upstream.Info, error) {
+func (s *Backend) stat(ctx context.Context, name string) (upstream.Info, error) {
 	key, err := s.key(name)
 	var found minio.ObjectInfo
 	if err == nil {
@@ -159,7 +159,7 @@ func s3Info(name string, found minio.ObjectInfo) upstream.Info {
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
-func (s *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	last := s.prefix + after
 	if after == "" {
 		last = ""
@@ -193,7 +193,7 @@ func (s *Bucket) List(ctx context.Context, prefix, after string, fn func(upstrea
 	return nil
 }
 
-func (s *Bucket) Delete(ctx context.Context, name string) error {
+func (s *Backend) Delete(ctx context.Context, name string) error {
 	key, err := s.key(name)
 	var version string
 	if err == nil && s.locks(name) {

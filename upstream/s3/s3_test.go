@@ -29,8 +29,8 @@ var minioNames = []string{
 
 func TestS3(t *testing.T) {
 	server := testminio.Start(t)
-	buckettest.RunObjectStore(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket {
+	buckettest.RunObjectBackend(t, buckettest.Subject{
+		Open: func(t *testing.T) upstream.Backend {
 			b, err := s3.Open(t.Context(), s3Config(t, server))
 			if err != nil {
 				t.Fatal(err)

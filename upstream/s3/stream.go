@@ -19,7 +19,7 @@ import (
 
 // sendsUnsignedChunks reports whether a stream gets a CRC32C instead of signed chunks. The service must have returned
 // such a checksum before, because a service without checksums might store the framing as content.
-func (s *Bucket) sendsUnsignedChunks() bool {
+func (s *Backend) sendsUnsignedChunks() bool {
 	refused := features(s.refused.Load())&(checksums|unsignedChunks) != 0
 	return s.core.EndpointURL().Scheme == "http" && s.verifies.Load() && !refused
 }
@@ -27,7 +27,7 @@ func (s *Bucket) sendsUnsignedChunks() bool {
 // checkUnsignedChunks returns the error of an upload in unsigned chunks. If the service may not understand them, the
 // error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
 // close the connection before its response arrives.
-func (s *Bucket) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
+func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
 	if _, own := errors.AsType[*bodyError](err); own || (err != nil && ctx.Err() != nil) {
 		return err
 	}

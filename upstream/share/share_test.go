@@ -28,7 +28,7 @@ type server struct {
 }
 
 // newShare returns a server, and its storage behind a guard.
-func newShare(t *testing.T) (*server, *Storage) {
+func newShare(t *testing.T) (*server, *Backend) {
 	dir := t.TempDir()
 	s := &server{Later: folder.NewLater(func() (string, error) { return dir, nil }), awake: make(chan struct{})}
 	close(s.awake)
@@ -41,7 +41,7 @@ func newShare(t *testing.T) (*server, *Storage) {
 		s.wait()
 		return probe(dir)
 	}
-	return s, NewStorage(s, g)
+	return s, NewBackend(s, g)
 }
 
 // hang stops the server until wake is called.
@@ -90,7 +90,7 @@ func (f serverFile) Read(p []byte) (int, error) {
 	return f.ReadCloser.Read(p)
 }
 
-func put(ctx context.Context, b upstream.Bucket, body *strings.Reader) error {
+func put(ctx context.Context, b upstream.Backend, body *strings.Reader) error {
 	_, err := b.Put(ctx, "object", body, body.Size(), upstream.PutOptions{})
 	return err
 }
@@ -107,7 +107,7 @@ func wantSilent(t *testing.T, limit time.Duration, call func() error) {
 }
 
 func TestContract(t *testing.T) {
-	buckettest.RunObjectStore(t, buckettest.Store{Open: func(t *testing.T) upstream.Bucket {
+	buckettest.RunObjectBackend(t, buckettest.Subject{Open: func(t *testing.T) upstream.Backend {
 		_, b := newShare(t)
 		return b
 	}})

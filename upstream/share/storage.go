@@ -11,60 +11,60 @@ import (
 
 // Folder is the storage in a folder.
 type Folder interface {
-	upstream.ObjectStore
+	upstream.ObjectBackend
 	Open(ctx context.Context) error
 	Create(ctx context.Context) error
 	CreateFolders(ctx context.Context, names []string) error
 }
 
-// Storage makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
+// Backend makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
 // the deadline.
-type Storage struct {
+type Backend struct {
 	folder Folder
 	guard  *Guard
 }
 
-// NewStorage returns folder with the deadlines of guard.
-func NewStorage(folder Folder, guard *Guard) *Storage { return &Storage{folder: folder, guard: guard} }
+// NewBackend returns folder with the deadlines of guard.
+func NewBackend(folder Folder, guard *Guard) *Backend { return &Backend{folder: folder, guard: guard} }
 
-func (s *Storage) ListsLate() bool { return s.folder.ListsLate() }
+func (s *Backend) ListsLate() bool { return s.folder.ListsLate() }
 
-func (s *Storage) Locker() upstream.Locker { return s.folder.Locker() }
+func (s *Backend) Locker() upstream.Locker { return s.folder.Locker() }
 
-func (s *Storage) Open(ctx context.Context) error {
+func (s *Backend) Open(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Open(ctx) })
 }
 
-func (s *Storage) Create(ctx context.Context) error {
+func (s *Backend) Create(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
 }
 
-func (s *Storage) CreateFolders(ctx context.Context, names []string) error {
+func (s *Backend) CreateFolders(ctx context.Context, names []string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.CreateFolders(ctx, names) })
 }
 
 // Close waits only a few seconds for a share that does not answer, because the program may be stopping.
-func (s *Storage) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
+func (s *Backend) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
 
-func (s *Storage) Free(ctx context.Context) (int64, error) {
+func (s *Backend) Free(ctx context.Context) (int64, error) {
 	return Ask(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
 }
 
-func (s *Storage) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (s *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
 	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
 }
 
-func (s *Storage) Delete(ctx context.Context, name string) error {
+func (s *Backend) Delete(ctx context.Context, name string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
 }
 
-func (s *Storage) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
 		return s.folder.Put(ctx, name, body, size, o)
 	})
 }
 
-func (s *Storage) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !s.guard.active() {
 		return s.folder.Get(ctx, name, off, n)
 	}
@@ -79,35 +79,35 @@ func (s *Storage) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 	return &reader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
 }
 
-func (s *Storage) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
 }
 
-func (s *Storage) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
 }
 
-func (s *Storage) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	return Ask(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
 }
 
-func (s *Storage) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
 		return s.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
 
-func (s *Storage) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
 	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-func (s *Storage) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
 }
 
-func (s *Storage) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })

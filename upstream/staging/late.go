@@ -23,21 +23,21 @@ const lateness = time.Hour
 // [upstream.ErrUnavailable].
 var ErrHidden = errhint.Reword(upstream.ErrUnavailable, "does not show it yet")
 
-// lateBucket wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
+// lateBackend wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
 // also deny that a new object exists. A caller would then take the object for lost, or for deleted.
 //
 // lateBucket remembers its recent writes, and returns [ErrHidden] for those that the bucket hides.
-type lateBucket struct {
-	upstream.Bucket
+type lateBackend struct {
+	upstream.Backend
 
 	dir   string       // has an empty file for each recent write, so that the next process knows it, too
 	swept atomic.Int64 // when old files were last removed, in Unix seconds
 }
 
-func (b *lateBucket) Put(
+func (b *lateBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	info, err := b.Bucket.Put(ctx, name, body, size, o)
+	info, err := b.Backend.Put(ctx, name, body, size, o)
 	if err != nil {
 		return info, err
 	}
@@ -48,21 +48,21 @@ func (b *lateBucket) Put(
 	return info, nil
 }
 
-func (b *lateBucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	body, info, err := b.Bucket.Get(ctx, name, off, n)
+func (b *lateBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	body, info, err := b.Backend.Get(ctx, name, off, n)
 	return body, info, b.doubtAbsence(name, err)
 }
 
-func (b *lateBucket) Head(ctx context.Context, name string) (upstream.Info, error) {
-	info, err := b.Bucket.Head(ctx, name)
+func (b *lateBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
+	info, err := b.Backend.Head(ctx, name)
 	return info, b.doubtAbsence(name, err)
 }
 
 // Delete fails while the bucket hides the object. Otherwise, the deletion would succeed, and the object would appear
 // later.
-func (b *lateBucket) Delete(ctx context.Context, name string) error {
+func (b *lateBackend) Delete(ctx context.Context, name string) error {
 	if !b.isRecent(name) {
-		return b.Bucket.Delete(ctx, name)
+		return b.Backend.Delete(ctx, name)
 	}
 
 	if _, err := b.Head(ctx, name); err != nil && !errors.Is(err, upstream.ErrDamaged) {
@@ -73,28 +73,28 @@ func (b *lateBucket) Delete(ctx context.Context, name string) error {
 	if err := os.Remove(b.file(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("recording the deletion of %q: %w", name, err)
 	}
-	return b.Bucket.Delete(ctx, name)
+	return b.Backend.Delete(ctx, name)
 }
 
 // doubtAbsence returns err, unless it claims that a recently written object does not exist.
-func (b *lateBucket) doubtAbsence(name string, err error) error {
+func (b *lateBackend) doubtAbsence(name string, err error) error {
 	if errors.Is(err, upstream.ErrNotExist) && b.isRecent(name) {
 		return fmt.Errorf("the cloud drive has accepted %q, but %w", name, ErrHidden)
 	}
 	return err
 }
 
-func (b *lateBucket) file(name string) string {
+func (b *lateBackend) file(name string) string {
 	return filepath.Join(b.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
 }
 
-func (b *lateBucket) isRecent(name string) bool {
+func (b *lateBackend) isRecent(name string) bool {
 	info, err := os.Stat(b.file(name))
 	return err == nil && time.Since(info.ModTime()).Abs() < lateness
 }
 
 // remember records that name was written now. Once an hour, it also removes old records.
-func (b *lateBucket) remember(name string) error {
+func (b *lateBackend) remember(name string) error {
 	if err := os.MkdirAll(b.dir, 0o700); err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (b *lateBucket) remember(name string) error {
 }
 
 // sweep removes the records of writes that the bucket must show by now.
-func (b *lateBucket) sweep() error {
+func (b *lateBackend) sweep() error {
 	files, err := os.ReadDir(b.dir)
 	if err != nil {
 		return err

@@ -25,29 +25,29 @@ import (
 // spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
 const spareRoom = 256 << 20
 
-// Store is an [upstream.ObjectStore] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
-type Store struct {
-	upstream.Bucket
+// Backend is an [upstream.ObjectStore] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
+type Backend struct {
+	upstream.Backend
 
 	uploads  *folder.Later // contains no objects; removes what a killed process has left behind
 	arriving atomic.Int64  // the size of all parts that are being written
 }
 
 // New returns a store for b. It creates the local folder dir when it needs it. Each bucket needs a folder of its own.
-func New(b upstream.Bucket, dir string) *Store {
+func New(b upstream.Backend, dir string) *Backend {
 	if b.ListsLate() {
-		b = &lateBucket{Bucket: b, dir: filepath.Join(dir, "recent")}
+		b = &lateBackend{Backend: b, dir: filepath.Join(dir, "recent")}
 	}
 
 	find := func() (string, error) { return filepath.Join(dir, "uploads"), nil }
-	return &Store{Bucket: b, uploads: folder.NewLater(find)}
+	return &Backend{Backend: b, uploads: folder.NewLater(find)}
 }
 
 // Close closes the local folder and the bucket.
-func (s *Store) Close() error { return errors.Join(s.uploads.Close(), s.Bucket.Close()) }
+func (s *Backend) Close() error { return errors.Join(s.uploads.Close(), s.Backend.Close()) }
 
 // Copy implements [upstream.ObjectStore]. The content passes through this machine, but is not stored here.
-func (s *Store) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 
 	body, info, err := s.Get(ctx, src, 0, -1)
@@ -63,7 +63,7 @@ func (s *Store) Copy(ctx context.Context, dst, src string, o upstream.PutOptions
 }
 
 // StartMultipart implements [upstream.ObjectStore]. It sends no request.
-func (s *Store) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	if err := s.prepare(ctx); err != nil {
 		return "", err
 	}
@@ -73,7 +73,7 @@ func (s *Store) StartMultipart(ctx context.Context, name string, o upstream.PutO
 }
 
 // PutPart implements [upstream.ObjectStore]. If the local disk has no room, the error is [syscall.ENOSPC].
-func (s *Store) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	if err := s.prepare(ctx); err != nil {
 		return "", err
 	}
@@ -94,7 +94,7 @@ func (s *Store) PutPart(ctx context.Context, name, id string, number int, body i
 
 // CompleteMultipart implements [upstream.ObjectStore]. It takes as long as the upload of the whole object. After an
 // error, the parts stay, so the caller can try again.
-func (s *Store) CompleteMultipart(
+func (s *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (info upstream.Info, err error) {
 	if err := s.prepare(ctx); err != nil {
@@ -116,7 +116,7 @@ func (s *Store) CompleteMultipart(
 }
 
 // AbortMultipart implements [upstream.ObjectStore]. It sends no request.
-func (s *Store) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (s *Store) AbortMultipart(ctx context.Context, name, id string) error {
 }
 
 // ListMultipart implements [upstream.ObjectStore]. It lists only the uploads of this machine.
-func (s *Store) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	if err := s.prepare(ctx); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (s *Store) ListMultipart(ctx context.Context, prefix string, fn func(upstre
 }
 
 // prepare creates the folder of the uploads, unless it exists.
-func (s *Store) prepare(ctx context.Context) error {
+func (s *Backend) prepare(ctx context.Context) error {
 	if s.uploads.Open(ctx) == nil {
 		return nil
 	}

@@ -36,13 +36,13 @@ func must(t *testing.T, err error) {
 }
 
 // open returns a store for b, which is closed at the end of the test.
-func open(t *testing.T, b upstream.Bucket, dir string) *staging.Store {
+func open(t *testing.T, b upstream.Backend, dir string) *staging.Backend {
 	s := staging.New(b, dir)
 	t.Cleanup(func() { s.Close() })
 	return s
 }
 
-func create(t *testing.T, c sftp.Config) *staging.Store {
+func create(t *testing.T, c sftp.Config) *staging.Backend {
 	t.Helper()
 	b := sftp.New(c)
 	must(t, b.Create(t.Context()))
@@ -50,15 +50,15 @@ func create(t *testing.T, c sftp.Config) *staging.Store {
 }
 
 // startSSH starts a server, and returns a function that creates a store in one of its folders.
-func startSSH(t *testing.T) func(t *testing.T, dir string) *staging.Store {
+func startSSH(t *testing.T) func(t *testing.T, dir string) *staging.Backend {
 	server := testssh.Start(t)
 	t.Setenv("PATH", server.Path)
-	return func(t *testing.T, dir string) *staging.Store {
+	return func(t *testing.T, dir string) *staging.Backend {
 		return create(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir})
 	}
 }
 
-func newFolder(t *testing.T) *folder.Bucket {
+func newFolder(t *testing.T) *folder.Backend {
 	t.Helper()
 	b, err := folder.Create(t.TempDir())
 	must(t, err)
@@ -81,8 +81,8 @@ var names = []string{"a", "b/c", "A", "..", "a b", strings.Repeat("x", 300)}
 
 func TestContractOverSSH(t *testing.T) {
 	create := startSSH(t)
-	buckettest.RunObjectStore(t, buckettest.Store{
-		Open:  func(t *testing.T) upstream.Bucket { return create(t, t.TempDir()) },
+	buckettest.RunObjectBackend(t, buckettest.Subject{
+		Open:  func(t *testing.T) upstream.Backend { return create(t, t.TempDir()) },
 		Names: names,
 	})
 }
@@ -90,11 +90,11 @@ func TestContractOverSSH(t *testing.T) {
 func TestContractOverRclone(t *testing.T) {
 	t.Setenv("RCLONE_CONFIG_DISK_TYPE", "local")
 	testrclone.Each(t, func(t *testing.T) {
-		open := func(t *testing.T) upstream.Bucket {
+		open := func(t *testing.T) upstream.Backend {
 			connect := sftp.Rclone("disk:"+t.TempDir(), nil)
 			return create(t, sftp.Config{Connect: connect, Path: "/", Drive: true, Folders: []string{"endpoint"}})
 		}
-		buckettest.RunObjectStore(t, buckettest.Store{Open: open, Names: names})
+		buckettest.RunObjectBackend(t, buckettest.Subject{Open: open, Names: names})
 	})
 }
 
@@ -202,7 +202,7 @@ func TestPartDoesNotFillLocalDisk(t *testing.T) {
 
 // lateDrive shows an object only some minutes after it was written.
 type lateDrive struct {
-	upstream.Bucket
+	upstream.Backend
 	written map[string]time.Time
 }
 
@@ -216,35 +216,35 @@ func (d *lateDrive) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	d.written[name] = time.Now()
-	return d.Bucket.Put(ctx, name, body, size, o)
+	return d.Backend.Put(ctx, name, body, size, o)
 }
 
 func (d *lateDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if d.hides(name) {
 		return nil, upstream.Info{}, upstream.ErrNotExist
 	}
-	return d.Bucket.Get(ctx, name, off, n)
+	return d.Backend.Get(ctx, name, off, n)
 }
 
 func (d *lateDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
 	if d.hides(name) {
 		return upstream.Info{}, upstream.ErrNotExist
 	}
-	return d.Bucket.Head(ctx, name)
+	return d.Backend.Head(ctx, name)
 }
 
 func (d *lateDrive) Delete(ctx context.Context, name string) error {
 	if d.hides(name) {
 		return nil
 	}
-	return d.Bucket.Delete(ctx, name)
+	return d.Backend.Delete(ctx, name)
 }
 
 // While a drive hides a new object, the object counts neither as lost nor as deleted, also after a restart.
 func TestDriveThatListsLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
-		drive := &lateDrive{Bucket: newFolder(t), written: make(map[string]time.Time)}
+		drive := &lateDrive{Backend: newFolder(t), written: make(map[string]time.Time)}
 		for _, name := range []string{"deleted", "lost"} {
 			buckettest.Put(t, staging.New(drive, dir), name, []byte("x"), upstream.PutOptions{})
 		}

@@ -103,7 +103,7 @@ type Intent struct {
 type Upload struct {
 	ID        string `cbor:"1,keyasint"`
 	Started   int64  `cbor:"2,keyasint"`           // ns since 1970
-	Upstream  string `cbor:"3,keyasint"`           // id of the upload in the storage
+	BackendID string `cbor:"3,keyasint"`           // id of the upload in the storage
 	Object    Object `cbor:"4,keyasint"`           // the fields that do not depend on the content
 	Algorithm string `cbor:"5,keyasint,omitempty"` // of the checksum, if the client chose one
 	Type      string `cbor:"6,keyasint,omitempty"` // of the checksum
@@ -111,15 +111,15 @@ type Upload struct {
 
 // Part is an acknowledged part of an unfinished upload.
 type Part struct {
-	Number   int           `cbor:"1,keyasint"`
-	Size     int64         `cbor:"2,keyasint"`
-	Salt     [32]byte      `cbor:"3,keyasint"`
-	MD5      []byte        `cbor:"4,keyasint,omitempty"`
-	ETag     string        `cbor:"5,keyasint"` // as the client knows it
-	Checksum seal.Checksum `cbor:"6,keyasint"`
-	Upstream string        `cbor:"7,keyasint,omitempty"` // ETag of the part in the storage, if it was sent
-	Spool    string        `cbor:"8,keyasint,omitempty"` // otherwise its file in the spool
-	Modified int64         `cbor:"9,keyasint"`
+	Number      int           `cbor:"1,keyasint"`
+	Size        int64         `cbor:"2,keyasint"`
+	Salt        [32]byte      `cbor:"3,keyasint"`
+	MD5         []byte        `cbor:"4,keyasint,omitempty"`
+	ETag        string        `cbor:"5,keyasint"` // as the client knows it
+	Checksum    seal.Checksum `cbor:"6,keyasint"`
+	BackendETag string        `cbor:"7,keyasint,omitempty"` // ETag of the part in the storage, if it was sent
+	Spool       string        `cbor:"8,keyasint,omitempty"` // otherwise its file in the spool
+	Modified    int64         `cbor:"9,keyasint"`
 }
 
 // Bucket returns a bucket, or ErrNoBucket.

@@ -32,14 +32,14 @@ func (l lock) hold(ctx context.Context, fn func() error) error {
 }
 
 // commit makes the complete file temp the object name, if the conditions of o hold.
-func (b *Bucket) commit(ctx context.Context, s *session, temp, name string, o upstream.PutOptions) error {
+func (b *Backend) commit(ctx context.Context, s *session, temp, name string, o upstream.PutOptions) error {
 	if !o.IfAbsent && o.IfMatch == "" {
 		return b.moveIn(ctx, s, temp, layout.Path(name), true)
 	}
 
 	// Another write may have ended while this one was sending its body.
 	return b.names[crc32.ChecksumIEEE([]byte(name))%nameLocks].hold(ctx, func() error {
-		if err := o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) }); err != nil {
+		if err := o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) }); err != nil {
 			return err
 		}
 		return b.moveIn(ctx, s, temp, layout.Path(name), !o.IfAbsent)
@@ -48,7 +48,7 @@ func (b *Bucket) commit(ctx context.Context, s *session, temp, name string, o up
 
 // moveIn renames temp to dst, a path of the layout, and creates the folder of dst if necessary. If a file exists at
 // dst, moveIn replaces it or returns ErrExists.
-func (b *Bucket) moveIn(ctx context.Context, s *session, temp, dst string, replace bool) error {
+func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, replace bool) error {
 	// The folder may be missing. Servers do not agree on the error for this.
 	err := b.rename(ctx, s, temp, b.path(dst), replace)
 	if !isAnswer(err) || dst == layout.Marker {
@@ -74,7 +74,7 @@ func (b *Bucket) moveIn(ctx context.Context, s *session, temp, dst string, repla
 // a new folder for each upload or each day, and each folder costs a request in a listing.
 //
 // A cloud drive keeps its folders. It deletes a folder with all content, and its listing may lack new files.
-func (b *Bucket) removeEmptyFolders(ctx context.Context, s *session, name string) {
+func (b *Backend) removeEmptyFolders(ctx context.Context, s *session, name string) {
 	if b.c.Drive || strings.HasPrefix(name, repositories) {
 		return
 	}

@@ -29,12 +29,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func open(t *testing.T, remote string, folders ...string) *sftp.Bucket {
+func open(t *testing.T, remote string, folders ...string) *sftp.Backend {
 	t.Helper()
 	return closed(t, sftp.Config{Connect: sftp.Rclone(remote, nil), Path: "/", Drive: true, Folders: folders})
 }
 
-func create(t *testing.T, remote string, folders ...string) *sftp.Bucket {
+func create(t *testing.T, remote string, folders ...string) *sftp.Backend {
 	t.Helper()
 	return created(t, open(t, remote, folders...))
 }
@@ -45,8 +45,8 @@ func TestRcloneMemory(t *testing.T) { testrclone.Each(t, testRcloneMemory) }
 
 func testRcloneMemory(t *testing.T) {
 	var n atomic.Int32
-	buckettest.Run(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket { return create(t, fmt.Sprintf("mem:bucket%d", n.Add(1))) }, Names: names,
+	buckettest.Run(t, buckettest.Subject{
+		Open: func(t *testing.T) upstream.Backend { return create(t, fmt.Sprintf("mem:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
 
@@ -55,8 +55,8 @@ func TestRcloneWebDAV(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("RCLONE_CONFIG_DAV_URL", testrclone.ServeWebDAV(t, dir))
 	var n atomic.Int32
-	buckettest.Run(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket { return create(t, fmt.Sprintf("dav:bucket%d", n.Add(1))) }, Names: names,
+	buckettest.Run(t, buckettest.Subject{
+		Open: func(t *testing.T) upstream.Backend { return create(t, fmt.Sprintf("dav:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
 
@@ -70,7 +70,7 @@ func TestTwoMachines(t *testing.T) {
 	}
 
 	// All machines run at the same time, so that the test waits only once for the listings to expire.
-	var others []*sftp.Bucket
+	var others []*sftp.Backend
 	for _, version := range testrclone.Versions(t) {
 		t.Setenv("PATH", version.Path)
 		other := open(t, "disk:"+dir)

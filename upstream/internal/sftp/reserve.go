@@ -19,7 +19,7 @@ const (
 
 // tidy creates the reserve file if it does not exist, and removes abandoned files. The reserve contains random bytes,
 // because a file system may compress zeros.
-func (b *Bucket) tidy(ctx context.Context, s *session) error {
+func (b *Backend) tidy(ctx context.Context, s *session) error {
 	if err := b.sweep(ctx, s); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (b *Bucket) tidy(ctx context.Context, s *session) error {
 
 // sweepDaily calls sweep, unless it has done so in the last day. The S3 endpoint needs this, because a kill can leave
 // a file of any size behind, and because its writes never call tidy.
-func (b *Bucket) sweepDaily(ctx context.Context, s *session) {
+func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 	now := time.Now()
 	last := b.swept.Load()
 	if now.Sub(time.Unix(last, 0)).Abs() >= 24*time.Hour && b.swept.CompareAndSwap(last, now.Unix()) {
@@ -47,7 +47,7 @@ func (b *Bucket) sweepDaily(ctx context.Context, s *session) {
 }
 
 // sweep removes abandoned temporary files.
-func (b *Bucket) sweep(ctx context.Context, s *session) error {
+func (b *Backend) sweep(ctx context.Context, s *session) error {
 	parts, err := s.readDir(ctx, b.path(layout.Tmp))
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ const (
 
 // connect returns the current session, or a new one if there is none. Concurrent callers
 // share one attempt.
-func (b *Bucket) connect(ctx context.Context) (*session, error) {
+func (b *Backend) connect(ctx context.Context) (*session, error) {
 	select {
 	case b.connecting <- struct{}{}:
 		defer func() { <-b.connecting }()
@@ -84,7 +84,7 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 }
 
 // Close closes the connection. The next call opens a new one.
-func (b *Bucket) Close() error {
+func (b *Backend) Close() error {
 	b.connecting <- struct{}{}
 	defer func() { <-b.connecting }()
 	if s := b.session; s != nil {

@@ -51,9 +51,9 @@ type Config struct {
 	ReadOnly bool // the caller only reads, so a copy without hidden files does not get them
 }
 
-// Bucket is an [upstream.Bucket] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
+// Backend is an [upstream.Bucket] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
 // the conditions before it renames. This is atomic only among the conditional writes of one Bucket.
-type Bucket struct {
+type Backend struct {
 	c Config
 
 	connecting chan struct{} // the lock of session: full while it is locked
@@ -65,8 +65,8 @@ type Bucket struct {
 }
 
 // New returns the bucket of c. It makes no request.
-func New(c Config) *Bucket {
-	b := &Bucket{c: c, connecting: make(chan struct{}, 1), folders: make(lock, 1)}
+func New(c Config) *Backend {
+	b := &Backend{c: c, connecting: make(chan struct{}, 1), folders: make(lock, 1)}
 	for i := range b.names {
 		b.names[i] = make(lock, 1)
 	}
@@ -74,12 +74,12 @@ func New(c Config) *Bucket {
 }
 
 // Open checks that the folder exists and contains a bucket.
-func (b *Bucket) Open(ctx context.Context) error {
+func (b *Backend) Open(ctx context.Context) error {
 	return b.do(ctx, "opening", "", func(s *session) error { return b.mounted(ctx, s) })
 }
 
 // Create creates the folder and the files of an empty bucket, unless they exist.
-func (b *Bucket) Create(ctx context.Context) error {
+func (b *Backend) Create(ctx context.Context) error {
 	return b.do(ctx, "creating", "", func(s *session) error {
 		if err := b.mounted(ctx, s); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
 			return err
@@ -89,7 +89,7 @@ func (b *Bucket) Create(ctx context.Context) error {
 }
 
 // mark creates the folders of a bucket, and then the marker.
-func (b *Bucket) mark(ctx context.Context, s *session) error {
+func (b *Backend) mark(ctx context.Context, s *session) error {
 	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.c.Folders...)); err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (b *Bucket) mark(ctx context.Context, s *session) error {
 
 // CreateFolders creates more folders, if [Config].Folders is used. Otherwise it does nothing, because Put creates
 // folders.
-func (b *Bucket) CreateFolders(ctx context.Context, names []string) error {
+func (b *Backend) CreateFolders(ctx context.Context, names []string) error {
 	if len(b.c.Folders) == 0 {
 		return nil
 	}
@@ -118,7 +118,7 @@ const partSuffix = ".part" // of a file that is being written
 const keepFile = "folder"
 
 // createFolders creates folders, with a keepFile in each.
-func (b *Bucket) createFolders(ctx context.Context, s *session, names []string) error {
+func (b *Backend) createFolders(ctx context.Context, s *session, names []string) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(listers)
 	parents := make(map[string]bool)
@@ -147,11 +147,11 @@ func (b *Bucket) createFolders(ctx context.Context, s *session, names []string) 
 }
 
 // path returns the path of a file of the layout on the server.
-func (b *Bucket) path(name string) string { return path.Join(cmp.Or(b.c.Path, "."), name) }
+func (b *Backend) path(name string) string { return path.Join(cmp.Or(b.c.Path, "."), name) }
 
 // mounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that is not
 // mounted. If the folder is a copy without hidden files, mounted creates the marker again.
-func (b *Bucket) mounted(ctx context.Context, s *session) error {
+func (b *Backend) mounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
 	if errors.Is(err, fs.ErrNotExist) {
 		if err = s.stat(ctx, b.path(layout.Profile)); err == nil && !b.c.ReadOnly {
@@ -165,7 +165,7 @@ func (b *Bucket) mounted(ctx context.Context, s *session) error {
 }
 
 // do calls fn with a connection, and describes its error. If the storage was unavailable, it repeats the call.
-func (b *Bucket) do(ctx context.Context, verb, name string, fn func(*session) error) error {
+func (b *Backend) do(ctx context.Context, verb, name string, fn func(*session) error) error {
 	return b.describeError(verb, name, b.c.Retry.Do(ctx, retry.Always, func() error {
 		s, err := b.connect(ctx)
 		if err != nil {
@@ -175,7 +175,7 @@ func (b *Bucket) do(ctx context.Context, verb, name string, fn func(*session) er
 	}))
 }
 
-func (b *Bucket) describeError(verb, name string, err error) error {
+func (b *Backend) describeError(verb, name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -185,7 +185,7 @@ func (b *Bucket) describeError(verb, name string, err error) error {
 	return fmt.Errorf("%s %q at %s: %w", verb, name, b.c.Address, err)
 }
 
-func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if err := upstream.CheckMeta(o.Meta); err != nil {
 		return upstream.Info{}, b.describeError("storing", name, err)
 	}
@@ -195,7 +195,7 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 		if err = cmp.Or(upstream.CheckName(name), err); err != nil {
 			return info, err
 		}
-		err = o.CheckTarget(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
+		err = o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 		if err != nil {
 			return info, err
 		}
@@ -216,7 +216,7 @@ func (b *Bucket) Put(ctx context.Context, name string, body io.Reader, size int6
 	return info, b.describeError("storing", name, err)
 }
 
-func (b *Bucket) put(
+func (b *Backend) put(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	info := upstream.Info{Name: name, Meta: o.Meta}
@@ -239,7 +239,7 @@ func (b *Bucket) put(
 }
 
 // write creates the file at dst. fill writes the content to a temporary file, and commit renames this file.
-func (b *Bucket) write(
+func (b *Backend) write(
 	ctx context.Context, s *session, dst string, fill func(*file) error, commit func(temp string) error,
 ) error {
 	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
@@ -266,7 +266,7 @@ func (b *Bucket) write(
 }
 
 // rename moves a complete file to its final name.
-func (b *Bucket) rename(ctx context.Context, s *session, temp, dst string, replace bool) error {
+func (b *Backend) rename(ctx context.Context, s *session, temp, dst string, replace bool) error {
 	_, posix := s.HasExtension("posix-rename@openssh.com")
 	err := call(ctx, s, func() error {
 		if replace && posix {
@@ -288,14 +288,14 @@ func (b *Bucket) rename(ctx context.Context, s *session, temp, dst string, repla
 }
 
 // makeDir creates a folder of the layout, unless the disk is not mounted.
-func (b *Bucket) makeDir(ctx context.Context, s *session, dir string) error {
+func (b *Backend) makeDir(ctx context.Context, s *session, dir string) error {
 	if err := b.mounted(ctx, s); err != nil {
 		return err
 	}
 	return s.mkdir(ctx, b.path(dir))
 }
 
-func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	r, info, err := b.c.Retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		s, err := b.connect(ctx)
 		if err != nil {
@@ -314,7 +314,7 @@ func (b *Bucket) Get(ctx context.Context, name string, off, n int64) (io.ReadClo
 	return r, info, b.describeError("reading", name, err)
 }
 
-func (b *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err error) {
+func (b *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
 	err = b.do(ctx, "describing", name, func(s *session) error {
 		info, err = b.describe(ctx, s, name)
 		return err
@@ -322,7 +322,7 @@ func (b *Bucket) Head(ctx context.Context, name string) (info upstream.Info, err
 	return info, err
 }
 
-func (b *Bucket) describe(ctx context.Context, s *session, name string) (upstream.Info, error) {
+func (b *Backend) describe(ctx context.Context, s *session, name string) (upstream.Info, error) {
 	f, info, err := b.open(ctx, s, name)
 	if err != nil {
 		return upstream.Info{}, err
@@ -332,7 +332,7 @@ func (b *Bucket) describe(ctx context.Context, s *session, name string) (upstrea
 
 // confirmFailure calls fn. If a cloud drive refuses the request or returns a damaged file, confirmFailure calls fn
 // again after rclone's listing has expired. Another process may have deleted or replaced the file since this listing.
-func (b *Bucket) confirmFailure(ctx context.Context, fn func() error) error {
+func (b *Backend) confirmFailure(ctx context.Context, fn func() error) error {
 	err := fn()
 	if !b.c.Drive || !isAnswer(err) || errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -347,7 +347,7 @@ func (b *Bucket) confirmFailure(ctx context.Context, fn func() error) error {
 }
 
 // open opens an object and reads its tail.
-func (b *Bucket) open(ctx context.Context, s *session, name string) (f *reader, info upstream.Info, err error) {
+func (b *Backend) open(ctx context.Context, s *session, name string) (f *reader, info upstream.Info, err error) {
 	if err := upstream.CheckName(name); err != nil {
 		return nil, upstream.Info{}, err
 	}
@@ -359,7 +359,7 @@ func (b *Bucket) open(ctx context.Context, s *session, name string) (f *reader, 
 	return f, info, err
 }
 
-func (b *Bucket) openOnce(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
+func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
 	f, err := s.open(ctx, b.path(layout.Path(name)))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(b.mounted(ctx, s), upstream.ErrNotExist)
@@ -375,14 +375,14 @@ func (b *Bucket) openOnce(ctx context.Context, s *session, name string) (*reader
 	return f, info, nil
 }
 
-func (b *Bucket) ListsLate() bool { return b.c.Drive }
+func (b *Backend) ListsLate() bool { return b.c.Drive }
 
-func (b *Bucket) Locker() upstream.Locker { return nil }
+func (b *Backend) Locker() upstream.Locker { return nil }
 
 // listers is the number of folders that List reads at once.
 const listers = 8
 
-func (b *Bucket) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var called error // by fn
 	err := b.do(ctx, "listing", prefix, func(s *session) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
@@ -397,7 +397,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string, fn func(upstrea
 	return cmp.Or(called, err)
 }
 
-func (b *Bucket) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
+func (b *Backend) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
 	files, err := s.readDir(ctx, b.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, b.mounted(ctx, s)
@@ -416,7 +416,7 @@ func (b *Bucket) readDir(ctx context.Context, s *session, dir string) ([]fs.DirE
 // expired, so this file may stay until the next prune.
 const maxCopies = 100
 
-func (b *Bucket) Delete(ctx context.Context, name string) error {
+func (b *Backend) Delete(ctx context.Context, name string) error {
 	return b.do(ctx, "deleting", name, func(s *session) error {
 		if err := upstream.CheckName(name); err != nil {
 			return err
@@ -436,7 +436,7 @@ func (b *Bucket) Delete(ctx context.Context, name string) error {
 }
 
 // explain adds the reason to an error for which SFTP has only the code "failure".
-func (b *Bucket) explain(ctx context.Context, s *session, err error) error {
+func (b *Backend) explain(ctx context.Context, s *session, err error) error {
 	var status *sftp.StatusError
 	if !errors.As(err, &status) || status.FxCode() != sftp.ErrSSHFxFailure {
 		return err
@@ -447,7 +447,7 @@ func (b *Bucket) explain(ctx context.Context, s *session, err error) error {
 	return err
 }
 
-func (b *Bucket) Free(ctx context.Context) (free int64, err error) {
+func (b *Backend) Free(ctx context.Context) (free int64, err error) {
 	err = b.do(ctx, "measuring", "", func(s *session) error {
 		free = b.free(ctx, s)
 		return nil
@@ -456,7 +456,7 @@ func (b *Bucket) Free(ctx context.Context) (free int64, err error) {
 }
 
 // free returns the free space of the server's disk, or [math.MaxInt64] if the server does not report it.
-func (b *Bucket) free(ctx context.Context, s *session) int64 {
+func (b *Backend) free(ctx context.Context, s *session) int64 {
 	if _, ok := s.HasExtension("statvfs@openssh.com"); !ok {
 		return math.MaxInt64
 	}

@@ -31,13 +31,13 @@ func startServer(t *testing.T) *testssh.Server {
 }
 
 // closed returns a bucket that is closed at the end of the test.
-func closed(t *testing.T, c sftp.Config) *sftp.Bucket {
+func closed(t *testing.T, c sftp.Config) *sftp.Backend {
 	b := sftp.New(c)
 	t.Cleanup(func() { b.Close() })
 	return b
 }
 
-func created(t *testing.T, b *sftp.Bucket) *sftp.Bucket {
+func created(t *testing.T, b *sftp.Backend) *sftp.Backend {
 	t.Helper()
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
@@ -45,20 +45,20 @@ func created(t *testing.T, b *sftp.Bucket) *sftp.Bucket {
 	return b
 }
 
-func newBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
+func newBackend(t *testing.T, s *testssh.Server, dir string) *sftp.Backend {
 	return closed(t, sftp.Config{Connect: sftp.SSH("", s.Address, nil), Address: "sftp://test", Path: dir})
 }
 
-func createBucket(t *testing.T, s *testssh.Server, dir string) *sftp.Bucket {
+func createBackend(t *testing.T, s *testssh.Server, dir string) *sftp.Backend {
 	t.Helper()
-	return created(t, newBucket(t, s, dir))
+	return created(t, newBackend(t, s, dir))
 }
 
 func TestContract(t *testing.T) {
 	server := startServer(t)
-	buckettest.Run(t, buckettest.Store{
-		Open: func(t *testing.T) upstream.Bucket {
-			return createBucket(t, server, filepath.Join(t.TempDir(), "a", "b"))
+	buckettest.Run(t, buckettest.Subject{
+		Open: func(t *testing.T) upstream.Backend {
+			return createBackend(t, server, filepath.Join(t.TempDir(), "a", "b"))
 		},
 		Names: []string{"a", "a/b", "A", "Ä", "..", "../../x", "a b", "\n", strings.Repeat("x", 300)},
 	})
@@ -67,7 +67,7 @@ func TestContract(t *testing.T) {
 // A disk that was filled over SFTP works as a folder.
 func TestSameLayoutAsFolder(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	remote := createBucket(t, server, dir)
+	remote := createBackend(t, server, dir)
 	buckettest.Put(t, remote, "repo/packs/7f/name", []byte("over the network"), upstream.PutOptions{})
 	local, err := folder.Open(dir)
 	if err != nil {
@@ -100,7 +100,7 @@ func (k *killer) Read(p []byte) (int, error) {
 
 func TestServerKilled(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	b := createBucket(t, server, dir)
+	b := createBackend(t, server, dir)
 	buckettest.Put(t, b, "before", []byte("x"), upstream.PutOptions{})
 	data := buckettest.Bytes(20 << 20)
 	_, err := b.Put(t.Context(), "object", &killer{bytes.NewReader(data), server.Kill, 0}, int64(len(data)), upstream.PutOptions{})
@@ -123,7 +123,7 @@ func TestServerKilled(t *testing.T) {
 // Nothing is written to the mount point of a disk that is not mounted.
 func TestNotMounted(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	b := createBucket(t, server, dir)
+	b := createBackend(t, server, dir)
 	away := dir + ".away"
 	if err := errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func TestNotMounted(t *testing.T) {
 	_, errPut := b.Put(t.Context(), "new/object", strings.NewReader("x"), 1, upstream.PutOptions{})
 	_, errHead := b.Head(t.Context(), "object")
 	errList := b.List(t.Context(), "", "", func(upstream.Info) error { return nil })
-	for _, err := range []error{errPut, errHead, errList, b.Delete(t.Context(), "object"), newBucket(t, server, dir).Open(t.Context())} {
+	for _, err := range []error{errPut, errHead, errList, b.Delete(t.Context(), "object"), newBackend(t, server, dir).Open(t.Context())} {
 		if !errors.Is(err, upstream.ErrUnavailable) {
 			t.Errorf("got %v, want ErrUnavailable", err)
 		}
@@ -148,11 +148,11 @@ func TestNotMounted(t *testing.T) {
 // The folder is a copy without hidden files. It works like the original.
 func TestCopyWithoutHiddenFiles(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	buckettest.Put(t, createBucket(t, server, dir), "coffer.json", []byte("x"), upstream.PutOptions{})
+	buckettest.Put(t, createBackend(t, server, dir), "coffer.json", []byte("x"), upstream.PutOptions{})
 	if err := os.RemoveAll(filepath.Join(dir, ".coffer")); err != nil {
 		t.Fatal(err)
 	}
-	b := newBucket(t, server, dir)
+	b := newBackend(t, server, dir)
 	if err := b.Open(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestSilentServer(t *testing.T) {
 func TestReadContinues(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	data := buckettest.Bytes(10 << 20)
-	buckettest.Put(t, createBucket(t, server, dir), "object", data, upstream.PutOptions{})
+	buckettest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
 	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: retry.Policy{Retries: retry.Default}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {

@@ -41,7 +41,7 @@ func (l slowLine) send(ctx context.Context) {
 // safe soon, even during a first backup that takes weeks.
 func TestSlowLine(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	createBucket(t, server, dir)
+	createBackend(t, server, dir)
 	ctx, stop := context.WithCancel(t.Context())
 	b := sftp.New(sftp.Config{Address: "sftp://test", Path: dir, Connect: func() (io.ReadWriteCloser, error) {
 		conn, err := sftp.SSH("", server.Address, nil)()
