@@ -286,7 +286,7 @@ chaos-backup: KILLS ?= 200
 chaos-backup: DURATION ?= 10m
 chaos-backup: tools ## machines that back up, prune, delete and forge in random order, wrong clocks, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
 	go test -count=1 -timeout 0 -v -run TestWorlds ./backup/maintenance -args -worlds=$(ROUNDS) -worlds-seed=$(SEED)
-	go test -count=1 -timeout 0 -v -run 'TestUnreliableUpstream|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
+	go test -count=1 -timeout 0 -v -run 'TestUnreliableBackend|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./test/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
 .PHONY: chaos-s3

@@ -106,7 +106,7 @@ func Open(c Config) (*Backup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: DeviceKey: %v", ErrInput, err)
 	}
-	device := key.Keys(seal.StoreID{})
+	device := key.Keys(seal.ID{})
 	name := device.Derive("app state folder v1")
 
 	// A binding only lends the bytes.

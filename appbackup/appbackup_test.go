@@ -241,7 +241,7 @@ func TestDeleteRefusesOtherBackups(t *testing.T) {
 	owner, _ := firstPhone(t, drive, new(userAccount))
 	before := drive.size()
 	for _, p := range []*phone{owner, newPhone(t, drive, nil)} {
-		for _, id := range []string{"", "..", seal.NewStoreID().String()} {
+		for _, id := range []string{"", "..", seal.NewID().String()} {
 			wantCode(t, p.Delete(ctx, id), ErrInput)
 		}
 	}
@@ -251,7 +251,7 @@ func TestDeleteRefusesOtherBackups(t *testing.T) {
 
 	ofComputer := newCloud()
 	backend := newDriveBackend(ofComputer, filepath.Join(t.TempDir(), recentFile), func(error) {})
-	keys := seal.NewKey().Repository(seal.NewStoreID())
+	keys := seal.NewKey().Repository(seal.NewID())
 	must(t, keyring.SaveTarget(ctx, backend, keys.Target(), upstream.PutOptions{}))
 	_, err := keyring.SyncProfile(ctx, backend, keys, keyring.NewProfile(keys, "laptop", time.Now()))
 	must(t, err)

@@ -54,7 +54,7 @@ func claimOf(s *backup.Snapshot) claim {
 	return ""
 }
 
-func (c *call) claimsPrefix() string { return keyring.Folder(c.Profile.Store) + claimsFolder }
+func (c *call) claimsPrefix() string { return keyring.Folder(c.Profile.Repository) + claimsFolder }
 
 // greatestClaim returns the greatest claim in the drive, or "". It also looks at the snapshots, because the drive may
 // list them before their claim.
@@ -89,7 +89,7 @@ func (c *call) takeOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Claim, err = max(greatest, n.of(c.Profile.Store).Claim).next(); err != nil {
+	if c.Claim, err = max(greatest, n.of(c.Profile.Repository).Claim).next(); err != nil {
 		return err
 	}
 
@@ -105,7 +105,7 @@ func (c *call) takeOver(ctx context.Context) error {
 // checkOwner returns [ErrMoved] or [ErrNoBackup] unless the drive shows that this phone owns the backup.
 func (c *call) checkOwner(ctx context.Context) error {
 	newest, err := c.look(ctx)
-	if errors.Is(err, keyring.ErrNoStore) {
+	if errors.Is(err, keyring.ErrNotSetUp) {
 		return errClaimGone
 	}
 	if err != nil {
@@ -119,7 +119,7 @@ func (c *call) checkOwner(ctx context.Context) error {
 	}
 
 	// If the profile of this repository is lost, an older repository may come first.
-	other := newest.Store != c.Profile.Store
+	other := newest.Repository != c.Profile.Repository
 	switch {
 	case other && !found:
 		return errClaimGone

@@ -33,7 +33,7 @@ type Found struct {
 func (b *Backup) Find(ctx context.Context) (found Found, err error) {
 	err = b.do(ctx, anyState, func(c *call, ctx context.Context) (err error) {
 		found, err = c.findInDrive(ctx)
-		if errors.Is(err, keyring.ErrNoStore) {
+		if errors.Is(err, keyring.ErrNotSetUp) {
 			found, err = c.findInAccount(ctx)
 		}
 		return err
@@ -46,12 +46,12 @@ func (c *call) findInDrive(ctx context.Context) (Found, error) {
 	if err != nil {
 		return Found{}, err
 	}
-	objects, err := c.objectsOf(ctx, there.Store)
+	objects, err := c.objectsOf(ctx, there.Repository)
 	if err != nil {
 		return Found{}, err
 	}
 
-	found := Found{ID: there.Store.String(), Password: there.Has(keyring.MethodPassword)}
+	found := Found{ID: there.Repository.String(), Password: there.Has(keyring.MethodPassword)}
 	for _, o := range objects {
 		found.Size += o.Size
 		if strings.HasPrefix(o.Name, store.SnapshotDir) && o.ModTime.After(found.Time) {
@@ -75,7 +75,7 @@ func (c *call) findInAccount(ctx context.Context) (Found, error) {
 }
 
 // objectsOf lists a repository. The names are relative to its folder.
-func (c *call) objectsOf(ctx context.Context, repository seal.StoreID) (all []upstream.Info, err error) {
+func (c *call) objectsOf(ctx context.Context, repository seal.ID) (all []upstream.Info, err error) {
 	err = keyring.Repository(c.backend, repository).List(ctx, "", "", func(info upstream.Info) error {
 		all = append(all, info)
 		return nil
@@ -93,7 +93,7 @@ func (c *call) objectsOf(ctx context.Context, repository seal.StoreID) (all []up
 // ID. If the drive lists late, the uploads of another phone from the last hour may stay, and Find shows them later.
 func (b *Backup) Delete(ctx context.Context, id string) error {
 	return b.do(ctx, anyState, func(c *call, ctx context.Context) error {
-		repository, err := seal.ParseStoreID(id)
+		repository, err := seal.ParseID(id)
 		if err != nil {
 			return errOtherID
 		}
@@ -132,20 +132,20 @@ func (b *Backup) Delete(ctx context.Context, id string) error {
 var errOtherID = fmt.Errorf("%w: Find does not return this ID", ErrInput)
 
 // checkDeletable returns an error unless this phone may delete a repository.
-func (c *call) checkDeletable(ctx context.Context, repository seal.StoreID, inDrive bool, n note) error {
+func (c *call) checkDeletable(ctx context.Context, repository seal.ID, inDrive bool, n note) error {
 	newest, err := c.look(ctx)
-	driveIsEmpty := errors.Is(err, keyring.ErrNoStore)
+	driveIsEmpty := errors.Is(err, keyring.ErrNotSetUp)
 	if err != nil && !driveIsEmpty {
 		return err
 	}
 
 	// An interrupted Delete may have left only the note, only the key, or nothing.
-	own := c.Profile.Store == repository
+	own := c.Profile.Repository == repository
 	nothingLeft := driveIsEmpty && len(n.Entries) == 0 && c.State == Off
 	if !inDrive && !n.has(repository) && !own && !nothingLeft {
 		return errOtherID
 	}
-	if inDrive && newest.Store == repository && newest.Host != profileHost && newest.Host != "" {
+	if inDrive && newest.Repository == repository && newest.Host != profileHost && newest.Host != "" {
 		return fmt.Errorf("%w: these are the backups of the computer %q", ErrInput, newest.Host)
 	}
 
@@ -154,15 +154,15 @@ func (c *call) checkDeletable(ctx context.Context, repository seal.StoreID, inDr
 			return err
 		}
 	}
-	if inDrive && newest.Store != repository {
+	if inDrive && newest.Repository != repository {
 		return errOtherID
 	}
 	return nil
 }
 
 // checkNotMoved accepts a missing claim, because an interrupted Delete may have removed it.
-func (c *call) checkNotMoved(ctx context.Context, repository seal.StoreID, n note) error {
-	if repository != c.Profile.Store {
+func (c *call) checkNotMoved(ctx context.Context, repository seal.ID, n note) error {
+	if repository != c.Profile.Repository {
 		return fmt.Errorf("%w: this is the backup of another phone", ErrMoved)
 	}
 	if err := c.checkEntry(n.of(repository)); err != nil {
@@ -195,7 +195,7 @@ func (c *call) deletePassword(ctx context.Context) error {
 
 // deleteObjects deletes the claims first, the oldest first, so that no phone writes any more. Then no snapshot outlasts
 // its data. The profiles go last, so that Find describes what is left.
-func (c *call) deleteObjects(ctx context.Context, repository seal.StoreID, objects []upstream.Info) error {
+func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []upstream.Info) error {
 	rank := func(o upstream.Info) int {
 		switch {
 		case strings.HasPrefix(o.Name, claimsFolder):

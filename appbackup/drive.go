@@ -53,7 +53,7 @@ type Object struct {
 // listingLasts is how long a call relies on one listing.
 const listingLasts = 10 * time.Minute
 
-// driveBackend is a Drive as an [upstream.Bucket], during one call. It answers Head and List from one listing.
+// driveBackend is a Drive as an [upstream.Backend], during one call. It answers Head and List from one listing.
 type driveBackend struct {
 	drive  Drive
 	policy retry.Policy
@@ -401,7 +401,7 @@ func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64)
 	})
 }
 
-// contextReader fails when ctx is done, as [upstream.Bucket] demands.
+// contextReader fails when ctx is done, as [upstream.Backend] demands.
 type contextReader struct {
 	ctx  context.Context
 	data io.Reader

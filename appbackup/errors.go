@@ -63,7 +63,7 @@ var causes = []struct {
 }{
 	{keyring.ErrPaper, ErrInput},
 	{keyring.ErrWeak, ErrWeakPassword},
-	{keyring.ErrNoStore, ErrNoBackup},
+	{keyring.ErrNotSetUp, ErrNoBackup},
 	{client.ErrSpent, ErrNoTries},
 	{client.ErrLost, ErrNoTries},
 	{client.ErrCard, ErrNoTries},

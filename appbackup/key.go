@@ -65,10 +65,10 @@ func (b *Backup) TurnOnWithKey(ctx context.Context, typed string) error {
 // prepareRepository chooses the repository of a new backup. It returns [ErrExists] if the user has another one.
 func (c *call) prepareRepository(ctx context.Context) error {
 	there, err := c.look(ctx)
-	if err == nil && there.Store != c.Profile.Store {
+	if err == nil && there.Repository != c.Profile.Repository {
 		return fmt.Errorf("%w: the drive has a backup", ErrExists)
 	}
-	if err != nil && !errors.Is(err, keyring.ErrNoStore) {
+	if err != nil && !errors.Is(err, keyring.ErrNotSetUp) {
 		return err
 	}
 
@@ -76,7 +76,7 @@ func (c *call) prepareRepository(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(n.without(c.Profile.Store).Entries) > 0 {
+	if len(n.without(c.Profile.Repository).Entries) > 0 {
 		return fmt.Errorf("%w: the account knows a backup that is not in this drive", ErrExists)
 	}
 	if !c.Profile.Created.IsZero() {
@@ -84,8 +84,8 @@ func (c *call) prepareRepository(ctx context.Context) error {
 	}
 
 	target, err := keyring.LoadTarget(ctx, c.backend)
-	if errors.Is(err, keyring.ErrNoStore) {
-		target = seal.NewStoreID()
+	if errors.Is(err, keyring.ErrNotSetUp) {
+		target = seal.NewID()
 	} else if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (c *call) turnOn(ctx context.Context) error {
 // syncKeyFiles writes the small public objects that are missing or out of date. The caller saves the state.
 func (c *call) syncKeyFiles(ctx context.Context) error {
 	_, err := keyring.LoadTarget(ctx, c.backend)
-	if errors.Is(err, keyring.ErrNoStore) {
+	if errors.Is(err, keyring.ErrNotSetUp) {
 		err = keyring.SaveTarget(ctx, c.backend, c.keys().Target(), upstream.PutOptions{})
 	}
 	if err != nil {

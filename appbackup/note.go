@@ -22,14 +22,14 @@ type note struct {
 
 // entry describes one repository.
 type entry struct {
-	Repository seal.StoreID `json:"repository"`
-	Claim      claim        `json:"claim"`           // of the owner
-	Newest     position     `json:"newest,omitzero"` // the newest complete backup
-	Card       string       `json:"card,omitempty"`  // its code is masked with the object halfName
+	Repository seal.ID  `json:"repository"`
+	Claim      claim    `json:"claim"`           // of the owner
+	Newest     position `json:"newest,omitzero"` // the newest complete backup
+	Card       string   `json:"card,omitempty"`  // its code is masked with the object halfName
 }
 
 // of returns the entry of a repository, or the zero value.
-func (n note) of(repository seal.StoreID) entry {
+func (n note) of(repository seal.ID) entry {
 	for _, e := range n.Entries {
 		if e.Repository == repository {
 			return e
@@ -38,9 +38,9 @@ func (n note) of(repository seal.StoreID) entry {
 	return entry{}
 }
 
-func (n note) has(repository seal.StoreID) bool { return n.of(repository).Claim != "" }
+func (n note) has(repository seal.ID) bool { return n.of(repository).Claim != "" }
 
-func (n note) without(repository seal.StoreID) note {
+func (n note) without(repository seal.ID) note {
 	others := slices.DeleteFunc(slices.Clone(n.Entries), func(e entry) bool { return e.Repository == repository })
 	return note{Entries: others}
 }
@@ -103,10 +103,10 @@ func (c *call) ownNote(ctx context.Context) (note, error) {
 	switch {
 	case err != nil:
 		return note{}, err
-	case len(n.Entries) > 0 && !n.has(c.Profile.Store):
+	case len(n.Entries) > 0 && !n.has(c.Profile.Repository):
 		return note{}, fmt.Errorf("%w: the account belongs to another backup", ErrMoved)
 	}
-	return n, c.checkEntry(n.of(c.Profile.Store))
+	return n, c.checkEntry(n.of(c.Profile.Repository))
 }
 
 // checkEntry returns [ErrMoved] if an entry shows a later owner, or a backup that a copy of this state has made. Such a
@@ -141,9 +141,9 @@ func (c *call) updateNote(ctx context.Context, newest position) error {
 // saveEntry saves n with this phone's claim and card, and with the backup newest. It keeps the old card if this phone
 // knows none, and the old backup if newest is zero.
 func (c *call) saveEntry(ctx context.Context, n note, newest position) error {
-	old := n.of(c.Profile.Store)
+	old := n.of(c.Profile.Repository)
 	updated := entry{
-		Repository: c.Profile.Store,
+		Repository: c.Profile.Repository,
 		Claim:      c.Claim,
 		Newest:     cmp.Or(newest, old.Newest),
 		Card:       cmp.Or(c.Card, old.Card),
@@ -152,7 +152,7 @@ func (c *call) saveEntry(ctx context.Context, n note, newest position) error {
 		return nil
 	}
 
-	n = n.without(c.Profile.Store)
+	n = n.without(c.Profile.Repository)
 	n.Entries = append(n.Entries, updated)
 	return c.saveNote(ctx, n)
 }

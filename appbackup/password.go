@@ -189,7 +189,7 @@ func (c *call) setCard(card client.Card) {
 
 // syncHalf writes the drive's half, unless the drive has it.
 func (c *call) syncHalf(ctx context.Context) error {
-	name := keyring.Folder(c.Profile.Store) + halfName
+	name := keyring.Folder(c.Profile.Repository) + halfName
 	want := c.half().String() + "\n"
 	there, _, err := c.get(ctx, name)
 	if err != nil || there == want {
@@ -224,7 +224,7 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 			return err
 		}
 		if !there.Describes(key) {
-			there = keyring.NewProfile(key.Keys(there.Store), profileHost, time.Now())
+			there = keyring.NewProfile(key.Keys(there.Repository), profileHost, time.Now())
 		}
 		if err := c.adopt(key, withMethod(there, keyring.MethodPassword)); err != nil {
 			return err
@@ -242,12 +242,12 @@ func (c *call) joinHalves(ctx context.Context, repository keyring.Profile) (clie
 	if err != nil {
 		return client.Card{}, err
 	}
-	card, err := client.ParseCard(n.of(repository.Store).Card)
+	card, err := client.ParseCard(n.of(repository.Repository).Card)
 	if err != nil {
 		return client.Card{}, fmt.Errorf("%w: this account has no password for the backup in this drive", ErrInput)
 	}
 
-	text, _, err := c.get(ctx, keyring.Folder(repository.Store)+halfName)
+	text, _, err := c.get(ctx, keyring.Folder(repository.Repository)+halfName)
 	if err != nil {
 		return client.Card{}, err
 	}

@@ -83,7 +83,7 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 	if err != nil {
 		return nil, nil, err
 	}
-	noted := n.of(c.Profile.Store).Newest
+	noted := n.of(c.Profile.Repository).Newest
 
 	all, problem := c.repo.Snapshots(ctx)
 	if problem != nil && !isDamage(problem) {

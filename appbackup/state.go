@@ -199,12 +199,12 @@ func (b *Backup) eraseCopies() error {
 }
 
 // keys returns the keys of this phone's repository.
-func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Store) }
+func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Repository) }
 
 // openRepo sets c.repo. It sends no request.
 func (c *call) openRepo() (err error) {
 	c.repo, err = backup.Open(backup.Config{
-		Backend:  keyring.Repository(c.backend, c.Profile.Store),
+		Backend:  keyring.Repository(c.backend, c.Profile.Repository),
 		Keys:     c.keys(),
 		CacheDir: c.path(cacheDir),
 		StateDir: c.dir,
@@ -213,7 +213,7 @@ func (c *call) openRepo() (err error) {
 	return err
 }
 
-// look returns the profile of the newest repository in the drive. It is not verified. The error is [keyring.ErrNoStore]
+// look returns the profile of the newest repository in the drive. It is not verified. The error is [keyring.ErrNotSetUp]
 // if the drive has no repository.
 func (c *call) look(ctx context.Context) (keyring.Profile, error) {
 	public, err := keyring.Look(ctx, c.backend)

@@ -109,7 +109,7 @@ func Open(c Config) (*Repo, error) {
 	if err != nil {
 		return nil, err
 	}
-	catalog := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.Store(), Log: log}}
+	catalog := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}}
 	m := newMetrics(c.Metrics)
 	return &Repo{catalog, browse.New(st), maintenance.New(catalog, m.problems), m}, nil
 }
@@ -129,7 +129,7 @@ func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Repo
 	if err := r.NoteTombstones(ctx); err != nil { // so that Restore avoids packs that a prune will delete
 		r.Log.Warn("some packs may be about to be removed", zap.Error(err))
 	}
-	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, Place: s.TopDir(), Single: s.Single}, o)
+	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, TopDir: s.TopDir(), Single: s.Single}, o)
 	r.metrics.restored.Add(float64(rep.Bytes))
 	return rep, err
 }

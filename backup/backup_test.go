@@ -39,7 +39,7 @@ func newFixture(tb testing.TB) *fixture {
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}
-	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Format: small}
+	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: filepath.Join(dir, "cache"), StateDir: filepath.Join(dir, "state"), Format: small}
 	f.reopen()
 	return f
 }

@@ -28,7 +28,7 @@ func newTracked(t *testing.T) *tracked {
 	backend, err := folder.Create(s.target)
 	s.must(err)
 	t.Cleanup(func() { backend.Close() })
-	s.repo, err = Open(Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: s.cache})
+	s.repo, err = Open(Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: s.cache})
 	s.must(err)
 
 	s.options = BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(Baseline), RereadDir: t.TempDir()}

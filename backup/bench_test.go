@@ -59,7 +59,7 @@ func BenchmarkBackup(b *testing.B) {
 				backend, err := folder.Create(outer.TempDir())
 				must(b, err)
 				f.backend = backend
-				f.conf = Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: outer.TempDir()}
+				f.conf = Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: outer.TempDir()}
 				f.reopen()
 				b.StartTimer()
 				_, rep := f.backup()

@@ -203,7 +203,7 @@ func child(store, cache, src, key, id string) error {
 	if err != nil {
 		return err
 	}
-	sid, err := seal.ParseStoreID(id)
+	sid, err := seal.ParseID(id)
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func TestKilled(t *testing.T) {
 	raw := strings.Repeat("k", 32)
 	key, err := seal.KeyFromBytes([]byte(raw))
 	must(t, err)
-	id := seal.NewStoreID()
+	id := seal.NewID()
 	dir := t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)

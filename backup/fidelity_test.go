@@ -293,7 +293,7 @@ func copyFile(dst, src string) error {
 func TestDefaultFormat(t *testing.T) {
 	f := newFixture(t)
 	f.backend = testbucket.New()
-	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewID())}
 	f.reopen()
 	for i := range 5 {
 		f.write(fmt.Sprint("large", i), random(uint64(i), 12<<20+i))

@@ -29,7 +29,7 @@ func TestFullDiskIsFreed(t *testing.T) {
 	folder, err := folder.Create(filepath.Join(disk, "store"))
 	must(t, err)
 	defer folder.Close()
-	f.conf.Backend, f.conf.Keys = folder, seal.NewKey().Keys(seal.NewStoreID())
+	f.conf.Backend, f.conf.Keys = folder, seal.NewKey().Keys(seal.NewID())
 	f.conf.Format.PackSize = 2 << 20
 	f.reopen()
 	noise := rand.NewChaCha8([32]byte{})

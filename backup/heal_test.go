@@ -28,7 +28,7 @@ import (
 func (f *fixture) second(key seal.Key) *fixture {
 	dir := f.tb.TempDir()
 	g := &fixture{tb: f.tb, src: f.src, backend: testbucket.New(), conf: f.conf}
-	g.conf.Backend, g.conf.Keys = g.backend, key.Keys(seal.NewStoreID())
+	g.conf.Backend, g.conf.Keys = g.backend, key.Keys(seal.NewID())
 	g.conf.CacheDir, g.conf.StateDir = filepath.Join(dir, "cache"), filepath.Join(dir, "state")
 	g.reopen()
 	return g
@@ -38,7 +38,7 @@ func (f *fixture) second(key seal.Key) *fixture {
 func TestRepairFromAnotherTarget(t *testing.T) {
 	f := newFixture(t)
 	key := seal.NewKey()
-	f.conf.Keys = key.Keys(seal.NewStoreID())
+	f.conf.Keys = key.Keys(seal.NewID())
 	f.reopen()
 	f.fill()
 	f.settle()
@@ -97,7 +97,7 @@ func (b noPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadClo
 func TestGiveUpNothingWhileOffline(t *testing.T) {
 	f := newFixture(t)
 	key := seal.NewKey()
-	f.conf.Keys = key.Keys(seal.NewStoreID())
+	f.conf.Keys = key.Keys(seal.NewID())
 	f.reopen()
 	f.fill()
 	f.settle()
@@ -183,7 +183,7 @@ func TestRepairLostList(t *testing.T) {
 func TestTargetsStandAlone(t *testing.T) {
 	f := newFixture(t)
 	key := seal.NewKey()
-	f.conf.Keys = key.Keys(seal.NewStoreID())
+	f.conf.Keys = key.Keys(seal.NewID())
 	f.reopen()
 	f.fill()
 	f.settle()

@@ -38,7 +38,7 @@ func TestUnchangedDatabaseNeedsNoPack(t *testing.T) {
 	}
 
 	backend := &packCounter{Backend: testbucket.New()}
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	for _, cache := range []string{t.TempDir(), t.TempDir()} {
 		for scan := range 4 {
 			repo, err := Open(Config{Backend: backend, Keys: keys, CacheDir: cache})

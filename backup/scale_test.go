@@ -75,7 +75,7 @@ func TestManyChunks(t *testing.T) {
 	raw := strings.Repeat("k", 32)
 	key, err := seal.KeyFromBytes([]byte(raw))
 	must(t, err)
-	id, dir := seal.NewStoreID(), t.TempDir()
+	id, dir := seal.NewID(), t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)
 	conf := Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir()}

@@ -51,7 +51,7 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer backend.Close()
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	connect := func(b upstream.Backend) *backup.Repo {
 		r, err := backup.Open(backup.Config{Backend: b, Keys: keys})
 		if err != nil {

@@ -61,7 +61,7 @@ func planFor(m *machine.Machine) plan {
 		p.targets, p.stores[c.Name] = append(p.targets, c), t
 		if t.NeedsNewBackups() {
 			c.Name, c.Of = machine.NewKeyName(t.Name), t.Name
-			c.Address += " " + m.Ring.Profile().Store.String() // so another key does not inherit the records
+			c.Address += " " + m.Ring.Profile().Repository.String() // so another key does not inherit the records
 			p.targets, p.stores[c.Name] = append(p.targets, c), t
 		}
 	}

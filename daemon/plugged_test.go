@@ -34,7 +34,7 @@ func TestPluggedIn(t *testing.T) {
 	device := run("losetup", "--find", "--show", image)
 	t.Cleanup(func() { run("losetup", "--detach", device) })
 
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	open := func() (*backup.Repo, error) {
 		d, err := disk.Find(uuid)
 		if err != nil {

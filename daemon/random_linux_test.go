@@ -107,7 +107,7 @@ func newShaker(t *testing.T, seed int) *shaker {
 	backend, err := storage.Create(filepath.Join(own, "target"))
 	s.must(err)
 	t.Cleanup(func() { backend.Close() })
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	repo, err := backup.Open(backup.Config{Backend: backend, Keys: keys, CacheDir: filepath.Join(own, "cache")})
 	s.must(err)
 	s.repo = &lastBackup{realRepo: realRepo{open: func() (*backup.Repo, error) { return repo, nil }}}

@@ -46,12 +46,12 @@ type contents struct {
 
 // targetRecord is the part of the state file about one target.
 type targetRecord struct {
-	Place   string                `json:"place,omitempty"` // disk and address
-	Folders map[string]record     `json:"folders,omitempty"`
-	Tasks   map[string]taskRecord `json:"tasks,omitempty"`
-	Seen    time.Time             `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it
-	Free    int64                 `json:"free,omitempty"` // bytes on the disk at that time
-	Size    int64                 `json:"size,omitempty"`
+	Location string                `json:"place,omitempty"` // disk and address
+	Folders  map[string]record     `json:"folders,omitempty"`
+	Tasks    map[string]taskRecord `json:"tasks,omitempty"`
+	Seen     time.Time             `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it
+	Free     int64                 `json:"free,omitempty"` // bytes on the disk at that time
+	Size     int64                 `json:"size,omitempty"`
 }
 
 // state is what the service remembers after a restart: the results of backups and tasks, the problems, and a pause.
@@ -104,8 +104,8 @@ func (c *contents) target(name string) *targetRecord {
 func (s *state) forgetReplaced(t targetPlan) {
 	place := strings.TrimSpace(t.Disk + " " + t.Address)
 	s.read(func(c *contents) {
-		if r := c.target(t.Name); r.Place != place {
-			*r = targetRecord{Place: place}
+		if r := c.target(t.Name); r.Location != place {
+			*r = targetRecord{Location: place}
 		}
 	})
 }

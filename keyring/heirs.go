@@ -181,7 +181,7 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 
 // removeKit makes the repository of keys at the target b refuse its sheets.
 func removeKit(ctx context.Context, b upstream.Backend, keys *seal.Keys) error {
-	copies, err := profiles(ctx, b, keys.Store())
+	copies, err := profiles(ctx, b, keys.RepositoryID())
 	if err == nil && slices.ContainsFunc(copies, func(p Profile) bool { return p.Heirs().Kit != nil }) {
 		_, err = SyncProfile(ctx, b, keys, new(Profile).mergeSigned(keys, copies).With(Method{Kind: MethodHeirs}))
 	}

@@ -87,12 +87,12 @@ func TestKitOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	key, target := seal.NewKey(), seal.NewStoreID()
+	key, target := seal.NewKey(), seal.NewID()
 	keys, k := key.Repository(target), NewKit(key)
 	p, err := SyncProfile(t.Context(), b, keys, NewProfile(keys, "vm", time.Now(), Method{Kind: MethodHeirs, Since: time.Now().UTC(), Kit: k}))
 	forged := p.With(Method{Kind: MethodHeirs, Kit: NewKit(seal.NewKey())})
 	for _, content := range [][]byte{[]byte("?"), encode(forged)} {
-		err = errors.Join(err, put(t.Context(), Repository(b, keys.Store()), profileNames[0], content, upstream.PutOptions{}))
+		err = errors.Join(err, put(t.Context(), Repository(b, keys.RepositoryID()), profileNames[0], content, upstream.PutOptions{}))
 		public, _ := Look(t.Context(), b)
 		if got, e := public.Kits.Open(k.Sheet(key, 1), k.Sheet(key, 2)); err != nil || e != nil || !got.Equal(key) {
 			t.Errorf("with %s: %v, %v", content, err, e)

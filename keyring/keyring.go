@@ -82,12 +82,12 @@ func InMemory(p Profile, keys ...seal.Key) *Ring {
 	return r
 }
 
-// Load returns the ring in the state folder dir. The error is [ErrNoStore] if the machine has no key.
+// Load returns the ring in the state folder dir. The error is [ErrNotSetUp] if the machine has no key.
 func Load(dir string) (*Ring, error) {
 	r := At(dir)
 	s, err := r.read()
 	if err == nil && len(s.Own) == 0 {
-		err = errhint.Reword(ErrNoStore, "this machine has no key: it is not in "+dir)
+		err = errhint.Reword(ErrNotSetUp, "this machine has no key: it is not in "+dir)
 	}
 	return r, err
 }
@@ -230,14 +230,14 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 	return r.change(func(s *State) error {
 		if s.Own[0].Equal(key) { // a concurrent command got the same key from Next, and was faster
 			for _, way := range ways {
-				s.Profile = s.Profile.With(way).signed(key.Keys(s.Profile.Store))
+				s.Profile = s.Profile.With(way).signed(key.Keys(s.Profile.Repository))
 			}
 			return nil
 		}
 		if !slices.ContainsFunc(s.Next, key.Equal) {
 			return errors.New("another command has changed the keys meanwhile, so the new key opens nothing")
 		}
-		target := s.Own[0].Keys(s.Profile.Store).Target()
+		target := s.Own[0].Keys(s.Profile.Repository).Target()
 		created := after(time.Now(), s.Profile.Created) // a recovery tries the newest card first
 		profile := NewProfile(key.Repository(target), host, created, ways...)
 		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Aside: s.Aside}
@@ -270,7 +270,7 @@ func (r *Ring) update(key seal.Key, fn func(*State)) error {
 	return r.change(func(s *State) error {
 		if s.Own[0].Equal(key) {
 			fn(s)
-			s.Profile = s.Profile.signed(key.Keys(s.Profile.Store))
+			s.Profile = s.Profile.signed(key.Keys(s.Profile.Repository))
 		}
 		return nil
 	})

@@ -16,7 +16,7 @@ func TestBegin(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state", "coffer")
 	k, err := FirstKey(dir)
 	must(t, err)
-	if _, err := Load(dir); !errors.Is(err, ErrNoStore) {
+	if _, err := Load(dir); !errors.Is(err, ErrNotSetUp) {
 		t.Errorf("before: got %v", err)
 	}
 	for range 2 {

@@ -46,7 +46,7 @@ func put(ctx context.Context, b upstream.Backend, name string, data []byte, o up
 	return nil
 }
 
-// names returns the first n names of [upstream.Bucket.List].
+// names returns the first n names of [upstream.Backend.List].
 func names(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
 	enough := errors.New("enough names")
 	err = b.List(ctx, prefix, after, func(i upstream.Info) error {

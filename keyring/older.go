@@ -31,7 +31,7 @@ type Newer struct {
 
 // Sync writes the small files that describe and link the keys at the target b, if they are missing or out of date. It
 // also reads what other machines have written there about the newest key. It returns the profile of this key.
-func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.StoreID) (Profile, error) {
+func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Profile, error) {
 	s := r.State()
 	newest := s.Own[0].Repository(target)
 	p, err := SyncProfile(ctx, b, newest, s.Profile)
@@ -40,12 +40,12 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.StoreID
 	}
 	for age, key := range s.Own[1:] {
 		old, raw := key.Repository(target), key.Bytes()
-		if err := keepSealed(ctx, b, newest, olderFolder+old.Store().String(), append([]byte{byte(age)}, raw[:]...)); err != nil {
+		if err := keepSealed(ctx, b, newest, olderFolder+old.RepositoryID().String(), append([]byte{byte(age)}, raw[:]...)); err != nil {
 			return p, err
 		}
-		used, err := names(ctx, b, Folder(old.Store()), "", 1)
+		used, err := names(ctx, b, Folder(old.RepositoryID()), "", 1)
 		if len(used) > 0 {
-			err = keepSealed(ctx, b, old, newerFolder+p.Store.String(), encode(Newer{p.Host, p.Created}))
+			err = keepSealed(ctx, b, old, newerFolder+p.Repository.String(), encode(Newer{p.Host, p.Created}))
 		}
 		// New sheets open the older backups through the newest key. So the sheets of older keys end as soon as the owner
 		// has made new sheets, or removed them.
@@ -68,7 +68,7 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.StoreID
 
 // keepSealed writes an object to the repository of keys, unless an undamaged object has this name.
 func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name string, plain []byte) error {
-	repo := Repository(b, keys.Store())
+	repo := Repository(b, keys.RepositoryID())
 	raw, err := load(ctx, repo, name, maxObject)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name s
 
 // readSealed returns the contents of the undamaged objects in a folder of the repository of keys, in byte order.
 func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir string) ([]string, error) {
-	repo, found := Repository(b, keys.Store()), make(map[string]bool)
+	repo, found := Repository(b, keys.RepositoryID()), make(map[string]bool)
 	all, err := names(ctx, repo, dir, "", math.MaxInt)
 	for _, name := range all {
 		raw, err := load(ctx, repo, name, maxObject)
@@ -97,7 +97,7 @@ func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir st
 
 // Reach returns keys, followed by the older keys that they open at a target. After an error, it returns those that it
 // has found so far.
-func Reach(ctx context.Context, b upstream.Backend, target seal.StoreID, keys ...seal.Key) ([]seal.Key, error) {
+func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal.Key) ([]seal.Key, error) {
 	for i := 0; i < len(keys); i++ {
 		older, err := olderKeys(ctx, b, keys[i].Repository(target))
 		if keys = Union(keys, older...); err != nil {

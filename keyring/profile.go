@@ -26,11 +26,11 @@ var profileNames = []string{ProfileName, "key-2.json"}
 // Profile is the public description of a repository: which key opens it, and how its owner keeps the key.
 // [Profile.Describes] detects a change that was made without the backup key.
 type Profile struct {
-	Store   seal.StoreID `json:"store"`
-	Created time.Time    `json:"created"`
-	Host    string       `json:"host"`    // name of the machine that created it
-	Methods []Method     `json:"methods"` // how the owner keeps the key: one of each kind, oldest first
-	MAC     string       `json:"mac"`     // of all other fields, with a key derived from the backup key; 64 hex digits
+	Repository seal.ID   `json:"store"`
+	Created    time.Time `json:"created"`
+	Host       string    `json:"host"`    // name of the machine that created it
+	Methods    []Method  `json:"methods"` // how the owner keeps the key: one of each kind, oldest first
+	MAC        string    `json:"mac"`     // of all other fields, with a key derived from the backup key; 64 hex digits
 }
 
 // Method is one way to keep the backup key.
@@ -54,7 +54,7 @@ func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) 
 
 // signed returns p as the profile of the repository of keys.
 func (p Profile) signed(keys *seal.Keys) Profile {
-	p.Store, p.MAC = keys.Store(), ""
+	p.Repository, p.MAC = keys.RepositoryID(), ""
 	p.Methods = slices.SortedFunc(slices.Values(p.Methods), Method.compare)
 	key := keys.Derive("keyring profile v1")
 	mac := hmac.New(sha256.New, key[:])
@@ -119,19 +119,19 @@ func (p Profile) Has(kind string) bool {
 }
 
 // Describes reports whether p is an unchanged profile of key.
-func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Store)) }
+func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Repository)) }
 
 func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
 
 // profiles returns both copies of the profile of a repository. They are not verified. In a lost, damaged or
 // unreadable copy, only Store is set.
-func profiles(ctx context.Context, b upstream.Backend, id seal.StoreID) (copies []Profile, err error) {
+func profiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, err error) {
 	for _, name := range profileNames {
 		var p Profile
 		raw, e := load(ctx, Repository(b, id), name, maxObject)
 		damaged := json.Unmarshal(raw, &p)
-		if _, unwritable := json.Marshal(p); damaged != nil || unwritable != nil || p.Store != id { // some times can only be read
-			p = Profile{Store: id}
+		if _, unwritable := json.Marshal(p); damaged != nil || unwritable != nil || p.Repository != id { // some times can only be read
+			p = Profile{Repository: id}
 		}
 		copies, err = append(copies, p), cmp.Or(err, e)
 	}
@@ -152,11 +152,11 @@ func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 // SyncProfile merges p with the profile in the repository of keys, and returns the result. It writes the result
 // where a copy at the target b differs.
 func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Profile) (Profile, error) {
-	copies, err := profiles(ctx, b, keys.Store())
+	copies, err := profiles(ctx, b, keys.RepositoryID())
 	p = p.mergeSigned(keys, copies)
 	for i, c := range copies {
 		if err == nil && !bytes.Equal(encode(c), encode(p)) {
-			err = put(ctx, Repository(b, p.Store), profileNames[i], encode(p), upstream.PutOptions{Reserve: true})
+			err = put(ctx, Repository(b, p.Repository), profileNames[i], encode(p), upstream.PutOptions{Reserve: true})
 		}
 	}
 	return p, err
@@ -165,7 +165,7 @@ func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Pro
 // LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one
 // for the machine host, without methods.
 func LoadProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, host string) (Profile, error) {
-	copies, err := profiles(ctx, b, keys.Store())
+	copies, err := profiles(ctx, b, keys.RepositoryID())
 	if p := new(Profile).mergeSigned(keys, copies); !p.Created.IsZero() {
 		return p, err
 	}

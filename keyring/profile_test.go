@@ -31,13 +31,13 @@ func newTarget(t *testing.T) *faulty.Backend {
 func testProfile(t testing.TB, k seal.Key) Profile {
 	t.Helper()
 	now := time.Date(2026, 11, 25, 3, 0, 0, 0, time.UTC)
-	return NewProfile(k.Repository(seal.NewStoreID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now}, Method{Kind: MethodPaper, Since: now})
+	return NewProfile(k.Repository(seal.NewID()), "laptop <&> \xff", now, Method{Kind: MethodPassword, Since: now}, Method{Kind: MethodPaper, Since: now})
 }
 
 // A key finds its target among other repositories and junk, also without any public file.
 func TestOpen(t *testing.T) {
-	ctx, b, target, k := t.Context(), newTarget(t), seal.NewStoreID(), testKey(t)
-	if _, _, err := Open(ctx, b, k); !errors.Is(err, ErrNoStore) {
+	ctx, b, target, k := t.Context(), newTarget(t), seal.NewID(), testKey(t)
+	if _, _, err := Open(ctx, b, k); !errors.Is(err, ErrNotSetUp) {
 		t.Errorf("an empty target: got %v", err)
 	}
 	keys := k.Repository(target)
@@ -45,7 +45,7 @@ func TestOpen(t *testing.T) {
 		_, err := SyncProfile(ctx, b, key.Repository(target), testProfile(t, key))
 		must(t, err)
 	}
-	repo := Repository(b, keys.Store())
+	repo := Repository(b, keys.RepositoryID())
 	must(t, put(ctx, repo, "snapshots/0", []byte("damaged"), upstream.PutOptions{}))
 	must(t, put(ctx, repo, "snapshots/1", keys.Seal("snapshots/1", nil), upstream.PutOptions{}))
 	must(t, put(ctx, b, "repo/0", nil, upstream.PutOptions{}))
@@ -59,7 +59,7 @@ func TestOpen(t *testing.T) {
 		t.Errorf("another key: got %v", err)
 	}
 	for i := range 256 { // they come first in the list
-		must(t, put(ctx, b, Folder(seal.StoreID{15: byte(i)})+"é", nil, upstream.PutOptions{}))
+		must(t, put(ctx, b, Folder(seal.ID{15: byte(i)})+"é", nil, upstream.PutOptions{}))
 	}
 	if got, _, err := Open(ctx, b, k); err != nil || got != target {
 		t.Errorf("behind junk: got %v, %v", got, err)
@@ -139,7 +139,7 @@ func TestProfileTampered(t *testing.T) {
 
 // What a storage or a thief with the key writes into key.json neither crashes nor stops a machine.
 func TestHostileProfile(t *testing.T) {
-	ctx, target, key := t.Context(), seal.NewStoreID(), testKey(t)
+	ctx, target, key := t.Context(), seal.NewID(), testKey(t)
 	keys, end := key.Repository(target), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 	good := NewProfile(keys, "laptop", time.Now())
 	with := func(m Method) []byte { return encode(NewProfile(keys, "laptop", time.Now(), m)) }
@@ -152,7 +152,7 @@ func TestHostileProfile(t *testing.T) {
 	} {
 		b := newTarget(t)
 		for i, raw := range copies {
-			must(t, put(ctx, Repository(b, keys.Store()), profileNames[i], raw, upstream.PutOptions{}))
+			must(t, put(ctx, Repository(b, keys.RepositoryID()), profileNames[i], raw, upstream.PutOptions{}))
 		}
 		err := removeKit(ctx, b, keys)
 		if p, _ := SyncProfile(ctx, b, keys, good); err != nil || len(encode(p)) > maxObject {

@@ -17,14 +17,14 @@ import (
 type Sheet struct {
 	Host     string // the machine that printed it
 	Made     time.Time
-	Places   []SheetPlace
+	Targets  []SheetTarget
 	Servers  []SheetServer // only for the card
 	Download string        // the address of coffer; may be empty
 	Number   string        // six digits
 }
 
-// SheetPlace is a place with backups.
-type SheetPlace struct {
+// SheetTarget is a place with backups.
+type SheetTarget struct {
 	Text    string // such as `The disk "Backup", folder coffer`, or an address
 	OnDisk  bool
 	Online  bool // it needs a login
@@ -80,9 +80,9 @@ func (s Sheet) KeyPDF(key seal.Key) ([]byte, error) {
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		s.drawPlaces(p, "The key alone", func(place SheetPlace) bool { return place.Online })
+		s.drawTargets(p, "The key alone", func(place SheetTarget) bool { return place.Online })
 		s.drawSteps(p, "Then choose “My recovery sheet”, and type the four lines.")
-		if slices.ContainsFunc(s.Places, func(place SheetPlace) bool { return place.OnDisk }) {
+		if slices.ContainsFunc(s.Targets, func(place SheetTarget) bool { return place.OnDisk }) {
 			p.text("If the disk has a file named “Open the photos”, you can also double-click that file.")
 		}
 	})
@@ -104,7 +104,7 @@ func (s Sheet) CardPDF(code string) ([]byte, error) {
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 
-		s.drawPlaces(p, "Card and password", func(place SheetPlace) bool { return place.Online && !place.InVault })
+		s.drawTargets(p, "Card and password", func(place SheetTarget) bool { return place.Online && !place.InVault })
 		s.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
@@ -115,7 +115,7 @@ func (s Sheet) Handwritten() []string {
 	for _, server := range s.Servers {
 		texts = append(texts, server.Label(), server.Address)
 	}
-	for _, place := range s.Places {
+	for _, place := range s.Targets {
 		texts = append(texts, place.Text)
 	}
 
@@ -156,10 +156,10 @@ func (s Sheet) draw(body func(sheetWriter), size float64) sheetWriter {
 	return p
 }
 
-// drawPlaces lists the places. Below each one that needs a login, it says that secret is not enough.
-func (s Sheet) drawPlaces(p sheetWriter, secret string, needsLogin func(SheetPlace) bool) {
+// drawTargets lists the places. Below each one that needs a login, it says that secret is not enough.
+func (s Sheet) drawTargets(p sheetWriter, secret string, needsLogin func(SheetTarget) bool) {
 	p.head("Your backups")
-	for _, place := range s.Places {
+	for _, place := range s.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
 		font := sheetFont
 		if place.Online {

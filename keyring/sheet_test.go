@@ -18,7 +18,7 @@ import (
 func usualSheet() Sheet {
 	return Sheet{
 		Host: "Jürgens-laptop", Made: time.Date(2026, 11, 25, 4, 0, 0, 0, time.UTC), Number: "042917",
-		Places: []SheetPlace{
+		Targets: []SheetTarget{
 			{Text: `The disk "Backup", folder coffer`, OnDisk: true},
 			{Text: "https://s3.example.org/anna-backups", Online: true, InVault: true},
 			{Text: "sftp://anna@nas.example.org/backups", Online: true},
@@ -59,7 +59,7 @@ func TestSheet(t *testing.T) {
 	lines := Paper(key)
 	hasAll(t, text, lines[:]...)
 	hasAll(t, text, "coffer recovery sheet", s.Host, "25 November 2026", "042 917", "install coffer, open it",
-		"Get my files back", "Open the photos", s.Places[0].Text+s.Places[1].Text+"The key alone cannot reach this place")
+		"Get my files back", "Open the photos", s.Targets[0].Text+s.Targets[1].Text+"The key alone cannot reach this place")
 	if strings.Count(text, "\f") != 1 || strings.Contains(text, s.Servers[0].Address) {
 		t.Errorf("the key must have one page of its own:\n%s", text)
 	}
@@ -79,7 +79,7 @@ func TestCardPage(t *testing.T) {
 
 	hasAll(t, text, testCode, "Anna's server anna.example.org", "Ben's server 203.0.113.7:7443", "Server cleo.example.org",
 		"Any one address is enough.", "install coffer from "+s.Download, "042 917",
-		s.Places[1].Text+s.Places[2].Text+"Card and password cannot reach this place")
+		s.Targets[1].Text+s.Targets[2].Text+"Card and password cannot reach this place")
 }
 
 // Long names, many places and seven servers fit on one page. More places get more pages, and none is left out.
@@ -89,7 +89,7 @@ func TestFullSheet(t *testing.T) {
 		var texts []string
 		for i := range places {
 			address := fmt.Sprintf("sftp://%s.example.org/%d", strings.Repeat("archive", 12), i)
-			s.Places = append(s.Places, SheetPlace{Text: address, Online: true})
+			s.Targets = append(s.Targets, SheetTarget{Text: address, Online: true})
 			texts = append(texts, address)
 		}
 
@@ -113,7 +113,7 @@ func TestFullSheet(t *testing.T) {
 }
 
 func TestSheetNamesItsGaps(t *testing.T) {
-	s := Sheet{Host: "Café", Places: []SheetPlace{{Text: `The disk "Копия", folder coffer`}}}
+	s := Sheet{Host: "Café", Targets: []SheetTarget{{Text: `The disk "Копия", folder coffer`}}}
 	if got := s.Handwritten(); len(got) != 1 || !strings.Contains(got[0], "Копия") {
 		t.Errorf("got %q", got)
 	}
@@ -131,9 +131,9 @@ func output(t *testing.T, name string, args ...string) string {
 // A profile that was changed without the key is replaced, and none of its methods counts.
 func TestSyncProfile(t *testing.T) {
 	ctx, b, p := t.Context(), newTarget(t), testProfile(t, testKey(t))
-	keys := testKey(t).Keys(p.Store)
+	keys := testKey(t).Keys(p.Repository)
 	forged := p.With(Method{Kind: MethodPassword})
-	must(t, put(ctx, Repository(b, p.Store), profileNames[0], encode(forged), upstream.PutOptions{}))
+	must(t, put(ctx, Repository(b, p.Repository), profileNames[0], encode(forged), upstream.PutOptions{}))
 	got, err := SyncProfile(ctx, b, keys, p)
 	there, e := list(ctx, b)
 	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {

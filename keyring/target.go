@@ -24,8 +24,8 @@ const repositories = "repo/"
 const maxProbes = 16
 
 var (
-	// ErrNoStore means that the target or this machine is not set up.
-	ErrNoStore = errors.New("there are no coffer backups")
+	// ErrNotSetUp means that the target or this machine is not set up.
+	ErrNotSetUp = errors.New("there are no coffer backups")
 	// ErrVersion means that a newer coffer has created the target.
 	ErrVersion = errors.New("the target belongs to a newer version of coffer")
 )
@@ -33,40 +33,40 @@ var (
 const targetFormat = "coffer target"
 
 type targetFile struct {
-	Format  string       `json:"format"`
-	Version int          `json:"version"`
-	Target  seal.StoreID `json:"target"`
+	Format  string  `json:"format"`
+	Version int     `json:"version"`
+	Target  seal.ID `json:"target"`
 }
 
-// LoadTarget reads the id of a target. No key proves it. The error is [ErrNoStore] if it is missing or damaged.
-func LoadTarget(ctx context.Context, b upstream.Backend) (seal.StoreID, error) {
+// LoadTarget reads the id of a target. No key proves it. The error is [ErrNotSetUp] if it is missing or damaged.
+func LoadTarget(ctx context.Context, b upstream.Backend) (seal.ID, error) {
 	var f targetFile
 	raw, err := load(ctx, b, TargetName, maxObject)
 	switch damaged := json.Unmarshal(raw, &f); {
 	case err != nil:
 	case f.Format == targetFormat && f.Version > 1:
 		err = ErrVersion
-	case damaged != nil || f.Target == seal.StoreID{}:
-		err = ErrNoStore
+	case damaged != nil || f.Target == seal.ID{}:
+		err = ErrNotSetUp
 	}
 	return f.Target, err
 }
 
 // SaveTarget writes the id of a target.
-func SaveTarget(ctx context.Context, b upstream.Backend, id seal.StoreID, o upstream.PutOptions) error {
+func SaveTarget(ctx context.Context, b upstream.Backend, id seal.ID, o upstream.PutOptions) error {
 	return put(ctx, b, TargetName, encode(targetFile{targetFormat, 1, id}), o)
 }
 
 // Folder returns the folder of a target that contains a repository. It ends with a slash.
-func Folder(id seal.StoreID) string { return repositories + id.String() + "/" }
+func Folder(id seal.ID) string { return repositories + id.String() + "/" }
 
 // Repository returns the objects of one repository of the target b.
-func Repository(b upstream.Backend, id seal.StoreID) upstream.Backend {
+func Repository(b upstream.Backend, id seal.ID) upstream.Backend {
 	return upstream.Sub(b, Folder(id))
 }
 
 // list returns the profiles of all repositories at a target, the newest key first. It includes a copy that differs, and
-// verifies nothing. The error is [ErrNoStore] if there is no repository.
+// verifies nothing. The error is [ErrNotSetUp] if there is no repository.
 //
 // It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
 func list(ctx context.Context, b upstream.Backend) (all []Profile, err error) {
@@ -77,7 +77,7 @@ func list(ctx context.Context, b upstream.Backend) (all []Profile, err error) {
 	for len(next) > 0 {
 		after := next[0]
 		folder, _, inside := strings.Cut(strings.TrimPrefix(after, repositories), "/")
-		if id, err := seal.ParseStoreID(folder); inside && err == nil {
+		if id, err := seal.ParseID(folder); inside && err == nil {
 			copies, _ := profiles(ctx, b, id) // a key needs no profile
 			all = append(all, slices.CompactFunc(copies, func(a, b Profile) bool { return bytes.Equal(encode(a), encode(b)) })...)
 			after = max(after, Folder(id)+"~") // no name of coffer is behind this one
@@ -85,7 +85,7 @@ func list(ctx context.Context, b upstream.Backend) (all []Profile, err error) {
 		next, err = names(ctx, b, repositories, after, 1)
 	}
 	if err == nil && len(all) == 0 {
-		err = ErrNoStore
+		err = ErrNotSetUp
 	}
 	slices.SortStableFunc(all, func(a, b Profile) int { return b.Created.Compare(a.Created) })
 	return all, err
@@ -98,7 +98,7 @@ type Public struct {
 	Card    *client.Card // of the newest key that has one; may be nil
 }
 
-// Look reads the public files of a target. The error is [ErrNoStore] if it has no repository.
+// Look reads the public files of a target. The error is [ErrNotSetUp] if it has no repository.
 func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 	all, err := list(ctx, b)
 	if err != nil {
@@ -110,23 +110,23 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 			found.Kits = append(found.Kits, p.Heirs())
 		}
 		if found.Card == nil {
-			found.Card, _ = loadCard(ctx, Repository(b, p.Store)) // the paper key works without a card
+			found.Card, _ = loadCard(ctx, Repository(b, p.Repository)) // the paper key works without a card
 		}
 	}
 	return found, nil
 }
 
 // Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
-// public file. The error is [ErrNoStore] if the target has no repository, and [seal.ErrKey] if the keys open none.
-func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (target seal.StoreID, _ []seal.Key, err error) {
+// public file. The error is [ErrNotSetUp] if the target has no repository, and [seal.ErrKey] if the keys open none.
+func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (target seal.ID, _ []seal.Key, err error) {
 	all, err := list(ctx, b)
 	if err != nil {
 		return target, nil, err
 	}
 	for _, key := range keys {
 		for _, p := range all {
-			k := key.Keys(p.Store)
-			if ok, err := opens(ctx, Repository(b, p.Store), p, k); err != nil {
+			k := key.Keys(p.Repository)
+			if ok, err := opens(ctx, Repository(b, p.Repository), p, k); err != nil {
 				return target, nil, err
 			} else if ok {
 				keys, err = Reach(ctx, b, k.Target(), keys...)

@@ -28,7 +28,7 @@ var (
 
 // Create creates the folder or bucket, and returns the id of the target. If there are backups that one of the keys
 // opens, it keeps them.
-func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID, err error) {
+func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err error) {
 	if err := RefuseCloudFolder(t.Target); err != nil {
 		return id, err
 	}
@@ -43,8 +43,8 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.StoreID,
 		return id, err
 	}
 	defer b.Close()
-	if id, err = findTarget(ctx, b, keys); errors.Is(err, keyring.ErrNoStore) {
-		id = seal.NewStoreID()
+	if id, err = findTarget(ctx, b, keys); errors.Is(err, keyring.ErrNotSetUp) {
+		id = seal.NewID()
 		if err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true}); errors.Is(err, upstream.ErrExists) {
 			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil { // another machine was faster
 				id = there

@@ -44,8 +44,8 @@ type claim struct {
 	Machine string `json:"machine"`
 	Host    string `json:"host"`
 
-	From  seal.StoreID `json:"from,omitzero"`  // the objects are an unfinished copy of those of this repository
-	Moved ObjectPlace  `json:"moved,omitzero"` // the objects are there now
+	From  seal.ID        `json:"from,omitzero"`  // the objects are an unfinished copy of those of this repository
+	Moved ObjectLocation `json:"moved,omitzero"` // the objects are there now
 }
 
 // knownClaim is the newest claim that this machine has seen or made. It is in the state folder.
@@ -61,7 +61,7 @@ type knownClaim struct {
 type Endpoint struct {
 	t         *Target
 	id, place string
-	from      seal.StoreID              // see [claim]
+	from      seal.ID                   // see [claim]
 	keys      atomic.Pointer[seal.Keys] // nil until they are known; then they never change
 
 	// busy protects the claim. It is no mutex, because a takeover holds it for a long time, and others must be able to
@@ -196,7 +196,7 @@ func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 
 func (k *knownClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
 
-func (c claim) moved() bool { return c.Moved != ObjectPlace{} }
+func (c claim) moved() bool { return c.Moved != ObjectLocation{} }
 
 // claims are the claim at a target and the claim that this machine knows.
 type claims struct {
@@ -219,12 +219,12 @@ func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 
 // claimsOf returns the claims to the objects with these keys, without reading them.
 func (t *Target) claimsOf(keys *seal.Keys) *claims {
-	id := keys.Store()
+	id := keys.RepositoryID()
 	return &claims{t: t, keys: keys, name: endpoints + id.String(), file: t.Machine.claimFile(id)}
 }
 
 // claimFile returns the file with the known claim to the objects of a repository.
-func (m *Machine) claimFile(repository seal.StoreID) string {
+func (m *Machine) claimFile(repository seal.ID) string {
 	return filepath.Join(m.Settings.StateDir, "endpoint-"+repository.String())
 }
 

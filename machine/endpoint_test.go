@@ -33,7 +33,7 @@ func testEndpointEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := seal.NewKey()
-	id := seal.NewStoreID()
+	id := seal.NewID()
 	newTarget := func(host string) *Target {
 		dir := t.TempDir()
 		err := keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key)
@@ -73,7 +73,7 @@ func testEndpointEpoch(t *testing.T) {
 	expect("restart", a, "1 2 0s")
 	old.unchanged = upstream.PutOptions{}
 	forged := *old
-	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.Store()), 100
+	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.RepositoryID()), 100
 	lose := func(ctx context.Context) error { return backend.Delete(ctx, old.name) }
 	for what, damage := range map[string]func(context.Context) error{"older": old.put, "forged": forged.put, "lost": lose} {
 		must(damage(t.Context()))
@@ -107,7 +107,7 @@ func testEndpointEpoch(t *testing.T) {
 func newTestTarget(t *testing.T) *Target {
 	backend, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	testfiles.Must(t, errors.Join(err, backend.Create(t.Context())))
-	key, id, dir := seal.NewKey(), seal.NewStoreID(), t.TempDir()
+	key, id, dir := seal.NewKey(), seal.NewID(), t.TempDir()
 	testfiles.Must(t, keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
 	ring, err := keyring.Load(dir)
 	m := &Machine{Settings: &config.User{StateDir: dir}, Ring: ring}
@@ -137,10 +137,10 @@ func TestUnfinishedCopy(t *testing.T) {
 	c, err := target.readClaims(t.Context())
 	testfiles.Must(t, err)
 	c.known.Place = "here"
-	testfiles.Must(t, c.take(t.Context(), claim{ID: "mover", From: seal.NewStoreID()}))
+	testfiles.Must(t, c.take(t.Context(), claim{ID: "mover", From: seal.NewID()}))
 	testfiles.Must(t, target.UseEndpoint(t.Context(), false))
 
-	name := upstream.ObjectsFolder(c.keys.Store()) + "copy"
+	name := upstream.ObjectsFolder(c.keys.RepositoryID()) + "copy"
 	_, err = target.backend.Put(t.Context(), name, strings.NewReader("x"), 1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 	_, _, err = target.Endpoint("here").Epoch(t.Context())

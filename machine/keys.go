@@ -53,7 +53,7 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	}
 	p, err := t.Machine.Ring.Sync(ctx, t.backend, id)
 	if err == nil {
-		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), t.chooseKey(ctx, p.Store))
+		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), t.chooseKey(ctx, p.Repository))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.Name, err)
@@ -62,11 +62,13 @@ func (t *Target) SyncKey(ctx context.Context) error {
 }
 
 // newest returns the ID of the repository of the newest key. The id of the target must be known.
-func (t *Target) newest() seal.StoreID { return t.Machine.Ring.Key().Repository(t.State().ID).Store() }
+func (t *Target) newest() seal.ID {
+	return t.Machine.Ring.Key().Repository(t.State().ID).RepositoryID()
+}
 
 // chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
 // this machine has given up, because the repository in use has the same files.
-func (t *Target) chooseKey(ctx context.Context, newest seal.StoreID) error {
+func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	before := t.State().Using
 	if before == newest {
 		return nil
@@ -189,18 +191,18 @@ func (t *Target) HadEndpoint(ctx context.Context) (bool, error) {
 
 // claimedRepository returns the repository with the S3 objects at the target with this id, or none. It is that of the
 // newest key with a claim, unless the objects were only being copied there. Without such a claim, the files decide.
-func (t *Target) claimedRepository(ctx context.Context, id seal.StoreID) (seal.StoreID, error) {
-	var unclaimed []seal.StoreID
+func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, error) {
+	var unclaimed []seal.ID
 	for _, key := range t.Machine.Ring.State().Own {
 		c := t.claimsOf(key.Repository(id))
 		if err := c.get(ctx); err != nil {
 			return none, err
 		}
 		if !c.unchanged.IfAbsent && c.stored.From == none {
-			return c.keys.Store(), nil
+			return c.keys.RepositoryID(), nil
 		}
 		if c.unchanged.IfAbsent {
-			unclaimed = append(unclaimed, c.keys.Store())
+			unclaimed = append(unclaimed, c.keys.RepositoryID())
 		}
 	}
 
@@ -225,16 +227,16 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	}
 	if s, own := t.State(), t.Machine.Ring.State().Own; s.ID != none && s.Endpoint == none && len(own) == 1 {
 		keys := own[0].Repository(s.ID)
-		return keys, t.Update(func(s *State) { s.Endpoint = keys.Store() })
+		return keys, t.Update(func(s *State) { s.Endpoint = keys.RepositoryID() })
 	}
 	return nil, fmt.Errorf("%s has not answered yet: %w", t.Name, upstream.ErrUnavailable)
 }
 
 // keysOf returns the keys of a repository at the target, or nil if this machine may not write to it.
-func (t *Target) keysOf(repository seal.StoreID) *seal.Keys {
+func (t *Target) keysOf(repository seal.ID) *seal.Keys {
 	id := t.State().ID
 	for _, key := range t.Machine.Ring.State().Own {
-		if keys := key.Repository(id); keys.Store() == repository {
+		if keys := key.Repository(id); keys.RepositoryID() == repository {
 			return keys
 		}
 	}

@@ -67,7 +67,7 @@ type Visit struct {
 }
 
 // Open reads the settings in file and the key. It sends no request to a target. It returns
-// [keyring.ErrNoStore] if this computer was never set up.
+// [keyring.ErrNotSetUp] if this computer was never set up.
 func Open(file string, o Options) (*Machine, error) {
 	settings, err := config.LoadUser(file)
 	if err != nil {

@@ -38,26 +38,26 @@ type ObjectsRead struct {
 	Sound           bool // nothing is known to be lost or foreign, also outside of the selection
 }
 
-// ObjectPlace names the target and the key of S3 objects.
-type ObjectPlace struct {
-	Target     seal.StoreID `json:"target"`
-	Repository seal.StoreID `json:"repository"` // of the key at this target
+// ObjectLocation names the target and the key of S3 objects.
+type ObjectLocation struct {
+	Target     seal.ID `json:"target"`
+	Repository seal.ID `json:"repository"` // of the key at this target
 }
 
-// NewestPlace returns the place for S3 objects with the newest key at the target. It makes sure that this key can
+// NewestLocation returns the place for S3 objects with the newest key at the target. It makes sure that this key can
 // recover from the target.
-func (t *Target) NewestPlace(ctx context.Context) (ObjectPlace, error) {
+func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 	if err := t.SyncKey(ctx); err != nil {
-		return ObjectPlace{}, t.Explain(err)
+		return ObjectLocation{}, t.Explain(err)
 	}
-	return ObjectPlace{Target: t.State().ID, Repository: t.newest()}, nil
+	return ObjectLocation{Target: t.State().ID, Repository: t.newest()}, nil
 }
 
-// errNoNewTarget means that the target of an [ObjectPlace] was not found.
+// errNoNewTarget means that the target of an [ObjectLocation] was not found.
 var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings, or does not answer")
 
 // TargetOf returns the target of a place, and its keys there.
-func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *seal.Keys, error) {
+func (m *Machine) TargetOf(ctx context.Context, place ObjectLocation) (*Target, *seal.Keys, error) {
 	var found *Target
 	for _, t := range m.targets {
 		if t.State().ID == place.Target {
@@ -87,17 +87,17 @@ func (m *Machine) TargetOf(ctx context.Context, place ObjectPlace) (*Target, *se
 }
 
 // OwnRepositories returns the IDs of the repositories of all keys with which this machine may write to the target.
-func (t *Target) OwnRepositories() []seal.StoreID {
-	var all []seal.StoreID
+func (t *Target) OwnRepositories() []seal.ID {
+	var all []seal.ID
 	id := t.State().ID
 	for _, key := range t.Machine.Ring.State().Own {
-		all = append(all, key.Repository(id).Store())
+		all = append(all, key.Repository(id).RepositoryID())
 	}
 	return all
 }
 
 // HasObjects reports whether the target lists an S3 bucket or object in a repository.
-func (t *Target) HasObjects(ctx context.Context, repository seal.StoreID) (bool, error) {
+func (t *Target) HasObjects(ctx context.Context, repository seal.ID) (bool, error) {
 	return upstream.HasAny(ctx, t.Backend(), upstream.ObjectsFolder(repository))
 }
 
@@ -105,7 +105,7 @@ func (t *Target) HasObjects(ctx context.Context, repository seal.StoreID) (bool,
 func (e *Endpoint) KeyChanged() bool {
 	keys := e.keys.Load()
 	used := e.t.State().Endpoint
-	return keys != nil && used != none && used != keys.Store()
+	return keys != nil && used != none && used != keys.RepositoryID()
 }
 
 // ObjectsRole says what the S3 objects of a repository are.
@@ -119,10 +119,10 @@ const (
 
 // RoleOf returns the role of the S3 objects in a repository at the target t, according to their claim. Those of e
 // are always in use.
-func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.StoreID) (ObjectsRole, error) {
+func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.ID) (ObjectsRole, error) {
 	own, err := e.Keys()
 	keys := t.keysOf(repository)
-	if err != nil || keys == nil || repository == own.Store() {
+	if err != nil || keys == nil || repository == own.RepositoryID() {
 		return ObjectsInUse, err
 	}
 
@@ -130,9 +130,9 @@ func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.StoreI
 	switch {
 	case err != nil:
 		return ObjectsInUse, err
-	case t.Machine.hasMoved(repository, own.Store()):
+	case t.Machine.hasMoved(repository, own.RepositoryID()):
 		return ObjectsMoved, nil
-	case c.known.From == own.Store():
+	case c.known.From == own.RepositoryID():
 		return ObjectsCopied, nil
 	}
 	return ObjectsInUse, nil
@@ -140,8 +140,8 @@ func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.StoreI
 
 // hasMoved reports whether the claims that this machine knows lead from one repository to another. It sends no request,
 // because a target between the two may be gone.
-func (m *Machine) hasMoved(from, to seal.StoreID) bool {
-	seen := make(map[seal.StoreID]bool)
+func (m *Machine) hasMoved(from, to seal.ID) bool {
+	seen := make(map[seal.ID]bool)
 	for from != to && !seen[from] {
 		seen[from] = true
 
@@ -158,7 +158,7 @@ func (m *Machine) hasMoved(from, to seal.StoreID) bool {
 // refuseCopy returns [ErrUnfinishedCopy] if the claim marks the objects as copies, and no claim has committed their
 // move.
 func (c *claims) refuseCopy(ctx context.Context) error {
-	repository := c.keys.Store()
+	repository := c.keys.RepositoryID()
 	if c.known.From == none || c.t.Machine.hasMoved(c.known.From, repository) {
 		return nil
 	}
@@ -174,7 +174,7 @@ func (c *claims) refuseCopy(ctx context.Context) error {
 }
 
 // LeftAt returns the repository at the target t in which a move of the objects of e has left files, or the zero ID.
-func (e *Endpoint) LeftAt(ctx context.Context, t *Target) (seal.StoreID, error) {
+func (e *Endpoint) LeftAt(ctx context.Context, t *Target) (seal.ID, error) {
 	if _, err := t.id(ctx); err != nil {
 		return none, err
 	}
@@ -212,7 +212,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 	}
 
 	next := t.Endpoint(e.place)
-	next.from = e.keys.Load().Store()
+	next.from = e.keys.Load().RepositoryID()
 	next.keys.Store(keys)
 
 	known := &c.known
@@ -229,7 +229,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 
 // CommitMove records that all objects are at another place. The caller has verified them there, and writes no more.
 // After an error, [Endpoint.Epoch] tells whether the move has happened.
-func (e *Endpoint) CommitMove(ctx context.Context, to ObjectPlace) error {
+func (e *Endpoint) CommitMove(ctx context.Context, to ObjectLocation) error {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -269,13 +269,13 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 	}
 
 	err = t.Update(func(s *State) {
-		s.MoveTo = ObjectPlace{}
-		s.Leftover = c.keys.Store()
+		s.MoveTo = ObjectLocation{}
+		s.Leftover = c.keys.RepositoryID()
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := next.Update(func(s *State) { s.Endpoint = keys.Store() }); err != nil {
+	if err := next.Update(func(s *State) { s.Endpoint = keys.RepositoryID() }); err != nil {
 		return nil, err
 	}
 	if next.Name == t.Name {
@@ -292,7 +292,7 @@ func (t *Target) ForgetMove(ctx context.Context) error {
 	if err != nil || (!c.known.moved() && c.known.From == none) {
 		return err
 	}
-	if err := t.Update(func(s *State) { s.MoveTo = ObjectPlace{} }); err != nil {
+	if err := t.Update(func(s *State) { s.MoveTo = ObjectLocation{} }); err != nil {
 		return err
 	}
 	return c.take(ctx, claim{ID: rand.Text()})

@@ -20,7 +20,7 @@ type Repository struct {
 	Name     string // of the target, followed by "new key" or "old key" unless backups go to this repository
 	InUse    bool   // backups go to this repository
 	ReadOnly bool   // the key belongs to another machine
-	ID       seal.StoreID
+	ID       seal.ID
 	Age      int // of the key; 0 is the newest
 }
 
@@ -50,11 +50,11 @@ func (t *Target) openIf(ctx context.Context, fits func(*Repository) bool) (*back
 func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if repo := t.repos[keys.Store()]; repo != nil {
+	if repo := t.repos[keys.RepositoryID()]; repo != nil {
 		return repo, nil
 	}
 	c := t.config(keys)
-	if using := t.State().Using; using == keys.Store() || using == none && len(t.repos) == 0 {
+	if using := t.State().Using; using == keys.RepositoryID() || using == none && len(t.repos) == 0 {
 		t.metrics.End()
 		c.Metrics = telemetry.Counters(&t.metrics)
 	}
@@ -62,7 +62,7 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
-	t.repos[keys.Store()] = repo
+	t.repos[keys.RepositoryID()] = repo
 	return repo, nil
 }
 
@@ -79,7 +79,7 @@ func (t *Target) repositories(open func(*seal.Keys) (*backup.Repo, error)) (all 
 	ring, s, name := t.Machine.Ring.State(), t.State(), NewKeyName(t.Name)
 	for age, key := range ring.All() {
 		keys := key.Repository(s.ID)
-		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.Store(), Age: age}
+		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.RepositoryID(), Age: age}
 		if r.InUse = s.Using == r.ID || s.Using == none && age == 0; r.InUse {
 			r.Name = t.Name
 		}

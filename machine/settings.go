@@ -15,7 +15,7 @@ const SecretsFolder = "secrets"
 type SavedSettings struct {
 	Settings string            `json:"settings"` // the text of the file
 	Secrets  map[string]string `json:"secrets"`  // contents of the files in SecretsFolder, by file name
-	Stores   map[string]string `json:"stores"`   // IDs of the targets, by name
+	Targets  map[string]string `json:"stores"`   // IDs of the targets, by name
 }
 
 // settingsText returns the text of the settings file. While the file is missing or has a mistake, it returns the text
@@ -39,10 +39,10 @@ func (m *Machine) exportSettings(secrets bool) []byte {
 	if text == "" {
 		return nil
 	}
-	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Stores: make(map[string]string)}
+	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
 	for _, t := range m.targets {
 		if id := t.State().ID; id != none {
-			saved.Stores[t.Name] = id.String()
+			saved.Targets[t.Name] = id.String()
 		}
 	}
 	dir := filepath.Join(filepath.Dir(m.File), SecretsFolder)

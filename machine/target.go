@@ -45,12 +45,12 @@ type Target struct {
 	metrics telemetry.Lease
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
-	repos   map[seal.StoreID]*backup.Repo
+	repos   map[seal.ID]*backup.Repo
 	staging *staging.Backend // nil until ObjectStore needs it
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
-	t := &Target{Target: c, Machine: m, repos: make(map[seal.StoreID]*backup.Repo)}
+	t := &Target{Target: c, Machine: m, repos: make(map[seal.ID]*backup.Repo)}
 	labels := prometheus.WrapRegistererWith(prometheus.Labels{"target": c.Name}, m.metrics)
 	t.metrics.Registerer = telemetry.Prefix(labels, "backup")
 	u, err := open.FromConfig(c, m.limits)
@@ -94,22 +94,22 @@ func (t *Target) StateDir() string {
 
 // State is what this machine knows about a target. IDs are zero while they are unknown.
 type State struct {
-	ID       seal.StoreID `json:"id"`
-	Using    seal.StoreID `json:"using,omitzero"`    // the repository that backups go to
-	Endpoint seal.StoreID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
-	NoRoom   bool         `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
-	Full     string       `json:"full,omitzero"`     // a folder whose last backup has found no room
-	Sheets   string       `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
+	ID       seal.ID `json:"id"`
+	Using    seal.ID `json:"using,omitzero"`    // the repository that backups go to
+	Endpoint seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
+	NoRoom   bool    `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
+	Full     string  `json:"full,omitzero"`     // a folder whose last backup has found no room
+	Sheets   string  `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
 
-	MoveTo   ObjectPlace  `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
-	Leftover seal.StoreID `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
+	MoveTo   ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
+	Leftover seal.ID        `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
 
 	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
 	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
 }
 
 // none is an ID that is unknown.
-var none seal.StoreID
+var none seal.ID
 
 // stateFile is in the state folder of a target, and contains its State.
 const stateFile = "target.json"
@@ -149,9 +149,9 @@ func (t *Target) Update(change func(*State)) error {
 	return durable.WriteFile(file, raw, 0o600)
 }
 
-// id returns the id of the target. It sends requests only the first time. [keyring.ErrNoStore] means that the target
+// id returns the id of the target. It sends requests only the first time. [keyring.ErrNotSetUp] means that the target
 // was never set up.
-func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
+func (t *Target) id(ctx context.Context) (seal.ID, error) {
 	t.holdForCommand() // each use of the backups begins here
 	if id := t.State().ID; id != none {
 		return id, nil
@@ -164,10 +164,10 @@ func (t *Target) id(ctx context.Context) (seal.StoreID, error) {
 }
 
 // findTarget returns the id of the target b. If it has repositories, one of the keys must open one.
-func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.StoreID, error) {
+func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.ID, error) {
 	id, _, err := keyring.Open(ctx, b, keys...)
 	switch {
-	case errors.Is(err, keyring.ErrNoStore):
+	case errors.Is(err, keyring.ErrNotSetUp):
 		return keyring.LoadTarget(ctx, b)
 	case errors.Is(err, seal.ErrKey):
 		return id, ErrOthersBackups
@@ -177,7 +177,7 @@ func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.
 
 // Remember saves the id of the target. If the target had another name in the settings, remember moves its state folder
 // here. Otherwise, this machine would not know which key the target has.
-func (t *Target) Remember(id seal.StoreID) error {
+func (t *Target) Remember(id seal.ID) error {
 	all := filepath.Join(t.Machine.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
@@ -190,9 +190,9 @@ func (t *Target) Remember(id seal.StoreID) error {
 
 func (t *Target) config(keys *seal.Keys) backup.Config {
 	u := t.Machine.Settings
-	c := backup.Config{Backend: keyring.Repository(t.backend, keys.Store()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
+	c := backup.Config{Backend: keyring.Repository(t.backend, keys.RepositoryID()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
 	if u.CacheDir != "" {
-		c.CacheDir = filepath.Join(u.CacheDir, keys.Store().String())
+		c.CacheDir = filepath.Join(u.CacheDir, keys.RepositoryID().String())
 	}
 	return c
 }
@@ -228,7 +228,7 @@ func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.
-func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error) {
+func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	id, err := t.id(ctx)
 	if err != nil {
 		return id, err
@@ -242,7 +242,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.StoreID, error
 	switch {
 	case errors.Is(err, ErrOtherTarget):
 		err = ErrOtherTarget
-	case err == nil, errors.Is(err, keyring.ErrNoStore):
+	case err == nil, errors.Is(err, keyring.ErrNotSetUp):
 		err = t.verify(ctx, t.backend)
 	case !repair && !errors.Is(err, upstream.ErrUnavailable):
 		// A damaged file must not stop backups.
@@ -314,7 +314,7 @@ func (t *Target) Listed() (ids []string) {
 func (t *Target) Memories() (all []*snapshot.Memory) {
 	id := t.State().ID
 	for _, key := range t.Machine.Ring.State().Own {
-		all = append(all, &snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(id).Store(), Log: zap.NewNop()})
+		all = append(all, &snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(id).RepositoryID(), Log: zap.NewNop()})
 	}
 	return all
 }

@@ -501,7 +501,7 @@ func TestLateKeys(t *testing.T) {
 	if a := w.do(call{method: "PUT", path: "/bucket"}); a.status != 503 {
 		t.Errorf("without keys: %d", a.status)
 	}
-	keys.keys.Store(seal.NewKey().Keys(seal.NewStoreID()))
+	keys.keys.Store(seal.NewKey().Keys(seal.NewID()))
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 }
 

@@ -64,7 +64,7 @@ func crashConfig(dir, key string) (Config, error) {
 	}
 	folder, err := folder.Create(filepath.Join(dir, "upstream"))
 	return Config{
-		Backend: folder, Keys: knownKeys{backup.Keys(seal.StoreID{1})}, StateDir: filepath.Join(dir, "state"),
+		Backend: folder, Keys: knownKeys{backup.Keys(seal.ID{1})}, StateDir: filepath.Join(dir, "state"),
 		Access: []AccessKey{{Key: sign.NewKey(testAccess, testSecret)}},
 	}, err
 }

@@ -51,7 +51,7 @@ func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 		t.Fatal(err)
 	}
 	c := Config{
-		Backend: backend, Keys: knownKeys{seal.NewKey().Keys(seal.NewStoreID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
+		Backend: backend, Keys: knownKeys{seal.NewKey().Keys(seal.NewID())}, StateDir: filepath.Join(dir, "state"), Log: zaptest.NewLogger(t, zaptest.Level(zap.WarnLevel)),
 		Access: []AccessKey{{Key: sign.NewKey(testAccess, testSecret)}},
 	}
 	for _, f := range change {
@@ -135,7 +135,7 @@ func (g *testEndpoint) storedName(bucket, key, version string) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	prefix := "s3/" + keys.Store().String() + "/" + folder + "/" + name + ".o"
+	prefix := "s3/" + keys.RepositoryID().String() + "/" + folder + "/" + name + ".o"
 	if version != "" {
 		prefix = strings.TrimSuffix(prefix, "o") + "v" + version + "."
 	}

@@ -64,7 +64,7 @@ func (k *Keys) sealEnvelope(bucket, key string, e Envelope, suite Suite, rnd io.
 	}
 	b := make([]byte, envelopeHead, envelopeHead+len(plain)+tagSize)
 	b[0], b[1] = envelopeVersion, byte(suite)
-	id := k.ID()
+	id := k.KeyID()
 	copy(b[2:], id[:])
 	if _, err := io.ReadFull(rnd, b[10:]); err != nil {
 		return "", fmt.Errorf("drawing a salt: %w", err)
@@ -84,7 +84,7 @@ func (k *Keys) envelopeKey(head []byte) [32]byte {
 
 // envelopeData is the associated data of an envelope.
 func (k *Keys) envelopeData(head []byte, tag [32]byte) []byte {
-	store := k.Store()
+	store := k.RepositoryID()
 	return bytes.Join([][]byte{head, store[:], tag[:]}, nil)
 }
 
@@ -142,7 +142,7 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 	if b[0] != envelopeVersion || !suite.known() {
 		return w, fmt.Errorf("envelope version %d, suite %d: %w", b[0], b[1], ErrVersion)
 	}
-	if id := k.ID(); !bytes.Equal(b[2:10], id[:]) {
+	if id := k.KeyID(); !bytes.Equal(b[2:10], id[:]) {
 		return w, fmt.Errorf("envelope under key id %x, not %x: %w", b[2:10], id, ErrKey)
 	}
 	head := b[:envelopeHead]

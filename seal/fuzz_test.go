@@ -263,7 +263,7 @@ func TestAccumulated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := key.Keys(StoreID(take(16)))
+	k := key.Keys(ID(take(16)))
 	for i := range 10000 {
 		r := take(8)
 		o := Options{Suite: Suite(1 + r[0]&1), Footer: r[0]&2 != 0}

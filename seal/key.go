@@ -62,32 +62,32 @@ func (Key) Format(f fmt.State, _ rune) { io.WriteString(f, "seal.Key(hidden)") }
 // MarshalJSON hides the secret.
 func (Key) MarshalJSON() ([]byte, error) { return []byte(`"seal.Key(hidden)"`), nil }
 
-// StoreID is the public id of a target, or of a repository there. Each repository has its own keys, which are derived
+// ID is the public id of a target, or of a repository there. Each repository has its own keys, which are derived
 // from the backup key and its id.
-type StoreID [16]byte
+type ID [16]byte
 
-// NewStoreID returns a random id.
-func NewStoreID() StoreID {
-	var s StoreID
+// NewID returns a random id.
+func NewID() ID {
+	var s ID
 	rand.Read(s[:])
 	return s
 }
 
-// ParseStoreID parses the 32 hex digits that [StoreID.String] prints.
-func ParseStoreID(s string) (StoreID, error) {
+// ParseID parses the 32 hex digits that [ID.String] prints.
+func ParseID(s string) (ID, error) {
 	b, err := hex.DecodeString(s)
-	if err != nil || len(b) != len(StoreID{}) {
-		return StoreID{}, fmt.Errorf("store id %q is not 32 hex digits", s)
+	if err != nil || len(b) != len(ID{}) {
+		return ID{}, fmt.Errorf("store id %q is not 32 hex digits", s)
 	}
-	return StoreID(b), nil
+	return ID(b), nil
 }
 
-func (s StoreID) String() string { return hex.EncodeToString(s[:]) }
+func (s ID) String() string { return hex.EncodeToString(s[:]) }
 
-func (s StoreID) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+func (s ID) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-func (s *StoreID) UnmarshalText(b []byte) (err error) {
-	*s, err = ParseStoreID(string(b))
+func (s *ID) UnmarshalText(b []byte) (err error) {
+	*s, err = ParseID(string(b))
 	return err
 }
 
@@ -98,22 +98,22 @@ type Keys struct {
 }
 
 type secrets struct {
-	prk     []byte
-	shared  []byte // like prk, but the same for all targets
-	store   StoreID
-	id      [8]byte
-	wrap    [32]byte
-	env     [32]byte
-	nameMAC [32]byte
-	nameEnc cipher.Block
+	prk        []byte
+	shared     []byte // like prk, but the same for all targets
+	repository ID
+	id         [8]byte
+	wrap       [32]byte
+	env        [32]byte
+	nameMAC    [32]byte
+	nameEnc    cipher.Block
 }
 
 // Keys derives the keys of one target.
-func (k Key) Keys(store StoreID) *Keys {
+func (k Key) Keys(store ID) *Keys {
 	b := k.Bytes()
 	prk := must(hkdf.Extract(sha256.New, b[:], append([]byte("coffer store v1"), store[:]...)))
 	shared := must(hkdf.Extract(sha256.New, b[:], []byte("coffer all stores v1")))
-	s := &secrets{prk: prk, shared: shared, store: store}
+	s := &secrets{prk: prk, shared: shared, repository: store}
 	s.wrap = s.expand("coffer seal wrap v1")
 	s.env = s.expand("coffer seal envelope v1")
 	s.nameMAC = s.expand("coffer seal name mac v1")
@@ -126,15 +126,15 @@ func (k Key) Keys(store StoreID) *Keys {
 
 // Repository derives the keys of this key's repository at a target. Its id is the encrypted id of the target. So
 // machines with the same key agree on it without a request, and [Keys.Target] needs no file.
-func (k Key) Repository(target StoreID) *Keys {
-	var id StoreID
+func (k Key) Repository(target ID) *Keys {
+	var id ID
 	k.Keys(id).idCipher().Encrypt(id[:], target[:])
 	return k.Keys(id)
 }
 
 // Target is the inverse of [Key.Repository].
-func (k *Keys) Target() StoreID {
-	id := k.Store()
+func (k *Keys) Target() ID {
+	id := k.RepositoryID()
 	k.idCipher().Decrypt(id[:], id[:])
 	return id
 }
@@ -168,11 +168,11 @@ func (fresh) Read(b []byte) (int, error) {
 	return copy(b, mixed[:]), nil
 }
 
-// ID returns the public id of the backup key at this target. It reveals nothing about the key.
-func (k *Keys) ID() [8]byte { return k.secrets().id }
+// KeyID returns the public id of the backup key at this target. It reveals nothing about the key.
+func (k *Keys) KeyID() [8]byte { return k.secrets().id }
 
-// Store returns the id of the repository.
-func (k *Keys) Store() StoreID { return k.secrets().store }
+// RepositoryID returns the id of the repository.
+func (k *Keys) RepositoryID() ID { return k.secrets().repository }
 
 // Derive returns a key for another package. Use each label for only one purpose, and add it to the list in FORMAT.md.
 func (k *Keys) Derive(label string) [32]byte { return k.secrets().expand("coffer use " + label) }

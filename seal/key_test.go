@@ -16,7 +16,7 @@ func TestSecretsPrintHidden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := key.Keys(StoreID{1})
+	k := key.Keys(ID{1})
 	o, err := NewObjectKey(k, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -58,13 +58,13 @@ func TestSecretsPrintHidden(t *testing.T) {
 // Derived keys never change. Each label, target and backup key has its own.
 func TestDerive(t *testing.T) {
 	key := NewKey()
-	store := NewStoreID()
+	store := NewID()
 	k := key.Keys(store)
 	again, err := KeyFromBytes(bytes.Clone(func() []byte { b := key.Bytes(); return b[:] }()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if k.Derive("a") != again.Keys(store).Derive("a") || k.ID() != again.Keys(store).ID() || !key.Equal(again) {
+	if k.Derive("a") != again.Keys(store).Derive("a") || k.KeyID() != again.Keys(store).KeyID() || !key.Equal(again) {
 		t.Error("equal backup keys derive different keys")
 	}
 	seen := map[[32]byte]string{k.secrets().wrap: "wrap", k.secrets().env: "env", k.secrets().nameMAC: "mac"}
@@ -72,7 +72,7 @@ func TestDerive(t *testing.T) {
 		what string
 		key  [32]byte
 	}{
-		{"a", k.Derive("a")}, {"b", k.Derive("b")}, {"empty", k.Derive("")}, {"store", key.Keys(NewStoreID()).Derive("a")},
+		{"a", k.Derive("a")}, {"b", k.Derive("b")}, {"empty", k.Derive("")}, {"store", key.Keys(NewID()).Derive("a")},
 		{"key", NewKey().Keys(store).Derive("a")}, {"like wrap", k.Derive("coffer seal wrap v1")},
 	} {
 		if other, ok := seen[c.key]; ok {
@@ -102,21 +102,21 @@ func TestKeyFromBytes(t *testing.T) {
 	}
 }
 
-func TestStoreID(t *testing.T) {
-	id := NewStoreID()
-	if got, err := ParseStoreID(id.String()); err != nil || got != id {
+func TestID(t *testing.T) {
+	id := NewID()
+	if got, err := ParseID(id.String()); err != nil || got != id {
 		t.Errorf("got %v, %v, want %v", got, err, id)
 	}
 	j, err := json.Marshal(id)
 	if err != nil || string(j) != `"`+id.String()+`"` {
 		t.Errorf("got %s, %v", j, err)
 	}
-	var back StoreID
+	var back ID
 	if err := json.Unmarshal(j, &back); err != nil || back != id {
 		t.Errorf("got %v, %v", back, err)
 	}
 	for _, s := range []string{"", "12", strings.Repeat("x", 32), strings.Repeat("0", 34)} {
-		if _, err := ParseStoreID(s); err == nil {
+		if _, err := ParseID(s); err == nil {
 			t.Errorf("%q was accepted as a store id", s)
 		}
 	}
@@ -226,7 +226,7 @@ func TestEnvelope(t *testing.T) {
 // If random bytes repeat, two contents are still encrypted with different keys. Otherwise, the XOR of both ciphertexts
 // would be the XOR of the contents.
 func TestRandomBytesRepeat(t *testing.T) {
-	k := NewKey().Keys(NewStoreID())
+	k := NewKey().Keys(NewID())
 	for name, seal := range map[string]func() string{
 		"object": func() string { return string(k.Seal("", make([]byte, 64))[headerSize:]) },
 		"envelope": func() string {

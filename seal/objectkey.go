@@ -65,7 +65,7 @@ func newObjectKey(k *Keys, o Options, rnd io.Reader) (*ObjectKey, error) {
 	if _, err := io.ReadFull(rnd, h.salt[:]); err != nil {
 		return nil, fmt.Errorf("drawing a salt: %w", err)
 	}
-	h.keyID = k.ID()
+	h.keyID = k.KeyID()
 	raw := h.appendObject(nil)
 	sealOnce(h.suite.aead(wrapKey(k, &h, raw, o.Name)), h.wrapped[:0], dek[:], raw[:72])
 	h.commit = commitment(&h, dek)
@@ -101,7 +101,7 @@ func OpenObjectKey(k *Keys, objectHeader []byte, name string) (*ObjectKey, error
 }
 
 func openObjectKey(k *Keys, h header, name string) (*ObjectKey, error) {
-	if id := k.ID(); h.keyID != id {
+	if id := k.KeyID(); h.keyID != id {
 		return nil, fmt.Errorf("key id %x, not %x: %w", h.keyID, id, ErrKey)
 	}
 	if bound := h.flags&flagBound != 0; bound != (name != "") {

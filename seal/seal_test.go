@@ -41,7 +41,7 @@ func (m *memory) source(_ context.Context, off, n int64) (io.ReadCloser, error) 
 
 func testKeys(t testing.TB) *Keys {
 	t.Helper()
-	return NewKey().Keys(NewStoreID())
+	return NewKey().Keys(NewID())
 }
 
 // write seals plain with o, in writes of step bytes.

@@ -68,7 +68,7 @@ func (v vector) keys(tb testing.TB) *Keys {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return key.Keys(StoreID(v.field(tb, "store")))
+	return key.Keys(ID(v.field(tb, "store")))
 }
 
 // open opens the object, name or envelope of the vector.
@@ -169,7 +169,7 @@ type maker struct {
 	t    *testing.T
 	key  Key
 	k    *Keys
-	sid  StoreID
+	sid  ID
 	all  []vector
 	last []byte // the last good body, from which bad ones are made
 }
@@ -180,7 +180,7 @@ func makeVectors(t *testing.T) []vector {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &maker{t: t, key: key, sid: StoreID(raw[16:])}
+	m := &maker{t: t, key: key, sid: ID(raw[16:])}
 	m.k = key.Keys(m.sid)
 	m.objects()
 	m.multipart()
@@ -331,7 +331,7 @@ func (m *maker) foreign() {
 		m.t.Fatal(err)
 	}
 	m.add("object-foreign", "key", "object", "", "", "sealed under another backup key", b.Bytes())
-	id := m.k.ID()
+	id := m.k.KeyID()
 	m.add("object-foreign-disguised", "corrupt", "object", "", "", "sealed under another backup key, with our key id",
 		spoiled(b.Bytes(), func(b []byte) []byte { copy(b[32:], id[:]); return b }))
 }

@@ -65,7 +65,7 @@ func newMachine(t *testing.T) *computer {
 		Metrics: config.Metrics{Listen: "127.0.0.1:0"},
 	}
 	m.writeConfig()
-	profile := keyring.NewProfile(m.key.Repository(seal.NewStoreID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
+	profile := keyring.NewProfile(m.key.Repository(seal.NewID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
 	must(t, keyring.At(m.config.StateDir).Begin(profile, m.key))
 	must(t, sheet.RecordKeyAlone(m.config.StateDir, m.key))
@@ -81,7 +81,7 @@ func (m *computer) putProfile() {
 	b, err := folder.Create(m.Path("upstream"))
 	must(m.t, err)
 	defer b.Close()
-	keys := m.key.Keys(ring.Profile().Store)
+	keys := m.key.Keys(ring.Profile().Repository)
 	if _, err := keyring.SyncProfile(m.t.Context(), b, keys, ring.Profile()); err != nil {
 		m.t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func (m *computer) repoConfig(p keyring.Profile) backup.Config {
 	b, err := folder.Create(m.Path("upstream"))
 	must(m.t, err)
 	m.t.Cleanup(func() { b.Close() })
-	return backup.Config{Backend: keyring.Repository(b, p.Store), Keys: m.key.Keys(p.Store)}
+	return backup.Config{Backend: keyring.Repository(b, p.Repository), Keys: m.key.Keys(p.Repository)}
 }
 
 // repo opens the repository like another machine with the key.
@@ -577,7 +577,7 @@ func TestNewKey(t *testing.T) {
 	if len(st.Targets) != 1 || len(st.Problems) != 1 || !strings.Contains(st.Problems[0].Hint, "s3 move") {
 		t.Errorf("%+v", st)
 	}
-	repo, err := backup.Open(c.repoConfig(keyring.Profile{Store: endpoint.Store()}))
+	repo, err := backup.Open(c.repoConfig(keyring.Profile{Repository: endpoint.RepositoryID()}))
 	must(t, err)
 	old, err := repo.Snapshots(t.Context())
 	if err != nil || len(old) != 1 {
@@ -586,7 +586,7 @@ func TestNewKey(t *testing.T) {
 	if m, err = machine.Open(c.Path("coffer.toml"), machine.Options{}); err != nil {
 		t.Fatal(err)
 	}
-	if keys, err := m.Targets()[0].EndpointKeys(); err != nil || keys.ID() != endpoint.ID() {
+	if keys, err := m.Targets()[0].EndpointKeys(); err != nil || keys.KeyID() != endpoint.KeyID() {
 		t.Errorf("the endpoint has another key: %v", err)
 	}
 }

@@ -57,8 +57,8 @@ type mover struct {
 	service *service
 	woken   chan struct{}
 
-	working sync.Mutex                 // held while steps run
-	erased  map[seal.StoreID]time.Time // when leftovers were first deleted; guarded by working
+	working sync.Mutex            // held while steps run
+	erased  map[seal.ID]time.Time // when leftovers were first deleted; guarded by working
 
 	mu     sync.Mutex
 	status MoveStatus
@@ -66,7 +66,7 @@ type mover struct {
 }
 
 func newMover(s *service) *mover {
-	return &mover{service: s, woken: make(chan struct{}, 1), erased: make(map[seal.StoreID]time.Time), stop: func() {}}
+	return &mover{service: s, woken: make(chan struct{}, 1), erased: make(map[seal.ID]time.Time), stop: func() {}}
 }
 
 // wake makes the mover look for work.
@@ -113,7 +113,7 @@ func (g *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, 
 
 // plan records that the objects of e go to the newest key at a target.
 func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
-	var noPlace machine.ObjectPlace
+	var noPlace machine.ObjectLocation
 	planned := e.target.State().MoveTo
 	if target == "" && (planned != noPlace || e.moved.Load()) {
 		return nil
@@ -127,7 +127,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	if err != nil {
 		return err
 	}
-	place, err := t.NewestPlace(ctx)
+	place, err := t.NewestLocation(ctx)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	case planned != noPlace:
 		err := errors.New("another move of the S3 objects is not finished")
 		return errhint.With(err, "To continue it: coffer s3 move\nTo give it up: coffer s3 move --cancel")
-	case place.Repository == keys.Store():
+	case place.Repository == keys.RepositoryID():
 		return nil
 	}
 
@@ -168,7 +168,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 	}
 
 	for _, repository := range t.OwnRepositories() {
-		if repository == own.Store() {
+		if repository == own.RepositoryID() {
 			continue
 		}
 		role, err := e.claim.RoleOf(ctx, t, repository)
@@ -192,7 +192,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 }
 
 // checkRoom returns an error if copies of the objects of e would fill the target t, which would also stop its backups.
-func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	// The files of an earlier move are used or deleted, so the missing room is unknown.
 	begun, err := t.HasObjects(ctx, repository)
 	if err != nil || begun {
@@ -227,7 +227,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 	if e.moved.Load() {
 		return errhint.With(machine.ErrMoved, "Finish the move: coffer s3 move")
 	}
-	if planned == (machine.ObjectPlace{}) {
+	if planned == (machine.ObjectLocation{}) {
 		return v.findLeftovers(ctx, e)
 	}
 
@@ -240,7 +240,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 			return err
 		}
 	}
-	return e.target.Update(func(s *machine.State) { s.MoveTo = machine.ObjectPlace{} })
+	return e.target.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} })
 }
 
 // findLeftovers makes the files leftovers that moves without a plan have left, such as those of a lost machine.
@@ -257,7 +257,7 @@ func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
 		if err != nil {
 			failures = append(failures, fmt.Errorf("looking for S3 objects at %q: %w", t.Name, t.Explain(err)))
 		}
-		if left == (seal.StoreID{}) {
+		if left == (seal.ID{}) {
 			continue
 		}
 
@@ -361,7 +361,7 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	}
 
 	place := e.target.State().MoveTo
-	if place == (machine.ObjectPlace{}) {
+	if place == (machine.ObjectLocation{}) {
 		return v.eraseLeftovers(ctx, e, v.service.Machine().Targets()...)
 	}
 
@@ -409,14 +409,14 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 }
 
 // copy makes the objects at a place equal to those of e, and verifies them. It leaves e frozen.
-func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectPlace) error {
+func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectLocation) error {
 	m := v.service.Machine()
 	t, keys, err := m.TargetOf(ctx, place)
 	if err != nil {
 		return err
 	}
 	defer t.Hold()()
-	if err := v.clear(ctx, e, t, keys.Store()); err != nil {
+	if err := v.clear(ctx, e, t, keys.RepositoryID()); err != nil {
 		return err
 	}
 
@@ -458,7 +458,7 @@ func (v *mover) progress(p objects.Progress) {
 }
 
 // clear makes sure that a repository at the target t has no S3 objects, except for copies of those of e.
-func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}
@@ -469,7 +469,7 @@ func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repos
 	}
 	err := t.Update(func(s *machine.State) {
 		if s.Leftover == repository {
-			s.Leftover = seal.StoreID{}
+			s.Leftover = seal.ID{}
 		}
 	})
 	if err != nil {
@@ -488,7 +488,7 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*mac
 	var failures []error
 	for _, t := range targets {
 		leftover := t.State().Leftover
-		if leftover == (seal.StoreID{}) {
+		if leftover == (seal.ID{}) {
 			continue
 		}
 
@@ -501,7 +501,7 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*mac
 }
 
 // erase deletes the S3 objects of a repository at the target t, if their claim proves that they are not needed.
-func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.StoreID) error {
+func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	// If the place of the endpoint has failed since the move, the old files are the only ones.
 	check := func(ctx context.Context, s *objects.Store) error { return s.CheckSound(ctx) }
 	if err := e.WithStore(ctx, check); err != nil {
@@ -528,7 +528,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 	}
 
 	delete(v.erased, repository)
-	return t.Update(func(s *machine.State) { s.Leftover = seal.StoreID{} })
+	return t.Update(func(s *machine.State) { s.Leftover = seal.ID{} })
 }
 
 // problems returns what the user should know about a move.

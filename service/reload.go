@@ -52,7 +52,7 @@ func stateOf(files ...string) (state string) {
 
 // otherState identifies the S3 endpoint's certificate, the key in the state folder, and the targets that need it.
 func otherState(m *machine.Machine) string {
-	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Store.String()
+	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
 	for _, t := range m.Targets() {
 		state += fmt.Sprint(t.NeedsNewBackups())
 	}

@@ -1,7 +1,7 @@
 // Package upstream defines the interface of storage that is not trusted.
 //
 // [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every store can hold them. The S3 endpoint needs an [ObjectStore]. Package staging makes one of
+// need nothing else, so every store can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging makes one of
 // the stores that are none.
 // Methods that protect data belong to Bucket, so every store and every wrapper has them.
 //

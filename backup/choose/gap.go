@@ -99,8 +99,8 @@ func (c *chooser) noteUnsaved(ctx context.Context, top Part) {
 
 	for _, source := range unsaved(c.all[0], c.present) {
 		path := source
-		if c.Place != nil {
-			path = c.Place(source)
+		if c.PathOf != nil {
+			path = c.PathOf(source)
 		}
 		if Within(top.Path, path) {
 			g := Unsaved(source)

@@ -58,7 +58,7 @@ func timedBackup(b *testing.B, home string, off bool) func() time.Duration {
 		b.Fatal(err)
 	}
 	cache := b.TempDir()
-	repo, err := backup.Open(backup.Config{Backend: disk, Keys: seal.NewKey().Repository(seal.NewStoreID()), StateDir: b.TempDir(), CacheDir: cache})
+	repo, err := backup.Open(backup.Config{Backend: disk, Keys: seal.NewKey().Repository(seal.NewID()), StateDir: b.TempDir(), CacheDir: cache})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -99,8 +99,8 @@ type arrival struct {
 	newName bool
 }
 
-// place is a directory, and what it means for the files in it.
-type place struct {
+// comparedDir is a directory, and what it means for the files in it.
+type comparedDir struct {
 	path     string
 	counted  bool
 	absent   bool
@@ -108,7 +108,7 @@ type place struct {
 }
 
 func (c *comparison) run(ctx context.Context) error {
-	top := place{path: "/", counted: true, absent: c.inherited}
+	top := comparedDir{path: "/", counted: true, absent: c.inherited}
 	if err := c.dir(ctx, top, &c.old.Root, &c.fresh.Root); err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (c *comparison) run(ctx context.Context) error {
 }
 
 // dir compares the directory old with the entry fresh, which may be nil or of another type.
-func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) error {
+func (c *comparison) dir(ctx context.Context, at comparedDir, old, fresh *tree.Entry) error {
 	unchanged := isDir(fresh) && c.old.Key == c.fresh.Key && old.Subtree == fresh.Subtree
 	if unchanged || !c.enters(at.path, old) {
 		return nil
@@ -157,7 +157,7 @@ func (c *comparison) dir(ctx context.Context, at place, old, fresh *tree.Entry) 
 }
 
 // hides reports whether the entries that a directory has lost are out of reach, and not deleted.
-func (c *comparison) hides(at place, old, fresh *tree.Entry, olds, news []tree.Entry) bool {
+func (c *comparison) hides(at comparedDir, old, fresh *tree.Entry, olds, news []tree.Entry) bool {
 	if c.hidden == nil || !at.counted || !isDir(fresh) {
 		return false
 	}
@@ -165,7 +165,7 @@ func (c *comparison) hides(at place, old, fresh *tree.Entry, olds, news []tree.E
 }
 
 // entries compares two states of a directory. If hides is true, the names that only olds has are absent.
-func (c *comparison) entries(ctx context.Context, at place, olds, news []tree.Entry, hides bool) error {
+func (c *comparison) entries(ctx context.Context, at comparedDir, olds, news []tree.Entry, hides bool) error {
 	for before, now := range tree.Pairs(olds, news) {
 		if before != nil && isLog(before.Name, olds) {
 			continue
@@ -205,7 +205,7 @@ func (c *comparison) enters(dir string, old *tree.Entry) bool {
 	return !again
 }
 
-func (c *comparison) skips(at place) bool { return c.onlyCounted && !at.counted && !at.absent }
+func (c *comparison) skips(at comparedDir) bool { return c.onlyCounted && !at.counted && !at.absent }
 
 // managedNames are directories in which programs create and delete many files.
 var managedNames = []string{"node_modules", "site-packages", "AppData", "Library", "snap", "Replaced"}
@@ -238,7 +238,7 @@ func contains(entries []tree.Entry, name string) bool {
 }
 
 // entry compares the two entries of a name in a directory. One of them may be nil.
-func (c *comparison) entry(ctx context.Context, in place, old, fresh *tree.Entry) error {
+func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree.Entry) error {
 	switch {
 	case fresh != nil && fresh.Flags&tree.Missing != 0:
 		// The file is there, but cannot be read. The backup reports this itself.
@@ -284,7 +284,7 @@ func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
 	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
 }
 
-func (c *comparison) arrive(in place, e *tree.Entry, newName bool) {
+func (c *comparison) arrive(in comparedDir, e *tree.Entry, newName bool) {
 	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, e.Name), entry: *e, newName: newName})
 }
 

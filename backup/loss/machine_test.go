@@ -81,7 +81,7 @@ func (m *machine) check(err error) {
 }
 
 func (m *machine) addTarget() *target {
-	t := &target{backend: &counted{Memory: testbucket.New()}, keys: m.key.Repository(seal.NewStoreID())}
+	t := &target{backend: &counted{Memory: testbucket.New()}, keys: m.key.Repository(seal.NewID())}
 	m.open(t)
 	m.repos = append(m.repos, t)
 	return t
@@ -89,7 +89,7 @@ func (m *machine) addTarget() *target {
 
 func (m *machine) open(t *target) {
 	var err error
-	cache := filepath.Join(m.cache, t.keys.Store().String())
+	cache := filepath.Join(m.cache, t.keys.RepositoryID().String())
 	t.Repo, err = backup.Open(backup.Config{Backend: t.backend, Keys: t.keys, StateDir: m.state, CacheDir: cache})
 	m.check(err)
 }

@@ -36,7 +36,7 @@ type scene struct {
 }
 
 func newScene(t *testing.T) *scene {
-	return &scene{t: t, backend: testbucket.New(), keys: seal.NewKey().Keys(seal.NewStoreID())}
+	return &scene{t: t, backend: testbucket.New(), keys: seal.NewKey().Keys(seal.NewID())}
 }
 
 var must = testfiles.Must
@@ -54,7 +54,7 @@ func open(b upstream.Backend, keys *seal.Keys) *repo {
 	if err != nil {
 		panic(err)
 	}
-	c := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Repo: keys.Store(), Log: zap.NewNop()}}
+	c := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Repo: keys.RepositoryID(), Log: zap.NewNop()}}
 	return &repo{c, New(c, metric.Discard)}
 }
 

@@ -397,7 +397,7 @@ func (m *worldMachine) owner(ctx context.Context) {
 
 // runWorld lets machines act at random until data is lost.
 func runWorld(kind worldKind, seed uint64) *world {
-	w := &world{kind: kind, rnd: rand.New(rand.NewPCG(seed, 1)), clock: time.Now(), keys: seal.NewKey().Keys(seal.NewStoreID()),
+	w := &world{kind: kind, rnd: rand.New(rand.NewPCG(seed, 1)), clock: time.Now(), keys: seal.NewKey().Keys(seal.NewID()),
 		named: make(map[pack.Name]time.Time), promises: make(map[pack.Name]*promise), trees: make(map[chunk.ID][]chunk.ID), files: []int{1, 2, 3}}
 	w.judge = open(still{w: w}, w.keys)
 	programs := [][]func(*worldMachine, context.Context){

@@ -35,7 +35,7 @@ type Snapshot struct {
 	Root   *tree.Entry       // the top directory
 	Users  map[uint32]string // names of the owners
 	Groups map[uint32]string
-	Place  string // path of Root on the machine that was backed up
+	TopDir string // path of Root on the machine that was backed up
 	Single bool   // only one file of Root was backed up, so a restore leaves Root and its other files alone
 }
 
@@ -246,7 +246,7 @@ func (x *restorer) plan(ctx context.Context) error {
 	}
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
-		inPlace := x.o.To == x.saved.Place && !x.o.Merge
+		inPlace := x.o.To == x.saved.TopDir && !x.o.Merge
 		if !x.saved.Single && (x.made || inPlace) {
 			root := *x.saved.Root
 			root.Xattrs = slices.Clone(root.Xattrs)

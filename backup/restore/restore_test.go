@@ -43,7 +43,7 @@ func newFixture(t *testing.T) *fixture {
 	disk, err := folder.Create(t.TempDir())
 	must(t, err)
 	backend := &slowBackend{Backend: disk}
-	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID()), Format: store.DefaultFormat}
+	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), Format: store.DefaultFormat}
 	conf.Format.InMemory = 1 // each chunk is a batch
 	st, err := store.Open(conf)
 	must(t, err)
@@ -80,7 +80,7 @@ func (f *fixture) backup() {
 
 func (f *fixture) restore(with ...func(*Options)) report.Report {
 	f.Helper()
-	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, Groups: f.saved.Groups, Place: f.dir}
+	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, Groups: f.saved.Groups, TopDir: f.dir}
 	o := Options{To: f.dir, Record: f.record}
 	for _, fn := range with {
 		fn(&o)
@@ -248,7 +248,7 @@ func TestMountedDiskLosesData(t *testing.T) {
 	testuser.Shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
 		mkfs.ext4 -q -O ^has_journal thin/image; mount -o loop thin/image disk`)
 	defer testuser.Shell(t, f.dir, "umount disk thin")
-	s := Snapshot{Root: &f.saved.Root, Place: f.dir}
+	s := Snapshot{Root: &f.saved.Root, TopDir: f.dir}
 	if rep, err := Run(t.Context(), f.st, s, Options{To: f.dir}); err == nil {
 		t.Errorf("the restore reported success: %+v", rep)
 	}

@@ -13,18 +13,18 @@ import (
 
 // LeftOut says what a scan would save and what it would leave out.
 type LeftOut struct {
-	Files     int64    `json:"files"`     // number of files left out
-	Bytes     int64    `json:"bytes"`     // size of the files left out
-	Places    int64    `json:"places"`    // number of files and folders left out; a folder counts once, without its content
-	Biggest   []Place  `json:"biggest"`   // the largest files and folders left out
-	Snapshots []string `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
-	Saved     int64    `json:"saved"`     // number of files that would be saved
-	Size      int64    `json:"size"`      // size of the files that would be saved
-	Partial   bool     `json:"partial"`   // the time was too short to see everything
+	Files     int64         `json:"files"`     // number of files left out
+	Bytes     int64         `json:"bytes"`     // size of the files left out
+	Places    int64         `json:"places"`    // number of files and folders left out; a folder counts once, without its content
+	Biggest   []LeftOutPath `json:"biggest"`   // the largest files and folders left out
+	Snapshots []string      `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
+	Saved     int64         `json:"saved"`     // number of files that would be saved
+	Size      int64         `json:"size"`      // size of the files that would be saved
+	Partial   bool          `json:"partial"`   // the time was too short to see everything
 }
 
-// Place is a file or folder that is left out.
-type Place struct {
+// LeftOutPath is a file or folder that is left out.
+type LeftOutPath struct {
 	Path  string `json:"path"` // absolute
 	Dir   bool   `json:"dir"`
 	Files int64  `json:"files"`
@@ -55,7 +55,7 @@ func Files(ctx context.Context, o Options, visit func(*tree.Entry)) error {
 func look(ctx context.Context, o Options, visit func(*tree.Entry)) (LeftOut, error) {
 	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
-	l.all.Biggest = []Place{}
+	l.all.Biggest = []LeftOutPath{}
 	top := &dirNode{run: l.run}
 	if err := l.open(top); err != nil {
 		if l.all.Partial = ctx.Err() != nil; l.all.Partial {
@@ -78,7 +78,7 @@ func look(ctx context.Context, o Options, visit func(*tree.Entry)) (LeftOut, err
 	return l.all, nil
 }
 
-func bigger(a, b Place) int {
+func bigger(a, b LeftOutPath) int {
 	return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Path, b.Path))
 }
 
@@ -137,7 +137,7 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 		return
 	}
 
-	p := Place{Path: child.path, Dir: e.Type == tree.Dir}
+	p := LeftOutPath{Path: child.path, Dir: e.Type == tree.Dir}
 	if p.Dir {
 		l.count(n, e.Name, &p)
 	} else {
@@ -153,7 +153,7 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 }
 
 // count adds up the files in a folder.
-func (l *looker) count(up *dirNode, name string, p *Place) {
+func (l *looker) count(up *dirNode, name string, p *LeftOutPath) {
 	d, err := up.dir.Dir(name)
 	if err != nil {
 		return

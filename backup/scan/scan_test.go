@@ -42,7 +42,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	backend, err := folder.Create(t.TempDir())
 	must(t, err)
-	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID())}
 	st, err := store.Open(conf)
 	must(t, err)
 	return &fixture{T: t, st: st, src: t.TempDir()}

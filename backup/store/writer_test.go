@@ -28,7 +28,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conf := Config{Backend: backend, Keys: key.Keys(seal.NewStoreID()), CacheDir: t.TempDir()}
+	conf := Config{Backend: backend, Keys: key.Keys(seal.NewID()), CacheDir: t.TempDir()}
 	s, err := Open(conf)
 	if err != nil {
 		t.Fatal(err)

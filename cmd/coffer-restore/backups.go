@@ -53,7 +53,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
 		k := key.Repository(target)
-		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, k.Store()), Keys: k})
+		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, k.RepositoryID()), Keys: k})
 		if err != nil {
 			return contents{}, err
 		}

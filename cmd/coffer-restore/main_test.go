@@ -34,9 +34,9 @@ func TestTyping(t *testing.T) {
 	}
 	defer b.Close()
 	card, err := client.ParseCard("127.0.0.1:1 7521-CE1D-1GXJ-3HNY")
-	keys := seal.NewKey().Repository(seal.NewStoreID())
+	keys := seal.NewKey().Repository(seal.NewID())
 	_, e := keyring.SyncProfile(t.Context(), b, keys, keyring.NewProfile(keys, "vm", time.Now()))
-	err = errors.Join(err, e, keyring.SaveCard(t.Context(), keyring.Repository(b, keys.Store()), card))
+	err = errors.Join(err, e, keyring.SaveCard(t.Context(), keyring.Repository(b, keys.RepositoryID()), card))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,9 +69,9 @@ func TestNamesakes(t *testing.T) {
 	}
 	defer b.Close()
 	key, files := seal.NewKey(), t.TempDir()
-	keys := key.Repository(seal.NewStoreID())
+	keys := key.Repository(seal.NewID())
 	machine := func(state string) *backup.Repo {
-		r, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: state})
+		r, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys, StateDir: state})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,10 +130,10 @@ func TestDamagedCard(t *testing.T) {
 	}
 	defer b.Close()
 	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
+	keys := key.Repository(seal.NewID())
 	_, err = keyring.SyncProfile(t.Context(), b, keys, keyring.NewProfile(keys, "vm", time.Now()))
 	testfiles.Must(t, err)
-	_, err = b.Put(t.Context(), keyring.Folder(keys.Store())+"card.txt", strings.NewReader("?"), 1, upstream.PutOptions{})
+	_, err = b.Put(t.Context(), keyring.Folder(keys.RepositoryID())+"card.txt", strings.NewReader("?"), 1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 
 	r := restorer{in: bufio.NewScanner(strings.NewReader(keyring.PaperText(key)))}
@@ -159,7 +159,7 @@ func TestOlderKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	newer, err := backup.Open(backup.Config{Backend: b, Keys: seal.NewKey().Keys(seal.NewStoreID()), StateDir: t.TempDir()})
+	newer, err := backup.Open(backup.Config{Backend: b, Keys: seal.NewKey().Keys(seal.NewID()), StateDir: t.TempDir()})
 	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: t.TempDir(), Host: "vm"})
 	if err != nil || e != nil {
 		t.Fatal(err, e)
@@ -208,8 +208,8 @@ func newRepository(t *testing.T, disk string) (*backup.Repo, seal.Key) {
 	t.Cleanup(func() { b.Close() })
 
 	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
-	repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys, StateDir: t.TempDir()})
+	keys := key.Repository(seal.NewID())
+	repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys, StateDir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -297,10 +297,10 @@ func TestReplacedMachine(t *testing.T) {
 	defer backend.Close()
 
 	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
+	keys := key.Repository(seal.NewID())
 	save := func(state, host, path string) *backup.Snapshot {
 		t.Helper()
-		objects := keyring.Repository(backend, keys.Store())
+		objects := keyring.Repository(backend, keys.RepositoryID())
 		repo, err := backup.Open(backup.Config{Backend: objects, Keys: keys, StateDir: state})
 		must(err)
 		options := backup.BackupOptions{Source: path, Path: path, Host: host, Sources: []string{home, music}}
@@ -355,11 +355,11 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 	defer backend.Close()
 
 	key := seal.NewKey()
-	keys := key.Repository(seal.NewStoreID())
+	keys := key.Repository(seal.NewID())
 	save := func(state, host, path string, sources ...string) *backup.Snapshot {
 		t.Helper()
 		repo, err := backup.Open(backup.Config{
-			Backend: keyring.Repository(backend, keys.Store()), Keys: keys, StateDir: state,
+			Backend: keyring.Repository(backend, keys.RepositoryID()), Keys: keys, StateDir: state,
 		})
 		must(err)
 		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: host, Sources: sources})

@@ -361,7 +361,7 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 		switch {
 		case err == nil:
 			used = append(used, t)
-		case errors.Is(err, keyring.ErrNoStore), errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, keyring.ErrNotSetUp), errors.Is(err, fs.ErrNotExist):
 			empty = append(empty, place)
 		default:
 			return fmt.Errorf("%s: %w", place, err)

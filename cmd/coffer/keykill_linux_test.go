@@ -95,7 +95,7 @@ func TestKillReplaceKey(t *testing.T) {
 
 		// The recovery with the new key has a gap, unless the backup has already used this key.
 		status = exitIncomplete
-		if saved, err := os.ReadDir(filepath.Join(target, "repo", p.open().Ring.Profile().Store.String(), "snapshots")); err == nil && len(saved) > 0 {
+		if saved, err := os.ReadDir(filepath.Join(target, "repo", p.open().Ring.Profile().Repository.String(), "snapshots")); err == nil && len(saved) > 0 {
 			status = exitOK
 		}
 		p.recoversWith(status, text, target, next)

@@ -231,7 +231,7 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 	m, err := a.openToWrite()
 	switch {
-	case errors.Is(err, keyring.ErrNoStore):
+	case errors.Is(err, keyring.ErrNotSetUp):
 		return hint(errors.New("this machine has its settings, but its key is lost"),
 			fmt.Sprintf("Begin again. Your files stay as they are:\nmv %s %[1]s.old; coffer recover --no-files", shellPath(a.configFile)))
 	case err != nil:

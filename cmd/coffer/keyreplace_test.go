@@ -178,7 +178,7 @@ func TestOnlyOldKeyLeft(t *testing.T) {
 	p.saves("dear")
 	next := p.replacesKey()
 	p.saves("mine")
-	testuser.Shell(t, p.path("target"), "rm -r "+keyring.Folder(p.open().Ring.Profile().Store)+"snapshots")
+	testuser.Shell(t, p.path("target"), "rm -r "+keyring.Folder(p.open().Ring.Profile().Repository)+"snapshots")
 	n, args := newPerson(t), []string{"recover", "--target", p.path("target"), "--paper-key", next}
 	x := n.types(args...)
 	x.Answers(wasStolen, "n")
@@ -239,7 +239,7 @@ func TestOldBackupsStayLocked(t *testing.T) {
 	p.env = server.Env()
 	p.run(exitOK, "setup", "--yes", "--target", server.Endpoint+"/locked", "--paper-key", old)
 	p.saves("dear")
-	versions := minio.ListObjectsOptions{Prefix: keyring.Folder(p.open().Ring.Profile().Store), Recursive: true, WithVersions: true}
+	versions := minio.ListObjectsOptions{Prefix: keyring.Folder(p.open().Ring.Profile().Repository), Recursive: true, WithVersions: true}
 	next := p.replacesKey()
 	p.saves("hello")
 	all := slices.Collect(thief.ListObjectsIter(ctx, "locked", versions))

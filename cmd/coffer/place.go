@@ -85,8 +85,8 @@ func (a *app) newTarget(ctx context.Context, place string) (config.Target, error
 	return t, err
 }
 
-// otherPlace is a kind of place that needs an address or a path.
-type otherPlace struct {
+// targetKind is a kind of place that needs an address or a path.
+type targetKind struct {
 	choice ask.Choice
 	text   string
 	fields []ask.Field // the address or path, and then keyFields for a bucket
@@ -99,8 +99,8 @@ var keyFields = []ask.Field{
 	{Label: "Secret key", Kind: ask.Hidden, Check: required},
 }
 
-// otherPlaces follow the disks in the list of places.
-var otherPlaces = []otherPlace{
+// targetKinds follow the disks in the list of places.
+var targetKinds = []targetKind{
 	{
 		choice: ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
 		text:   "Your provider shows the address and the two keys.",
@@ -138,8 +138,8 @@ const (
 	typedPrefix = "typed:"
 )
 
-// listPlaces returns the disks that are plugged in now, and then the other places.
-func listPlaces(ctx context.Context, need int64) (all []ask.Choice) {
+// listTargetChoices returns the disks that are plugged in now, and then the other places.
+func listTargetChoices(ctx context.Context, need int64) (all []ask.Choice) {
 	disks, err := setup.Disks(ctx)
 	for _, d := range disks {
 		c := ask.Choice{Value: diskPrefix + d.UUID, Name: cmp.Or(d.Label, "USB disk"), Detail: d.Room(), Icon: "disk"}
@@ -161,7 +161,7 @@ func listPlaces(ctx context.Context, need int64) (all []ask.Choice) {
 		all = append(all, c)
 	}
 
-	for _, p := range otherPlaces {
+	for _, p := range targetKinds {
 		all = append(all, p.choice)
 	}
 	return all
@@ -175,7 +175,7 @@ func (a *app) askTarget(ctx context.Context, question string, need int64, accept
 	var typedBucket *config.Target
 	list := ask.Question{
 		Title:    question,
-		Choices:  func() []ask.Choice { return listPlaces(ctx, need) },
+		Choices:  func() []ask.Choice { return listTargetChoices(ctx, need) },
 		Shortcut: func(line string) (string, bool) { return typedPrefix + line, strings.ContainsAny(line, `/\:`) },
 	}
 	if need > 0 {
@@ -218,7 +218,7 @@ func (a *app) askTarget(ctx context.Context, question string, need int64, accept
 			return a.askKeys(ctx, *typedBucket, accept)
 		}
 
-		for _, p := range otherPlaces {
+		for _, p := range targetKinds {
 			if p.choice.Value == answer[0] {
 				return a.askAddress(ctx, p, accept)
 			}
@@ -228,7 +228,7 @@ func (a *app) askTarget(ctx context.Context, question string, need int64, accept
 }
 
 // askAddress asks for the fields of p until accept agrees.
-func (a *app) askAddress(ctx context.Context, p otherPlace, accept acceptTarget) error {
+func (a *app) askAddress(ctx context.Context, p targetKind, accept acceptTarget) error {
 	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields}
 	q.Check = func(answer ask.Answer) error {
 		t, err := answeredTarget(answer[0])
@@ -240,7 +240,7 @@ func (a *app) askAddress(ctx context.Context, p otherPlace, accept acceptTarget)
 		switch {
 		case isBucket(t) && len(keys) == 0:
 			err := errors.New("this is the address of online storage")
-			return hint(err, fmt.Sprintf("Go back, and choose %q.", otherPlaces[0].choice.Name))
+			return hint(err, fmt.Sprintf("Go back, and choose %q.", targetKinds[0].choice.Name))
 		case isBucket(t):
 			if err := a.testKeys(ctx, &t, keys[0], keys[1]); err != nil {
 				return err

@@ -161,7 +161,7 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 // It deletes nothing. After a takeover, the index knows only the files that t lists. So if t has lost some, or is an
 // old copy, it seems to be sound although the move has left the only copies.
 func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) error {
-	if err := t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectPlace{} }); err != nil {
+	if err := t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} }); err != nil {
 		return err
 	}
 
@@ -172,7 +172,7 @@ func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) error {
 		switch {
 		case err != nil:
 			a.note("! coffer cannot look for S3 objects that a move has left at %q: %v", other.Name, other.Explain(err))
-		case left != seal.StoreID{}:
+		case left != seal.ID{}:
 			a.note("! An unfinished move has left S3 objects at %q. The endpoint does not use them.", other.Name)
 			a.note("  If your programs miss no objects, delete these: coffer s3 move --cancel")
 		}

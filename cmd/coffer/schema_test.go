@@ -50,7 +50,7 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 		switch t {
 		case reflect.TypeFor[time.Duration]():
 			return &infer.Schema{Type: "integer", Description: "nanoseconds"}
-		case reflect.TypeFor[seal.StoreID]():
+		case reflect.TypeFor[seal.ID]():
 			return &infer.Schema{Type: "string", Pattern: "^[0-9a-f]{32}$"}
 		}
 		return nil

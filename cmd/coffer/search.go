@@ -244,7 +244,7 @@ type foundBackups struct {
 func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswer) (found foundBackups, err error) {
 	a.working("Looking for your backups")
 	named := cmp.Or(f.place, onDisk.place)
-	places, err := a.findPlaces(ctx, f, named)
+	places, err := a.findTargets(ctx, f, named)
 	if err != nil {
 		return found, err
 	}
@@ -269,7 +269,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	if found.keys, err = a.getKeys(ctx, f, d); err != nil {
 		return found, err
 	}
-	if found.noted, err = a.placesOfNote(f, places); err != nil {
+	if found.noted, err = a.targetsOfMetadata(f, places); err != nil {
 		return found, err
 	}
 	places = slices.Concat(places, found.noted)
@@ -311,8 +311,8 @@ func lookAtAll(ctx context.Context, places []config.Target) (public keyring.Publ
 	return public
 }
 
-// placesOfNote returns the targets in the vault's note, except the known ones. A recovery saves their access keys.
-func (a *app) placesOfNote(f *recoverFlags, known []config.Target) ([]config.Target, error) {
+// targetsOfMetadata returns the targets in the vault's note, except the known ones. A recovery saves their access keys.
+func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]config.Target, error) {
 	if f.password.got == nil {
 		return nil, nil
 	}
@@ -333,8 +333,8 @@ func (a *app) placesOfNote(f *recoverFlags, known []config.Target) ([]config.Tar
 	return noted, nil
 }
 
-// findPlaces returns the place that the user or the flags name, or otherwise the disks with backups. named may be nil.
-func (a *app) findPlaces(ctx context.Context, f *recoverFlags, named *config.Target) ([]config.Target, error) {
+// findTargets returns the place that the user or the flags name, or otherwise the disks with backups. named may be nil.
+func (a *app) findTargets(ctx context.Context, f *recoverFlags, named *config.Target) ([]config.Target, error) {
 	if named != nil {
 		return []config.Target{*named}, nil
 	}
@@ -400,8 +400,8 @@ func (a *app) lookAt(ctx context.Context, place config.Target, keys ...seal.Key)
 	public, err := setup.Look(ctx, t, keys...)
 	switch {
 	case t.URL != "":
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNoStore):
-		err = hint(keyring.ErrNoStore, "Plug the disk in. If it is here, choose the folder of the backups itself.")
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNotSetUp):
+		err = hint(keyring.ErrNotSetUp, "Plug the disk in. If it is here, choose the folder of the backups itself.")
 	default:
 		err = explainClosed(t.Dir(), err)
 	}

@@ -111,7 +111,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	var plan setupPlan
 	err := ask.Steps(ctx,
 		ask.Step{Name: "Files", Run: func(ctx context.Context) error { return a.chooseFolders(ctx, f, &plan) }},
-		ask.Step{Name: "Place", Run: func(ctx context.Context) error { return a.choosePlace(ctx, f, &plan) }},
+		ask.Step{Name: "Place", Run: func(ctx context.Context) error { return a.chooseFirstTarget(ctx, f, &plan) }},
 		ask.Step{Name: "Recovery sheet", Run: func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }},
 	)
 	if errors.Is(err, errRecovered) {
@@ -145,9 +145,9 @@ func (a *app) warnInSetup(f *setupFlags, found []machine.Finding) {
 	a.warn(found)
 }
 
-// choosePlace sets the target and the key of the plan. It tests the place, so that nobody prints a sheet in vain. If
+// chooseFirstTarget sets the target and the key of the plan. It tests the place, so that nobody prints a sheet in vain. If
 // the place has backups, the user may recover them instead.
-func (a *app) choosePlace(ctx context.Context, f *setupFlags, plan *setupPlan) error {
+func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupPlan) error {
 	place := f.target
 	asks := !f.yes && a.interactive()
 	for {
@@ -184,7 +184,7 @@ func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, 
 	}
 
 	a.working(fmt.Sprintf("Looking at %q", t.Name))
-	return setup.TryPlace(ctx, whole.Targets[0], plan.key)
+	return setup.TryTarget(ctx, whole.Targets[0], plan.key)
 }
 
 // offerRecovery asks what to do with the backups at t. It returns nil if the user wants another place, and

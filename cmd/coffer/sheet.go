@@ -121,10 +121,10 @@ func numberField(facts sheet.Page) ask.Field {
 func handwriting(words keyring.Sheet) string {
 	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
 	lines = append(lines, "Below them, write where your backups are:")
-	for _, place := range words.Places {
+	for _, place := range words.Targets {
 		lines = append(lines, human.Line(place.Text))
 	}
-	if slices.ContainsFunc(words.Places, func(p keyring.SheetPlace) bool { return p.Online }) {
+	if slices.ContainsFunc(words.Targets, func(p keyring.SheetTarget) bool { return p.Online }) {
 		lines = append(lines, "Also note where you keep your login for the online storage.")
 	}
 	return strings.Join(lines, "\n")
@@ -442,7 +442,7 @@ func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) erro
 		// A card on paper leads to all places, because the vault returns them. A card on a disk is lost with the disk.
 		page := sheet.CardPageOf(m, f.password.recovery.Card)
 		if f.usedCardOnDisk {
-			page.Places = slices.DeleteFunc(page.Places, func(p sheet.Place) bool { return p.Online })
+			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Online })
 		}
 		return sheet.RecordCard(dir, page)
 	case found == nil:

@@ -95,7 +95,7 @@ func addPattern(added map[string][]string, folders []config.Folder, pattern stri
 	used := false
 	for _, f := range folders {
 		all := ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern))
-		if n := slices.IndexFunc(all, func(p ignore.Problem) bool { return p.Pattern == pattern }); n < 0 {
+		if n := slices.IndexFunc(all, func(p ignore.IneffectivePattern) bool { return p.Pattern == pattern }); n < 0 {
 			added[f.Name], used = append(added[f.Name], pattern), true
 		} else if useless = usagef(`"%s" would have no effect: %s`, pattern, all[n].Why); all[n].Instead != "" {
 			useless = hint(useless, "use "+all[n].Instead)

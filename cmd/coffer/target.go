@@ -264,7 +264,7 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if pinned > 0 {
 		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
 	}
-	if leftover := t.State().Leftover; leftover != (seal.StoreID{}) {
+	if leftover := t.State().Leftover; leftover != (seal.ID{}) {
 		a.note("! A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
 	}
 

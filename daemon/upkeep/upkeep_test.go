@@ -49,7 +49,7 @@ func newHome(t *testing.T) *home {
 	h.backend = backend
 	t.Cleanup(func() { backend.Close() })
 	key := seal.NewKey()
-	bc := backup.Config{Backend: backend, Keys: key.Keys(seal.NewStoreID()), CacheDir: filepath.Join(dir, "cache")}
+	bc := backup.Config{Backend: backend, Keys: key.Keys(seal.NewID()), CacheDir: filepath.Join(dir, "cache")}
 	if h.repo, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}

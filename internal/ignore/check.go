@@ -26,16 +26,16 @@ func below(folder string, lines []string) []string {
 	return out
 }
 
-// Problem is a pattern that has no effect.
-type Problem struct {
+// IneffectivePattern is a pattern that has no effect.
+type IneffectivePattern struct {
 	Pattern string `json:"pattern"`
 	Why     string `json:"why"`
 	Instead string `json:"instead,omitempty"` // a pattern that does what the user probably wants
 }
 
 // Check finds patterns in the settings of a folder that cannot have any effect.
-func Check(folder string, lines []string) []Problem {
-	var found []Problem
+func Check(folder string, lines []string) []IneffectivePattern {
+	var found []IneffectivePattern
 	rules := Folder(folder, lines)
 	for i, l := range below(folder, lines) {
 		p, ok := parse(l)
@@ -43,7 +43,7 @@ func Check(folder string, lines []string) []Problem {
 			continue
 		}
 		if why, instead := p.useless(folder, l, rules); why != "" {
-			found = append(found, Problem{lines[i], why, instead})
+			found = append(found, IneffectivePattern{lines[i], why, instead})
 		}
 	}
 	return found

@@ -42,7 +42,7 @@ func must[T any](v T, err error) T {
 
 // endpoint starts an S3 endpoint with TLS. Only its second access key opens all buckets.
 func endpoint(t *testing.T, target *folder.Backend) (*proxy.Endpoint, config.S3) {
-	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewStoreID())
+	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewID())
 	p := must(proxy.New(proxy.Config{
 		Backend: target, Keys: fixed{keys}, StateDir: dir,
 		Access: []proxy.AccessKey{{Key: sign.NewKey("notes", "password"), Buckets: []string{"notes"}}, {Key: sign.NewKey("all", "password")}},
@@ -66,7 +66,7 @@ func (f fixed) Keys() (*seal.Keys, error) { return f.keys, nil }
 func TestRoundTrip(t *testing.T) {
 	ctx, target := t.Context(), must(folder.Create(t.TempDir()))
 	p, g := endpoint(t, target)
-	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: t.TempDir()}))
+	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir()}))
 	c := must(connect(ctx, g, "photos", true))
 	must(0, c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}))
 	want := map[string]string{
@@ -132,7 +132,7 @@ func TestTags(t *testing.T) {
 	ctx := t.Context()
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
 	repo := must(backup.Open(backup.Config{
-		Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewStoreID()), CacheDir: t.TempDir(),
+		Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir(),
 	}))
 	c := must(connect(ctx, g, "photos", true))
 	must(0, c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}))
@@ -163,7 +163,7 @@ func TestTags(t *testing.T) {
 func TestRestoreContinues(t *testing.T) {
 	ctx := t.Context()
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
-	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewStoreID())}))
+	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID())}))
 	s, in := &backup.Snapshot{Path: "/photos", Root: tree.Entry{Type: tree.Dir}}, scan.NewIntake(ctx, repo.Store)
 	in.Fail(in.Dir(&s.Root, []tree.Entry{{Name: "lost", Type: tree.File, Size: 1, Content: []chunk.ID{{1}}},
 		{Name: "never", Type: tree.File, Flags: tree.Missing}, {Name: "sound", Type: tree.File}}))

@@ -183,7 +183,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 		case t.HasNewestKey():
 		case t.State().NoRoom:
 			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
-		case t.State().Using == seal.StoreID{}:
+		case t.State().Using == seal.ID{}:
 			f.Warn("old key", do, "%q may still have the old key, because this machine has made no backup there yet", t.Name)
 		default:
 			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)

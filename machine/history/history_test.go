@@ -24,7 +24,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 	backend, err := folder.Create(target)
 	must(err)
 	defer backend.Close()
-	conf := backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewStoreID())}
+	conf := backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID())}
 	r, err := backup.Open(conf)
 	must(err)
 	for _, name := range []string{"a", "b"} {

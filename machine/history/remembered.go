@@ -85,7 +85,7 @@ func describeOffline(t *machine.Target) offlineTarget {
 		return offline
 	}
 
-	offline.listed = t.State().Using != seal.StoreID{}
+	offline.listed = t.State().Using != seal.ID{}
 	for _, r := range repos {
 		offline.repos = append(offline.repos, r.Repo)
 		offline.listed = offline.listed || r.SawAny()

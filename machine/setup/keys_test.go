@@ -145,7 +145,7 @@ func (w *keyWorld) step(text string) {
 		}
 		w.must(err)
 		own := m.Ring.State().Own
-		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).Store() == t.State().Using })]}
+		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).RepositoryID() == t.State().Using })]}
 	case "prints":
 		next, err := m.Ring.Next()
 		w.must(err)
@@ -340,7 +340,7 @@ func TestRecoveryAfterOtherTarget(t *testing.T) {
 	file, settings := w.settings("C", "disk")
 	interrupted, err := prepare(file, settings)
 	w.must(err)
-	w.must(interrupted.Targets()[0].Remember(seal.NewStoreID()))
+	w.must(interrupted.Targets()[0].Remember(seal.NewID()))
 
 	w.recover("C", "A", w.papers[0])
 	if !w.on["C"] {
@@ -358,9 +358,9 @@ func TestRoleOfMovedObjects(t *testing.T) {
 
 	targets := w.open("A").Targets()
 	var endpoints []*machine.Endpoint
-	var places []machine.ObjectPlace
+	var places []machine.ObjectLocation
 	for _, target := range targets {
-		place, err := target.NewestPlace(ctx)
+		place, err := target.NewestLocation(ctx)
 		w.must(err)
 		e := target.Endpoint("here")
 		_, _, err = e.Epoch(ctx)
@@ -389,7 +389,7 @@ func TestEndpointWithOldKey(t *testing.T) {
 		w.step(step)
 	}
 	target := w.open("A").Targets()[0]
-	_, err := target.Backend().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).Store().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
+	_, err := target.Backend().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).RepositoryID().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 	if _, err := target.ResolveEndpointKeys(t.Context()); err != nil || !target.EndpointHasOldKey() {
 		t.Errorf("the old key is not noticed: %v", err)
@@ -403,14 +403,14 @@ func TestEndpointWithLostClaim(t *testing.T) {
 		w.step(step)
 	}
 	target := w.open("A").Targets()[0]
-	old := w.papers[0].Repository(target.State().ID).Store()
+	old := w.papers[0].Repository(target.State().ID).RepositoryID()
 	_, err := target.Backend().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 
 	keys, err := target.ResolveEndpointKeys(t.Context())
 	w.must(err)
-	if keys.Store() != old {
-		t.Errorf("the endpoint uses %s, but the objects are in %s", keys.Store(), old)
+	if keys.RepositoryID() != old {
+		t.Errorf("the endpoint uses %s, but the objects are in %s", keys.RepositoryID(), old)
 	}
 }
 

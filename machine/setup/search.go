@@ -25,23 +25,23 @@ import (
 // answerTime is how long a recovery waits for the first answer of a place, unless it is the first place.
 const answerTime = 30 * time.Second
 
-// place is an address at which a recovery looks for backups.
-type place struct {
+// searchedTarget is an address at which a recovery looks for backups.
+type searchedTarget struct {
 	config.Target
 
 	err     error // why its backups cannot be read
 	backend open.Backend
 	profile keyring.Profile // of its newest key; not verified
-	id      seal.StoreID
+	id      seal.ID
 	all     *history.History // the backups of all machines
 }
 
-// openPlaces lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
-func (r *Recovery) openPlaces(ctx context.Context) []*place {
-	var places []*place
+// openTargets lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
+func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
+	var places []*searchedTarget
 	var connecting sync.WaitGroup
 	for i, t := range r.settings.Targets {
-		p := &place{Target: t}
+		p := &searchedTarget{Target: t}
 		places = append(places, p)
 		connecting.Go(func() { p.err = p.connect(ctx, r.file, i > 0) })
 	}
@@ -77,7 +77,7 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 		}
 		r.gather(ctx, p)
 		if p.err == nil {
-			r.places = append(r.places, p)
+			r.targets = append(r.targets, p)
 			found = append(found, p.all)
 		}
 	}
@@ -86,12 +86,12 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 
 // knows reports whether the address of t is a place of r already.
 func (r *Recovery) knows(t config.Target) bool {
-	return slices.ContainsFunc(slices.Concat(r.places, r.failed, r.former), func(p *place) bool { return p.SameAddress(t) })
+	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool { return p.SameAddress(t) })
 }
 
 // connect opens the storage of p for reading. file is the future settings file. If hurry is set, it waits only for
 // answerTime.
-func (p *place) connect(ctx context.Context, file string, hurry bool) error {
+func (p *searchedTarget) connect(ctx context.Context, file string, hurry bool) error {
 	// The files of the access key have relative paths.
 	whole, err := (&config.User{Targets: []config.Target{p.Target}}).Completed(filepath.Dir(file))
 	if err != nil {
@@ -114,7 +114,7 @@ func (p *place) connect(ctx context.Context, file string, hurry bool) error {
 }
 
 // unlock finds the id of p, and what p says about older and newer keys.
-func (r *Recovery) unlock(ctx context.Context, p *place) error {
+func (r *Recovery) unlock(ctx context.Context, p *searchedTarget) error {
 	id, keys, err := keyring.Open(ctx, p.backend, r.keys...)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (r *Recovery) unlock(ctx context.Context, p *place) error {
 }
 
 // gather lists the backups at p with all keys, unless p has failed. It sets p.all or p.err, and closes the storage.
-func (r *Recovery) gather(ctx context.Context, p *place) {
+func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
 	if p.backend != nil {
 		defer p.backend.Close()
 	}
@@ -150,14 +150,14 @@ func (r *Recovery) gather(ctx context.Context, p *place) {
 }
 
 // repositories opens a repository for each key at the target b, which has this name and id.
-func repositories(b open.Backend, name string, id seal.StoreID, keys []seal.Key) (all []*machine.Repository, err error) {
+func repositories(b open.Backend, name string, id seal.ID, keys []seal.Key) (all []*machine.Repository, err error) {
 	for age, key := range keys {
 		keys := key.Repository(id)
-		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.Store()), Keys: keys})
+		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys})
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &machine.Repository{Repo: repo, Name: name, ID: keys.Store(), Age: age})
+		all = append(all, &machine.Repository{Repo: repo, Name: name, ID: keys.RepositoryID(), Age: age})
 	}
 	return all, nil
 }
@@ -177,19 +177,19 @@ func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine
 
 // Opened returns the places whose backups were listed.
 func (r *Recovery) Opened() (all []config.Target) {
-	for _, p := range r.places {
+	for _, p := range r.targets {
 		all = append(all, p.Target)
 	}
 	return all
 }
 
 // has reports whether s is at p.
-func (p *place) has(s *backup.Snapshot) bool {
+func (p *searchedTarget) has(s *backup.Snapshot) bool {
 	return slices.ContainsFunc(p.all.Backups, func(other *backup.Snapshot) bool { return other.ID == s.ID })
 }
 
 // is reports whether p is the target t of the settings in a backup. id is that of t, or "" if the backup lacks it.
-func (p *place) is(t config.Target, id string) bool {
+func (p *searchedTarget) is(t config.Target, id string) bool {
 	if id != "" {
 		return id == p.id.String()
 	}
@@ -197,7 +197,7 @@ func (p *place) is(t config.Target, id string) bool {
 }
 
 // as returns the settings of t with the address and the access key of p.
-func (p *place) as(t config.Target) config.Target {
+func (p *searchedTarget) as(t config.Target) config.Target {
 	found := p.Target
 	found.Name = t.Name
 
@@ -211,8 +211,8 @@ func (p *place) as(t config.Target) config.Target {
 	return found
 }
 
-// placeGaps returns the gaps for a newer key, and for the places that could not be read. m has the settings of last.
-func (r *Recovery) placeGaps(m *machine.Machine, last *backup.Snapshot) (gaps []backup.Gap) {
+// targetGaps returns the gaps for a newer key, and for the places that could not be read. m has the settings of last.
+func (r *Recovery) targetGaps(m *machine.Machine, last *backup.Snapshot) (gaps []backup.Gap) {
 	useNewKey := "The paper key from that day also opens the later backups."
 	if !r.visit {
 		useNewKey += " Enter it, and then restore again: coffer recover --paper-key -"
@@ -226,7 +226,7 @@ func (r *Recovery) placeGaps(m *machine.Machine, last *backup.Snapshot) (gaps []
 		switch {
 		case slices.ContainsFunc(r.Named, p.SameAddress):
 			// The settings name it, so it was found elsewhere, or it is in r.Unread or r.Gaps.
-		case errors.Is(p.err, keyring.ErrNoStore):
+		case errors.Is(p.err, keyring.ErrNotSetUp):
 			// It answers, and has no backups.
 		case !errors.Is(p.err, seal.ErrKey):
 			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))

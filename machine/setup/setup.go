@@ -56,9 +56,9 @@ func FirstKey(stateDir string) (seal.Key, error) {
 	return keyring.FirstKey(stateDir)
 }
 
-// TryPlace returns an error if [Create] cannot use t, whose settings must be complete. The error is
-// [machine.ErrOthersBackups] if key does not open the backups there. TryPlace creates no folder on a disk.
-func TryPlace(ctx context.Context, t config.Target, key seal.Key) error {
+// TryTarget returns an error if [Create] cannot use t, whose settings must be complete. The error is
+// [machine.ErrOthersBackups] if key does not open the backups there. TryTarget creates no folder on a disk.
+func TryTarget(ctx context.Context, t config.Target, key seal.Key) error {
 	if t.URL == "" && !machine.HasBackups(t.Dir()) {
 		return tryFolder(t.Dir())
 	}
@@ -74,7 +74,7 @@ func TryPlace(ctx context.Context, t config.Target, key seal.Key) error {
 	switch {
 	case errors.Is(err, seal.ErrKey):
 		return machine.ErrOthersBackups
-	case errors.Is(err, keyring.ErrNoStore):
+	case errors.Is(err, keyring.ErrNotSetUp):
 		return nil
 	}
 	return err

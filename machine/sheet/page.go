@@ -20,16 +20,16 @@ import (
 
 // Page contains the facts on one page of the sheet. None of them opens anything.
 type Page struct {
-	ID      string   `json:"id"` // of the key or the card; "" in the zero page
-	Places  []Place  `json:"places,omitempty"`
-	Servers []Server `json:"servers,omitempty"`
+	ID      string          `json:"id"` // of the key or the card; "" in the zero page
+	Targets []PrintedTarget `json:"places,omitempty"`
+	Servers []Server        `json:"servers,omitempty"`
 
 	// Silent says since when no server has answered at the addresses in Servers. It is zero if one does.
 	Silent time.Time `json:"silent,omitzero"`
 }
 
-// Place is a target that a page names.
-type Place struct {
+// PrintedTarget is a target that a page names.
+type PrintedTarget struct {
 	ID     string `json:"id"`               // a hash of the address, which may contain rclone's options
 	Online bool   `json:"online,omitempty"` // a bucket, a server or a cloud drive
 }
@@ -52,13 +52,13 @@ func (p Page) hasAddress(address string) bool {
 // KeyPage returns the facts of a page with key that names targets.
 func KeyPage(key seal.Key, targets []config.Target) Page {
 	// The ID of a repository is public, and depends on the key.
-	id := key.Repository(seal.StoreID{}).Store()
-	return Page{ID: id.String(), Places: places(targets)}
+	id := key.Repository(seal.ID{}).RepositoryID()
+	return Page{ID: id.String(), Targets: printedTargets(targets)}
 }
 
 // CardPage returns the facts of a page with card that names targets. known gives the owners of the card's addresses.
 func CardPage(card client.Card, known []client.CardServer, targets []config.Target) Page {
-	p := Page{ID: digest(string(card.Code)), Places: places(targets)}
+	p := Page{ID: digest(string(card.Code)), Targets: printedTargets(targets)}
 	for address := range strings.SplitSeq(card.Address, ",") {
 		s := Server{Address: address}
 		if i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address }); i >= 0 {
@@ -71,9 +71,9 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 	return p
 }
 
-func places(targets []config.Target) (all []Place) {
+func printedTargets(targets []config.Target) (all []PrintedTarget) {
 	for _, t := range targets {
-		all = append(all, Place{ID: digest(t.Disk, t.Path, t.URL), Online: t.URL != ""})
+		all = append(all, PrintedTarget{ID: digest(t.Disk, t.Path, t.URL), Online: t.URL != ""})
 	}
 	return all
 }
@@ -87,7 +87,7 @@ func digest(parts ...string) string {
 // prove that the owner has the present page, and not an older one with the same key.
 func (p Page) Number() string {
 	var facts []string
-	for _, place := range p.Places {
+	for _, place := range p.Targets {
 		facts = append(facts, place.ID)
 	}
 	for _, s := range p.Servers {
@@ -109,7 +109,7 @@ func (p Page) Text(settings *config.User) keyring.Sheet {
 	}
 
 	for _, t := range settings.Targets {
-		s.Places = append(s.Places, keyring.SheetPlace{
+		s.Targets = append(s.Targets, keyring.SheetTarget{
 			Text:    Describe(t),
 			OnDisk:  t.Disk != "",
 			Online:  t.URL != "",

@@ -90,7 +90,7 @@ func RecordKeyAlone(dir string, key seal.Key) error {
 			return
 		}
 		if len(p.Keys) > 0 {
-			page.Places = p.Keys[len(p.Keys)-1].Places
+			page.Targets = p.Keys[len(p.Keys)-1].Targets
 		}
 		p.Keys = append(p.Keys, page)
 	})

@@ -76,18 +76,18 @@ func Stale(printed Printed, now Present) Reasons {
 	switch onlyPassword := usesCard && !now.HasPaper; {
 	case onlyPassword:
 	case hasKey:
-		r.Key = stalePlaces(key.Places, now.Key.Places)
+		r.Key = staleTargets(key.Targets, now.Key.Targets)
 	case r.Missing:
 		r.Key = NewKey
 	}
 	return r
 }
 
-// stalePlaces judges the places on a page. One place is enough, because its backups name the others. But a fire can
+// staleTargets judges the places on a page. One place is enough, because its backups name the others. But a fire can
 // take all disks, so one of them must be online if possible.
-func stalePlaces(printed, now []Place) Reason {
-	isPrinted := func(p Place) bool { return slices.Contains(printed, p) }
-	online := slices.DeleteFunc(slices.Clone(now), func(p Place) bool { return !p.Online })
+func staleTargets(printed, now []PrintedTarget) Reason {
+	isPrinted := func(p PrintedTarget) bool { return slices.Contains(printed, p) }
+	online := slices.DeleteFunc(slices.Clone(now), func(p PrintedTarget) bool { return !p.Online })
 	switch {
 	case len(printed) > 0 && len(now) > 0 && !slices.ContainsFunc(now, isPrinted):
 		return Moved
@@ -99,7 +99,7 @@ func stalePlaces(printed, now []Place) Reason {
 
 // staleCard judges a page that has the present card.
 func staleCard(printed Page, now Present) Reason {
-	if reason := stalePlaces(printed.Places, now.Card.Places); reason != "" {
+	if reason := staleTargets(printed.Targets, now.Card.Targets); reason != "" {
 		return reason
 	}
 

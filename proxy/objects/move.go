@@ -420,7 +420,7 @@ func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 
 // Erase deletes all files and uploads of the store with an id, and its index and spool in the state folder dir. The
 // store must be closed.
-func Erase(ctx context.Context, backend upstream.ObjectBackend, id seal.StoreID, dir string) error {
+func Erase(ctx context.Context, backend upstream.ObjectBackend, id seal.ID, dir string) error {
 	if err := errors.Join(os.RemoveAll(index.Path(dir, id)), os.RemoveAll(spoolOf(dir, id))); err != nil {
 		return fmt.Errorf("removing the old index: %w", err)
 	}

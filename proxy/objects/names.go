@@ -26,7 +26,7 @@ const (
 	envelopeKey      = "coffer" // in the metadata of the stored object
 )
 
-func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.Store()) }
+func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.RepositoryID()) }
 
 // location is one version of one object.
 type location struct {

@@ -14,7 +14,7 @@ func FuzzStoredName(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	s := &Store{backend: backend, keys: seal.NewKey().Keys(seal.NewStoreID())}
+	s := &Store{backend: backend, keys: seal.NewKey().Keys(seal.NewID())}
 	for _, version := range []string{"", strings.Repeat("0f", 16)} {
 		at, err := s.locate("bucket", "some/key", version)
 		if err != nil {

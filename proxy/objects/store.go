@@ -95,7 +95,7 @@ type Store struct {
 // Open opens the store. If the index is missing, or another endpoint has written to the storage, it first compares the
 // index with the storage, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
 func Open(ctx context.Context, c Config) (*Store, error) {
-	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.Store()), 0o700); err != nil {
+	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
 	}
 	var first, number uint64

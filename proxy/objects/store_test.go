@@ -53,7 +53,7 @@ func newStore(t *testing.T) *testStore {
 		t.Fatal(err)
 	}
 	s := &testStore{t: t, faults: faulty.New(folder)}
-	s.config = Config{Backend: s.faults, Keys: seal.NewKey().Keys(seal.NewStoreID()), Dir: filepath.Join(dir, "state"), Log: zap.NewNop()}
+	s.config = Config{Backend: s.faults, Keys: seal.NewKey().Keys(seal.NewID()), Dir: filepath.Join(dir, "state"), Log: zap.NewNop()}
 	s.open()
 	t.Cleanup(func() { s.Close() })
 	return s

@@ -152,10 +152,10 @@ func (s *Store) sweepUploads(ctx context.Context) error {
 	})
 }
 
-func (s *Store) spoolDir() string { return spoolOf(s.dir, s.keys.Store()) }
+func (s *Store) spoolDir() string { return spoolOf(s.dir, s.keys.RepositoryID()) }
 
 // spoolOf returns the spool of a store in the state folder dir.
-func spoolOf(dir string, id seal.StoreID) string { return filepath.Join(dir, "spool", id.String()) }
+func spoolOf(dir string, id seal.ID) string { return filepath.Join(dir, "spool", id.String()) }
 
 // cleanSpool removes files that belong to no part. A crash or a failed removal leaves such files. It runs before the
 // first upload.

@@ -1,4 +1,4 @@
-// Package buckettest tests the contract of upstream.Bucket. Every store runs this suite.
+// Package buckettest tests the contract of upstream.Backend. Every store runs this suite.
 package buckettest
 
 import (
@@ -29,7 +29,7 @@ type Subject struct {
 	Page  int                                 // names that one request lists; 0 means all
 }
 
-// Run tests the contract of [upstream.Bucket].
+// Run tests the contract of [upstream.Backend].
 func Run(t *testing.T, s Subject) {
 	run(t, s, map[string]func(*testing.T, upstream.Backend){
 		"PutGet": testPutGet, "Ranges": testRanges, "Absent": testAbsent, "UnknownSize": testUnknownSize,
@@ -41,7 +41,7 @@ func Run(t *testing.T, s Subject) {
 	})
 }
 
-// RunObjectBackend tests the contract of [upstream.ObjectStore].
+// RunObjectBackend tests the contract of [upstream.ObjectBackend].
 func RunObjectBackend(t *testing.T, s Subject) {
 	Run(t, s)
 	run(t, s, map[string]func(*testing.T, upstream.ObjectBackend){

@@ -30,7 +30,7 @@ const (
 	partsAge = 7 * 24 * time.Hour // age at which unfinished uploads are removed
 )
 
-// Backend is an [upstream.ObjectStore] in a folder of a file system. Several processes
+// Backend is an [upstream.ObjectBackend] in a folder of a file system. Several processes
 // may use one folder. Bucket never follows a symbolic link out of the folder. It sets
 // no deadlines, because system calls cannot be cancelled.
 type Backend struct {

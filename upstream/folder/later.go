@@ -151,7 +151,7 @@ func (l *Later) Put(ctx context.Context, name string, body io.Reader, size int64
 	return with(l, func(b *Backend) (upstream.Info, error) { return b.Put(ctx, name, body, size, o) })
 }
 
-// Get implements [upstream.Bucket]. The reader stays valid after the folder is closed.
+// Get implements [upstream.Backend]. The reader stays valid after the folder is closed.
 func (l *Later) Get(ctx context.Context, name string, off, n int64) (r io.ReadCloser, info upstream.Info, err error) {
 	err = l.do(func(b *Backend) (err error) {
 		r, info, err = b.Get(ctx, name, off, n)

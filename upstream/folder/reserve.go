@@ -75,7 +75,7 @@ func (f *Backend) keepReserve() {
 	}
 }
 
-// Free implements [upstream.Bucket]. Some network and FUSE file systems do not report their size.
+// Free implements [upstream.Backend]. Some network and FUSE file systems do not report their size.
 func (f *Backend) Free(context.Context) (int64, error) {
 	free, whole, err := disk.Room(f.dir)
 	if err != nil || whole <= 0 {

@@ -11,7 +11,7 @@ import (
 	"coffer/upstream"
 )
 
-// List implements [upstream.Bucket.List]. It opens no file, because a hard disk would need minutes for a million
+// List implements [upstream.Backend.List]. It opens no file, because a hard disk would need minutes for a million
 // objects. So it also lists damaged objects, the size of an object includes its metadata, and the ETag is empty.
 //
 // read returns the entries of a folder, whose path ends in "/". If the folder does not exist, it returns nothing. To

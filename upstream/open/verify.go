@@ -13,7 +13,7 @@ import (
 // verifiedFor is how long a server counts as verified. It takes longer to exchange its disk.
 const verifiedFor = 5 * time.Second
 
-// verify returns b with the check of [Config].Verify. The result is an [upstream.ObjectStore] if b is one.
+// verify returns b with the check of [Config].Verify. The result is an [upstream.ObjectBackend] if b is one.
 func verify(b Backend, check func(context.Context, upstream.Backend) error) Backend {
 	v := &verified{Backend: b, check: check}
 	if backend, ok := b.(upstream.ObjectBackend); ok {
@@ -98,7 +98,7 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 	return creator.CreateFolders(ctx, names)
 }
 
-// verifiedObjectBackend is like verified, for an [upstream.ObjectStore]. The parts of an upload need no check, because only the
+// verifiedObjectBackend is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only the
 // storage that has started it accepts them.
 type verifiedObjectBackend struct {
 	*verified

@@ -14,7 +14,7 @@ import (
 // every long answer.
 const progress = 64 << 10
 
-// Opener makes one attempt of [upstream.Bucket.Get].
+// Opener makes one attempt of [upstream.Backend.Get].
 type Opener func(off, n int64) (io.ReadCloser, upstream.Info, error)
 
 // Get is like [Policy.Do] for open. If a read fails with [upstream.ErrUnavailable], the reader opens the rest of the

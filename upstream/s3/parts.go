@@ -136,7 +136,7 @@ func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	return nil
 }
 
-// ListMultipart implements [upstream.ObjectStore]. MinIO lists uploads only if the prefix is the whole name
+// ListMultipart implements [upstream.ObjectBackend]. MinIO lists uploads only if the prefix is the whole name
 // of an object.
 func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var uploads []upstream.Upload

@@ -17,7 +17,7 @@ import (
 	"coffer/upstream"
 )
 
-// Put implements [upstream.Bucket]. It sends a long body of unknown size as a multipart upload, with
+// Put implements [upstream.Backend]. It sends a long body of unknown size as a multipart upload, with
 // at most four buffers.
 func (s *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	info, err := s.put(ctx, name, body, size, o)
@@ -226,7 +226,7 @@ func (b *sentBody) stop(wait bool) error {
 	return err
 }
 
-// Copy implements [upstream.ObjectStore]. S3 has no conditions for the destination of a copy. So Copy checks them
+// Copy implements [upstream.ObjectBackend]. S3 has no conditions for the destination of a copy. So Copy checks them
 // before it copies, which is not atomic.
 func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)

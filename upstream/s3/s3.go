@@ -17,7 +17,7 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Backend is an [upstream.ObjectStore] in a bucket of an S3 service. It repeats failed
+// Backend is an [upstream.ObjectBackend] in a bucket of an S3 service. It repeats failed
 // requests if that is safe.
 //
 // Every read verifies a sealed object, so uploads use the cheapest checksum that is safe. This is a CRC32C if the body
@@ -73,7 +73,7 @@ func (s *Backend) Open(ctx context.Context) error { return s.check(ctx, false) }
 // Create creates the bucket, unless it exists.
 func (s *Backend) Create(ctx context.Context) error { return s.check(ctx, true) }
 
-// Close implements [upstream.Bucket]. Idle connections expire.
+// Close implements [upstream.Backend]. Idle connections expire.
 func (s *Backend) Close() error { return nil }
 
 func (s *Backend) check(ctx context.Context, create bool) error {

@@ -16,7 +16,7 @@ import (
 	"coffer/upstream"
 )
 
-// lateness is how long a bucket that lists late may hide a new object. See [upstream.Bucket].
+// lateness is how long a bucket that lists late may hide a new object. See [upstream.Backend].
 const lateness = time.Hour
 
 // ErrHidden means that a bucket has accepted an object, but still denies that it exists. It is an

@@ -1,4 +1,4 @@
-// Package staging makes an [upstream.ObjectStore] of a bucket that cannot join parts or copy objects, such as an SSH
+// Package staging makes an [upstream.ObjectBackend] of a bucket that cannot join parts or copy objects, such as an SSH
 // server or a cloud drive.
 //
 // A [Store] collects the parts of an upload in a local folder, and sends them as one object when the upload is
@@ -25,7 +25,7 @@ import (
 // spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
 const spareRoom = 256 << 20
 
-// Backend is an [upstream.ObjectStore] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
+// Backend is an [upstream.ObjectBackend] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
 type Backend struct {
 	upstream.Backend
 
@@ -46,7 +46,7 @@ func New(b upstream.Backend, dir string) *Backend {
 // Close closes the local folder and the bucket.
 func (s *Backend) Close() error { return errors.Join(s.uploads.Close(), s.Backend.Close()) }
 
-// Copy implements [upstream.ObjectStore]. The content passes through this machine, but is not stored here.
+// Copy implements [upstream.ObjectBackend]. The content passes through this machine, but is not stored here.
 func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 
@@ -62,7 +62,7 @@ func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	return s.Put(ctx, dst, body, info.Size, o)
 }
 
-// StartMultipart implements [upstream.ObjectStore]. It sends no request.
+// StartMultipart implements [upstream.ObjectBackend]. It sends no request.
 func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	if err := s.prepare(ctx); err != nil {
 		return "", err
@@ -72,7 +72,7 @@ func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 	return id, localError(err)
 }
 
-// PutPart implements [upstream.ObjectStore]. If the local disk has no room, the error is [syscall.ENOSPC].
+// PutPart implements [upstream.ObjectBackend]. If the local disk has no room, the error is [syscall.ENOSPC].
 func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	if err := s.prepare(ctx); err != nil {
 		return "", err
@@ -92,7 +92,7 @@ func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body
 	return etag, localError(err)
 }
 
-// CompleteMultipart implements [upstream.ObjectStore]. It takes as long as the upload of the whole object. After an
+// CompleteMultipart implements [upstream.ObjectBackend]. It takes as long as the upload of the whole object. After an
 // error, the parts stay, so the caller can try again.
 func (s *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
@@ -115,7 +115,7 @@ func (s *Backend) CompleteMultipart(
 	return info, nil
 }
 
-// AbortMultipart implements [upstream.ObjectStore]. It sends no request.
+// AbortMultipart implements [upstream.ObjectBackend]. It sends no request.
 func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	if err := s.prepare(ctx); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	return localError(s.uploads.AbortMultipart(ctx, name, id))
 }
 
-// ListMultipart implements [upstream.ObjectStore]. It lists only the uploads of this machine.
+// ListMultipart implements [upstream.ObjectBackend]. It lists only the uploads of this machine.
 func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	if err := s.prepare(ctx); err != nil {
 		return err

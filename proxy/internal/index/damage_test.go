@@ -11,7 +11,7 @@ import (
 
 // If files of the index are damaged or missing, Open creates a new index, at the latest after the damage was noticed.
 func TestDamaged(t *testing.T) {
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	for _, name := range []string{"MANIFEST-*", "OPTIONS-*", "marker.manifest*", "*.sst"} {
 		for _, damage := range []func(string) error{os.Remove, flip} {
 			dir := t.TempDir()

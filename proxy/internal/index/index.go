@@ -97,12 +97,12 @@ var (
 )
 
 // Path returns the folder of the index of a store, in the state folder dir.
-func Path(dir string, id seal.StoreID) string { return filepath.Join(dir, "index", id.String()) }
+func Path(dir string, id seal.ID) string { return filepath.Join(dir, "index", id.String()) }
 
 // Open opens the index in the folder dir, or creates it. If the index is new or from another epoch, complete is false.
 // Then the caller must compare it with the storage, and call [Index.Complete].
 func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
-	ix = &Index{path: Path(dir, keys.Store()), intents: make(map[string]Intent)}
+	ix = &Index{path: Path(dir, keys.RepositoryID()), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
 		return nil, false, fmt.Errorf("opening the endpoint's index: %w", err)
 	}
@@ -115,8 +115,8 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 	if err != nil {
 		return nil, false, err
 	}
-	if decMode.Unmarshal(raw, &ix.head) != nil || ix.head.Store != keys.Store() { // none, or of another target or key
-		ix.head = head{Format: format, Store: keys.Store()}
+	if decMode.Unmarshal(raw, &ix.head) != nil || ix.head.Store != keys.RepositoryID() { // none, or of another target or key
+		ix.head = head{Format: format, Store: keys.RepositoryID()}
 		rand.Read(ix.head.Salt[:])
 		if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
 			return nil, false, fmt.Errorf("clearing the index: %w", err)

@@ -39,7 +39,7 @@ func FuzzNames(f *testing.F) {
 
 // TestPages compares listings with a simple model, for every size of a page.
 func TestPages(t *testing.T) {
-	keys := seal.NewKey().Keys(seal.NewStoreID())
+	keys := seal.NewKey().Keys(seal.NewID())
 	ix, complete, err := Open(t.TempDir(), keys, 0)
 	if err != nil || complete {
 		t.Fatalf("complete %v, %v", complete, err)

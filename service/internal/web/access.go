@@ -111,9 +111,9 @@ func (a *access) newToken(user string, now time.Time) string {
 }
 
 var (
-	errOldLink = &problem{http.StatusForbidden, "This link was used already, or is older than five minutes.", ""}
+	errOldLink = &pageError{http.StatusForbidden, "This link was used already, or is older than five minutes.", ""}
 
-	errOtherUser = &problem{
+	errOtherUser = &pageError{
 		status: http.StatusForbidden,
 		Text:   "This link works only for the user who has opened coffer.",
 		Hint:   "The link in the terminal works for every user.",
@@ -122,7 +122,7 @@ var (
 
 // login uses up a token, and replaces the session by a new one for a user. It returns the value of the cookie. A login
 // that is refused changes nothing.
-func (a *access) login(text, user string, now time.Time) (cookie string, refused *problem) {
+func (a *access) login(text, user string, now time.Time) (cookie string, refused *pageError) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t, known := a.tokens[text]

@@ -30,7 +30,7 @@ type line struct {
 	Tone         string // "", "ok", "warn" or "bad"
 
 	// The other fields describe a backup.
-	Folder  place // at the time when the backup began
+	Folder  backupPath // at the time when the backup began
 	Targets []string
 	Report  backup.Report
 }
@@ -68,7 +68,7 @@ func describe(e daemon.Event, now time.Time) line {
 	l.Day = strings.TrimSuffix(human.When(e.Time, now), " "+l.Time)
 	switch e.Kind {
 	case daemon.Saved:
-		l.Folder = place{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
+		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
 		l.Targets, l.Report = []string{e.Target}, *cmp.Or(e.Report, new(backup.Report))
 		l.Text = fmt.Sprintf("%s: %s, %s", e.Folder, human.Count(l.Report.New+l.Report.Changed, "file"), human.Size(l.Report.Uploaded))
 		if len(l.Report.Failed) > 0 {
@@ -109,7 +109,7 @@ func (w *Web) changes(r *http.Request) (page, error) {
 	}
 	c, err := h.ChangedAt(r.Context(), p.Path, p.At)
 	if errors.Is(err, history.ErrNotBackedUp) {
-		err = &problem{http.StatusNotFound, "This backup has been deleted since.", "Settings say how long backups are kept."}
+		err = &pageError{http.StatusNotFound, "This backup has been deleted since.", "Settings say how long backups are kept."}
 	}
 	kind := func(name string, paths []string, in time.Time) any {
 		n := min(len(paths), shownPaths)

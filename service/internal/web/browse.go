@@ -29,7 +29,7 @@ const (
 
 // item is an entry of a folder.
 type item struct {
-	place
+	backupPath
 	Entry   backup.Entry
 	Saved   time.Time // of the backup that the entry is from
 	Deleted time.Time // of the first backup without it; zero: it was not deleted
@@ -107,7 +107,7 @@ func (l listing) Len() int {
 
 // restoreView is the search, and a folder to browse.
 type restoreView struct {
-	place
+	backupPath
 	Word     string
 	Day      string   // of At, for the date field
 	Machines []string // this machine is the first; nil: there are no backups yet
@@ -116,22 +116,22 @@ type restoreView struct {
 	Visit    bool  // the page has no settings
 	Unread   error // why Found may lack files
 
-	Crumbs         []place
-	Time           time.Time // of the backup
-	Earlier, Later time.Time // of the previous and the next backup; zero: none
-	Gone           time.Time // of the first backup without the folder; zero: it is not deleted
-	Away           *problem  // why the contents of the files are not available
+	Crumbs         []backupPath
+	Time           time.Time  // of the backup
+	Earlier, Later time.Time  // of the previous and the next backup; zero: none
+	Gone           time.Time  // of the first backup without the folder; zero: it is not deleted
+	Away           *pageError // why the contents of the files are not available
 	Items, Deleted listing
 	MoreDeleted    bool // older backups may contain more deleted files
 }
 
 // restore shows the files that a search finds, all folders, or one folder.
 func (w *Web) restore(r *http.Request) (page, error) {
-	p, err := parsePlace(r.Form)
+	p, err := parseBackupPath(r.Form)
 	if err != nil {
 		return page{}, err
 	}
-	b := &restoreView{place: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
+	b := &restoreView{backupPath: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
 	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {
@@ -171,7 +171,7 @@ func (b *restoreView) listTop(h *history.History) {
 		if s.File() != "" {
 			e.Type = "file"
 		}
-		b.Items.add(item{place: b.To(s.Covers()), Entry: e, Saved: s.Time})
+		b.Items.add(item{backupPath: b.To(s.Covers()), Entry: e, Saved: s.Time})
 	}
 }
 
@@ -190,7 +190,7 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	known := make(map[string]bool)
 	for _, e := range all {
 		known[e.Name] = true
-		b.Items.add(item{place: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
+		b.Items.add(item{backupPath: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
 	}
 	var older []*backup.Snapshot
 	for _, s := range v.In.Backups {
@@ -210,7 +210,7 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 
 // deletedAt returns the time of the first backup after the deletion of p. It returns the zero time if p is not known to
 // be deleted now, whatever time p names.
-func (p place) deletedAt(ctx context.Context, h *history.History) time.Time {
+func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time {
 	last, err := h.At(ctx, p.whole(), time.Time{})
 	if err != nil || !last.Deleted {
 		return time.Time{}
@@ -285,7 +285,7 @@ type fileView struct {
 	Local          int      // index of the version that is on this machine, or -1
 	Previous, Next *item    // in the folder
 	Number, Of     int      // position in the folder
-	Away           *problem
+	Away           *pageError
 	Unread         error // why Versions may lack those at one target
 	Media          bool  // the file is a photo or a film
 	Text           string
@@ -316,13 +316,13 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if until.IsZero() && b.Local == 0 && len(all) > 1 {
 		v = all[1]
 	}
-	b.item, b.Away = item{place: p, Entry: v.Entry, Saved: v.Time}, away(v.In)
+	b.item, b.Away = item{backupPath: p, Entry: v.Entry, Saved: v.Time}, away(v.In)
 	b.findNeighbours(r.Context(), h)
 	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
 	if b.Away != nil || v.Entry.Type != "file" {
 		return view, nil
 	}
-	f, kind, err := version{place: p, Version: v}.open(r.Context())
+	f, kind, err := version{backupPath: p, Version: v}.open(r.Context())
 	if err != nil {
 		return page{}, err
 	}
@@ -355,7 +355,7 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
 	entries, _ := children(ctx, v.In, v.Backup, path.Dir(v.Inside))
 	var folder listing
 	for _, e := range entries {
-		folder.add(item{place: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
+		folder.add(item{backupPath: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
 	}
 	all := *folder.group(b.item)
 	b.Number, b.Of = 1+slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path }), len(all)

@@ -19,7 +19,7 @@ import (
 // forgotten tab must not be enough.
 const flowWindow = 15 * time.Minute
 
-var errOldSession = &problem{http.StatusForbidden, "For your safety, open coffer again from your menu.", ""}
+var errOldSession = &pageError{http.StatusForbidden, "For your safety, open coffer again from your menu.", ""}
 
 // newWizard returns the wizard for the flows of the service, which end with ctx.
 func (w *Web) newWizard(ctx context.Context) *wizard {
@@ -79,7 +79,7 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 	// The browser belongs to an ordinary user, who must not get root's key.
 	if w.c.User == 0 {
 		hint := "Type in a terminal: sudo coffer " + offer.Command
-		return &problem{http.StatusForbidden, "These are the backups of the whole computer.", hint}
+		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", hint}
 	}
 
 	if err := w.wizard.start(w.watched(offer)); err != nil {

@@ -49,7 +49,7 @@ func TestDownloadHasInnerFolderAndGaps(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for name, want := range map[string]string{place{Path: "~"}.Name() + "/work/thesis": "january", gapsFile: newerGap} {
+	for name, want := range map[string]string{backupPath{Path: "~"}.Name() + "/work/thesis": "january", gapsFile: newerGap} {
 		got, err := fs.ReadFile(archive, name)
 		if err != nil || !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, want)

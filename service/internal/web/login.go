@@ -12,7 +12,7 @@ import (
 var loginPage = template.Must(template.ParseFS(files, "templates/login.html"))
 
 // showLogin sends the login page. refused may be nil.
-func showLogin(rw http.ResponseWriter, status int, refused *problem) {
+func showLogin(rw http.ResponseWriter, status int, refused *pageError) {
 	rw.Header().Set("Content-Type", "text/html; charset=utf-8")
 	rw.WriteHeader(status)
 

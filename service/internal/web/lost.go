@@ -18,7 +18,7 @@ func (w *Web) lossFolder(r *http.Request) (config.Folder, error) {
 	folders := w.c.Machine().Settings.Folders
 	i := slices.IndexFunc(folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
 	if i < 0 {
-		return config.Folder{}, &problem{http.StatusConflict, "This folder is no longer backed up.", ""}
+		return config.Folder{}, &pageError{http.StatusConflict, "This folder is no longer backed up.", ""}
 	}
 	return folders[i], nil
 }
@@ -38,13 +38,13 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 	}
 	got, err := h.RestoreLost(ctx, history.RestoreOptions{Path: f.Path})
 	if errors.Is(err, history.ErrNoLoss) {
-		return page{}, &problem{http.StatusConflict, "No files of this folder are known to be lost.", "If a disk with its backups is not plugged in, plug it in."}
+		return page{}, &pageError{http.StatusConflict, "No files of this folder are known to be lost.", "If a disk with its backups is not plugged in, plug it in."}
 	}
 	if err != nil {
 		return page{}, err
 	}
 
-	b := restoredView{Folder: place{Path: f.Name}, Gaps: got.Gaps, Undo: got.Files > 0}
+	b := restoredView{Folder: backupPath{Path: f.Name}, Gaps: got.Gaps, Undo: got.Files > 0}
 	switch {
 	case len(got.Gaps) > 0:
 		b.Text = "Not all lost files are back"
@@ -91,5 +91,5 @@ func (w *Web) accept(r *http.Request) error {
 	case len(ends) == 0 || slices.ContainsFunc(ends, func(e daemon.Event) bool { return e.Kind == daemon.Saved }):
 		return nil
 	}
-	return &problem{http.StatusConflict, "Your answer must be saved in a backup, but the backup failed: " + ends[0].Error + ".", ends[0].Hint}
+	return &pageError{http.StatusConflict, "Your answer must be saved in a backup, but the backup failed: " + ends[0].Error + ".", ends[0].Hint}
 }

@@ -74,7 +74,7 @@ func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
 func (w *Web) pause(r *http.Request) error {
 	length, err := time.ParseDuration(r.FormValue("for"))
 	if err != nil || length < 0 {
-		return &problem{http.StatusBadRequest, "The page sent no time.", ""}
+		return &pageError{http.StatusBadRequest, "The page sent no time.", ""}
 	}
 	w.c.Service.Pause(length)
 	return nil
@@ -82,7 +82,7 @@ func (w *Web) pause(r *http.Request) error {
 
 func (w *Web) eject(r *http.Request) error {
 	if err := w.c.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
-		return &problem{http.StatusConflict, "The disk is still in use.", "Close the programs that use it, or eject it on your desktop."}
+		return &pageError{http.StatusConflict, "The disk is still in use.", "Close the programs that use it, or eject it on your desktop."}
 	}
 	return nil
 }

@@ -190,36 +190,36 @@ func (a *access) render(rw http.ResponseWriter, status int, name string, f frame
 	_, _ = rw.Write(b.Bytes())
 }
 
-// problem is an error whose text the page shows unchanged.
-type problem struct {
+// pageError is an error whose text the page shows unchanged.
+type pageError struct {
 	status     int
 	Text, Hint string
 }
 
-func (p *problem) Error() string { return p.Text }
+func (p *pageError) Error() string { return p.Text }
 
-var errNoPage = &problem{http.StatusNotFound, "There is no such page.", ""}
+var errNoPage = &pageError{http.StatusNotFound, "There is no such page.", ""}
 
 // explain turns an error into a text for the user.
-func explain(err error) *problem {
-	var known *problem
+func explain(err error) *pageError {
+	var known *pageError
 	switch {
 	case errors.As(err, &known):
 		return known
 	case errors.Is(err, disk.ErrAway):
-		return &problem{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
+		return &pageError{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
 	case errhint.Of(err) != "":
-		return &problem{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
+		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
 	case errors.Is(err, backup.ErrNeverSaved):
-		return &problem{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
+		return &pageError{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
 	case errors.Is(err, backup.ErrNotExist), errors.Is(err, backup.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
-		return &problem{http.StatusNotFound, "There is no such file, folder or backup.", ""}
+		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, backup.ErrCorrupt):
-		return &problem{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}
+		return &pageError{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &problem{http.StatusGatewayTimeout, "The target did not answer in time.", "Try again in a minute."}
+		return &pageError{http.StatusGatewayTimeout, "The target did not answer in time.", "Try again in a minute."}
 	}
-	return &problem{http.StatusBadGateway, human.Sentence(err.Error()), ""}
+	return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), ""}
 }
 
 // fail answers with a page that says what is wrong and what to do.

@@ -18,8 +18,8 @@ import (
 	"coffer/machine/history"
 )
 
-// place is a file or folder in the backups. Requests name it with the fields "machine", "path" and "at".
-type place struct {
+// backupPath is a file or folder in the backups. Requests name it with the fields "machine", "path" and "at".
+type backupPath struct {
 	Machine string    // "": this machine
 	Path    string    // such as "~/Documents", with slashes on all systems; "": all folders
 	At      time.Time // zero: the newest backup that contains Path
@@ -28,7 +28,7 @@ type place struct {
 // onDrive matches a path of Windows, such as D:\Photos.
 var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
 
-func parsePlace(form url.Values) (p place, err error) {
+func parseBackupPath(form url.Values) (p backupPath, err error) {
 	p.Machine, p.Path = form.Get("machine"), form.Get("path")
 	if onDrive.MatchString(p.Path) {
 		if p.Path = path.Clean(strings.ReplaceAll(p.Path, `\`, "/")); len(p.Path) == len("D:") {
@@ -36,43 +36,43 @@ func parsePlace(form url.Values) (p place, err error) {
 		}
 	} else if p.Path != "" {
 		if p.Path = path.Clean(p.Path); p.Path[0] != '/' && p.Path[0] != '~' {
-			return p, &problem{http.StatusBadRequest, "A path begins with ~ or /.", ""}
+			return p, &pageError{http.StatusBadRequest, "A path begins with ~ or /.", ""}
 		}
 	}
 	at := form.Get("at")
 	if day, err := time.Parse(time.DateOnly, at); err == nil {
 		p.At = calendar.At(day, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
 	} else if p.At, err = time.Parse(time.RFC3339Nano, at); err != nil && at != "" {
-		return p, &problem{http.StatusBadRequest, "This is not a date.", ""}
+		return p, &pageError{http.StatusBadRequest, "This is not a date.", ""}
 	}
 	_, err = config.Expand("/", p.Path)
 	return p.To(p.Path), err
 }
 
 // whole returns the path on this machine.
-func (p place) whole() string {
+func (p backupPath) whole() string {
 	whole, _ := config.Expand("/", p.Path) // parsePlace has checked it
 	return whole
 }
 
 // Link returns the address of a view of p. more contains further names and values.
-func (p place) Link(view string, more ...any) string {
+func (p backupPath) Link(view string, more ...any) string {
 	return link(view, append([]any{"machine", p.Machine, "path", p.Path, "at", p.At}, more...)...)
 }
 
 // To returns another path at the same time.
-func (p place) To(path string) place {
+func (p backupPath) To(path string) backupPath {
 	if filepath.IsAbs(path) {
 		path = filepath.ToSlash(config.FolderName(path))
 	}
-	return place{p.Machine, path, p.At}
+	return backupPath{p.Machine, path, p.At}
 }
 
 // Then returns the same path at another time.
-func (p place) Then(at time.Time) place { return place{p.Machine, p.Path, at} }
+func (p backupPath) Then(at time.Time) backupPath { return backupPath{p.Machine, p.Path, at} }
 
 // Up returns the folder that contains p.
-func (p place) Up() place {
+func (p backupPath) Up() backupPath {
 	if p.Path == "~" {
 		return p.To("")
 	}
@@ -80,19 +80,19 @@ func (p place) Up() place {
 }
 
 // Name returns the last part of the path, for the user.
-func (p place) Name() string { return path.Base(home(p.Path)) }
+func (p backupPath) Name() string { return path.Base(home(p.Path)) }
 
 // Way returns the folders from top, a path on this machine, down to p.
-func (p place) Way(top string) (all []place) {
+func (p backupPath) Way(top string) (all []backupPath) {
 	for ; p.Path != "." && p.Path != "/" && len(p.whole()) >= len(top); p.Path = path.Dir(p.Path) {
-		all = append([]place{p}, all...)
+		all = append([]backupPath{p}, all...)
 	}
 	return all
 }
 
 // history returns the place that a form names, and the backups of its machine.
-func (w *Web) history(ctx context.Context, form url.Values) (p place, h *history.History, err error) {
-	if p, err = parsePlace(form); err == nil {
+func (w *Web) history(ctx context.Context, form url.Values) (p backupPath, h *history.History, err error) {
+	if p, err = parseBackupPath(form); err == nil {
 		h, err = w.c.History(ctx, p.Machine)
 	}
 	return p, h, err
@@ -100,7 +100,7 @@ func (w *Web) history(ctx context.Context, form url.Values) (p place, h *history
 
 // version is a place, and what the backups contain there.
 type version struct {
-	place
+	backupPath
 	history.Version
 	history *history.History // with the backups of all targets
 }
@@ -110,14 +110,14 @@ type version struct {
 func (w *Web) picked(r *http.Request) (all []version, err error) {
 	picks := r.Form["pick"]
 	if len(picks) == 0 && r.FormValue("path") == "" {
-		return nil, &problem{http.StatusBadRequest, "No file is chosen.", "Go back, and tick at least one."}
+		return nil, &pageError{http.StatusBadRequest, "No file is chosen.", "Go back, and tick at least one."}
 	} else if len(picks) == 0 {
 		picks = []string{r.Form.Encode()}
 	}
 	var h *history.History
 	for _, pick := range picks {
 		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
-		p, err := parsePlace(form)
+		p, err := parseBackupPath(form)
 		if err == nil && h == nil { // a view shows the files of one machine
 			h, err = w.c.Service.History(r.Context(), p.Machine)
 		}
@@ -131,7 +131,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		if why := away(v.In); why != nil {
 			return nil, why
 		}
-		all = append(all, version{place: p, Version: v, history: h})
+		all = append(all, version{backupPath: p, Version: v, history: h})
 	}
 	return all, nil
 }
@@ -149,7 +149,7 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 }
 
 // away says what to do if the only target with the content does not answer. Otherwise, it returns nil.
-func away(h *history.History) *problem {
+func away(h *history.History) *pageError {
 	if !h.Away {
 		return nil
 	}
@@ -159,7 +159,7 @@ func away(h *history.History) *problem {
 	} else if h.Target.Kind() == "folder" {
 		do = "Connect the disk or share of " + h.Target.Address() + "; the page continues by itself."
 	}
-	return &problem{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name), do}
+	return &pageError{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name), do}
 }
 
 // typed returns a field of a form, without the spaces around it.

@@ -33,8 +33,8 @@ import (
 
 // restoredView is the result of a restore.
 type restoredView struct {
-	Folder place  // to return to
-	Item   string // the name in Folder that gets the focus then
+	Folder backupPath // to return to
+	Item   string     // the name in Folder that gets the focus then
 	Text   string
 	Kept   string // the folder with the files that were replaced
 	Gaps   []backup.Gap
@@ -123,7 +123,7 @@ func (w *Web) undo(*http.Request) error {
 	_, stay, err := history.Undo(w.c.Machine())
 	switch {
 	case errors.Is(err, history.ErrNoRestore):
-		return &problem{http.StatusConflict, human.Sentence(err.Error()), "Only the last restore can be undone, once."}
+		return &pageError{http.StatusConflict, human.Sentence(err.Error()), "Only the last restore can be undone, once."}
 	case err != nil:
 		return err
 	case len(stay) > 0:
@@ -143,13 +143,13 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	for _, v := range all {
 		isLog := func(o version) bool { return o.Path == v.Path+"-wal" || o.Path == v.Path+"-journal" }
 		if err := v.Whole(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
-			return &problem{http.StatusConflict, human.Sentence(err.Error()), ""}
+			return &pageError{http.StatusConflict, human.Sentence(err.Error()), ""}
 		}
 	}
 	v := all[0]
 	defer v.In.Target.Hold()()
 	if len(all) > 1 {
-		v.place = v.Up()
+		v.backupPath = v.Up()
 	}
 	if len(all) > 1 || v.Entry.Type != "file" {
 		archive, err := planZip(ctx, all)

@@ -116,13 +116,13 @@ func (w *Web) testNotify(r *http.Request) (failed error) {
 
 // subfolder is a folder that can be backed up.
 type subfolder struct {
-	place
+	backupPath
 	Size  string
 	Saved bool // it is backed up already
 }
 
 func (w *Web) chooseFolders(r *http.Request) (page, error) {
-	dir, err := parsePlace(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
+	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
 	if err != nil {
 		return page{}, err
 	}
@@ -136,7 +136,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 			continue
 		}
 		path := filepath.Join(dir.whole(), e.Name())
-		f := &subfolder{place: dir.To(path)}
+		f := &subfolder{backupPath: dir.To(path)}
 		f.Saved = slices.ContainsFunc(w.c.Machine().Settings.Folders, func(s config.Folder) bool {
 			_, in := config.Within(s.Path, path)
 			return in
@@ -156,7 +156,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 // addFolders backs up further folders, with what their apps store. If there are apps, it says what it did for them.
 func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 	if len(r.Form["path"]) == 0 {
-		return &problem{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}
+		return &pageError{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}
 	}
 	var notes []machine.Finding
 	for _, path := range r.Form["path"] {
@@ -189,7 +189,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 func namedFolder(r *http.Request, u *config.User) (int, error) {
 	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
 	if i < 0 {
-		return i, &problem{http.StatusNotFound, "This folder is not backed up.", ""}
+		return i, &pageError{http.StatusNotFound, "This folder is not backed up.", ""}
 	}
 	return i, nil
 }
@@ -218,7 +218,7 @@ func skip(r *http.Request, m *machine.Machine) error {
 	}
 	if useless := ignore.Check(m.Settings.Folders[i].Path, patterns); len(useless) > 0 {
 		p := useless[0]
-		why := &problem{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), ""}
+		why := &pageError{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), ""}
 		if p.Instead != "" {
 			why.Hint = fmt.Sprintf("Use %q.", p.Instead)
 		}

@@ -146,7 +146,7 @@ func newMux(routes map[string]handler, fail func(http.ResponseWriter, *http.Requ
 	for pattern, fn := range routes {
 		mux.HandleFunc(pattern, func(rw http.ResponseWriter, r *http.Request) {
 			if err := r.ParseForm(); err != nil {
-				fail(rw, r, &problem{http.StatusBadRequest, human.Sentence(err.Error()), ""})
+				fail(rw, r, &pageError{http.StatusBadRequest, human.Sentence(err.Error()), ""})
 			} else if err := fn(rw, r); err != nil {
 				fail(rw, r, err)
 			}

@@ -167,7 +167,7 @@ func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *face) error 
 	return nil
 }
 
-var errOldPaper = &problem{http.StatusGone, "This sheet is no longer available.", "Close this tab."}
+var errOldPaper = &pageError{http.StatusGone, "This sheet is no longer available.", "Close this tab."}
 
 // sendPaper sends a PDF file of the open question.
 func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *face) error {

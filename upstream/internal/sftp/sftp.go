@@ -51,7 +51,7 @@ type Config struct {
 	ReadOnly bool // the caller only reads, so a copy without hidden files does not get them
 }
 
-// Backend is an [upstream.Bucket] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
+// Backend is an [upstream.Backend] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
 // the conditions before it renames. This is atomic only among the conditional writes of one Bucket.
 type Backend struct {
 	c Config
