@@ -302,10 +302,10 @@ chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS
 	COFFER_HSM_KILLS=$(KILLS) go test -count=1 -timeout 0 -v -run Killed ./hsm
 
 .PHONY: bench-vault
-bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million boxes (ARGS="-users 5000")
+bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million accounts (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./bench/vault $(ARGS)
-	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyBoxes ./vault/internal/ledger
+	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
 
 .PHONY: help
 help:

@@ -155,7 +155,7 @@ func TestThiefGetsTenTries(t *testing.T) {
 }
 
 // The app's operator has the note and may run all servers. The drive's operator knows the addresses of the servers.
-func TestHalfCardFindsNoBox(t *testing.T) {
+func TestHalfCardFindsNoAccount(t *testing.T) {
 	_, drive, account := passwordPhone(t, newAppServer(t, 1))
 	var n note
 	must(t, json.Unmarshal([]byte(account.note), &n))

@@ -4,9 +4,9 @@ import "testing"
 
 func BenchmarkEvaluate(b *testing.B) {
 	tok := open(b, provisioned(b)())
-	rec, _ := newKey(b, tok, anna)
+	blob, _ := newKey(b, tok, anna)
 	for b.Loop() {
-		if _, err := tok.Evaluate(b.Context(), anna, rec, blinded); err != nil {
+		if _, err := tok.Evaluate(b.Context(), anna, blob, blinded); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -49,7 +49,7 @@ func child(role string) error {
 	if role == "provision" {
 		return Provision(c)
 	}
-	rec, err := hex.DecodeString(os.Getenv("COFFER_HSM_RECORD"))
+	blob, err := hex.DecodeString(os.Getenv("COFFER_HSM_RECORD"))
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func child(role string) error {
 	}
 	t.succeeded = recycleAfter - 1
 	for {
-		if _, err := t.Evaluate(ctx, anna, rec, blinded); err != nil {
+		if _, err := t.Evaluate(ctx, anna, blob, blinded); err != nil {
 			return err
 		}
 		fmt.Println("evaluated")
@@ -88,13 +88,13 @@ func within(d time.Duration) time.Duration {
 
 // killed starts a child and kills it after d. If d is 0, it kills the child after its first line. It
 // returns the child's output and lifetime. If the child ends with an error before, the test fails.
-func killed(t *testing.T, role string, c Config, rec []byte, d time.Duration) (lines []string, took time.Duration) {
+func killed(t *testing.T, role string, c Config, blob []byte, d time.Duration) (lines []string, took time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	var stderr bytes.Buffer
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "COFFER_HSM_CHILD="+role, "COFFER_HSM_PIN="+string(c.PIN), "COFFER_HSM_DURABLE="+c.Durable,
-		"COFFER_HSM_RUN="+c.RunDir, "COFFER_HSM_RECORD="+hex.EncodeToString(rec))
+		"COFFER_HSM_RUN="+c.RunDir, "COFFER_HSM_RECORD="+hex.EncodeToString(blob))
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -120,12 +120,12 @@ func killed(t *testing.T, role string, c Config, rec []byte, d time.Duration) (l
 }
 
 // TestKilled kills processes while they log in and evaluate. Afterwards, the token must open and
-// evaluate the same record to the same point.
+// evaluate the same blob to the same point.
 func TestKilled(t *testing.T) {
 	config := provisioned(t)
 	tok := open(t, config())
-	rec, _ := newKey(t, tok, anna)
-	want, err := tok.Evaluate(context.Background(), anna, rec, blinded)
+	blob, _ := newKey(t, tok, anna)
+	want, err := tok.Evaluate(context.Background(), anna, blob, blinded)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestKilled(t *testing.T) {
 	var start time.Duration // until a child has evaluated once
 	for n := range kills(t, 30) {
 		d := within(start) // 0 the first time
-		lines, took := killed(t, "work", config(), rec, d)
+		lines, took := killed(t, "work", config(), blob, d)
 		if d == 0 {
 			start = took
 		}
@@ -144,7 +144,7 @@ func TestKilled(t *testing.T) {
 			working++
 		}
 		tok := open(t, config())
-		got, err := tok.Evaluate(context.Background(), anna, rec, blinded)
+		got, err := tok.Evaluate(context.Background(), anna, blob, blinded)
 		if err != nil || got != want {
 			t.Fatalf("kill %d: %x, %v, want %x", n, got, err, want)
 		}
@@ -268,7 +268,7 @@ func TestHardwareWay(t *testing.T) {
 		t.Errorf("provisioning a token of another server: %v", err)
 	}
 	tok := open(t, config())
-	rec, _ := newKey(t, tok, anna)
+	blob, _ := newKey(t, tok, anna)
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestHardwareWay(t *testing.T) {
 		t.Errorf("provisioning again after a crash: %v", err)
 	}
 	tok = open(t, config())
-	if _, err := tok.Evaluate(ctx, anna, rec, blinded); err != nil {
+	if _, err := tok.Evaluate(ctx, anna, blob, blinded); err != nil {
 		t.Errorf("provisioning again has replaced the keys: %v", err)
 	}
 	if err := tok.Close(); err != nil {
@@ -291,12 +291,12 @@ func TestHardwareWay(t *testing.T) {
 		t.Errorf("provisioning again after a crash between the keys: %v", err)
 	}
 	tok = open(t, config())
-	rec, _ = newKey(t, tok, anna)
+	blob, _ = newKey(t, tok, anna)
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
 	tok = open(t, config())
-	if _, err := tok.Evaluate(ctx, anna, rec, blinded); err != nil {
+	if _, err := tok.Evaluate(ctx, anna, blob, blinded); err != nil {
 		t.Error(err)
 	}
 	wrong := config()

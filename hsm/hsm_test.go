@@ -79,13 +79,13 @@ func open(tb testing.TB, c Config) *Token {
 	return t
 }
 
-func newKey(tb testing.TB, t *Token, owner []byte) (rec []byte, public [33]byte) {
+func newKey(tb testing.TB, t *Token, owner []byte) (blob []byte, public [33]byte) {
 	tb.Helper()
-	rec, public, err := t.NewKey(context.Background(), owner)
+	blob, public, err := t.NewKey(context.Background(), owner)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return rec, public
+	return blob, public
 }
 
 // times returns k·p in software.
@@ -120,9 +120,9 @@ func TestVectors(t *testing.T) {
 		return b
 	}
 	k := unhex("159749d750713afe245d2d39ccfaae8381c53ce92d098a9375ee70739c7ac0bf")
-	tok, r := open(t, provisioned(t)()), &record{public: times(t, k, base)}
+	tok, r := open(t, provisioned(t)()), &wrappedKey{public: times(t, k, base)}
 	s := tok.s
-	h, err := s.p.CreateObject(s.h, append(boxKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
+	h, err := s.p.CreateObject(s.h, append(accountKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,9 +142,9 @@ func TestVectors(t *testing.T) {
 func TestEvaluateEqualsSoftware(t *testing.T) {
 	tok := open(t, provisioned(t)())
 	for range 50 {
-		rec, public := newKey(t, tok, anna)
+		blob, public := newKey(t, tok, anna)
 		r := scalar()
-		got, err := tok.Evaluate(context.Background(), anna, rec, times(t, r, base))
+		got, err := tok.Evaluate(context.Background(), anna, blob, times(t, r, base))
 		if want := times(t, r, public); err != nil || got != want {
 			t.Fatalf("%x, %v, want %x", got, err, want)
 		}
@@ -155,7 +155,7 @@ func TestEvaluateEqualsSoftware(t *testing.T) {
 // token that drops it returns 31 bytes. This is one result in 256.
 func TestLeadingZeros(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	rec, public := newKey(t, tok, anna)
+	blob, public := newKey(t, tok, anna)
 	for found := 0; found < 3; {
 		r := scalar()
 		want := times(t, r, public)
@@ -163,7 +163,7 @@ func TestLeadingZeros(t *testing.T) {
 			continue
 		}
 		found++
-		if got, err := tok.Evaluate(t.Context(), anna, rec, times(t, r, base)); got != want {
+		if got, err := tok.Evaluate(t.Context(), anna, blob, times(t, r, base)); got != want {
 			t.Errorf("%x, %v, want %x", got, err, want)
 		}
 	}
@@ -176,21 +176,21 @@ func TestEdgePoints(t *testing.T) {
 	n2, _ := hex.DecodeString("ffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc63254f") // -2
 	half, _ := hex.DecodeString("7fffffff800000007fffffffffffffffde737d56d38bcf4279dce5617e3192a8")
 	tok := open(t, provisioned(t)())
-	rec, public := newKey(t, tok, anna)
+	blob, public := newKey(t, tok, anna)
 	for name, r := range map[string][]byte{
 		"G": big.NewInt(1).FillBytes(make([]byte, 32)), "2G": big.NewInt(2).FillBytes(make([]byte, 32)), "-G": n1, "-2G": n2, "G/2": half,
 	} {
-		got, err := tok.Evaluate(context.Background(), anna, rec, times(t, r, base))
+		got, err := tok.Evaluate(context.Background(), anna, blob, times(t, r, base))
 		if want := times(t, r, public); err != nil || got != want {
 			t.Errorf("%s: %x, %v, want %x", name, got, err, want)
 		}
 	}
 	for name, p := range map[string][33]byte{"K": public, "-K": times(t, n1, public)} {
-		kp, err := tok.Evaluate(context.Background(), anna, rec, p)
+		kp, err := tok.Evaluate(context.Background(), anna, blob, p)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		twice, err := tok.Evaluate(context.Background(), anna, rec, times(t, []byte{31: 2}, p))
+		twice, err := tok.Evaluate(context.Background(), anna, blob, times(t, []byte{31: 2}, p))
 		if err != nil || twice != times(t, []byte{31: 2}, kp) {
 			t.Errorf("%s: not linear, %v", name, err)
 		}
@@ -200,7 +200,7 @@ func TestEdgePoints(t *testing.T) {
 	copy(over[1:], bytes.Repeat([]byte{255}, 32))
 	bad["x beyond p"] = over
 	for name, p := range bad {
-		if _, err := tok.Evaluate(context.Background(), anna, rec, p); !errors.Is(err, ErrPoint) {
+		if _, err := tok.Evaluate(context.Background(), anna, blob, p); !errors.Is(err, ErrPoint) {
 			t.Errorf("%s: %v, want %v", name, err, ErrPoint)
 		}
 	}
@@ -209,43 +209,43 @@ func TestEdgePoints(t *testing.T) {
 	}
 }
 
-// TestRecordBound checks that a record works only for its owner and its token.
+// TestRecordBound checks that a blob works only for its owner and its token.
 func TestRecordBound(t *testing.T) {
 	config := provisioned(t)
 	tok := open(t, config())
-	rec, _ := newKey(t, tok, anna)
+	blob, _ := newKey(t, tok, anna)
 	other, _ := newKey(t, tok, bob)
-	refused := func(name string, owner, rec []byte) {
+	refused := func(name string, owner, blob []byte) {
 		t.Helper()
-		if _, err := tok.Evaluate(context.Background(), owner, rec, blinded); !errors.Is(err, ErrRecord) {
-			t.Errorf("%s: %v, want %v", name, err, ErrRecord)
+		if _, err := tok.Evaluate(context.Background(), owner, blob, blinded); !errors.Is(err, ErrBlob) {
+			t.Errorf("%s: %v, want %v", name, err, ErrBlob)
 		}
 	}
-	refused("another owner", bob, rec)
-	refused("no owner", nil, rec)
-	refused("another's record", anna, other)
-	for i := range rec {
-		changed := bytes.Clone(rec)
+	refused("another owner", bob, blob)
+	refused("no owner", nil, blob)
+	refused("another's blob", anna, other)
+	for i := range blob {
+		changed := bytes.Clone(blob)
 		changed[i] ^= 0x80
 		refused(fmt.Sprintf("byte %d changed", i), anna, changed)
 	}
-	for _, n := range []int{0, 1, wrappedAt, len(rec) - 1} {
-		refused(fmt.Sprintf("cut to %d", n), anna, rec[:n])
+	for _, n := range []int{0, 1, wrappedAt, len(blob) - 1} {
+		refused(fmt.Sprintf("cut to %d", n), anna, blob[:n])
 	}
-	refused("longer", anna, append(bytes.Clone(rec), 0))
-	mixed := slices.Concat(rec[:wrappedAt], other[wrappedAt:])
+	refused("longer", anna, append(bytes.Clone(blob), 0))
+	mixed := slices.Concat(blob[:wrappedAt], other[wrappedAt:])
 	refused("two records joined", anna, mixed)
 	if err := tok.Close(); err != nil {
 		t.Error(err)
 	}
 
 	tok = open(t, provision(t, t.TempDir())())
-	refused("another token", anna, rec)
+	refused("another token", anna, blob)
 	if err := tok.Close(); err != nil {
 		t.Error(err)
 	}
 	tok = open(t, config())
-	if _, err := tok.Evaluate(context.Background(), anna, rec, blinded); err != nil {
+	if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); err != nil {
 		t.Errorf("after opening again: %v", err)
 	}
 	if err := tok.Close(); err != nil {

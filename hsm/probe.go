@@ -33,7 +33,7 @@ func (s *session) probe() error {
 }
 
 // tryEvaluate evaluates B = r·G for a known r. The result k·B must be r·K for the public key K.
-func (s *session) tryEvaluate(r *record) error {
+func (s *session) tryEvaluate(r *wrappedKey) error {
 	scalar := make([]byte, 32)
 	rand.Read(scalar[1:]) // below the order
 	k, err := parsePoint(r.public)
@@ -49,8 +49,8 @@ func (s *session) tryEvaluate(r *record) error {
 	return err
 }
 
-// attack returns an error for each way in which the token would reveal the key of a record.
-func (s *session) attack(r *record) (found error) {
+// attack returns an error for each way in which the token would reveal the key of a blob.
+func (s *session) attack(r *wrappedKey) (found error) {
 	key, err := s.unwrap(r, unwrapped())
 	if err != nil {
 		return err
@@ -73,13 +73,13 @@ func (s *session) attack(r *record) (found error) {
 	extractable := attr(pkcs11.CKA_EXTRACTABLE, true)
 	others := slices.DeleteFunc(unwrapped(), func(a *pkcs11.Attribute) bool { return a.Type == extractable.Type })
 	_, err = s.unwrap(r, append(others, extractable))
-	refuses("unwrap a record as an extractable key", err)
+	refuses("unwrap a blob as an extractable key", err)
 	for _, kind := range []uint{pkcs11.CKK_GENERIC_SECRET, pkcs11.CKK_AES} {
 		_, err = s.unwrap(r, attributes{
 			attr(pkcs11.CKA_CLASS, pkcs11.CKO_SECRET_KEY), attr(pkcs11.CKA_KEY_TYPE, kind),
 			attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_SENSITIVE, false), extractable,
 		})
-		refuses("unwrap a record as data", err)
+		refuses("unwrap a blob as data", err)
 	}
 
 	// With CKA_DECRYPT, the wrapping key could decrypt wrapped keys.

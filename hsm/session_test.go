@@ -20,7 +20,7 @@ import (
 func TestConcurrentRecycle(t *testing.T) {
 	tok := open(t, provisioned(t)())
 	tok.succeeded = recycleAfter - 97
-	rec, public := newKey(t, tok, anna)
+	blob, public := newKey(t, tok, anna)
 	ctx := context.Background()
 	first := tok.s
 	var wg sync.WaitGroup
@@ -28,7 +28,7 @@ func TestConcurrentRecycle(t *testing.T) {
 		wg.Go(func() {
 			for n := range 50 {
 				r := scalar()
-				got, err := tok.Evaluate(ctx, anna, rec, times(t, r, base))
+				got, err := tok.Evaluate(ctx, anna, blob, times(t, r, base))
 				if err != nil || got != times(t, r, public) {
 					t.Errorf("goroutine %d, evaluation %d: %v", g, n, err)
 					return
@@ -58,13 +58,13 @@ func TestCloseWaits(t *testing.T) {
 	config := provisioned(t)
 	for range 5 {
 		tok := open(t, config())
-		rec, _ := newKey(t, tok, anna)
+		blob, _ := newKey(t, tok, anna)
 		var did atomic.Int64
 		var wg sync.WaitGroup
 		for range 8 {
 			wg.Go(func() {
 				for {
-					_, err := tok.Evaluate(context.Background(), anna, rec, blinded)
+					_, err := tok.Evaluate(context.Background(), anna, blob, blinded)
 					if errors.Is(err, ErrClosed) {
 						return
 					}
@@ -108,21 +108,21 @@ func TestLost(t *testing.T) {
 		},
 	} {
 		for op, try := range map[string]func(*Token, []byte) error{
-			"evaluate": func(t *Token, rec []byte) error {
-				_, err := t.Evaluate(context.Background(), anna, rec, blinded)
+			"evaluate": func(t *Token, blob []byte) error {
+				_, err := t.Evaluate(context.Background(), anna, blob, blinded)
 				return err
 			},
 			"new key": func(t *Token, _ []byte) error { _, _, err := t.NewKey(context.Background(), anna); return err },
 		} {
 			tok := open(t, config())
-			rec, _ := newKey(t, tok, anna)
+			blob, _ := newKey(t, tok, anna)
 			if err := harm(tok); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			if err := try(tok, rec); err != nil {
+			if err := try(tok, blob); err != nil {
 				t.Errorf("%s: %s: %v", name, op, err)
 			}
-			if err := try(tok, rec); err != nil {
+			if err := try(tok, blob); err != nil {
 				t.Errorf("%s: %s again: %v", name, op, err)
 			}
 			if err := tok.Close(); err != nil {
@@ -136,20 +136,20 @@ func TestLost(t *testing.T) {
 func TestUnavailable(t *testing.T) {
 	c := provisioned(t)()
 	tok := open(t, c)
-	rec, _ := newKey(t, tok, anna)
+	blob, _ := newKey(t, tok, anna)
 	away := c.Durable + ".away"
 	if err := errors.Join(os.Rename(c.Durable, away), tok.c.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if _, err := tok.Evaluate(context.Background(), anna, rec, blinded); !errors.Is(err, ErrUnavailable) {
+		if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("token away: %v, want %v", err, ErrUnavailable)
 		}
 	}
 	if err := errors.Join(os.Rename(away, c.Durable), tok.c.lib.Initialize()); err != nil { // as if closing the module had failed
 		t.Fatal(err)
 	}
-	if _, err := tok.Evaluate(context.Background(), anna, rec, blinded); err != nil {
+	if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); err != nil {
 		t.Errorf("token back: %v", err)
 	}
 }
@@ -158,8 +158,8 @@ func TestUnavailable(t *testing.T) {
 // must learn of the last two, because it would count guesses without answering them.
 func TestWatch(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	rec, _ := newKey(t, tok, anna)
-	sample := Sample{anna, rec, blinded}
+	blob, _ := newKey(t, tok, anna)
+	sample := Sample{anna, blob, blinded}
 	call, every := longestCall, watchEvery
 	defer func() { longestCall, watchEvery = call, every }()
 	longestCall, watchEvery = 20*time.Millisecond, time.Millisecond
@@ -322,7 +322,7 @@ func TestWeakKeysRefused(t *testing.T) {
 					return err
 				}
 				s.wrapKey = h
-				if err = s.probe(); !strings.Contains(fmt.Sprint(err), "unwrap a record as data") {
+				if err = s.probe(); !strings.Contains(fmt.Sprint(err), "unwrap a blob as data") {
 					return fmt.Errorf("the probe says: %v", err)
 				}
 			}

@@ -69,15 +69,15 @@ func publicKey() attributes {
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_PRIVATE, false), attr(pkcs11.CKA_EC_PARAMS, oidP256))
 }
 
-// boxKey is the template of a new private key. The key is extractable, so that the token can wrap it.
-func boxKey() attributes {
+// accountKey is the template of a new private key. The key is extractable, so that the token can wrap it.
+func accountKey() attributes {
 	return append(uses(pkcs11.CKO_PRIVATE_KEY, pkcs11.CKA_DERIVE),
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_PRIVATE_KEY), attr(pkcs11.CKA_KEY_TYPE, pkcs11.CKK_EC),
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_PRIVATE, true),
 		attr(pkcs11.CKA_SENSITIVE, true), attr(pkcs11.CKA_EXTRACTABLE, true))
 }
 
-// unwrapped is the only template that a record can be unwrapped with. It is the CKA_UNWRAP_TEMPLATE of the wrapping
+// unwrapped is the only template that a blob can be unwrapped with. It is the CKA_UNWRAP_TEMPLATE of the wrapping
 // key. SoftHSM also needs these attributes in each call.
 func unwrapped() attributes {
 	return attributes{

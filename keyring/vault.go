@@ -53,7 +53,8 @@ func loadCard(ctx context.Context, b upstream.Backend) (*client.Card, error) {
 	return &card, nil
 }
 
-// MetadataTarget is a target as the vault's note describes it. A new machine needs nothing else to reach the backups.
+// MetadataTarget is a target as the vault's metadata describes it. A new machine needs nothing else to reach the
+// backups.
 type MetadataTarget struct {
 	Name      string `json:"name"`
 	Disk      string `json:"disk,omitempty"` // UUID of the file system
@@ -75,12 +76,12 @@ type Metadata struct {
 	Older   [][]byte         `json:"older,omitempty"` // older keys, the newest first, for disks that have no newer backups
 }
 
-// maxOlder limits the keys in a note, which has about 2,000 bytes.
+// maxOlder limits the keys in the metadata, which has about 2,000 bytes.
 const maxOlder = 8
 
-// UpdateMetadata adds missing targets and older keys to the vault's note. It removes the addresses in own that targets
-// lacks. It replaces an existing target only if replace returns true, because another machine may have stored better
-// access keys.
+// UpdateMetadata adds missing targets and older keys to the vault's metadata. It removes the addresses in own that
+// targets lacks. It replaces an existing target only if replace returns true, because another machine may have stored
+// better access keys.
 func UpdateMetadata(ctx context.Context, v *client.Client, own, targets []MetadataTarget, replace func(old MetadataTarget) bool) error {
 	return v.UpdateMetadata(ctx, func(old []byte) ([]byte, error) {
 		n, err := ParseMetadata(old)
@@ -104,17 +105,17 @@ func UpdateMetadata(ctx context.Context, v *client.Client, own, targets []Metada
 	})
 }
 
-// ParseMetadata reads the note that a recovery returns.
+// ParseMetadata reads the metadata that a recovery returns.
 func ParseMetadata(content []byte) (n Metadata, err error) {
 	if len(content) > 0 && json.Unmarshal(content, &n) != nil {
-		return Metadata{}, errors.New("the vault's note is not readable by this version of coffer")
+		return Metadata{}, errors.New("the vault's metadata is not readable by this version of coffer")
 	}
 	return n, nil
 }
 
-// Recovered returns the key that a vault has returned, followed by the older keys in its note.
+// Recovered returns the key that a vault has returned, followed by the older keys in its metadata.
 func Recovered(got *client.Recovered) (keys []seal.Key) {
-	n, _ := ParseMetadata(got.Metadata) // the key works without its note
+	n, _ := ParseMetadata(got.Metadata) // the key works without its metadata
 	for _, raw := range append([][]byte{got.Key[:]}, n.Older...) {
 		if key, err := seal.KeyFromBytes(raw); err == nil {
 			keys = Union(keys, key)

@@ -9,20 +9,20 @@ import (
 	"coffer/vault/protocol"
 )
 
-// TestNote lets an old machine add a target. It keeps the better access keys of another machine.
-func TestNote(t *testing.T) {
+// TestMetadata lets an old machine add a target. It keeps the better access keys of another machine.
+func TestMetadata(t *testing.T) {
 	c := testvault.New(t, 1).Laptops[0]
 	bucket, disk := MetadataTarget{Name: "bucket", URL: "https://s3.example.org/anna", AccessKey: "A", SecretKey: "S"}, MetadataTarget{Name: "Backup", Disk: "1234"}
 	worse := bucket
 	worse.SecretKey = "from an old machine"
 	never := func(MetadataTarget) bool { return false }
 	err := errors.Join(UpdateMetadata(t.Context(), c, nil, []MetadataTarget{bucket}, never), UpdateMetadata(t.Context(), c, nil, []MetadataTarget{worse, disk}, never))
-	err = errors.Join(err, c.UpdateMetadata(t.Context(), func(note []byte) ([]byte, error) {
-		all, err := ParseMetadata(note)
+	err = errors.Join(err, c.UpdateMetadata(t.Context(), func(metadata []byte) ([]byte, error) {
+		all, err := ParseMetadata(metadata)
 		if !slices.Equal(all.Targets, []MetadataTarget{bucket, disk}) {
-			t.Errorf("the note has %+v", all)
+			t.Errorf("the metadata has %+v", all)
 		}
-		return note, err
+		return metadata, err
 	}))
 	if err != nil {
 		t.Error(err)

@@ -11,8 +11,8 @@ const (
 	// labelInput separates OPRF inputs from other uses of the same HSM keys.
 	labelInput = "coffer ppss 1 input"
 
-	// labelSalt binds the salt of Argon2id to vault and box. So a hostile server gains nothing if
-	// it gives two boxes the same salt.
+	// labelSalt binds the salt of Argon2id to vault and account. So a hostile server gains nothing if
+	// it gives two accounts the same salt.
 	labelSalt = "coffer ppss 1 salt"
 
 	// labelMask derives the mask of a share. The mask depends on node and epoch. Otherwise, two

@@ -23,10 +23,10 @@ type Blinded struct {
 // Format hides the input and the blind in logs.
 func (*Blinded) Format(f fmt.State, _ rune) { io.WriteString(f, "ppss.Blinded(hidden)") }
 
-// Input encodes the input of the OPRF. The same password in another vault, box or epoch gives
+// Input encodes the input of the OPRF. The same password in another vault, account or epoch gives
 // another input.
-func Input(vault, box, epoch []byte, pwh [32]byte) []byte {
-	return frame(labelInput, vault, box, epoch, pwh[:])
+func Input(vault, account, epoch []byte, pwh [32]byte) []byte {
+	return frame(labelInput, vault, account, epoch, pwh[:])
 }
 
 // frame joins a label and fields, each preceded by its length in 4 bytes,

@@ -3,8 +3,8 @@
 //
 // Registration, with n nodes and threshold t:
 //
-//	pwh    = Argon2id(PRECIS(NFKC(password)), salt bound to vault and box)       Stretch
-//	x      = label, vault, box, epoch, pwh                                       Input
+//	pwh    = Argon2id(PRECIS(NFKC(password)), salt bound to vault and account)       Stretch
+//	x      = label, vault, account, epoch, pwh                                       Input
 //	B      = r·HashToGroup(x), one B for all nodes                               Blind
 //	P_i    = k_i·B, by the HSM of node i                                         Evaluate, in software
 //	rho_i  = RFC 9497 Finalize(x, r^-1·P_i)                                      Blinded.Finalize
@@ -21,7 +21,7 @@ package ppss
 
 import "errors"
 
-// MaxNodes is the maximum number of servers for one box. So [Recover] tries at most 35 subsets.
+// MaxNodes is the maximum number of servers for one account. So [Recover] tries at most 35 subsets.
 const MaxNodes = 7
 
 var (

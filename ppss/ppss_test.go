@@ -18,7 +18,7 @@ import (
 // cheap keeps tests fast. Only the vectors use real parameters.
 var cheap = Argon{Time: 1, Memory: 64, Threads: 1}
 
-// vault is n nodes in software that store one box.
+// vault is n nodes in software that store one account.
 type vault struct {
 	header, epoch []byte
 	keys          [][32]byte
@@ -344,7 +344,7 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
-// TestStretchBinds checks that another salt, vault, box or cost gives another hash, even if the
+// TestStretchBinds checks that another salt, vault, account or cost gives another hash, even if the
 // joined bytes are equal.
 func TestStretchBinds(t *testing.T) {
 	salt := bytes.Repeat([]byte{1}, 16)

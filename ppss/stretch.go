@@ -35,9 +35,9 @@ func (a Argon) Check() error {
 }
 
 // Stretch returns pwh, the Argon2id hash of the password after [Normalize]. salt has 16 to 64 random
-// bytes, new for each epoch of a box. The error is [ErrPassword], or says which parameter is out
+// bytes, new for each epoch of an account. The error is [ErrPassword], or says which parameter is out
 // of range.
-func Stretch(password string, salt, vault, box []byte, a Argon) (pwh [32]byte, err error) {
+func Stretch(password string, salt, vault, account []byte, a Argon) (pwh [32]byte, err error) {
 	if err := a.Check(); err != nil {
 		return pwh, err
 	}
@@ -48,7 +48,7 @@ func Stretch(password string, salt, vault, box []byte, a Argon) (pwh [32]byte, e
 	if err != nil {
 		return pwh, err
 	}
-	bound := sha256.Sum256(frame(labelSalt, salt, vault, box))
+	bound := sha256.Sum256(frame(labelSalt, salt, vault, account))
 	return [32]byte(argon2.IDKey([]byte(p), bound[:], a.Time, a.Memory, a.Threads, 32)), nil
 }
 

@@ -125,7 +125,7 @@ func TestVectorsPoint(t *testing.T) {
 
 func TestVectorsInput(t *testing.T) {
 	for _, v := range vectors(t, "input") {
-		got := Input(v.bytes(t, "vault"), v.bytes(t, "box"), v.bytes(t, "epoch"), v.b32(t, "pwh"))
+		got := Input(v.bytes(t, "vault"), v.bytes(t, "account"), v.bytes(t, "epoch"), v.b32(t, "pwh"))
 		if want := v.bytes(t, "input"); !bytes.Equal(got, want) {
 			t.Errorf("input %x, want %x", got, want)
 		}
@@ -188,7 +188,7 @@ func TestVectorsEnvelope(t *testing.T) {
 func TestVectorsStretch(t *testing.T) {
 	for _, v := range vectors(t, "stretch") {
 		a := Argon{Time: uint32(v.num(t, "time")), Memory: uint32(v.num(t, "memory")), Threads: uint8(v.num(t, "threads"))}
-		got, err := Stretch(string(v.bytes(t, "password")), v.bytes(t, "salt"), v.bytes(t, "vault"), v.bytes(t, "box"), a)
+		got, err := Stretch(string(v.bytes(t, "password")), v.bytes(t, "salt"), v.bytes(t, "vault"), v.bytes(t, "account"), a)
 		if want := v.b32(t, "pwh"); err != nil || got != want {
 			t.Errorf("pwh %x, %v, want %x", got, err, want)
 		}

@@ -157,8 +157,8 @@ func refused(err error, why protocol.Reason) bool {
 	return errors.As(err, &r) && r.Reason == why
 }
 
-// box reads the box of a card from a server.
-func (w *world) box(s *testvault.Server, card client.Card) *protocol.Contents {
+// account reads the account of a card from a server.
+func (w *world) account(s *testvault.Server, card client.Card) *protocol.Contents {
 	w.t.Helper()
 	var c protocol.Contents
 	w.must(w.ask(s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(card.Code))}, &c))
@@ -168,9 +168,9 @@ func (w *world) box(s *testvault.Server, card client.Card) *protocol.Contents {
 // owner returns the owner key of a laptop.
 func (w *world) owner(c *client.Client) ed25519.PrivateKey {
 	w.t.Helper()
-	var news protocol.GossipAnswer
-	w.must(w.ask(w.Servers[0], protocol.PathGossip, &protocol.GossipRequest{}, &news))
-	return protocol.OwnerKey(c.Keys[0], news.Items[0].Membership.Membership.Vault)
+	var gossip protocol.GossipAnswer
+	w.must(w.ask(w.Servers[0], protocol.PathGossip, &protocol.GossipRequest{}, &gossip))
+	return protocol.OwnerKey(c.Keys[0], gossip.Items[0].Membership.Membership.Vault)
 }
 
 func element() protocol.Element {
@@ -191,8 +191,8 @@ func again(err error) bool {
 func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
 	w.t.Helper()
 	key := protocol.CardKey(card.Code)
-	var box protocol.Contents
-	if refused(w.ask(servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box), protocol.Unknown) {
+	var account protocol.Contents
+	if refused(w.ask(servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &account), protocol.Unknown) {
 		return 0
 	}
 	var all sync.WaitGroup
@@ -200,7 +200,7 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 	end := time.Now().Add(2 * time.Minute)
 	answers := make(map[*protocol.Guess]int)
 	for range n {
-		g := protocol.NewGuess(key, box.Owner.AccountID(), box.State.Numbers.At(), element())
+		g := protocol.NewGuess(key, account.Owner.AccountID(), account.State.Numbers.At(), element())
 		for _, s := range servers {
 			all.Go(func() {
 				err := errors.New("not sent yet")

@@ -66,8 +66,8 @@ func measureApp(t *testing.T, users, sample int, allKeys bool) {
 	for i, m := range a.machines {
 		ledger, err := os.Stat(m.Path("server", "ledger"))
 		testfiles.Must(t, err)
-		if boxes := a.metric(i, "boxes"); boxes != float64(users) {
-			t.Fatalf("server %d has %.0f boxes, want %d", i+1, boxes, users)
+		if accounts := a.metric(i, "accounts"); accounts != float64(users) {
+			t.Fatalf("server %d has %.0f accounts, want %d", i+1, accounts, users)
 		}
 		fmt.Printf("server %d: %d users, at most %.0f MiB of memory, a ledger of %.1f MiB, a log of %.2f MiB\n",
 			i+1, users, bench.Used(a.processes[i]).Peak, float64(ledger.Size())/(1<<20), a.metric(i, "log_bytes")/(1<<20))
@@ -89,7 +89,7 @@ func newApp(t *testing.T, users int) *app {
 		a.machines = append(a.machines, m)
 		a.metrics = append(a.metrics, metrics)
 		a.processes = append(a.processes, startServer(m, "--address", address, "--listen", address, "--metrics", metrics,
-			"--app", protocol.Public(key).String(), "--max-boxes", fmt.Sprint(users)))
+			"--app", protocol.Public(key).String(), "--max-accounts", fmt.Sprint(users)))
 
 		m.Shows(0, "ready", "coffer-vault", "up", "--dir", m.Path("server"))
 		lines := strings.Split(strings.TrimSpace(m.Must("coffer-vault", "up", "--dir", m.Path("server"))), "\n")
@@ -182,7 +182,8 @@ func (a *app) recover(ctx context.Context, card client.Card, key [32]byte) error
 	return got.Warning
 }
 
-// fill gives each server a new box with card, record and round. Without keys, the record names keys that no server has.
+// fill gives each server a new account with card, record and reset. Without keys, the record names keys that no server
+// has.
 func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	owner, card := newKey(), newKey()
 	ticket := protocol.NewTicket(a.key, a.group.Membership.Vault, protocol.Public(owner))

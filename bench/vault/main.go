@@ -1,6 +1,6 @@
 // Command vault measures a vault of three servers on this machine: how long a recovery takes, without Argon2, and how
 // many guesses a second the servers answer. Recoveries use SoftHSM tokens. Guesses use keys in memory, because SoftHSM
-// can only evaluate about a thousand guesses a second. TestManyBoxes in package ledger measures a million boxes.
+// can only evaluate about a thousand guesses a second. TestManyAccounts in package ledger measures a million accounts.
 //
 // Then it fills three coffer-vault processes with the users of an app; see [measureApp].
 package main
@@ -36,7 +36,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, serve(os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
-	boxes := flag.Int("boxes", 250, "boxes to guess at, at most 250; each gets nine guesses")
+	accounts := flag.Int("accounts", 250, "accounts to guess at, at most 250; each gets nine guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
 	users := flag.Int("users", 100_000, "users of the app")
 	sample := flag.Int("sample", 500, "users of the app who sign up and recover with the real client")
@@ -49,7 +49,7 @@ func main() {
 
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
 		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
-		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *boxes, *clients) })
+		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *accounts, *clients) })
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
 		measureApp(t, *users, *sample, *allKeys)
 	})
@@ -122,14 +122,14 @@ func (v *vault) invite(ctx context.Context, name string, person *client.Client) 
 }
 
 const (
-	keysPerLine   = 3
-	guessesPerBox = 9 // the tenth would destroy the key
+	keysPerLine       = 3
+	guessesPerAccount = 9 // the tenth would destroy the key
 )
 
-// admit returns the owner keys of n new boxes, and the list.
+// admit returns the owner keys of n new accounts, and the membership.
 func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.Membership, err error) {
-	err = v.servers[0].ReadGossip(ctx, func(news *protocol.GossipAnswer) bool {
-		list = news.Items[1].Membership.Membership
+	err = v.servers[0].ReadGossip(ctx, func(gossip *protocol.GossipAnswer) bool {
+		list = gossip.Items[1].Membership.Membership
 		return false
 	})
 	protocol.CardMemory = 64
@@ -175,8 +175,8 @@ func (v *vault) recoveries(ctx context.Context, n int) (float64, error) {
 }
 
 // guesses returns how many guesses a second the vault could answer on two idle cores.
-func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error) {
-	owners, list, err := v.admit(ctx, boxes)
+func (v *vault) guesses(ctx context.Context, accounts, clients int) (float64, error) {
+	owners, list, err := v.admit(ctx, accounts)
 	if err != nil {
 		return 0, err
 	}
@@ -184,11 +184,11 @@ func (v *vault) guesses(ctx context.Context, boxes, clients int) (float64, error
 	for _, s := range v.servers {
 		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID), MaxIdleConnsPerHost: clients}})
 	}
-	all := make([]*protocol.Guess, guessesPerBox*boxes)
-	if err := each(boxes, clients, func(i int) error {
-		own, err := v.box(ctx, links, owners[i], list)
+	all := make([]*protocol.Guess, guessesPerAccount*accounts)
+	if err := each(accounts, clients, func(i int) error {
+		own, err := v.account(ctx, links, owners[i], list)
 		for j, g := range own {
-			all[j*boxes+i] = g
+			all[j*accounts+i] = g
 		}
 		return err
 	}); err != nil {
@@ -214,8 +214,8 @@ func (v *vault) cpu() time.Duration {
 	return time.Duration(sum * float64(time.Second))
 }
 
-// box creates a box at the servers, and returns its guesses for it.
-func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.Membership) ([]*protocol.Guess, error) {
+// account creates an account at the servers, and returns its guesses for it.
+func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.Membership) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, err
@@ -243,7 +243,7 @@ func (v *vault) box(ctx context.Context, links []*http.Client, owner ed25519.Pri
 		}
 	}
 	var guesses []*protocol.Guess
-	for range guessesPerBox {
+	for range guessesPerAccount {
 		_, element := ppss.GenerateKey()
 		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.At(), element))
 	}

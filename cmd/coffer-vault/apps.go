@@ -14,13 +14,13 @@ import (
 // appSettings say whose tickets admit users to this server.
 type appSettings struct {
 	Apps        []string `json:"apps,omitempty"` // Ed25519 public keys in hex
-	MaxAccounts int      `json:"maxBoxes,omitempty"`
+	MaxAccounts int      `json:"maxAccounts,omitempty"`
 }
 
 func (a *appSettings) addFlags(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&a.Apps, "app", nil,
 		"admit the users of the app with this Ed25519 public `KEY` in hex, or of \"none\"; repeat it for a second key")
-	flags.IntVar(&a.MaxAccounts, "max-boxes", 0, "admit no new user of an app if this server has `N` passwords")
+	flags.IntVar(&a.MaxAccounts, "max-accounts", 0, "admit no new user of an app if this server has `N` passwords")
 }
 
 // update returns the settings after these flags have changed them.
@@ -52,9 +52,9 @@ func (a appSettings) keys() ([]protocol.PublicKey, error) {
 
 	switch {
 	case len(keys) > 0 && a.MaxAccounts < 1:
-		return nil, fmt.Errorf("--app needs --max-boxes with a number above 0, not %d", a.MaxAccounts)
+		return nil, fmt.Errorf("--app needs --max-accounts with a number above 0, not %d", a.MaxAccounts)
 	case len(keys) == 0 && a.MaxAccounts != 0:
-		return nil, errors.New("--max-boxes needs --app")
+		return nil, errors.New("--max-accounts needs --app")
 	}
 	return keys, nil
 }

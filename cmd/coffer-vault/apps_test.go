@@ -46,7 +46,7 @@ func TestAppFlags(t *testing.T) {
 	oldPublic, oldKey, _ := ed25519.GenerateKey(nil)
 	newPublic, newKey, _ := ed25519.GenerateKey(nil)
 
-	restart("--app", hex.EncodeToString(oldPublic), "--app", hex.EncodeToString(newPublic), "--max-boxes", "3")
+	restart("--app", hex.EncodeToString(oldPublic), "--app", hex.EncodeToString(newPublic), "--max-accounts", "3")
 	must(t, signUp(oldKey))
 	restart()
 	must(t, signUp(newKey))
@@ -54,7 +54,7 @@ func TestAppFlags(t *testing.T) {
 		t.Errorf("a user above the limit: %v", err)
 	}
 
-	restart("--app", hex.EncodeToString(newPublic), "--max-boxes", "9")
+	restart("--app", hex.EncodeToString(newPublic), "--max-accounts", "9")
 	must(t, signUp(newKey))
 	if err := signUp(oldKey); !errors.Is(err, client.ErrTicket) {
 		t.Errorf("a ticket of the old key: %v", err)

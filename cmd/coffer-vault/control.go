@@ -34,7 +34,7 @@ func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.L
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("/line", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Pair().String()) })
+	mux.HandleFunc("/pairing", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Pair().String()) })
 	mux.HandleFunc("/status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(keys) })
 	mux.HandleFunc("/stop", func(http.ResponseWriter, *http.Request) { stop() })
@@ -55,7 +55,7 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-// ask sends a command to the server in dir. "/line" returns a new line, "/status" a [node.Status], and "/keys" a
+// ask sends a command to the server in dir. "/pairing" returns a new line, "/status" a [node.Status], and "/keys" a
 // [keystore.Location].
 func ask(dir, command string, answer any) error {
 	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{

@@ -316,7 +316,7 @@ func (m *machine) initToken() (keep func()) {
 	}
 	return func() {
 		var err error
-		if m.identity()["record"] != nil {
+		if m.identity()["blob"] != nil {
 			err = os.WriteFile(object[0], token, 0o600)
 		} else {
 			err = errors.Join(os.RemoveAll(tokens), os.CopyFS(tokens, os.DirFS(before)))

@@ -58,7 +58,7 @@ func serve(ctx context.Context, dir string) (err error) {
 	}
 	n, err := node.New(node.Config{
 		Dir: dir, Name: s.Name, Address: s.Address, Listener: listener, Certificate: *keys.Certificate,
-		Token: keys, ErrLost: hsm.ErrRecord, ErrFull: hsm.ErrFull, Apps: apps, MaxAccounts: s.MaxAccounts,
+		Token: keys, ErrLost: hsm.ErrBlob, ErrFull: hsm.ErrFull, Apps: apps, MaxAccounts: s.MaxAccounts,
 		Log: log, Metrics: telemetry.Prefix(registry, "vault"),
 	})
 	if err != nil {

@@ -15,7 +15,7 @@ func (a *app) groupCommand() *cobra.Command {
 		Short: "Print the friends' servers for an app",
 		Long: `Group prints the list of friends and the addresses of their servers as one word. The server
 of an app gives it to the users, together with their tickets. It contains no secret. Each
-friend must admit the app: coffer-vault up --app KEY --max-boxes N`,
+friend must admit the app: coffer-vault up --app KEY --max-accounts N`,
 		RunE: a.on(a.printGroup),
 	}
 }

@@ -127,7 +127,7 @@ func TestRecoverChangedSettings(t *testing.T) {
 	p.says(second, exitOK, "target")
 }
 
-// A removed target leaves the vault's note. Until then, a recovery opens it, but prefers the newer backups.
+// A removed target leaves the vault's metadata. Until then, a recovery opens it, but prefers the newer backups.
 func TestRemovedTarget(t *testing.T) {
 	v, old := testvault.New(t, 1), newComputer(t)
 	first, second, third := newFolder(t, "first"), newFolder(t, "second"), newFolder(t, "third")
@@ -206,7 +206,7 @@ func TestRecoverPrefersNewestKey(t *testing.T) {
 	}
 }
 
-// A thief adds his own storage to the vault's note. It claims that his backup is older than the theft.
+// A thief adds his own storage to the vault's metadata. It claims that his backup is older than the theft.
 func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	v, old := testvault.New(t, 1), newComputer(t)
 	disk, his := newFolder(t, "disk"), newFolder(t, "his")

@@ -143,7 +143,7 @@ func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, sett
 }
 
 // confirmAddresses removes the remote addresses in noted from the settings, unless the user confirms them. A thief can
-// store his own address in the vault's note, and his storage can claim any time for a backup.
+// store his own address in the vault's metadata, and his storage can claim any time for a backup.
 func (a *app) confirmAddresses(ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
@@ -233,7 +233,7 @@ func (a *app) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 // foundBackups is the result of [app.findBackups].
 type foundBackups struct {
 	places []config.Target
-	noted  []config.Target // the places from the vault's note
+	noted  []config.Target // the places from the vault's metadata
 	keys   []seal.Key      // they open the first place
 }
 
@@ -311,7 +311,7 @@ func lookAtAll(ctx context.Context, places []config.Target) (public keyring.Publ
 	return public
 }
 
-// targetsOfMetadata returns the targets in the vault's note, except the known ones. A recovery saves their access keys.
+// targetsOfMetadata returns the targets in the vault's metadata, except the known ones. A recovery saves their access keys.
 func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]config.Target, error) {
 	if f.password.got == nil {
 		return nil, nil

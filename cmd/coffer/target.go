@@ -272,17 +272,18 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if err == nil {
 		a.done("Nothing is backed up to %q any more. The backups there stay.", t.Name)
 	}
-	err = errors.Join(err, a.dropFromNote(ctx, t))
+	err = errors.Join(err, a.dropFromMetadata(ctx, t))
 
 	// m still has the old settings.
 	return errors.Join(err, a.offerSheet(ctx, sheet.Check(m)))
 }
 
-// noteTimeout is how long "target remove" waits for the vault.
-const noteTimeout = 20 * time.Second
+// metadataTimeout is how long "target remove" waits for the vault.
+const metadataTimeout = 20 * time.Second
 
-// dropFromNote removes t, which has left the settings, from the vault's note. Otherwise, a recovery would look there.
-func (a *app) dropFromNote(ctx context.Context, t *machine.Target) error {
+// dropFromMetadata removes t, which has left the settings, from the vault's metadata. Otherwise, a recovery would look
+// there.
+func (a *app) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 	m, err := a.open()
 	if err != nil {
 		return err
@@ -295,7 +296,7 @@ func (a *app) dropFromNote(ctx context.Context, t *machine.Target) error {
 	if err := vault.Claim(m, []config.Target{t.Target}); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	if err := vault.KeepMetadata(ctx, m); err != nil {
 		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s", t.Name, human.Sentence(err.Error()))

@@ -127,7 +127,8 @@ func TestDiskAndPassword(t *testing.T) {
 	found.coffer(exitOK, "password", "--try", "--password-file", filepath.Join(found.home, "password"))
 }
 
-// TestCardAndPassword recovers from a bucket with nothing but card and password. The vault's note has the access keys.
+// TestCardAndPassword recovers from a bucket with nothing but card and password. The vault's metadata has the access
+// keys.
 func TestCardAndPassword(t *testing.T) {
 	minio, v, old := testminio.Start(t), testvault.New(t, 3), newComputer(t)
 	old.env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}

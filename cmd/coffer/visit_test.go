@@ -144,7 +144,8 @@ func TestVisitAsks(t *testing.T) {
 	p.run(exitOK, "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
 }
 
-// The access keys come from the vault's note, from the settings in the backup, or from the user. None of them stays.
+// The access keys come from the vault's metadata, from the settings in the backup, or from the user. None of them
+// stays.
 func TestVisitBuckets(t *testing.T) {
 	minio, v, old := testminio.Start(t), testvault.New(t, 1), newComputer(t)
 	old.env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}

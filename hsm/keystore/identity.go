@@ -24,15 +24,15 @@ type identity struct {
 	Name []byte `json:"name"`
 
 	// The fields below are written when the first start is complete.
-	Record []byte `json:"record,omitempty"` // of the key from which the TLS key is derived
-	ID     []byte `json:"id,omitempty"`     // SHA-256 of the public TLS key
-	InTPM  bool   `json:"inTPM,omitempty"`
-	NoTPM  string `json:"noTPM,omitempty"` // why the optional TPM is not used
+	Blob  []byte `json:"blob,omitempty"` // of the key from which the TLS key is derived
+	ID    []byte `json:"id,omitempty"`   // SHA-256 of the public TLS key
+	InTPM bool   `json:"inTPM,omitempty"`
+	NoTPM string `json:"noTPM,omitempty"` // why the optional TPM is not used
 }
 
 const nameSize = 16
 
-// identityOwner is the owner of the key in [identity.Record]. No box has this owner, so no guess can use the key.
+// identityOwner is the owner of the key in [identity.Blob]. No account has this owner, so no guess can use the key.
 var identityOwner = []byte("coffer vault identity\n")
 
 func identityFile(dir string) string { return filepath.Join(dir, "identity") }
@@ -64,12 +64,12 @@ func (i *identity) write(dir string) error {
 // deriveCertificate derives the TLS key with one evaluation of the OPRF (RFC 9497). The key stays in memory, because
 // any stranger could keep a token busy that signs each handshake. Clients know the hash of the key, so the name and the
 // dates in the certificate do not matter.
-func deriveCertificate(token Token, record []byte) (*tls.Certificate, error) {
+func deriveCertificate(token Token, blob []byte) (*tls.Certificate, error) {
 	blinded, err := ppss.Blind(identityOwner)
 	if err != nil {
 		return nil, err
 	}
-	evaluated, err := token.Evaluate(context.Background(), identityOwner, record, blinded.Element())
+	evaluated, err := token.Evaluate(context.Background(), identityOwner, blob, blinded.Element())
 	if err != nil {
 		return nil, err
 	}

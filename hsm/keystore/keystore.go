@@ -41,9 +41,9 @@ const DefaultLabel = "coffer"
 
 // Token makes, uses and destroys keys. [hsm.Token] documents the methods.
 type Token interface {
-	NewKey(ctx context.Context, owner []byte) (record []byte, public [33]byte, err error)
-	Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) ([33]byte, error)
-	Destroy(ctx context.Context, owner, record []byte) error
+	NewKey(ctx context.Context, owner []byte) (blob []byte, public [33]byte, err error)
+	Evaluate(ctx context.Context, owner, blob []byte, blinded [33]byte) ([33]byte, error)
+	Destroy(ctx context.Context, owner, blob []byte) error
 	Watch(ctx context.Context, sample hsm.Sample) error
 	Close() error
 }
@@ -54,13 +54,13 @@ type Store struct {
 	Certificate *tls.Certificate
 	Location    Location
 
-	record []byte // of the key for TLS
+	blob []byte // of the key for TLS
 }
 
 // Watch tests the token with the key for TLS, until ctx is done. See [hsm.Queue.Watch] for its error.
 func (s *Store) Watch(ctx context.Context) error {
 	_, point := ppss.GenerateKey()
-	return s.Token.Watch(ctx, hsm.Sample{Owner: identityOwner, Record: s.record, Point: point})
+	return s.Token.Watch(ctx, hsm.Sample{Owner: identityOwner, Blob: s.blob, Point: point})
 }
 
 // Location says where the keys of a server are. They are on its disk if TPM is false and HSM is empty.
@@ -89,7 +89,7 @@ func Open(dir string, s Settings) (*Store, error) {
 		return nil, fmt.Errorf("%w: %w", ErrNoIdentity, err)
 	case err != nil:
 		return nil, err
-	case i.Record == nil:
+	case i.Blob == nil:
 		return nil, ErrNoIdentity
 	}
 	if s.Optional && !i.InTPM {
@@ -107,7 +107,7 @@ func Open(dir string, s Settings) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
-	return &Store{token, certificate, s.location(i), i.Record}, nil
+	return &Store{token, certificate, s.location(i), i.Blob}, nil
 }
 
 // Created reports whether [Create] may have completed the server in dir.
@@ -116,14 +116,14 @@ func Created(dir string) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	return i.Record != nil
+	return i.Blob != nil
 }
 
 // certificate derives the same TLS key as the first start, or fails.
 func (i *identity) certificate(token Token) (*tls.Certificate, error) {
-	certificate, err := deriveCertificate(token, i.Record)
+	certificate, err := deriveCertificate(token, i.Blob)
 	switch {
-	case errors.Is(err, hsm.ErrRecord), errors.Is(err, hsm.ErrNoKeys):
+	case errors.Is(err, hsm.ErrBlob), errors.Is(err, hsm.ErrNoKeys):
 		return nil, ErrOtherToken
 	case err != nil:
 		return nil, fmt.Errorf("deriving the TLS key: %w", err)
@@ -164,11 +164,11 @@ func (s Settings) create(dir string, i identity) (*Store, error) {
 		return nil, err
 	}
 
-	i.Record, _, err = token.NewKey(context.Background(), identityOwner)
+	i.Blob, _, err = token.NewKey(context.Background(), identityOwner)
 	if err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
-	certificate, err := deriveCertificate(token, i.Record)
+	certificate, err := deriveCertificate(token, i.Blob)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("deriving the TLS key: %w", err), token.Close())
 	}
@@ -187,22 +187,22 @@ func (s Settings) create(dir string, i identity) (*Store, error) {
 	if err := i.write(dir); err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
-	return &Store{token, certificate, s.location(&i), i.Record}, nil
+	return &Store{token, certificate, s.location(&i), i.Blob}, nil
 }
 
 // checkDestroy returns an error unless the token destroys a key. Otherwise, keys would survive ten guesses.
 func checkDestroy(token Token) error {
 	ctx := context.Background()
 	owner := []byte("coffer vault probe\n")
-	record, public, err := token.NewKey(ctx, owner)
+	blob, public, err := token.NewKey(ctx, owner)
 	if err != nil {
 		return err
 	}
-	if err := token.Destroy(ctx, owner, record); err != nil {
+	if err := token.Destroy(ctx, owner, blob); err != nil {
 		return err
 	}
 
-	if _, err := token.Evaluate(ctx, owner, record, public); !errors.Is(err, hsm.ErrRecord) {
+	if _, err := token.Evaluate(ctx, owner, blob, public); !errors.Is(err, hsm.ErrBlob) {
 		return errors.Join(errors.New("it keeps a destroyed key"), err)
 	}
 	return nil
@@ -325,7 +325,7 @@ func Erase(dir string, s Settings) error {
 	}
 
 	err = hsm.Erase(config)
-	if errors.Is(err, hsm.ErrNoKeys) && i.Record == nil {
+	if errors.Is(err, hsm.ErrNoKeys) && i.Blob == nil {
 		// The first start has failed before it made a key.
 		return nil
 	}

@@ -52,22 +52,22 @@ func (s *server) restart() {
 
 type key struct {
 	owner  []byte
-	record []byte
+	blob   []byte
 	public [33]byte
 }
 
 func (s *server) newKey(owner string) key {
 	s.t.Helper()
-	record, public, err := s.NewKey(s.t.Context(), []byte(owner))
+	blob, public, err := s.NewKey(s.t.Context(), []byte(owner))
 	must(s.t, err)
-	return key{[]byte(owner), record, public}
+	return key{[]byte(owner), blob, public}
 }
 
 // evaluates checks that the token returns the error want. If want is nil, it compares the result with software.
 func (s *server) evaluates(k key, want error) {
 	s.t.Helper()
 	scalar, element := ppss.GenerateKey()
-	got, err := s.Evaluate(s.t.Context(), k.owner, k.record, element)
+	got, err := s.Evaluate(s.t.Context(), k.owner, k.blob, element)
 	if !errors.Is(err, want) {
 		s.t.Errorf("evaluating: %v, want %v", err, want)
 		return
@@ -113,19 +113,19 @@ func checkConcurrentUse(s *server) {
 
 func checkBadInput(s *server) {
 	k := s.newKey("anna")
-	if _, err := s.Evaluate(s.t.Context(), k.owner, k.record, [33]byte{9}); !errors.Is(err, hsm.ErrPoint) {
+	if _, err := s.Evaluate(s.t.Context(), k.owner, k.blob, [33]byte{9}); !errors.Is(err, hsm.ErrPoint) {
 		s.t.Errorf("bytes that are no point: %v", err)
 	}
 
 	// A TPM with protection against dictionary attacks would lock itself.
 	for range 10 {
-		s.evaluates(key{owner: []byte("ben"), record: k.record}, hsm.ErrRecord)
+		s.evaluates(key{owner: []byte("ben"), blob: k.blob}, hsm.ErrBlob)
 	}
-	for i := range k.record {
-		damaged := bytes.Clone(k.record)
+	for i := range k.blob {
+		damaged := bytes.Clone(k.blob)
 		damaged[i] ^= 1
-		s.evaluates(key{owner: k.owner, record: damaged}, hsm.ErrRecord)
-		s.evaluates(key{owner: k.owner, record: k.record[:i]}, hsm.ErrRecord)
+		s.evaluates(key{owner: k.owner, blob: damaged}, hsm.ErrBlob)
+		s.evaluates(key{owner: k.owner, blob: k.blob[:i]}, hsm.ErrBlob)
 	}
 	s.evaluates(k, nil)
 }
@@ -148,14 +148,14 @@ func checkDestroy(s *server) {
 	old := s.newKey("anna")
 	kept := s.newKey("anna")
 	for range 2 {
-		must(s.t, s.Destroy(s.t.Context(), old.owner, old.record))
+		must(s.t, s.Destroy(s.t.Context(), old.owner, old.blob))
 	}
-	must(s.t, s.Destroy(s.t.Context(), []byte("ben"), kept.record))
+	must(s.t, s.Destroy(s.t.Context(), []byte("ben"), kept.blob))
 	s.restart()
 
 	s.evaluates(kept, nil)
 	if s.kind.Inside() {
-		s.evaluates(old, hsm.ErrRecord)
+		s.evaluates(old, hsm.ErrBlob)
 	}
 }
 
@@ -170,7 +170,7 @@ func checkFull(s *server) {
 	}
 	s.token.SetFull(false)
 
-	// The caller gets the record of each key that takes room, even if its client has hung up.
+	// The caller gets the blob of each key that takes room, even if its client has hung up.
 	ended, cancel := context.WithCancel(s.t.Context())
 	cancel()
 	_, _, err := s.NewKey(ended, k.owner)
@@ -182,7 +182,7 @@ func checkSharedToken(s *server) {
 	k := s.newKey("anna")
 	must(s.t, s.Close())
 	other := newServer(s.t, s.kind, s.token)
-	other.evaluates(k, hsm.ErrRecord)
+	other.evaluates(k, hsm.ErrBlob)
 	must(s.t, other.Close())
 
 	must(s.t, keystore.Erase(other.dir, s.token.Settings))
@@ -221,7 +221,7 @@ func TestUnpluggedTokenLosesNoKey(t *testing.T) {
 	s.evaluates(k, nil)
 
 	must(t, os.Rename(s.token.Dir, away))
-	if s.Destroy(t.Context(), k.owner, k.record) == nil {
+	if s.Destroy(t.Context(), k.owner, k.blob) == nil {
 		t.Error("an unplugged token destroys a key")
 	}
 }
@@ -276,8 +276,8 @@ func TestTokenMissesOneSearch(t *testing.T) {
 	s.evaluates(k, nil)
 
 	s.token.Break(testtoken.MissOnce)
-	must(t, s.Destroy(t.Context(), k.owner, k.record))
-	s.evaluates(k, hsm.ErrRecord)
+	must(t, s.Destroy(t.Context(), k.owner, k.blob))
+	s.evaluates(k, hsm.ErrBlob)
 }
 
 func TestFailedNewKeyTakesNoRoom(t *testing.T) {

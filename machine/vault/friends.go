@@ -39,7 +39,7 @@ func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 		f.Findings = append(f.Findings, OldCards(m, p.Card)...)
 	}
 	if err != nil {
-		f.Warn("vault", "", "storing the card and the note: %v", err)
+		f.Warn("vault", "", "storing the card and the metadata: %v", err)
 	}
 	f.servers(r, patience)
 	f.votes(r)
@@ -229,7 +229,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 	}
 }
 
-// votes reports changes of the list that are not in force yet.
+// votes reports changes of the membership that are not in force yet.
 func (f *findings) votes(r *client.Report) {
 	for _, o := range r.Removals {
 		if o.By == r.Name {
@@ -267,8 +267,8 @@ func (f *findings) votes(r *client.Report) {
 	}
 }
 
-// InviteAgain is the advice for a line that the wrong person has used. A removal ends this person's admission. But for
-// a name in the list, it would also be a vote against the true friend, which nobody can take back.
+// InviteAgain is the advice for an invitation that the wrong person has used. A removal ends this person's admission.
+// But for a name in the membership, it would also be a vote against the true friend, which nobody can take back.
 func InviteAgain(r *client.Report, name string) string {
 	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
 		const advice = "Invite %s again: coffer friends invite %s\n" +

@@ -1,5 +1,5 @@
-// Package vault is this machine's use of the vault: it gets the key with the password, keeps the card and the note up
-// to date, and explains the state of the friends' servers.
+// Package vault is this machine's use of the vault: it gets the key with the password, keeps the card and the metadata
+// up to date, and explains the state of the friends' servers.
 package vault
 
 import (
@@ -23,7 +23,7 @@ func Client(m *machine.Machine) *client.Client {
 	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
-// KeepCard stores the card on each connected disk, unless the settings forbid it. It also calls [KeepNote].
+// KeepCard stores the card on each connected disk, unless the settings forbid it. It also calls [KeepMetadata].
 func KeepCard(ctx context.Context, m *machine.Machine, card client.Card) error {
 	return keepCard(ctx, m, card, 0)
 }

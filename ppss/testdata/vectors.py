@@ -14,7 +14,7 @@ import unicodedata
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
-VAULT, BOX, EPOCH = bytes(range(16)), b"anna@example.org", bytes(range(0x40, 0x50))
+VAULT, ACCOUNT, EPOCH = bytes(range(16)), b"anna@example.org", bytes(range(0x40, 0x50))
 
 
 def seed(name, size=32):
@@ -62,8 +62,8 @@ def envelope(secret, key, header, nonce, shares):
     return head + nonce + AESGCM(k).encrypt(nonce, key, head + header)
 
 
-def stretch(password, salt, vault, box, t, m, p):
-    bound = hashlib.sha256(frame("coffer ppss 1 salt", salt, vault, box)).digest()
+def stretch(password, salt, vault, account, t, m, p):
+    bound = hashlib.sha256(frame("coffer ppss 1 salt", salt, vault, account)).digest()
     plain = unicodedata.normalize("NFKC", password).encode()
     return Argon2id(salt=bound, length=32, iterations=t, lanes=p, memory_cost=m).derive(plain)
 
@@ -80,8 +80,8 @@ def write(name, blocks):
 def main():
     pwh = seed("pwh")
     write("input", [
-        dict(vault=VAULT, box=BOX, epoch=EPOCH, pwh=pwh, input=frame("coffer ppss 1 input", VAULT, BOX, EPOCH, pwh)),
-        dict(vault=b"", box=b"", epoch=b"", pwh=bytes(32), input=frame("coffer ppss 1 input", b"", b"", b"", bytes(32))),
+        dict(vault=VAULT, account=ACCOUNT, epoch=EPOCH, pwh=pwh, input=frame("coffer ppss 1 input", VAULT, ACCOUNT, EPOCH, pwh)),
+        dict(vault=b"", account=b"", epoch=b"", pwh=bytes(32), input=frame("coffer ppss 1 input", b"", b"", b"", bytes(32))),
     ])
 
     rho = seed("rho")
@@ -127,7 +127,7 @@ def main():
     salt = seed("salt", 16)
     cases = [("correct horse", 1, 64, 1), ("correct horse", 3, 65536, 4), ("\u017fuper \uff11\uff12\uff13 \u00e9", 2, 256, 2), ("super 123 e\u0301", 2, 256, 2)]
     write("stretch", [
-        dict(password=pw.encode(), salt=salt, vault=VAULT, box=BOX, time=t, memory=m, threads=p, pwh=stretch(pw, salt, VAULT, BOX, t, m, p))
+        dict(password=pw.encode(), salt=salt, vault=VAULT, account=ACCOUNT, time=t, memory=m, threads=p, pwh=stretch(pw, salt, VAULT, ACCOUNT, t, m, p))
         for pw, t, m, p in cases
     ])
 

@@ -102,7 +102,7 @@ var invitedAttacks = []attack{
 		send(c, bytes.Repeat(message(protocol.PathKey, key), 4))
 	}},
 	{"guesses in new rounds", func(p *plan, _ target, c net.Conn) {
-		// The box has a card, but no record. Each round lasts a second, until the box may not change any more.
+		// The account has a card, but no record. Each round lasts a second, until the account may not change any more.
 		const lastRound = 20
 		round := min(uint64(time.Since(attackBegan)/time.Second)+1, lastRound)
 		owner := protocol.Public(p.Owner)

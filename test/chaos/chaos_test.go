@@ -148,7 +148,7 @@ type thief struct {
 	v        *vault
 	servers  []*friends.Peer
 	card     protocol.Access
-	box      protocol.AccountID
+	account  protocol.AccountID
 	at       protocol.At
 	guesses  []*protocol.Guess
 	mu       sync.Mutex
@@ -159,15 +159,15 @@ func (v *vault) steal() *thief {
 	v.t.Helper()
 	th := &thief{v: v, servers: v.peers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
 	cardKey := protocol.CardKey(th.card.Code)
-	testuser.Retry(v.t, "the thief reads the box", func() error {
+	testuser.Retry(v.t, "the thief reads the account", func() error {
 		var c protocol.Contents
 		err := ask(v.t.Context(), th.servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(cardKey)}, &c)
-		th.box, th.at = c.Owner.AccountID(), c.State.Numbers.At()
+		th.account, th.at = c.Owner.AccountID(), c.State.Numbers.At()
 		return err
 	})
 	for range 25 {
 		_, element := ppss.GenerateKey()
-		th.guesses = append(th.guesses, protocol.NewGuess(cardKey, th.box, th.at, element))
+		th.guesses = append(th.guesses, protocol.NewGuess(cardKey, th.account, th.at, element))
 	}
 	return th
 }

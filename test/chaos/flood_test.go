@@ -22,7 +22,7 @@ const memoryLimit = 256e6 / (1 << 20)
 
 var floodTime = flag.Duration("flood", 0, "how long the worst requests last at least; 0: only a short mix of them")
 
-// planAttack invites the attacker, and begins his box.
+// planAttack invites the attacker, and begins his account.
 func (v *vault) planAttack() *plan {
 	v.t.Helper()
 	ctx := v.t.Context()
@@ -40,14 +40,14 @@ func (v *vault) planAttack() *plan {
 
 	p := &plan{
 		List:   group.Membership,
-		Victim: v.steal().box,
+		Victim: v.steal().account,
 		Owner:  protocol.OwnerKey(guest.Keys[0], group.Membership.Vault),
 		Card:   ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)),
 	}
 	puts := &protocol.Puts{Owner: protocol.Public(p.Owner), Parts: []protocol.Part{protocol.NewCardPart(p.Owner, p.Card, 1)}}
 	for _, s := range v.peers {
 		p.Servers = append(p.Servers, target{s.ID, s.Address})
-		testuser.Retry(v.t, "the invited person begins a box", func() error {
+		testuser.Retry(v.t, "the invited person begins an account", func() error {
 			return ask(ctx, s, protocol.PathPut, puts, new(protocol.State))
 		})
 	}

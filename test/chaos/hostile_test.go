@@ -43,7 +43,7 @@ func hostileServer(ctx context.Context, dir string) error {
 	certificate := *keys.Certificate
 
 	v := new(friends.Vault)
-	b, err := os.ReadFile(filepath.Join(dir, "news"))
+	b, err := os.ReadFile(filepath.Join(dir, "gossip"))
 	if err = errors.Join(err, v.UnmarshalBinary(b)); err != nil {
 		return err
 	}
@@ -135,8 +135,8 @@ func (v *vault) depose(honest []*Server) {
 	}
 }
 
-// TestFullDisks lets a hostile server fill the disks of the others. Then another program takes what is left. The box
-// can always be read. After the hostile server is removed, the space on the disks is free again.
+// TestFullDisks lets a hostile server fill the disks of the others. Then another program takes what is left. The
+// account can always be read. After the hostile server is removed, the space on the disks is free again.
 func TestFullDisks(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	honest, hostile := v.servers[:2], v.servers[2]
@@ -168,7 +168,7 @@ func TestFullDisks(t *testing.T) {
 	}
 	for _, s := range v.peers[:2] {
 		if err := ask(t.Context(), s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(v.card.Code))}, new(protocol.Contents)); err != nil {
-			t.Errorf("reading the box from %s, whose disk is full: %v", s.Address, err)
+			t.Errorf("reading the account from %s, whose disk is full: %v", s.Address, err)
 		}
 	}
 	v.remove("Carla")
@@ -187,12 +187,12 @@ func TestHostileServer(t *testing.T) {
 	honest, hostile := v.servers[:2], v.servers[2]
 	th := v.steal()
 	cardKey := protocol.CardKey(th.card.Code)
-	var box protocol.Contents
-	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Account: th.box}, &box))
+	var account protocol.Contents
+	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Account: th.account}, &account))
 	var guesses []protocol.Puts
 	for range 100 {
 		_, element := ppss.GenerateKey()
-		guesses = append(guesses, protocol.Puts{Owner: box.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(cardKey, th.box, th.at, element)}})
+		guesses = append(guesses, protocol.Puts{Owner: account.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(cardKey, th.account, th.at, element)}})
 	}
 	v.turn(hostile)
 	if err := os.WriteFile(filepath.Join(hostile.Dir(), "guesses"), protocol.Encode(guesses), 0o600); err != nil {

@@ -100,7 +100,7 @@ func TestSystemdTPM(t *testing.T) {
 	up(inTPM, true)
 	b.Shows(0, "/dev/tpmrm0 rw", "systemctl", "show", "-p", "DeviceAllow", "coffer-vault")
 	before := b.property("coffer-vault", "MainPID")
-	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-boxes", "5")
+	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-accounts", "5")
 	if b.property("coffer-vault", "MainPID") == before {
 		t.Error("--app has not restarted the server")
 	}

@@ -48,7 +48,7 @@ func (InMemory) Evaluate(_ context.Context, _, record []byte, blinded [33]byte) 
 // Destroy implements [node.Token].
 func (InMemory) Destroy(context.Context, []byte, []byte) error { return nil }
 
-// Names are the names of the friends, in the order of the list.
+// Names are the names of the friends, in the order of the membership.
 var Names = []string{"Anna", "Ben", "Cleo", "Dora", "Emil"}
 
 // Vault is a running vault. Its friends have no passwords yet.
@@ -68,7 +68,7 @@ func New(t testing.TB, n int) *Vault {
 	for i, name := range Names[:n] {
 		laptop, server := v.NewLaptop(), v.NewServer()
 		for _, friend := range v.Laptops {
-			if i == 2 && friend != v.Laptops[0] { // Ben is not in the list yet
+			if i == 2 && friend != v.Laptops[0] { // Ben is not in the membership yet
 				break
 			}
 			v.Join(laptop, v.Invitation(friend, name))
@@ -119,7 +119,7 @@ func (v *Vault) Join(c *client.Client, line client.Card) *client.Joined {
 	return j
 }
 
-// Invitation returns a friend's line for a person.
+// Invitation returns a friend's invitation for a person.
 func (v *Vault) Invitation(friend *client.Client, name string) client.Card {
 	v.t.Helper()
 	i, err := friend.Invite(v.t.Context(), name, func() (string, error) { return "", nil })
@@ -136,7 +136,7 @@ func (v *Vault) Confirm(friend *client.Client, name string, person *client.Clien
 	v.must(err)
 }
 
-// Invite returns Anna's line for a guest.
+// Invite returns Anna's invitation for a guest.
 func (v *Vault) Invite() string { return v.Invitation(v.Laptops[0], "Guest").String() }
 
 // CheckAll runs the hourly check on the laptops of all friends.
@@ -294,7 +294,7 @@ func (s *Server) Mute(path string, n int32) {
 	s.Fault.Store(&f)
 }
 
-// LoseKeys deletes the keys of all boxes.
+// LoseKeys deletes the keys of all accounts.
 func (s *Server) LoseKeys() { s.v.must(os.RemoveAll(filepath.Join(s.Dir, "keys"))) }
 
 type token struct {

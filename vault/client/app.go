@@ -16,16 +16,16 @@ import (
 // most once in each operation, and only if it has something to send.
 type TicketFunc func(ctx context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error)
 
-// Group returns the list of friends and the addresses of their servers, for [Client.JoinGroup].
+// Group returns the membership and the addresses of their servers, for [Client.JoinGroup].
 func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
 	var group *protocol.Group
 	err := c.do(ctx, func(s *session) error {
-		// The list of this machine may be old, so enough servers must confirm it.
-		list := s.Vault.Membership()
-		if servers := s.servers(); len(servers) < list.Threshold() {
-			return s.unreachable(servers, list.Threshold(), "Nothing has changed.")
+		// The membership of this machine may be old, so enough servers must confirm it.
+		membership := s.Vault.Membership()
+		if servers := s.servers(); len(servers) < membership.Threshold() {
+			return s.unreachable(servers, membership.Threshold(), "Nothing has changed.")
 		}
-		group = &protocol.Group{Membership: *list, Addresses: s.addresses()}
+		group = &protocol.Group{Membership: *membership, Addresses: s.addresses()}
 		return nil
 	})
 	return group, err
@@ -52,10 +52,10 @@ func (c *Client) JoinGroup(text string) error {
 	})
 }
 
-// admitted reports whether the servers should accept changes of the box.
+// admitted reports whether the servers should accept changes of the account.
 func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.account.Owner) }
 
-// ticket returns the ticket for the box, or nil if this client belongs to no app.
+// ticket returns the ticket for the account, or nil if this client belongs to no app.
 func (s *session) ticket(ctx context.Context) ([]byte, error) {
 	b := s.account
 	if s.Ticket == nil || b.ticket != nil || b.ticketErr != nil {
@@ -112,8 +112,8 @@ func (s *session) tooFew(e *Unreachable) error {
 		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.account.refusals[name]))
 	}
 
-	list := s.Vault.Membership()
-	if len(list.Friends)-len(e.Refusals) < list.Threshold() {
+	membership := s.Vault.Membership()
+	if len(membership.Friends)-len(e.Refusals) < membership.Threshold() {
 		return &Refused{Reasons: e.Refusals, Effect: e.Effect}
 	}
 	return e

@@ -103,7 +103,7 @@ func writeExamples(t *testing.T) {
 	testfiles.Must(t, err)
 	set, err := e.laptop.Register(t.Context(), "right", false)
 	testfiles.Must(t, err)
-	testfiles.Must(t, e.laptop.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) { return []byte("a note"), nil }))
+	testfiles.Must(t, e.laptop.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) { return []byte("metadata"), nil }))
 	if _, err := try(t, set.Card, "wrong"); !errors.As(err, new(*client.WrongPassword)) {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func writeExamples(t *testing.T) {
 	testfiles.Must(t, os.CopyFS(examples, os.DirFS(dir)))
 }
 
-// Files of format 1 must stay readable: the laptop's file, and a server's ledger, news and key file.
+// Files of format 1 must stay readable: the laptop's file, and a server's ledger, gossip and key file.
 func TestExampleFiles(t *testing.T) {
 	if *update {
 		writeExamples(t)
@@ -137,7 +137,7 @@ func TestExampleFiles(t *testing.T) {
 	}
 
 	got, err := try(t, report.Password.Card, "right")
-	if err != nil || got.Key != e.laptop.Keys[0] || string(got.Metadata) != "a note" {
+	if err != nil || got.Key != e.laptop.Keys[0] || string(got.Metadata) != "metadata" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -21,15 +21,15 @@ import (
 	"coffer/vault/protocol"
 )
 
-// loot is what the owner of a vault's only server can copy about a box.
+// loot is what the owner of a vault's only server can copy about an account.
 type loot struct {
-	t     *testing.T
-	box   protocol.AccountID
-	parts []protocol.Part
-	key   [32]byte // of the server
+	t       *testing.T
+	account protocol.AccountID
+	parts   []protocol.Part
+	key     [32]byte // of the server
 }
 
-func copyBox(t *testing.T, s *testvault.Server) *loot {
+func copyAccount(t *testing.T, s *testvault.Server) *loot {
 	files, err := filepath.Glob(filepath.Join(s.Dir, "keys", "*", "*"))
 	testfiles.Must(t, err)
 	file, err := os.ReadFile(files[0])
@@ -42,7 +42,7 @@ func copyBox(t *testing.T, s *testvault.Server) *loot {
 	var contents protocol.Contents
 	peer := &friends.Peer{Address: s.Address()}
 	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Account: protocol.AccountID(id)}, &contents))
-	return &loot{t: t, box: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Wrapped)}
+	return &loot{t: t, account: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Blob)}
 }
 
 // opens tests a password offline. If secret is nil, it uses the hash of the password alone.
@@ -53,7 +53,7 @@ func (l *loot) opens(password string, secret []byte) bool {
 	vault := record.Membership.Vault
 	epoch := binary.BigEndian.AppendUint64(nil, part.Number)
 
-	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], l.box[:], record.Argon())
+	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], l.account[:], record.Argon())
 	testfiles.Must(l.t, err)
 	if secret != nil {
 		mixed, err := hkdf.Extract(sha256.New, hash[:], secret)
@@ -61,7 +61,7 @@ func (l *loot) opens(password string, secret []byte) bool {
 		hash = [32]byte(mixed)
 	}
 
-	blinded, err := ppss.Blind(ppss.Input(vault[:], l.box[:], epoch, hash))
+	blinded, err := ppss.Blind(ppss.Input(vault[:], l.account[:], epoch, hash))
 	testfiles.Must(l.t, err)
 	evaluated, err := ppss.Evaluate(l.key, blinded.Element())
 	testfiles.Must(l.t, err)
@@ -72,13 +72,13 @@ func (l *loot) opens(password string, secret []byte) bool {
 	bare := *record
 	bare.Envelope = nil
 	bare.Shares = []protocol.RecordShare{{Server: share.Server, Public: share.Public}}
-	header := slices.Concat(l.box[:], epoch, protocol.Encode(&bare))
+	header := slices.Concat(l.account[:], epoch, protocol.Encode(&bare))
 	answers := []ppss.Answer{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
 	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, answers)
 	return err == nil
 }
 
-// Anna has all that the only server knows about Ben's box. Even his right password opens nothing without his card.
+// Anna has all that the only server knows about Ben's account. Even his right password opens nothing without his card.
 func TestServersCannotGuessWithoutCard(t *testing.T) {
 	v := testvault.New(t, 1)
 	ben := v.NewLaptop()
@@ -86,7 +86,7 @@ func TestServersCannotGuessWithoutCard(t *testing.T) {
 	set, err := ben.Register(t.Context(), "right", false)
 	testfiles.Must(t, err)
 
-	anna := copyBox(t, v.Servers[0])
+	anna := copyAccount(t, v.Servers[0])
 	card, err := anna.parts[protocol.KindCard].Card()
 	testfiles.Must(t, err)
 	for _, secret := range [][]byte{nil, make([]byte, 32), card.Masked[:]} {
@@ -96,7 +96,7 @@ func TestServersCannotGuessWithoutCard(t *testing.T) {
 	}
 
 	// This is a limit in THREAT-MODEL.md. It also shows that the attack above lacks nothing but the card.
-	secret := card.Secret(protocol.CardKey(set.Card.Code), anna.box)
+	secret := card.Secret(protocol.CardKey(set.Card.Code), anna.account)
 	if !anna.opens("right", secret[:]) || anna.opens("wrong", secret[:]) {
 		t.Error("Anna cannot test passwords with the card")
 	}
@@ -108,7 +108,7 @@ func TestRecordOfNewerVersion(t *testing.T) {
 	anna := v.Laptops[0]
 	set, err := anna.Register(t.Context(), "right", false)
 	testfiles.Must(t, err)
-	old := copyBox(t, v.Servers[0]).parts[protocol.KindRecord]
+	old := copyAccount(t, v.Servers[0]).parts[protocol.KindRecord]
 	record, err := old.Record()
 	testfiles.Must(t, err)
 
@@ -146,11 +146,11 @@ func TestRecordOfNewerVersion(t *testing.T) {
 		t.Errorf("the second try: %v", err)
 	}
 
-	var box protocol.Contents
+	var account protocol.Contents
 	server := &friends.Peer{Address: v.Servers[0].Address()}
 	read := &protocol.Read{Card: protocol.Public(protocol.CardKey(set.Card.Code))}
-	testfiles.Must(t, server.Call(t.Context(), protocol.PathRead, read, &box))
-	if n := len(box.State.Guesses); n != 1 {
+	testfiles.Must(t, server.Call(t.Context(), protocol.PathRead, read, &account))
+	if n := len(account.State.Guesses); n != 1 {
 		t.Errorf("the server has counted %d guesses", n)
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"coffer/vault/protocol"
 )
 
-// ErrFriendCode means that the user of the line has another code, or that the line has two users.
+// ErrFriendCode means that the user of the invitation has another code, or that the invitation has two users.
 var ErrFriendCode = errors.New("this code does not fit. If you typed it correctly, somebody else has used your line")
 
-// OtherCode is an [ErrFriendCode] for a code that belongs to the user of another line of this friend.
+// OtherCode is an [ErrFriendCode] for a code that belongs to the user of another invitation of this friend.
 type OtherCode struct {
-	Name string // for whom this other line was made
+	Name string // for whom this other invitation was made
 }
 
 func (e *OtherCode) Error() string {
@@ -36,8 +36,8 @@ func (c *Client) Code() (protocol.Code, error) {
 	return protocol.FriendCode(s.Vault.Membership().Vault, s.candidate()), nil
 }
 
-// candidate returns the newest key of this person that is in the list, or has used a line. After a new backup key, it
-// differs from [session.self] until the friends have voted for it.
+// candidate returns the newest key of this person that is in the membership, or has used an invitation. After a new
+// backup key, it differs from [session.self] until the friends have voted for it.
 func (s *session) candidate() protocol.PublicKey {
 	owners := s.owners()
 	newest := slices.IndexFunc(owners, func(key ed25519.PrivateKey) bool {
@@ -46,8 +46,8 @@ func (s *session) candidate() protocol.PublicKey {
 	return protocol.Public(owners[max(newest, 0)])
 }
 
-// Confirm votes to make a person a friend. code must be the [Client.Code] of the only user of this friend's newest line
-// for name. Otherwise, the error is [ErrFriendCode]. Confirm returns the name as the friends write it.
+// Confirm votes to make a person a friend. code must be the [Client.Code] of the only user of this friend's newest
+// invitation for name. Otherwise, the error is [ErrFriendCode]. Confirm returns the name as the friends write it.
 func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (spelling string, err error) {
 	err = c.do(ctx, func(s *session) error {
 		if len(s.peers) == 0 {
@@ -78,7 +78,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 	return spelling, err
 }
 
-// wrongCode returns the error for a code that does not belong to the user of a line.
+// wrongCode returns the error for a code that does not belong to the user of an invitation.
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
@@ -90,7 +90,7 @@ func (s *session) wrongCode(code protocol.Code) error {
 	return ErrFriendCode
 }
 
-// Inviters returns the friends whose lines let a person use the servers. It asks no server.
+// Inviters returns the friends whose invitations let a person use the servers. It asks no server.
 func (c *Client) Inviters(name string) (names []string, err error) {
 	known, err := c.load(c.Path)
 	if err != nil {
@@ -109,7 +109,8 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	return names, nil
 }
 
-// OldKeyVotes reports whether the list has an older key of this person, and not the newest one. It asks no server.
+// OldKeyVotes reports whether the membership has an older key of this person, and not the newest one. It asks no
+// server.
 func (c *Client) OldKeyVotes() (bool, error) {
 	known, err := c.load(c.Path)
 	if err != nil {
@@ -121,8 +122,8 @@ func (c *Client) OldKeyVotes() (bool, error) {
 }
 
 func (s *session) oldKeyVotes() bool {
-	list := s.Vault.Membership()
-	return list.Has(protocol.Public(s.self())) && !list.Has(protocol.Public(s.owner()))
+	membership := s.Vault.Membership()
+	return membership.Has(protocol.Public(s.self())) && !membership.Has(protocol.Public(s.owner()))
 }
 
 // newestInvitation returns this friend's newest invitation for a name, unless he has removed the name since.
@@ -140,7 +141,7 @@ func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 	return nil, fmt.Errorf("you have not invited %q. Send a line first", name)
 }
 
-// hasOpenVote reports whether this friend has voted for a person of this name who is not in the list yet.
+// hasOpenVote reports whether this friend has voted for a person of this name who is not in the membership yet.
 func (s *session) hasOpenVote(name string) bool {
 	line, err := s.newestInvitation(name)
 	if err != nil {
@@ -150,11 +151,11 @@ func (s *session) hasOpenVote(name string) bool {
 	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
 }
 
-// Candidacy is the state of a person who has a server, but whose key is not in the list.
+// Candidacy is the state of a person who has a server, but whose key is not in the membership.
 type Candidacy struct {
 	Code     protocol.Code // to read out to the inviters
 	Backers  []string      // the friends who have voted for the key
-	Inviters []string      // the other friends whose lines the key has used
+	Inviters []string      // the other friends whose invitations the key has used
 }
 
 // candidacy returns nil unless this person waits for votes.

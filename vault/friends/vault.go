@@ -12,13 +12,14 @@ import (
 
 // Limits, so that a hostile friend cannot fill the disks of the others.
 const (
-	maxVotes       = 8   // of one friend, for lists that are not in force
+	maxVotes       = 8   // of one friend, for memberships that are not in force
 	maxInvitations = 30  // of one friend
 	maxRemovals    = 100 // of one friend
-	maxInvitedKeys = 3   // that one line admits: its user's key, and two that replace it
+	maxInvitedKeys = 3   // that one invitation admits: its user's key, and two that replace it
 	maxFriendKeys  = 10  // that replace the key of one friend
 
-	// MaxAccounts is how many boxes one friend can admit, including his own. The key of a line can have a box, too.
+	// MaxAccounts is how many accounts one friend can admit, including his own. The key of an invitation can have an
+	// account, too.
 	MaxAccounts = 1 + maxFriendKeys + maxInvitations*(1+maxInvitedKeys)
 )
 
@@ -28,14 +29,14 @@ type Vault struct {
 	facts stored
 
 	// These follow from s.
-	roots map[protocol.PublicKey]protocol.PublicKey   // for each open line and admitted key: the line or friend that it comes from
-	users map[protocol.PublicKey][]protocol.PublicKey // for each line: the keys that have used it
+	roots map[protocol.PublicKey]protocol.PublicKey   // for each open invitation and admitted key: the invitation or friend that it comes from
+	users map[protocol.PublicKey][]protocol.PublicKey // for each invitation: the keys that have used it
 	keys  map[protocol.PublicKey]int                  // for each root: how many admissions come from it
 }
 
 type stored struct {
 	_           struct{}                    `cbor:",toarray"`
-	Memberships []protocol.SignedMembership // that were in force; the last one is the present list
+	Memberships []protocol.SignedMembership // that were in force; the last one is the present membership
 	Proposed    []protocol.SignedMembership // with too few votes
 	Invitations []protocol.Invitation
 	Admissions  []protocol.Admission
@@ -46,10 +47,10 @@ type stored struct {
 
 var errMembership = errors.New("the list of friends is not valid")
 
-// New begins with lists that the caller trusts, because a line, a pairing or a record proves them. The last one is the
-// present list. Machines that have missed the others may need them.
-func New(lists ...protocol.SignedMembership) (*Vault, error) {
-	v := &Vault{facts: stored{Memberships: lists}}
+// New begins with memberships that the caller trusts, because an invitation, a pairing or a record proves them. The
+// last one is the present membership. Machines that have missed the others may need them.
+func New(memberships ...protocol.SignedMembership) (*Vault, error) {
+	v := &Vault{facts: stored{Memberships: memberships}}
 	return v, v.check()
 }
 
@@ -76,12 +77,12 @@ func (v *Vault) UnmarshalBinary(b []byte) error {
 	return v.check()
 }
 
-// membership returns the present list. The pointer changes only when another list is in force.
+// membership returns the present membership. The pointer changes only when another membership is in force.
 func (v *Vault) membership() *protocol.Membership {
 	return &v.facts.Memberships[len(v.facts.Memberships)-1].Membership
 }
 
-// rebuild drops the facts that do not count any more, after a new list or a removal.
+// rebuild drops the facts that do not count any more, after a new membership or a removal.
 func (v *Vault) rebuild() {
 	present := v.membership()
 	v.roots, v.users, v.keys = make(map[protocol.PublicKey]protocol.PublicKey), make(map[protocol.PublicKey][]protocol.PublicKey), make(map[protocol.PublicKey]int)
@@ -105,8 +106,8 @@ func (v *Vault) rebuild() {
 
 // Add verifies items, and keeps those that are new and count. It reports whether there were any.
 //
-// An admission does not say when it was signed. So Add accepts one for a line that has ended only if late is set: the
-// items come from a friend or a server, who may have accepted it in time.
+// An admission does not say when it was signed. So Add accepts one for an invitation that has ended only if late is
+// set: the items come from a friend or a server, who may have accepted it in time.
 func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed bool) {
 	for _, item := range items {
 		if v.addItem(item, now, late) {
@@ -141,7 +142,7 @@ func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 	}
 }
 
-// addMembership adds the votes of present friends to those that this machine has for the same list.
+// addMembership adds the votes of present friends to those that this machine has for the same membership.
 func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
 	present := v.membership()
 	if s.Membership.Vault != present.Vault || !inRange(&s.Membership, present) || !s.Membership.Valid() {
@@ -219,7 +220,7 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	return true
 }
 
-// open lets a line admit keys, unless its friend has removed the name since.
+// open lets an invitation admit keys, unless its friend has removed the name since.
 func (v *Vault) open(i *protocol.Invitation) {
 	_, taken := v.roots[i.Key]
 	if !taken && !i.IsRemoval() && !slices.ContainsFunc(v.facts.Invitations, func(o protocol.Invitation) bool {
@@ -239,8 +240,8 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bo
 	return true
 }
 
-// mayAdmit reports whether an admission is new, and within the limits. A line admits a second key only so that all
-// machines learn that a thief has used it, whichever key they saw first.
+// mayAdmit reports whether an admission is new, and within the limits. An invitation admits a second key only so that
+// all machines learn that a thief has used it, whichever key they saw first.
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
 	limit := maxInvitedKeys
@@ -283,16 +284,18 @@ func (v *Vault) hasVote(by, line, user protocol.PublicKey) bool {
 	})
 }
 
-// mayVote reports whether a vote is for a user of one of its signer's lines. So a line has two votes at most.
+// mayVote reports whether a vote is for a user of one of its signer's invitations. So an invitation has two votes at
+// most.
 func (v *Vault) mayVote(vote *protocol.Vote) bool {
-	ownLine := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
-	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, ownLine)
+	ownInvitation := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
+	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, ownInvitation)
 }
 
-// mayChoose reports whether a key may choose a server: it is in the list, or has used a line.
+// mayChoose reports whether a key may choose a server: it is in the membership, or has used an invitation.
 func (v *Vault) mayChoose(key protocol.PublicKey) bool { return v.name(key) != "" }
 
-// name returns the name of a key in the list, or in the newest line that it has used. It is "" for other keys.
+// name returns the name of a key in the membership, or in the newest invitation that it has used. It is "" for other
+// keys.
 func (v *Vault) name(key protocol.PublicKey) (name string) {
 	if i := v.membership().Index(key); i >= 0 {
 		return v.membership().Friends[i].Name

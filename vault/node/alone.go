@@ -9,7 +9,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// aloneEvery is how often a server counts a guess without the log, for each box, card and round.
+// aloneEvery is how often a server counts a guess without the log, for each account, card and reset.
 //
 // After a short outage, each of n servers has at most one guess that the others lack. These n evaluations test only one
 // password, because n < 2t. So the limit stays ten, unless the servers are apart for hours.
@@ -21,7 +21,7 @@ type alone struct {
 
 	mu        sync.Mutex
 	counted   map[budgetID]time.Time                    // only of the last hour
-	proposals map[protocol.AccountID]context.CancelFunc // ends the last proposal for each box
+	proposals map[protocol.AccountID]context.CancelFunc // ends the last proposal for each account
 }
 
 // budgetID names the guesses that share one budget.
@@ -58,30 +58,30 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	return n.proposeCountedAlone(g.Account)
 }
 
-// proposeCountedAlone proposes the guesses of a box until the log has them, or ends. The next log gets them from
-// addAgain. It replaces the last proposal for the box, because a blocked log would collect thousands. The caller holds
-// the lock.
-func (n *Node) proposeCountedAlone(box protocol.AccountID) error {
+// proposeCountedAlone proposes the guesses of an account until the log has them, or ends. The next log gets them from
+// proposeCounted. It replaces the last proposal for the account, because a blocked log would collect thousands. The
+// caller holds the lock.
+func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
 	l := n.log.Load()
 	if l == nil {
 		return nil
 	}
-	counted, err := n.ledger.Parts(box, protocol.KindCard, protocol.KindReset)
+	counted, err := n.ledger.Parts(account, protocol.KindCard, protocol.KindReset)
 	if err != nil {
 		return err
 	}
 
-	if cancel := n.alone.proposals[box]; cancel != nil {
+	if cancel := n.alone.proposals[account]; cancel != nil {
 		cancel()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	n.alone.proposals[box] = cancel
+	n.alone.proposals[account] = cancel
 	go l.Propose(ctx, protocol.Encode(counted))
 	return nil
 }
 
-// wait returns how long the server must wait before it counts a guess of this round alone. guessed means that the
-// round has guesses already. The caller holds the lock.
+// wait returns how long the server must wait before it counts a guess of this reset alone. guessed means that the
+// reset has guesses already. The caller holds the lock.
 func (a *alone) wait(key budgetID, guessed bool, now time.Time) time.Duration {
 	// These times have readings of the monotonic clock, so setting the date gives no guess.
 	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since)) }

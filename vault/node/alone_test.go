@@ -18,7 +18,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// While the log is blocked, a server keeps one proposal for each box, however many guesses it has counted alone.
+// While the log is blocked, a server keeps one proposal for each account, however many guesses it has counted alone.
 func TestBlockedLogCollectsNoProposals(t *testing.T) {
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	v := testvault.New(t, 3)
@@ -37,12 +37,12 @@ func TestBlockedLogCollectsNoProposals(t *testing.T) {
 
 	peer := &friends.Peer{Address: server.Address()}
 	card := protocol.CardKey(set.Card.Code)
-	var box protocol.Contents
-	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(card)}, &box))
+	var account protocol.Contents
+	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(card)}, &account))
 	for range 8 {
 		v.Wait(time.Hour)
 		_, element := ppss.GenerateKey()
-		guess := protocol.NewGuess(card, box.Owner.AccountID(), box.State.Numbers.At(), element)
+		guess := protocol.NewGuess(card, account.Owner.AccountID(), account.State.Numbers.At(), element)
 		testfiles.Must(t, peer.Call(t.Context(), protocol.PathGuess, guess, new(protocol.Evaluation)))
 	}
 

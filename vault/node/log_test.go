@@ -9,7 +9,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// A hostile server writes to the log directly. This begins no box for a stranger.
+// A hostile server writes to the log directly. This begins no account for a stranger.
 func TestLogAdmitsNobody(t *testing.T) {
 	n, err := New(Config{Dir: t.TempDir(), Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
 	if err != nil {
@@ -19,12 +19,12 @@ func TestLogAdmitsNobody(t *testing.T) {
 	_, key, _ := ed25519.GenerateKey(nil)
 	p := &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{protocol.NewPart(key, protocol.KindReset, 1, nil)}}
 	if err := n.apply([][]byte{{0xff}, protocol.Encode(p)}); err != nil || n.ledger.Accounts() != 0 {
-		t.Errorf("%d boxes, %v", n.ledger.Accounts(), err)
+		t.Errorf("%d accounts, %v", n.ledger.Accounts(), err)
 	}
 }
 
-// A friend can end the admission of his boxes, and admit others. His server must not go on changing the old ones.
-func TestLogChangesOnlyAdmittedBoxes(t *testing.T) {
+// A friend can end the admission of his accounts, and admit others. His server must not go on changing the old ones.
+func TestLogChangesOnlyAdmittedAccounts(t *testing.T) {
 	n, err := New(Config{Dir: t.TempDir(), Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
 	if err != nil {
 		t.Fatal(err)

@@ -10,8 +10,8 @@ func (n *Node) registerMetrics() {
 	gauge := func(name, help string, value func(*Status) float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(n.Status()) })
 	}
-	gauge("boxes", "Boxes in the ledger.", func(s *Status) float64 { return float64(s.Accounts) })
-	gauge("list", "Number of the present list of friends.", func(s *Status) float64 { return float64(s.Membership) })
+	gauge("accounts", "Accounts in the ledger.", func(s *Status) float64 { return float64(s.Accounts) })
+	gauge("membership", "Number of the present list of friends.", func(s *Status) float64 { return float64(s.Membership) })
 	gauge("log_applied", "Last entry of the log that was applied.", func(s *Status) float64 { return float64(s.Applied) })
 	gauge("log_bytes", "Size of today's log. At 128 MiB, it orders no more guesses.", func(s *Status) float64 {
 		return float64(s.LogSize)

@@ -24,7 +24,7 @@ const (
 	usedTime    = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
 )
 
-// Pair returns a new line for pairing, valid for a day. The line before stops working.
+// Pair returns a new invitation for pairing, valid for a day. The invitation before stops working.
 func (n *Node) Pair() protocol.Access {
 	p := &n.pairing
 	p.mu.Lock()
@@ -34,7 +34,7 @@ func (n *Node) Pair() protocol.Access {
 }
 
 // pair answers a client that knows the code, and proves that this server knows it, too. A server never leaves its
-// vault, and takes lists on trust only once.
+// vault, and takes memberships on trust only once.
 func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error) {
 	refused := &protocol.Refusal{Reason: protocol.Malformed}
 	p := &n.pairing

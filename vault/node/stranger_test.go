@@ -31,10 +31,10 @@ func TestStrangerCannotFillMemory(t *testing.T) {
 	stranger := newStranger(t)
 	for _, width := range []int{protocol.MaxItems, 64, 128} {
 		nulls := make([]any, width)
-		list := []any{[]any{protocol.VaultID{}, 1, nulls}, nulls}
-		item := []any{list, nil, nil, nil, nil}
+		membership := []any{[]any{protocol.VaultID{}, 1, nulls}, nulls}
+		item := []any{membership, nil, nil, nil, nil}
 		for path, request := range map[string][]any{
-			protocol.PathPair:   {[32]byte{}, slices.Repeat([]any{list}, width), [32]byte{}, []string{}},
+			protocol.PathPair:   {[32]byte{}, slices.Repeat([]any{membership}, width), [32]byte{}, []string{}},
 			protocol.PathGossip: {slices.Repeat([]any{item}, width), 0, 0, []string{}, protocol.Signed{}},
 		} {
 			const requests = 10

@@ -83,13 +83,13 @@ func ParseCode(s string) (Code, error) {
 }
 
 // Access is what a person types to reach a vault: a server's address and a code. Cards, invitations and
-// new servers all have such a line.
+// new servers all have such an invitation.
 type Access struct {
 	Address string // there can be several, separated by commas: each is enough
 	Code    Code
 }
 
-// String returns the line that people copy. It is a secret.
+// String returns the invitation that people copy. It is a secret.
 func (a Access) String() string { return a.Address + "   " + a.Code.String() }
 
 // ParseAccess reads an address and a code, separated by spaces.
@@ -107,7 +107,7 @@ func ParseAccess(line string) (Access, error) {
 	return Access{Address: address, Code: c}, err
 }
 
-// OwnerKey derives the key of a box's owner from the backup key. It signs the parts of the box.
+// OwnerKey derives the key of an account's owner from the backup key. It signs the parts of the account.
 func OwnerKey(backupKey [32]byte, vault VaultID) ed25519.PrivateKey {
 	seed := derive(backupKey, "coffer vault owner\n", vault[:])
 	return ed25519.NewKeyFromSeed(seed[:])

@@ -35,7 +35,7 @@ func exampleMessages() map[string]any {
 	vault := VaultID{1}
 	anna := OwnerKey([32]byte{1}, vault)
 	ben := Public(OwnerKey([32]byte{2}, vault))
-	box := Public(anna).AccountID()
+	account := Public(anna).AccountID()
 	card := CardKey(CardCode([32]byte{1}, vault, 1))
 	code := FriendCode(vault, ben)
 	line := NewInvitationKeys(code)
@@ -43,13 +43,13 @@ func exampleMessages() map[string]any {
 	curve := elliptic.P256().Params()
 	element := Element(elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))
 
-	list := Membership{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
-	signedList := SignedMembership{Membership: list, Votes: []Signed{list.Vote(anna)}}
+	membership := Membership{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	signedMembership := SignedMembership{Membership: membership, Votes: []Signed{membership.Vote(anna)}}
 	server := NewServer(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
 	items := []Item{
-		{Membership: &signedList},
-		{Invitation: NewInvitation(anna, &list, "Ben", 3, line)},
-		{Invitation: NewInvitation(anna, &list, "Cleo", 4, nil)},
+		{Membership: &signedMembership},
+		{Invitation: NewInvitation(anna, &membership, "Ben", 3, line)},
+		{Invitation: NewInvitation(anna, &membership, "Cleo", 4, nil)},
 		{Admission: NewAdmission(line.Key, vault, ben)},
 		{Server: server},
 		{Vote: NewVote(anna, vault, Public(line.Key), ben)},
@@ -60,7 +60,7 @@ func exampleMessages() map[string]any {
 	status := Status{Version: Version, Membership: 1, Time: 1_800_000_000, Full: true}
 
 	record := &Record{
-		Version: RecordVersion, Membership: list, Salt: [16]byte{4}, Time: 3, Memory: 65536, Threads: 4,
+		Version: RecordVersion, Membership: membership, Salt: [16]byte{4}, Time: 3, Memory: 65536, Threads: 4,
 		Shares:   []RecordShare{{Server: server.ID(), Public: element, Masked: [32]byte{5}}},
 		Envelope: make([]byte, ppss.EnvelopeSize),
 	}
@@ -71,7 +71,7 @@ func exampleMessages() map[string]any {
 		NewPart(anna, KindMetadata, 6, make([]byte, MetadataSize)),
 	}
 	numbers := Numbers{5, 1, 2, 6}
-	guess := NewGuess(card, box, numbers.At(), element)
+	guess := NewGuess(card, account, numbers.At(), element)
 	state := State{Numbers: numbers, Guesses: []Guess{*guess}, Key: true}
 	puts := &Puts{Owner: Public(anna), Parts: parts[:3], Guesses: state.Guesses, Ticket: ticket}
 	puts.Sign(anna)
@@ -79,20 +79,20 @@ func exampleMessages() map[string]any {
 	keyRequest.Ticket = ticket
 
 	return map[string]any{
-		"Read":       &Read{Card: Public(card)},
-		"Contents":   &Contents{Owner: Public(anna), Parts: parts, State: state},
-		"Puts":       puts,
-		"State":      &state,
-		"KeyRequest": keyRequest,
-		"KeyAnswer":  &KeyAnswer{Public: element, Evaluated: element},
-		"Guess":      guess,
-		"Evaluation": &Evaluation{Evaluated: element},
-		"Tell":       tell,
-		"News":       &GossipAnswer{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
-		"Refusal":    &Refusal{Reason: Slow, Seconds: 3600},
+		"Read":          &Read{Card: Public(card)},
+		"Contents":      &Contents{Owner: Public(anna), Parts: parts, State: state},
+		"Puts":          puts,
+		"State":         &state,
+		"KeyRequest":    keyRequest,
+		"KeyAnswer":     &KeyAnswer{Public: element, Evaluated: element},
+		"Guess":         guess,
+		"Evaluation":    &Evaluation{Evaluated: element},
+		"GossipRequest": tell,
+		"GossipAnswer":  &GossipAnswer{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
+		"Refusal":       &Refusal{Reason: Slow, Seconds: 3600},
 		"Pair": &Pair{
 			Proof:       PairingProof(code, server.ID(), false),
-			Memberships: []SignedMembership{signedList}, Owner: Public(anna), Addresses: addresses,
+			Memberships: []SignedMembership{signedMembership}, Owner: Public(anna), Addresses: addresses,
 		},
 		"Paired": &Paired{
 			Proof: PairingProof(code, server.ID(), true),

@@ -7,7 +7,7 @@ import (
 )
 
 // Group tells the users of an app which servers protect their passwords. It contains no secret, but a client trusts its
-// list. So an app must get it from a trusted source.
+// membership. So an app must get it from a trusted source.
 type Group struct {
 	_          struct{} `cbor:",toarray"`
 	Membership Membership

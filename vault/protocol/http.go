@@ -21,12 +21,12 @@ const Version = 1
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (
-	PathRead   = "/v1/read"  // Read -> Contents
-	PathPut    = "/v1/put"   // Puts -> State
-	PathKey    = "/v1/key"   // KeyRequest -> KeyAnswer
-	PathGuess  = "/v1/guess" // Guess -> Evaluation
-	PathGossip = "/v1/news"  // Tell -> News
-	PathPair   = "/v1/pair"  // Pair -> Paired
+	PathRead   = "/v1/read"   // Read -> Contents
+	PathPut    = "/v1/put"    // Puts -> State
+	PathKey    = "/v1/key"    // KeyRequest -> KeyAnswer
+	PathGuess  = "/v1/guess"  // Guess -> Evaluation
+	PathGossip = "/v1/gossip" // GossipRequest -> GossipAnswer
+	PathPair   = "/v1/pair"   // Pair -> Paired
 )
 
 // KeyExchange is the only key exchange of a vault. It resists quantum computers, so recorded traffic stays private.

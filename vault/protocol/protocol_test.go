@@ -66,11 +66,11 @@ func TestNamesCanBePrinted(t *testing.T) {
 	}
 }
 
-// A false server knows the public key of a line, but cannot invite with it into its own vault.
+// A false server knows the public key of an invitation, but cannot invite with it into its own vault.
 func TestInvitationNeedsCode(t *testing.T) {
 	anna, mallory, line := newKey(t), newKey(t), NewInvitationKeys(NewCode())
-	list := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
-	i := NewInvitation(anna, list, "Ben", 1, line)
+	membership := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
+	i := NewInvitation(anna, membership, "Ben", 1, line)
 	if !line.Match(i) {
 		t.Fatal("the line does not open its invitation")
 	}
@@ -104,7 +104,7 @@ func TestCardNeedsBothKeys(t *testing.T) {
 	thief := newKey(t)
 	stolen := NewPart(thief, KindCard, 1, p.Body)
 	if stolen.Verify(Public(thief)) {
-		t.Error("a card opens a box that its key has not signed")
+		t.Error("a card opens an account that its key has not signed")
 	}
 }
 

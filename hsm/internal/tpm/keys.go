@@ -45,9 +45,9 @@ func password(owner []byte) []byte {
 	return hash[:]
 }
 
-// NewKey makes a key for owner, which is any bytes. It returns the key's record and its public key. The record is a
+// NewKey makes a key for owner, which is any bytes. It returns the key's blob and its public key. The blob is a
 // TPM2B_PUBLIC and a TPM2B_PRIVATE.
-func (t *Token) NewKey(ctx context.Context, owner []byte) (record []byte, public [33]byte, err error) {
+func (t *Token) NewKey(ctx context.Context, owner []byte) (blob []byte, public [33]byte, err error) {
 	sensitive := &tpm2.TPMSSensitiveCreate{UserAuth: tpm2.TPM2BAuth{Buffer: password(owner)}}
 	var key *tpm2.CreateResponse
 	err = t.do(ctx, func() (err error) {
@@ -74,9 +74,9 @@ func (t *Token) NewKey(ctx context.Context, owner []byte) (record []byte, public
 	return slices.Concat(tpm2.Marshal(key.OutPublic), tpm2.Marshal(key.OutPrivate)), public, err
 }
 
-// Evaluate returns k·blinded for the key k in record. This token must have made the record for owner. Errors:
-// [hsm.ErrPoint], [hsm.ErrRecord], [hsm.ErrUnavailable].
-func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]byte) (evaluated [33]byte, err error) {
+// Evaluate returns k·blinded for the key k in blob. This token must have made the blob for owner. Errors:
+// [hsm.ErrPoint], [hsm.ErrBlob], [hsm.ErrUnavailable].
+func (t *Token) Evaluate(ctx context.Context, owner, blob []byte, blinded [33]byte) (evaluated [33]byte, err error) {
 	point, err := expand(blinded)
 	if err != nil {
 		return evaluated, err
@@ -84,7 +84,7 @@ func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]
 
 	var product *tpm2.ECDHZGenResponse
 	err = t.do(ctx, func() (err error) {
-		product, err = t.multiply(owner, record, point)
+		product, err = t.multiply(owner, blob, point)
 		return err
 	})
 	if err != nil {
@@ -98,8 +98,8 @@ func (t *Token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]
 	return compress(result)
 }
 
-func (t *Token) multiply(owner, record []byte, point tpm2.TPMSECCPoint) (*tpm2.ECDHZGenResponse, error) {
-	key, err := t.load(record)
+func (t *Token) multiply(owner, blob []byte, point tpm2.TPMSECCPoint) (*tpm2.ECDHZGenResponse, error) {
+	key, err := t.load(blob)
 	if err != nil {
 		return nil, err
 	}
@@ -108,28 +108,28 @@ func (t *Token) multiply(owner, record []byte, point tpm2.TPMSECCPoint) (*tpm2.E
 	handle := tpm2.AuthHandle{Handle: key.ObjectHandle, Name: key.Name, Auth: tpm2.PasswordAuth(password(owner))}
 	product, err := tpm2.ECDHZGen{KeyHandle: handle, InPoint: tpm2.New2B(point)}.Execute(t.device)
 	if errors.Is(err, tpm2.TPMRCBadAuth) {
-		return nil, hsm.ErrRecord
+		return nil, hsm.ErrBlob
 	}
 	return product, err
 }
 
-// load puts the key of a record into the memory of the TPM. The caller must flush it.
-func (t *Token) load(record []byte) (*tpm2.LoadResponse, error) {
-	public, err := tpm2.Unmarshal[tpm2.TPM2BPublic](record)
+// load puts the key of a blob into the memory of the TPM. The caller must flush it.
+func (t *Token) load(blob []byte) (*tpm2.LoadResponse, error) {
+	public, err := tpm2.Unmarshal[tpm2.TPM2BPublic](blob)
 	if err != nil {
-		return nil, hsm.ErrRecord
+		return nil, hsm.ErrBlob
 	}
-	rest, _ := bytes.CutPrefix(record, tpm2.Marshal(public))
+	rest, _ := bytes.CutPrefix(blob, tpm2.Marshal(public))
 	private, err := tpm2.Unmarshal[tpm2.TPM2BPrivate](rest)
 	if err != nil {
-		return nil, hsm.ErrRecord
+		return nil, hsm.ErrBlob
 	}
 
 	key, err := tpm2.Load{ParentHandle: t.parent, InPublic: *public, InPrivate: *private}.Execute(t.device)
 	if refusal, ok := errors.AsType[tpm2.TPMFmt1Error](err); ok {
-		// Both parameters come from the record.
+		// Both parameters come from the blob.
 		if isParameter, _ := refusal.Parameter(); isParameter {
-			return nil, hsm.ErrRecord
+			return nil, hsm.ErrBlob
 		}
 	}
 	return key, err

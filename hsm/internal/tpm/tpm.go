@@ -36,7 +36,7 @@ type Token struct {
 // Format keeps the secret out of every log.
 func (*Token) Format(f fmt.State, _ rune) { io.WriteString(f, "tpm.Token(hidden)") }
 
-// Open uses the TPM at path, which is a device or the socket of an emulator. The records of the token work only with
+// Open uses the TPM at path, which is a device or the socket of an emulator. The blobs of the token work only with
 // this TPM and this PIN.
 func Open(path string, pin hsm.PIN) (*Token, error) {
 	t := &Token{path: path, secret: sha256.Sum256(pin), queue: hsm.NewQueue()}
@@ -63,8 +63,8 @@ func (t *Token) retry(f func() error) error {
 	return err
 }
 
-// failed reports whether err comes from the TPM, and not from a record.
-func failed(err error) bool { return err != nil && !errors.Is(err, hsm.ErrRecord) }
+// failed reports whether err comes from the TPM, and not from a blob.
+func failed(err error) bool { return err != nil && !errors.Is(err, hsm.ErrBlob) }
 
 // try runs f once. It connects before, and disconnects after an error of the TPM.
 func (t *Token) try(f func() error) error {
@@ -100,7 +100,7 @@ func (t *Token) connect() error {
 		return errors.Join(fmt.Errorf("making the parent key in %s: %w", t.path, err), device.Close())
 	}
 
-	// Another TPM would refuse each record, so all keys would count as lost.
+	// Another TPM would refuse each blob, so all keys would count as lost.
 	if known := t.parent.Name.Buffer; known != nil && !bytes.Equal(known, parent.Name.Buffer) {
 		flush(device, parent.ObjectHandle)
 		return errors.Join(hsm.ErrNoKeys, device.Close())
@@ -168,7 +168,7 @@ func (t *Token) Watch(ctx context.Context, sample hsm.Sample) error {
 		return err
 	}
 	evaluate := func() error {
-		_, err := t.multiply(sample.Owner, sample.Record, point)
+		_, err := t.multiply(sample.Owner, sample.Blob, point)
 		return err
 	}
 

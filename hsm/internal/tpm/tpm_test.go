@@ -23,7 +23,7 @@ func TestToken(t *testing.T) {
 	}
 
 	owner := []byte("anna")
-	record, public, err := open("pin").NewKey(t.Context(), owner)
+	blob, public, err := open("pin").NewKey(t.Context(), owner)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestToken(t *testing.T) {
 		t.Helper()
 		scalar, element := ppss.GenerateKey()
 		product, _ := ppss.Evaluate(scalar, public)
-		got, err := token.Evaluate(t.Context(), owner, record, element)
+		got, err := token.Evaluate(t.Context(), owner, blob, element)
 		if !errors.Is(err, want) || want == nil && got != product {
 			t.Fatalf("%s: %x, %v; want %x, %v", when, got, err, product, want)
 		}
@@ -40,7 +40,7 @@ func TestToken(t *testing.T) {
 
 	// No token is closed, as if its process was killed.
 	for range 5 {
-		evaluates(open("another pin"), "with another PIN", hsm.ErrRecord)
+		evaluates(open("another pin"), "with another PIN", hsm.ErrBlob)
 	}
 	token := open("pin")
 	open("another pin")

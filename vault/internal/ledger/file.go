@@ -14,14 +14,14 @@ import (
 	"coffer/internal/durable"
 )
 
-// entryFile is an append-only file of lines. A line has a header and a payload:
+// entryFile is an append-only file of entries. An entry has a header and a payload:
 //
 //	offset  size  field, big-endian
 //	0       4     size of the payload
 //	4       4     CRC-32C of all that follows
-//	8       8     synced: size of the file when the write of this line began; all bytes before were synced
-//	16      8     settled: [Ledger.Settle] has handled all lines before this place
-//	24      8     mark: random, and the same in all lines. No client knows it, so no payload can look like a line
+//	8       8     synced: size of the file when the write of this entry began; all bytes before were synced
+//	16      8     settled: [Ledger.CleanUp] has handled all entries before this place
+//	24      8     mark: random, and the same in all entries. No client knows it, so no payload can look like an entry
 //	32            payload
 type entryFile struct {
 	handle  *os.File
@@ -48,7 +48,7 @@ var ErrStopped = errors.New("the ledger cannot be written")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// openFile opens or creates the file and hands each line to replay. It removes an incomplete write at the end.
+// openFile opens or creates the file and hands each entry to replay. It removes an incomplete write at the end.
 func openFile(path string, replay func(at int64, h header, payload []byte) error) (*entryFile, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -59,7 +59,7 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 		f.Close()
 		return nil, err
 	}
-	// The last process may have been killed before it synced the last lines.
+	// The last process may have been killed before it synced the last entries.
 	return l, errors.Join(f.Sync(), durable.SyncDir(filepath.Dir(path)))
 }
 
@@ -83,7 +83,7 @@ func (l *entryFile) load(replay func(at int64, h header, payload []byte) error) 
 
 var errDamaged = errors.New("the line is damaged")
 
-// readEntry reads the next line, into buffer if it fits. If the line is incomplete, the error is errDamaged.
+// readEntry reads the next entry, into buffer if it fits. If the entry is incomplete, the error is errDamaged.
 func readEntry(r io.Reader, buffer []byte) (h header, payload []byte, err error) {
 	line := buffer[:headerSize]
 	if _, err = io.ReadFull(r, line); err == nil {
@@ -97,8 +97,8 @@ func readEntry(r io.Reader, buffer []byte) (h header, payload []byte, err error)
 	return h, line[headerSize:], err
 }
 
-// dropTornWrite removes an incomplete write at the end. If a later line shows that the damaged bytes were synced, cut returns an
-// error, because removing them would lose guesses.
+// dropTornWrite removes an incomplete write at the end. If a later entry shows that the damaged bytes were synced, cut
+// returns an error, because removing them would lose guesses.
 func (l *entryFile) dropTornWrite() error {
 	info, err := l.handle.Stat()
 	if err != nil || info.Size() == l.size {
@@ -110,7 +110,7 @@ func (l *entryFile) dropTornWrite() error {
 	}
 	for i := 1; i+headerSize <= len(rest); i++ {
 		h := parseHeader(rest[i:])
-		possible := h.mark == l.mark || l.size == 0 // without the first line, the mark is unknown
+		possible := h.mark == l.mark || l.size == 0 // without the first entry, the mark is unknown
 		if h.synced > l.size && possible && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
 			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.handle.Name(), l.size)
 		}
@@ -123,15 +123,15 @@ func parseHeader(b []byte) header {
 	return header{n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:])), n.Uint64(b[24:])}
 }
 
-// fits reports whether line is whole and has the header h.
+// fits reports whether entry is whole and has the header h.
 func (h header) fits(line []byte) bool {
 	return h.size > 0 && len(line) == headerSize+int(h.size) && crc32.Checksum(line[8:], castagnoli) == h.sum
 }
 
-// next returns the offset of the next line.
+// next returns the offset of the next entry.
 func (l *entryFile) next() int64 { return l.size + int64(len(l.pending)) }
 
-// append adds a line, which [file.sync] writes.
+// append adds an entry, which [file.sync] writes.
 func (l *entryFile) append(payload []byte) {
 	n, start := binary.BigEndian, len(l.pending)
 	b := n.AppendUint32(l.pending, uint32(len(payload)))
@@ -144,7 +144,7 @@ func (l *entryFile) append(payload []byte) {
 	l.pending = b
 }
 
-// sync writes what was appended. When it returns nil, the lines are on the disk.
+// sync writes what was appended. When it returns nil, the entries are on the disk.
 func (l *entryFile) sync() error {
 	if l.err != nil || len(l.pending) == 0 {
 		return l.err
@@ -166,7 +166,7 @@ func (l *entryFile) fail(err error) error {
 	return l.err
 }
 
-// read returns the payload of the line at an offset.
+// read returns the payload of the entry at an offset.
 func (l *entryFile) read(at int64) ([]byte, error) {
 	if l.err != nil {
 		return nil, l.err

@@ -10,14 +10,14 @@ import (
 	"coffer/vault/protocol"
 )
 
-// A hostile friend changes all of his boxes as often as he can, with each kind of part, and uses all guesses.
+// A hostile friend changes all of his accounts as often as he can, with each kind of part, and uses all guesses.
 func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 	const first = math.MaxUint64 - 1000 // large numbers need the most bytes
 	for kind, part := range map[string]func(o *owner, number uint64) protocol.Part{
 		"card":   func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
 		"record": largestRecord,
-		"round":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindReset, n, nil) },
-		"note": func(o *owner, n uint64) protocol.Part {
+		"reset":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindReset, n, nil) },
+		"metadata": func(o *owner, n uint64) protocol.Part {
 			return o.part(protocol.KindMetadata, n, make([]byte, protocol.MetadataSize))
 		},
 	} {

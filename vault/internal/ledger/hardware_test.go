@@ -9,7 +9,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Any stranger can read boxes. This must not keep a slow HSM busy.
+// Any stranger can read accounts. This must not keep a slow HSM busy.
 func TestReadsUseTheHSMRarely(t *testing.T) {
 	s := newServer(t)
 	var owners []*owner

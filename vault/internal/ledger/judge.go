@@ -8,16 +8,16 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Account is the state that the rules depend on. A box is what the servers store for one backup key.
+// Account is the state that the rules depend on. An account is what the servers store for one backup key.
 type Account struct {
 	Numbers protocol.Numbers   // of the parts; a number never gets smaller
 	Card    protocol.PublicKey // verifies guesses
-	Guesses []protocol.Guess   // counted since the last card or round
+	Guesses []protocol.Guess   // counted since the last card or reset
 }
 
 // Rules are the parameters of [Rules.Judge]. Servers use [Standard].
 type Rules struct {
-	Budget int // how many guesses a box accepts until its owner clears them
+	Budget int // how many guesses an account accepts until its owner clears them
 	// Verify reports whether a command is valid and signed by the key.
 	Verify func(command any, key protocol.PublicKey) bool
 }
@@ -33,8 +33,8 @@ var Standard = Rules{Budget: protocol.Budget, Verify: func(command any, key prot
 	return false
 }}
 
-// Judge returns the box after a command, and whether the command was accepted. Judge depends on no clock, no other
-// server and no list. It accepts no command twice. The command is a *[protocol.Put] or a *[protocol.Guess].
+// Judge returns the account after a command, and whether the command was accepted. Judge depends on no clock, no other
+// server and no membership. It accepts no command twice. The command is a *[protocol.Put] or a *[protocol.Guess].
 func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, accepted bool) {
 	switch c := command.(type) {
 	case *protocol.Put:
@@ -75,8 +75,8 @@ func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, 
 	return b, false
 }
 
-// guessIndex returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess in
-// many ways.
+// guessIndex returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess
+// in many ways.
 func (b *Account) guessIndex(g *protocol.Guess) int {
 	return slices.IndexFunc(b.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
@@ -88,7 +88,7 @@ func (b *Account) isCurrent(g protocol.Guess) bool { return g.At == b.Numbers.At
 func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
 
 // Keeps reports whether the server keeps a key that it made for the record with this number. named means that the
-// record of the box names the key.
+// record of the account names the key.
 //
 // The server keeps keys for later records, because such a record may be signed already. After the last guess, it writes
 // down its answers, and destroys the present key. But it keeps a key that has answered none of these guesses, because

@@ -10,7 +10,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// owner signs parts and guesses for one box.
+// owner signs parts and guesses for one account.
 type owner struct {
 	id   protocol.AccountID
 	key  ed25519.PrivateKey
@@ -70,20 +70,20 @@ func TestJudge(t *testing.T) {
 		}
 	}
 	e := element()
-	step("a guess at an empty box", o.guess(protocol.At{}, e), false)
+	step("a guess at an empty account", o.guess(protocol.At{}, e), false)
 	step("a card without a record", firstCard, true)
 	step("the first record", first, true)
 	at := protocol.At{5, 1, 0}
 	step("a guess", o.guess(at, e), true)
 	step("the same guess", o.guess(at, e), false)
-	step("a guess at another round", o.guess(protocol.At{5, 1, 1}, element()), false)
+	step("a guess at another reset", o.guess(protocol.At{5, 1, 1}, element()), false)
 	step("a guess with another card", newOwner().guess(at, element()), false)
 	other := o.guess(at, element())
 	other.Element = element()
 	step("a guess with a changed element", other, false)
-	step("a note", o.put(o.part(protocol.KindMetadata, 7, make([]byte, protocol.MetadataSize))), true)
+	step("metadata", o.put(o.part(protocol.KindMetadata, 7, make([]byte, protocol.MetadataSize))), true)
 	if len(b.Guesses) != 1 {
-		t.Fatal("a note clears guesses")
+		t.Fatal("metadata clears guesses")
 	}
 	step("a renewed record", o.put(o.record(6, element())), true)
 	step("a guess at a record that has not arrived", o.guess(protocol.At{7, 1, 0}, element()), true)
@@ -96,7 +96,7 @@ func TestJudge(t *testing.T) {
 	forged.Part.Sig[0] ^= 1
 	step("a forged record", forged, false)
 	step("the record of another owner", newOwner().put(o.record(7, element())), false)
-	step("the next round", o.put(o.part(protocol.KindReset, 2, nil)), true)
+	step("the next reset", o.put(o.part(protocol.KindReset, 2, nil)), true)
 	step("an old guess", o.guess(at, e), false)
 	step("a new card", o.put(protocol.NewCardPart(o.key, renewed, 2)), true)
 	step("the old card again", firstCard, false)
@@ -105,7 +105,7 @@ func TestJudge(t *testing.T) {
 	step("the stolen card with new numbers", o.guess(protocol.At{5, 2, 3}, element()), false)
 	o.card = renewed
 	step("the new card", o.guess(protocol.At{5, 2, 3}, element()), true)
-	step("deleting the box", o.put(o.part(protocol.KindRecord, 9, nil)), true)
+	step("deleting the account", o.put(o.part(protocol.KindRecord, 9, nil)), true)
 	step("the first record after the deletion", first, false)
 }
 

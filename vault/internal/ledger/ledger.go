@@ -17,18 +17,18 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Keys are the keys that a server has for boxes. Only a [Ledger] uses them.
+// Keys are the keys that a server has for accounts. Only a [Ledger] uses them.
 type Keys interface {
-	// List returns the server's keys for a box.
-	List(box protocol.AccountID) ([]Key, error)
-	// Make makes a key for the box's record with this number. The key remembers the element of the key request.
+	// List returns the server's keys for an account.
+	List(account protocol.AccountID) ([]Key, error)
+	// Make makes a key for the account's record with this number. The key remembers the element of the key request.
 	// When Make returns, the key is on the disk.
-	Make(ctx context.Context, box protocol.AccountID, number uint64, element protocol.Element) (Key, error)
+	Make(ctx context.Context, account protocol.AccountID, number uint64, element protocol.Element) (Key, error)
 	// Evaluate multiplies an element by a key that List returned. The ledger does not destroy the key meanwhile.
 	// The error is [ErrKeyLost] if the key can never be used again.
-	Evaluate(ctx context.Context, box protocol.AccountID, key Key, element protocol.Element) (protocol.Element, error)
+	Evaluate(ctx context.Context, account protocol.AccountID, key Key, element protocol.Element) (protocol.Element, error)
 	// Destroy erases a key from the HSM and from the disk, durably.
-	Destroy(box protocol.AccountID, key Key) error
+	Destroy(account protocol.AccountID, key Key) error
 }
 
 // ErrKeyLost means that the HSM cannot use a key any more.
@@ -40,16 +40,16 @@ type Key struct {
 	Number  uint64           // number of the record that the key was made for
 	Public  protocol.Element // public key; the record contains it
 	Element protocol.Element // the element in the key request
-	Wrapped []byte           // the private key, or its name in the HSM; useless without the HSM
+	Blob    []byte           // the private key, or its name in the HSM; useless without the HSM
 }
 
-// Ledger judges commands and counts guesses. Each answer depends only on lines that are synced. After a failed write,
+// Ledger judges commands and counts guesses. Each answer depends only on entries that are synced. After a failed write,
 // every method returns the same error. Then stop the process, and open the ledger again. A Ledger is safe for
 // concurrent use.
 type Ledger struct {
 	rules    Rules
 	keys     Keys
-	keyLocks keyLocks         // to use the keys of a box
+	keyLocks keyLocks         // to use the keys of an account
 	wake     chan struct{}    // tells Run that keys may have to be destroyed
 	now      func() time.Time // only for the limits of changes and of key tests
 	cache    evaluationCache
@@ -65,13 +65,13 @@ type Ledger struct {
 	uncleaned []change // changes that Settle has not handled, in the order of the file
 }
 
-// keyName names the key for one record of a box.
+// keyName names the key for one record of an account.
 type keyName struct {
 	account protocol.AccountID
 	record  uint64
 }
 
-// storedAccount is a box with the offsets of its lines in the file.
+// storedAccount is an account with the offsets of its entries in the file.
 type storedAccount struct {
 	Account
 	quota
@@ -97,7 +97,7 @@ func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l.rules.Verify = new(verified).verify
 	before := debug.SetGCPercent(25) // replaying the file makes a lot of garbage
 	defer func() {
-		if len(l.accounts) < 100_000 { // with more boxes, the usual setting needs too much memory
+		if len(l.accounts) < 100_000 { // with more accounts, the usual setting needs too much memory
 			debug.SetGCPercent(before)
 		}
 	}()
@@ -116,7 +116,7 @@ func (l *Ledger) Close() error {
 	return l.file.close()
 }
 
-// entry is the content of a line: exactly one field is set.
+// entry is the content of an entry: exactly one field is set.
 type entry struct {
 	_       struct{} `cbor:",toarray"`
 	Put     *protocol.Put
@@ -130,7 +130,7 @@ type answers struct {
 	Evaluated []protocol.Element // in the order of the guesses; zero for guesses at other records
 }
 
-// replay applies a line that this server wrote.
+// replay applies an entry that this server wrote.
 func (l *Ledger) replay(at int64, h header, payload []byte) error {
 	var e entry
 	if err := protocol.DecodeOwn(payload, &e); err != nil {
@@ -189,7 +189,7 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 }
 
 // Put judges a request of a client, and reports whether it has changed anything. The caller checks that the owner may
-// have a box.
+// have an account.
 func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
 	if !p.Verify() {
 		return false, &protocol.Refusal{Reason: protocol.Malformed}
@@ -229,7 +229,7 @@ func (l *Ledger) judgeAll(p *protocol.Puts) error {
 		}
 	}
 	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.Budget)] {
-		if g.Account != p.Owner.AccountID() { // otherwise, the owner of any box could sign it
+		if g.Account != p.Owner.AccountID() { // otherwise, the owner of any account could sign it
 			continue
 		}
 		if err := l.judge(&entry{Guess: &g}); err != nil {
@@ -239,7 +239,7 @@ func (l *Ledger) judgeAll(p *protocol.Puts) error {
 	return nil
 }
 
-// judge applies an entry and appends its line.
+// judge applies an entry and appends its entry.
 func (l *Ledger) judge(e *entry) error {
 	if l.file.err != nil {
 		return l.file.err
@@ -331,7 +331,7 @@ func (l *Ledger) refuse(b Account, g *protocol.Guess) error {
 	return &protocol.Refusal{Reason: protocol.Unavailable}
 }
 
-// evaluate is the only use of a key. The caller has the turn of the box.
+// evaluate is the only use of a key. The caller has the turn of the account.
 func (l *Ledger) evaluate(ctx context.Context, id protocol.AccountID, k Key, e protocol.Element) (protocol.Element, error) {
 	if err := ctx.Err(); err != nil {
 		return protocol.Element{}, err
@@ -396,11 +396,11 @@ func (l *Ledger) account(id protocol.AccountID) (Account, error) {
 	return Account{}, &protocol.Refusal{Reason: protocol.Unknown}
 }
 
-// view is a copy of a box. Even if the box has changed since, the key may evaluate the guesses in the copy, because
-// they are counted.
+// view is a copy of an account. Even if the account has changed since, the key may evaluate the guesses in the copy,
+// because they are counted.
 type view struct {
 	Account
-	record  *protocol.Record   // nil if the box has none
+	record  *protocol.Record   // nil if the account has none
 	answers []protocol.Element // to the guesses, if they are written down
 }
 
@@ -433,7 +433,7 @@ func (l *Ledger) view(id protocol.AccountID) (*view, error) {
 	return v, l.file.err
 }
 
-// names reports whether the record of the box names the key.
+// names reports whether the record of the account names the key.
 func (v *view) names(k Key) bool {
 	return v.record != nil && k.Number == v.Numbers[protocol.KindRecord] && v.record.NamesKey(k.Public)
 }
@@ -456,10 +456,10 @@ func (l *Ledger) read(at int64) (*entry, error) {
 	return &e, protocol.DecodeOwn(payload, &e)
 }
 
-// maxKeys limits the keys of a box, so that its owner cannot fill the disk or the HSM.
+// maxKeys limits the keys of an account, so that its owner cannot fill the disk or the HSM.
 const maxKeys = 4
 
-// MakeKey carries out a key request for a box that has a part. The new key evaluates only the element of the
+// MakeKey carries out a key request for an account that has a part. The new key evaluates only the element of the
 // request, until a record names the key. Repeating a request makes no other key.
 func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol.KeyAnswer, error) {
 	if !r.Verify() {

@@ -18,10 +18,10 @@ import (
 
 // softKeys replaces the key file and the HSM. Its keys are in memory, and survive a restart of the ledger.
 type softKeys struct {
-	mu      sync.Mutex
-	boxes   map[protocol.AccountID][]Key
-	scalars map[protocol.Element][32]byte
-	fail    error // what Evaluate returns
+	mu       sync.Mutex
+	accounts map[protocol.AccountID][]Key
+	scalars  map[protocol.Element][32]byte
+	fail     error // what Evaluate returns
 
 	evaluations int
 
@@ -31,22 +31,22 @@ type softKeys struct {
 }
 
 func newSoftKeys() *softKeys {
-	return &softKeys{boxes: make(map[protocol.AccountID][]Key), scalars: make(map[protocol.Element][32]byte)}
+	return &softKeys{accounts: make(map[protocol.AccountID][]Key), scalars: make(map[protocol.Element][32]byte)}
 }
 
-func (s *softKeys) List(box protocol.AccountID) ([]Key, error) {
+func (s *softKeys) List(account protocol.AccountID) ([]Key, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Clone(s.boxes[box]), nil
+	return slices.Clone(s.accounts[account]), nil
 }
 
-func (s *softKeys) Make(_ context.Context, box protocol.AccountID, number uint64, e protocol.Element) (Key, error) {
+func (s *softKeys) Make(_ context.Context, account protocol.AccountID, number uint64, e protocol.Element) (Key, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k, public := ppss.GenerateKey()
 	s.scalars[public] = k
 	key := Key{Number: number, Public: public, Element: e}
-	s.boxes[box] = append(s.boxes[box], key)
+	s.accounts[account] = append(s.accounts[account], key)
 	return key, nil
 }
 
@@ -71,7 +71,7 @@ func (s *softKeys) Evaluate(ctx context.Context, _ protocol.AccountID, k Key, e 
 	return ppss.Evaluate(scalar, e)
 }
 
-func (s *softKeys) Destroy(box protocol.AccountID, k Key) error {
+func (s *softKeys) Destroy(account protocol.AccountID, k Key) error {
 	if s.destroying != nil {
 		s.destroying()
 	}
@@ -82,7 +82,7 @@ func (s *softKeys) Destroy(box protocol.AccountID, k Key) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.scalars, k.Public)
-	s.boxes[box] = slices.DeleteFunc(s.boxes[box], func(o Key) bool { return o.Public == k.Public })
+	s.accounts[account] = slices.DeleteFunc(s.accounts[account], func(o Key) bool { return o.Public == k.Public })
 	return nil
 }
 
@@ -209,7 +209,7 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 	}
 	s.put(o, o.part(protocol.KindReset, 1, nil))
 	if got := s.guess(o, typed[9]); got != protocol.NoKey {
-		t.Errorf("a new round after the key was destroyed: %v", got)
+		t.Errorf("a new reset after the key was destroyed: %v", got)
 	}
 	s.register(o, 6)
 	if got := s.guess(o, typed[9]); got != 0 {
@@ -238,7 +238,7 @@ func TestKeySurvivesUntilAnswersAreWritten(t *testing.T) {
 	}
 }
 
-func TestOneBoxDoesNotHoldUpOthers(t *testing.T) {
+func TestOneAccountDoesNotHoldUpOthers(t *testing.T) {
 	s, broken, o := newServer(t), newOwner(), newOwner()
 	delete(s.keys.scalars, s.register(broken, 5)) // the HSM cannot use the key any more
 	for range 10 {
@@ -247,7 +247,7 @@ func TestOneBoxDoesNotHoldUpOthers(t *testing.T) {
 	old := s.register(o, 5)
 	s.register(o, 6)
 	if err := s.CleanUp(t.Context()); err == nil {
-		t.Error("Settle does not report the broken key")
+		t.Error("CleanUp does not report the broken key")
 	}
 	if _, kept := s.keys.scalars[old]; kept {
 		t.Error("the key of an old password survives")
@@ -267,7 +267,7 @@ func TestNumberOfKeysIsLimited(t *testing.T) {
 		last = a.Public
 	}
 	if n := len(s.keys.scalars); n > maxKeys {
-		t.Errorf("the box has %d keys", n)
+		t.Errorf("the account has %d keys", n)
 	}
 	for name, public := range map[string]protocol.Element{"current": current, "last": last} {
 		if _, kept := s.keys.scalars[public]; !kept {
@@ -276,9 +276,9 @@ func TestNumberOfKeysIsLimited(t *testing.T) {
 	}
 }
 
-// TestRequestsForOneBox sends many requests for one box while its keys are in use. Most of them must not wait, because
-// they would occupy the server.
-func TestRequestsForOneBox(t *testing.T) {
+// TestRequestsForOneAccount sends many requests for one account while its keys are in use. Most of them must not wait,
+// because they would occupy the server.
+func TestRequestsForOneAccount(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
 	q := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())
@@ -340,7 +340,7 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 	}
 	stranger := newOwner()
 	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(stranger.key, [32]byte{}, 7, element())); !errors.As(err, &r) || r.Reason != protocol.Unknown {
-		t.Errorf("a key for a box that was never admitted: %v", err)
+		t.Errorf("a key for an account that was never admitted: %v", err)
 	}
 }
 
@@ -359,11 +359,11 @@ func TestContents(t *testing.T) {
 			t.Errorf("part %d has changed", p.Kind)
 		}
 	}
-	thief := newOwner() // stores the stolen card in his own box, so that people find this box instead
+	thief := newOwner() // stores the stolen card in his own account, so that people find this account instead
 	thief.card = o.card
 	s.register(thief, 6)
 	if c, err := s.Read(t.Context(), &protocol.Read{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
-		t.Errorf("a thief of the card hides the owner's box: %v", err)
+		t.Errorf("a thief of the card hides the owner's account: %v", err)
 	}
 }
 
@@ -476,7 +476,7 @@ func TestRecordBeforeCard(t *testing.T) {
 	}
 }
 
-// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the box, so the owner need not
+// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the account, so the owner need not
 // wait.
 func TestRepeatedGuess(t *testing.T) {
 	s, o, e := newServer(t), newOwner(), element()
@@ -500,8 +500,9 @@ func TestKeyOfAnotherHSM(t *testing.T) {
 	}
 }
 
-// The owner of a box hides a line of the ledger in his record, and a power cut interrupts the write. The server starts.
-func TestHiddenLine(t *testing.T) {
+// The owner of an account hides an entry of the ledger in his record, and a power cut interrupts the write. The server
+// starts.
+func TestHiddenEntry(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	part := o.record(6, s.register(o, 5))
 	r, f := must(part.Record()), &entryFile{size: s.file.size + 1}
@@ -542,7 +543,7 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 	}
 }
 
-// PROTOCOL.md lists all files of the ledger, and all others that use or destroy keys.
+// PROTOCOL.md names all files of the ledger, and all others that use or destroy keys.
 func TestAuditorFindsAllFiles(t *testing.T) {
 	text, err := os.ReadFile("../../PROTOCOL.md")
 	if err != nil {

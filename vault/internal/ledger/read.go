@@ -7,7 +7,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Read returns a box by its id or by its card.
+// Read returns an account by its id or by its card.
 func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents, error) {
 	id := r.Account
 	if r.Card != (protocol.PublicKey{}) {
@@ -27,14 +27,14 @@ func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents
 	return &protocol.Contents{Owner: p.Owner, Parts: p.Parts, State: *s}, nil
 }
 
-// replaceCard replaces the old card of a box in the index of [Ledger.find]. oldAt and at are the offsets of the two
-// cards in the ledger's file.
+// replaceCard replaces the old card of an account in the index of [Ledger.find]. oldAt and at are the offsets of the
+// two cards in the ledger's file.
 func (l *Ledger) replaceCard(old protocol.PublicKey, oldAt int64, card protocol.PublicKey, at int64) {
 	if hash := maphash.Comparable(l.seed, old); l.cards[hash] == oldAt {
 		delete(l.cards, hash)
 	}
 	hash := maphash.Comparable(l.seed, card)
-	if _, taken := l.cards[hash]; !taken { // the older box stays, so that a thief of the card cannot hide it behind another box
+	if _, taken := l.cards[hash]; !taken { // the older account stays, so that a thief of the card cannot hide it behind another account
 		l.cards[hash] = at
 	}
 }
@@ -54,7 +54,7 @@ func (l *Ledger) find(card protocol.PublicKey) (id protocol.AccountID, err error
 	return id, &protocol.Refusal{Reason: protocol.Unknown}
 }
 
-// State returns this server's view of a box.
+// State returns this server's view of an account.
 func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.State, error) {
 	v, err := l.view(id)
 	if err != nil {
@@ -63,7 +63,7 @@ func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.St
 	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, Key: l.hasKey(ctx, id, v)}, nil
 }
 
-// Parts returns some parts of a box, and its counted guesses.
+// Parts returns some parts of an account, and its counted guesses.
 func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.Puts, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -85,21 +85,21 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 	return p, l.file.err
 }
 
-// Knows reports whether this server has a part of the box.
+// Knows reports whether this server has a part of the account.
 func (l *Ledger) Knows(id protocol.AccountID) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.accounts[id] != nil
 }
 
-// Accounts returns the number of boxes.
+// Accounts returns the number of accounts.
 func (l *Ledger) Accounts() int {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return len(l.accounts)
 }
 
-// Guessed returns the boxes with counted guesses.
+// Guessed returns the accounts with counted guesses.
 func (l *Ledger) Guessed() (all []protocol.AccountID) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -14,9 +14,9 @@ import (
 	"coffer/vault/protocol"
 )
 
-// TestManyBoxes starts a server with a million boxes. It must answer within 30 seconds, and use at most 600 MiB.
-func TestManyBoxes(t *testing.T) {
-	boxes := exhaustive.Rounds(20_000, 1_000_000)
+// TestManyAccounts starts a server with a million accounts. It must answer within 30 seconds, and use at most 600 MiB.
+func TestManyAccounts(t *testing.T) {
+	accounts := exhaustive.Rounds(20_000, 1_000_000)
 	dir, o := t.TempDir(), newOwner()
 	f, err := openFile(filepath.Join(dir, "ledger"), nil)
 	if err != nil {
@@ -24,7 +24,7 @@ func TestManyBoxes(t *testing.T) {
 	}
 	record, card := o.record(5, element(), element(), element()), protocol.NewCardPart(o.key, o.card, 1)
 	write := func(e *entry) { f.append(protocol.Encode(e)) }
-	for i := range boxes {
+	for i := range accounts {
 		owner := publicKey(i + 1)
 		c := card
 		c.Body = protocol.Encode(&protocol.Card{Key: owner})
@@ -41,11 +41,11 @@ func TestManyBoxes(t *testing.T) {
 	if err := f.close(); err != nil {
 		t.Fatal(err)
 	}
-	start(t, dir, boxes)
+	start(t, dir, accounts)
 }
 
-// start runs a server, and asks it for the last box.
-func start(t *testing.T, dir string, boxes int) {
+// start runs a server, and asks it for the last account.
+func start(t *testing.T, dir string, accounts int) {
 	m, program, address := testuser.New(t), testuser.Program(t, "coffer-vault"), testuser.FreeAddress(t)
 	args := []string{"up", "--foreground", "--dir", m.Path("data"), "--listen", address}
 	server := m.Start(program, args...) // a server with a ledger makes no new keys
@@ -58,9 +58,9 @@ func start(t *testing.T, dir string, boxes int) {
 	begin := time.Now()
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(nil), DisableKeepAlives: true}}
 	for {
-		var box protocol.Contents
-		err := protocol.Call(t.Context(), c, address, protocol.PathRead, &protocol.Read{Card: publicKey(boxes)}, &box)
-		if err == nil && box.Owner == publicKey(boxes) {
+		var account protocol.Contents
+		err := protocol.Call(t.Context(), c, address, protocol.PathRead, &protocol.Read{Card: publicKey(accounts)}, &account)
+		if err == nil && account.Owner == publicKey(accounts) {
 			break
 		}
 		if time.Since(begin) > 10*time.Minute {
@@ -69,8 +69,8 @@ func start(t *testing.T, dir string, boxes int) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	used := bench.Used(server)
-	t.Logf("%d boxes: the server answers after %v, with %.1f s of processor time and %.0f MiB",
-		boxes, time.Since(begin).Round(time.Millisecond), used.CPU, used.Peak)
+	t.Logf("%d accounts: the server answers after %v, with %.1f s of processor time and %.0f MiB",
+		accounts, time.Since(begin).Round(time.Millisecond), used.CPU, used.Peak)
 	if used.CPU > 30 || used.Peak > 600 { // on a busy machine, the time says nothing
 		t.Error("this is too much")
 	}

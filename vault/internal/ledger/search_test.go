@@ -14,17 +14,17 @@ import (
 	"coffer/vault/protocol"
 )
 
-// The search visits every state of a small vault and asks the real Judge at each step. Three servers have a box, and
-// any two of them can open it. Two servers are honest. The third one is hostile, and decides what the log delivers:
+// The search visits every state of a small vault and asks the real Judge at each step. Three servers have an account,
+// and any two of them can open it. Two servers are honest. The third one is hostile, and decides what the log delivers:
 // each honest server gets any command that was ever signed, and some forged ones, in any order, repeatedly, or never.
 // The owner registers record 0, interrupts a change of the password, and then makes record 1. His machines clear
-// guesses and make a new card without seeing each other's parts. The budget is two guesses. At each state of the box,
-// the owner enters the right password and a wrong one.
+// guesses and make a new card without seeing each other's parts. The budget is two guesses. At each state of the
+// account, the owner enters the right password and a wrong one.
 
 const (
 	records, cards, rounds = 2, 2, 3
 	budget                 = 2
-	perView                = budget // guesses at each state of the box; the first one is right. Those for both records count together
+	perView                = budget // guesses at each state of the account; the first one is right. Those for both records count together
 	forged                 = records * cards * rounds * perView
 )
 
@@ -34,7 +34,7 @@ var requestNumbers = [3]uint64{10, 20, 30}
 var recordKeys = [records]int{0, 2}
 
 type modelServer struct {
-	numbers [3]uint8 // of record, card and round: the index in model.puts plus 1; 0: none
+	numbers [3]uint8 // of record, card and reset: the index in model.puts plus 1; 0: none
 	counted uint64   // guesses, one bit each
 	count   uint8
 	keys    uint8 // one bit for each key request
@@ -55,7 +55,7 @@ type model struct {
 	rules    Rules
 	rounds   uint8
 	puts     [3][rounds]*protocol.Put
-	lie      *protocol.Put // deletes the box; the owner has not signed it
+	lie      *protocol.Put // deletes the account; the owner has not signed it
 	guesses  [forged + perView]*protocol.Guess
 	elements map[protocol.Element]uint8
 	public   [3]protocol.Element
@@ -132,8 +132,8 @@ func (m *model) judge(s *modelServer, b Account, command any, kind, place int) b
 	return true
 }
 
-// settle destroys keys as [Ledger.Settle] does.
-func (m *model) settle(s *modelServer) (fault string) {
+// cleanUp destroys keys as [Ledger.CleanUp] does.
+func (m *model) cleanUp(s *modelServer) (fault string) {
 	b := m.account(s)
 	for q := range requestNumbers {
 		named := s.numbers[0] != 0 && recordKeys[s.numbers[0]-1] == q
@@ -151,7 +151,8 @@ func (m *model) settle(s *modelServer) (fault string) {
 	return fault
 }
 
-// made returns the set of guesses that the owner makes while the box has this card and round, one bit for each guess.
+// made returns the set of guesses that the owner makes while the account has this card and reset, one bit for each
+// guess.
 func made(numbers [3]uint8) uint64 {
 	if numbers[1] == 0 {
 		return 0
@@ -220,7 +221,7 @@ func (m *model) next(s modelState, add func(modelState)) {
 			}
 		}
 		do(func(t *modelState) {
-			if fault := m.settle(&t.servers[i]); fault != "" {
+			if fault := m.cleanUp(&t.servers[i]); fault != "" {
 				t.fault = fault
 			}
 		})
@@ -257,7 +258,7 @@ func (m *model) bad(s modelState) string {
 		if n.numbers != newest {
 			return "the honest servers do not agree"
 		}
-		m.settle(&n)
+		m.cleanUp(&n)
 		if key := recordKeys[newest[0]-1]; (n.keys|n.ended)>>key&1 == 0 {
 			return "a key is lost without guesses"
 		}
@@ -300,10 +301,10 @@ func TestSearch(t *testing.T) {
 func TestSearchNeedsEachGuard(t *testing.T) {
 	guards := []struct{ name, code, without string }{
 		{"a put needs a higher number", "p.Number <= b.Numbers[p.Kind]", "p.Number == b.Numbers[p.Kind]"},
-		{"a guess counts once", "|| b.place(c) >= 0", ""},
+		{"a guess counts once", "|| b.guessIndex(c) >= 0", ""},
 		{"a put needs a signature", "!r.Verify(c, c.Owner)", "false"},
 		{"a guess needs a signature", "!r.Verify(c, b.Card)", "false"},
-		{"a guess names card and round", "|| !c.At.Counts(b.Numbers.At())", ""},
+		{"a guess names card and reset", "|| !c.At.SameBudget(b.Numbers.At())", ""},
 		{"the budget", "if r.Spent(b) ||", "if"},
 		{"keys for later records stay", "number > current || ", ""},
 	}

@@ -9,14 +9,14 @@ import (
 	"coffer/vault/protocol"
 )
 
-// quota limits how fast a box changes, so that no owner can fill the disk. A restart resets it.
+// quota limits how fast an account changes, so that no owner can fill the disk. A restart resets it.
 type quota struct {
 	day     uint16 // of the last change
 	changes uint8  // accepted parts on this day
 	keys    uint8  // new keys on this day
 }
 
-// The limits of one box in one day.
+// The limits of one account in one day.
 const (
 	// With the guesses that it permits, a part adds less than 3 kB to the ledger.
 	maxChanges = 25
@@ -24,7 +24,7 @@ const (
 	maxNewKeys = 100
 )
 
-// errChanges means that the box has used up its changes or its new keys of this day.
+// errChanges means that the account has used up its changes or its new keys of this day.
 var errChanges = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
 
 // advance clears the counts on a new day.
@@ -34,7 +34,7 @@ func (p *quota) advance(now time.Time) {
 	}
 }
 
-// left returns how many parts the box may still accept today.
+// left returns how many parts the account may still accept today.
 func (p *quota) left(now time.Time) int {
 	p.advance(now)
 	return maxChanges - int(p.changes)
@@ -64,7 +64,8 @@ type evaluation struct {
 	element protocol.Element
 }
 
-// evaluationCache remembers evaluations. Otherwise, a thief who repeats one guess could keep the HSM from answering the owner.
+// evaluationCache remembers evaluations. Otherwise, a thief who repeats one guess could keep the HSM from answering the
+// owner.
 type evaluationCache struct {
 	mu  sync.Mutex
 	all map[evaluation]protocol.Element

@@ -6,7 +6,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// keyLocks lets only one goroutine at a time use the keys of a box.
+// keyLocks lets only one goroutine at a time use the keys of an account.
 type keyLocks struct {
 	mu       sync.Mutex
 	accounts map[protocol.AccountID]*keyLock
@@ -17,11 +17,11 @@ type keyLock struct {
 	users int // goroutines that have the turn or wait for it
 }
 
-// maxWaiting limits the requests that wait for the keys of one box. Otherwise, the owner of one box could occupy the
-// whole server.
+// maxWaiting limits the requests that wait for the keys of one account. Otherwise, the owner of one account could
+// occupy the whole server.
 const maxWaiting = 8
 
-// lock waits until no other goroutine uses the keys of the box. It refuses if more than most goroutines would wait.
+// lock waits until no other goroutine uses the keys of the account. It refuses if more than most goroutines would wait.
 // Call done afterwards.
 func (t *keyLocks) lock(id protocol.AccountID, most int) (done func(), err error) {
 	t.mu.Lock()

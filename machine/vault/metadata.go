@@ -18,14 +18,15 @@ import (
 	"coffer/machine"
 )
 
-// ownFile is in the state folder. It lists the addresses in the vault's note that belong to this machine. Other
-// machines with the same key share the note, so a machine removes only its own addresses.
-const ownFile = "noted-targets.json"
+// ownFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine. Other
+// machines with the same key share the metadata, so a machine removes only its own addresses.
+const ownFile = "metadata-targets.json"
 
-// KeepMetadata adds the targets of m to the vault's note, and removes those that have left its settings. With this note, a
-// new machine needs only card and password to find the targets. After an error, the next call completes the work.
+// KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. With this
+// metadata, a new machine needs only card and password to find the targets. After an error, the next call completes the
+// work.
 func KeepMetadata(ctx context.Context, m *machine.Machine) error {
-	// A thief with this key can read its note.
+	// A thief with this key can read its metadata.
 	if m.Ring.State().Ending() {
 		return nil
 	}
@@ -33,14 +34,14 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	var targets []keyring.MetadataTarget
 	var unreadable error
 	for _, t := range m.Settings.Targets {
-		noted, err := noteTarget(t)
+		described, err := metadataTarget(t)
 		if err != nil {
 			unreadable = errors.Join(unreadable, fmt.Errorf("reading the access key of %q: %w", t.Name, err))
 		}
-		targets = append(targets, noted)
+		targets = append(targets, described)
 	}
 
-	// The addresses are recorded first, because the vault may store the note although its answer is lost.
+	// The addresses are recorded first, because the vault may store the metadata although its answer is lost.
 	own, err := claim(m, m.Settings.Targets)
 	if err != nil {
 		return errors.Join(unreadable, err)
@@ -61,7 +62,8 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	return errors.Join(unreadable, saveOwn(m, present))
 }
 
-// Claim records that targets belong or belonged to m. [KeepNote] removes them from the note if the settings lack them.
+// Claim records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the settings
+// lack them.
 func Claim(m *machine.Machine, targets []config.Target) error {
 	_, err := claim(m, targets)
 	return err
@@ -107,7 +109,7 @@ func addresses(targets []config.Target) (all []keyring.MetadataTarget) {
 	return all
 }
 
-func noteTarget(t config.Target) (n keyring.MetadataTarget, err error) {
+func metadataTarget(t config.Target) (n keyring.MetadataTarget, err error) {
 	n = keyring.MetadataTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
 	if t.AccessKeyFile == "" {
 		return n, nil
@@ -122,19 +124,19 @@ func noteTarget(t config.Target) (n keyring.MetadataTarget, err error) {
 // rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.
 var rcloneOptions = regexp.MustCompile(`^rclone:(:|[^:]*,)`)
 
-// TargetsOfMetadata returns the targets in content, the note from the vault. Their access keys are only in memory. It
-// leaves out the addresses of the targets in working, because their access keys may be newer.
+// TargetsOfMetadata returns the targets in content, the metadata from the vault. Their access keys are only in memory.
+// It leaves out the addresses of the targets in working, because their access keys may be newer.
 //
-// A thief with the key can write the note. So it also leaves out a target if its name or address could make coffer
+// A thief with the key can write the metadata. So it also leaves out a target if its name or address could make coffer
 // write elsewhere or run a command.
 func TargetsOfMetadata(content []byte, working ...config.Target) ([]config.Target, error) {
-	note, err := keyring.ParseMetadata(content)
+	metadata, err := keyring.ParseMetadata(content)
 	if err != nil {
 		return nil, err
 	}
 
 	var targets []config.Target
-	for _, n := range note.Targets {
+	for _, n := range metadata.Targets {
 		t := config.Target{Name: n.Name, Disk: n.Disk, Path: n.Path, URL: n.URL, Region: n.Region}
 		hostile := !filepath.IsLocal(n.Name) || rcloneOptions.MatchString(n.URL)
 		if hostile || slices.ContainsFunc(working, t.SameAddress) {

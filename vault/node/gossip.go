@@ -22,7 +22,7 @@ import (
 
 const gossipEvery = time.Minute
 
-func (n *Node) gossipFile() string { return filepath.Join(n.config.Dir, "news") }
+func (n *Node) gossipFile() string { return filepath.Join(n.config.Dir, "gossip") }
 
 func (n *Node) load() error {
 	b, err := os.ReadFile(n.gossipFile())
@@ -40,7 +40,7 @@ func (n *Node) load() error {
 	return nil
 }
 
-// save writes the news if they have changed. They are in force even if it fails, so that a full disk cannot delay the
+// save writes the gossip if they have changed. They are in force even if it fails, so that a full disk cannot delay the
 // removal of a friend. The next exchange tries again.
 func (n *Node) save(v *friends.Vault) error {
 	n.saving.Lock()
@@ -68,7 +68,7 @@ func (n *Node) wakeUp() {
 	}
 }
 
-// runGossip gets news and addresses from the other servers, and sends them what they lack, until ctx is done.
+// runGossip gets gossip and addresses from the other servers, and sends them what they lack, until ctx is done.
 func (n *Node) runGossip(ctx context.Context) {
 	for {
 		wait, pages := gossipEvery, 1
@@ -90,7 +90,7 @@ func (n *Node) runGossip(ctx context.Context) {
 			return
 		case <-time.After(wait):
 		case <-n.wake:
-			sleep(ctx, time.Duration(pages)*pollEvery) // an exchange reads all pages, and a hostile friend can send news without end
+			sleep(ctx, time.Duration(pages)*pollEvery) // an exchange reads all pages, and a hostile friend can send gossip without end
 		}
 	}
 }
@@ -112,11 +112,11 @@ func (n *Node) gossip(r *http.Request, t *protocol.GossipRequest) (*protocol.Gos
 	}
 	items := v.Items()
 	items = items[min(uint32(len(items)), t.Skip):]
-	news := &protocol.GossipAnswer{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
-	if news.Items = items[:min(len(items), protocol.MaxItems)]; t.Skip == 0 && len(items) > protocol.MaxItems {
-		news.Sum = v.Sum()
+	gossip := &protocol.GossipAnswer{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
+	if gossip.Items = items[:min(len(items), protocol.MaxItems)]; t.Skip == 0 && len(items) > protocol.MaxItems {
+		gossip.Sum = v.Sum()
 	}
-	return news, nil
+	return gossip, nil
 }
 
 func (n *Node) port() uint16 { return n.config.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }

@@ -8,13 +8,13 @@ import (
 	"coffer/vault/protocol"
 )
 
-// accountState is all that a machine has learnt about a box. It keeps this for ever, and sends it to each server that lacks it.
-// So a new or restored server knows all guesses, and brings no old password back.
+// accountState is all that a machine has learnt about an account. It keeps this for ever, and sends it to each server
+// that lacks it. So a new or restored server knows all guesses, and brings no old password back.
 type accountState struct {
 	_        struct{} `cbor:",toarray"`
 	Owner    protocol.PublicKey
 	Parts    [protocol.Kinds]protocol.Part // the newest ones
-	Guesses  []protocol.Guess              // signed by the present card, in the present round; at most ten
+	Guesses  []protocol.Guess              // signed by the present card, in the present reset; at most ten
 	Password []byte                        // a sealed [stretched]; nil: this machine does not know the password
 	Renewed  int64                         // when this machine last renewed the record by itself, in Unix time
 	Replaced int64                         // when it last replaced the card by itself
@@ -75,7 +75,7 @@ func contains(all []protocol.Guess, g protocol.Guess) bool {
 // spent reports whether the card has signed ten guesses.
 func (b *accountState) spent() bool { return len(b.Guesses) >= protocol.Budget }
 
-// record returns the record of the box, or nil.
+// record returns the record of the account, or nil.
 func (b *accountState) record() *protocol.Record {
 	if r, err := b.Parts[protocol.KindRecord].Record(); err == nil {
 		return r
@@ -100,7 +100,7 @@ func (b *accountState) lacking(state protocol.State) *protocol.Puts {
 	return p
 }
 
-// sync reads the box from all servers, and sends each server what it lacks.
+// sync reads the account from all servers, and sends each server what it lacks.
 func (s *session) sync(ctx context.Context) error {
 	b := s.account
 	b.states = make(map[protocol.ServerID]protocol.State)
@@ -121,8 +121,8 @@ func (s *session) sync(ctx context.Context) error {
 	return s.send(ctx)
 }
 
-// send adds parts to the box, saves it, and sends each server what it lacks, in one request. Only the owner can send
-// guesses.
+// send adds parts to the account, saves it, and sends each server what it lacks, in one request. Only the owner can
+// send guesses.
 func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 	defer s.updateHeldCard()
 

@@ -35,18 +35,18 @@ type GossipRequest struct {
 
 // Sign signs the message for one server.
 func (t *GossipRequest) Sign(owner ed25519.PrivateKey, to ServerID) {
-	t.Signed = sign(owner, message("news", to, t.Items, t.Addresses))
+	t.Signed = sign(owner, message("gossip", to, t.Items, t.Addresses))
 }
 
 // Sender returns the key that has signed the message, or zero.
 func (t *GossipRequest) Sender(to ServerID) PublicKey {
-	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(message("news", to, t.Items, t.Addresses)) {
+	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(message("gossip", to, t.Items, t.Addresses)) {
 		return PublicKey{}
 	}
 	return t.Signed.By
 }
 
-// GossipAnswer answers [Tell]. If it has [MaxItems] items, the server may have more.
+// GossipAnswer answers [GossipRequest]. If it has [MaxItems] items, the server may have more.
 type GossipAnswer struct {
 	_         struct{} `cbor:",toarray"`
 	Items     []Item
@@ -60,19 +60,19 @@ type GossipAnswer struct {
 type Status struct {
 	_          struct{} `cbor:",toarray"`
 	Version    uint64   // of its highest paths; see [Version]
-	Membership uint64   // number of its present list
+	Membership uint64   // number of its present membership
 	Time       int64    // of its clock, in seconds since 1970
 	Stuck      bool     // its log has had no leader for minutes, so it allows one guess an hour
 	Full       bool     // its disk is full
 	Unreached  bool     // it reaches other servers, but none of them reaches it
 }
 
-// Pair asks a server that shows a code whether it belongs to a vault. With lists, it also asks the server to join their
-// vault, and to confirm its owner.
+// Pair asks a server that shows a code whether it belongs to a vault. With memberships, it also asks the server to join
+// their vault, and to confirm its owner.
 type Pair struct {
 	_           struct{}           `cbor:",toarray"`
 	Proof       [32]byte           // [PairingProof] of the client
-	Memberships []SignedMembership // the newest lists; the last one is the present list
+	Memberships []SignedMembership // the newest memberships; the last one is the present membership
 	Owner       PublicKey
 	Addresses   []string // of the other servers
 }
@@ -82,7 +82,7 @@ type Paired struct {
 	_            struct{} `cbor:",toarray"`
 	Proof        [32]byte // [PairingProof] of the server
 	Vault        VaultID  // zero: the server has none
-	Name         string   // of its owner, for the first list of a new vault; may be empty
+	Name         string   // of its owner, for the first membership of a new vault; may be empty
 	Confirmation Confirmation
 }
 

@@ -13,13 +13,13 @@ import (
 )
 
 type (
-	// AccountID names a box. It is the SHA-256 hash of the owner's public key.
+	// AccountID names an account. It is the SHA-256 hash of the owner's public key.
 	AccountID [32]byte
-	// PublicKey is an Ed25519 key: an owner's, a card's or a line's.
+	// PublicKey is an Ed25519 key: an owner's, a card's or an invitation's.
 	PublicKey [32]byte
 	// Signature is an Ed25519 signature.
 	Signature [64]byte
-	// Element is a compressed point of P-256: a blinded password, its evaluation, or a server's public key for a box.
+	// Element is a compressed point of P-256: a blinded password, its evaluation, or a server's public key for an account.
 	Element [33]byte
 )
 
@@ -35,23 +35,23 @@ func (k PublicKey) verify(message []byte, sig Signature) bool {
 	return ed25519.Verify(k[:], message, sig[:])
 }
 
-// Kind says which part of a box a [Part] is.
+// Kind says which part of an account a [Part] is.
 type Kind uint8
 
-// The parts of a box. For each, a server keeps the version with the highest number.
+// The parts of an account. For each, a server keeps the version with the highest number.
 const (
-	KindRecord   Kind = iota // an encoded [Record]; empty if the box is deleted
+	KindRecord   Kind = iota // an encoded [Record]; empty if the account is deleted
 	KindCard                 // an encoded [Card]
-	KindReset                // empty; a new round clears the guesses
-	KindMetadata             // NoteSize bytes, sealed by the owner
+	KindReset                // empty; a new reset clears the guesses
+	KindMetadata             // MetadataSize bytes, sealed by the owner
 
 	Kinds = 4
 )
 
-// MetadataSize is the size of each note, so that its length says nothing about its content.
+// MetadataSize is the size of each metadata, so that its length says nothing about its content.
 const MetadataSize = 2048
 
-// Part is one part of a box, signed by its owner.
+// Part is one part of an account, signed by its owner.
 type Part struct {
 	_      struct{} `cbor:",toarray"`
 	Kind   Kind
@@ -101,39 +101,39 @@ func (p *Part) Verify(owner PublicKey) bool {
 	return true
 }
 
-// Card is the body of a [KindCard]. Its key verifies guesses. The card key signs the box id, so that nobody else can
-// use the key for another box.
+// Card is the body of a [KindCard]. Its key verifies guesses. The card key signs the account id, so that nobody else
+// can use the key for another account.
 type Card struct {
 	_      struct{} `cbor:",toarray"`
 	Key    PublicKey
 	Sig    Signature
-	Masked [32]byte // the [Secret] of the box; only the card's private key reveals it
+	Masked [32]byte // the [Secret] of the account; only the card's private key reveals it
 }
 
-// Secret returns the secret of a box. A client mixes it into the hash of each password. So servers cannot test a
+// Secret returns the secret of an account. A client mixes it into the hash of each password. So servers cannot test a
 // password without a card, not even all of them together.
 func Secret(owner ed25519.PrivateKey) [32]byte {
 	return derive([32]byte(owner.Seed()), "coffer vault secret\n", nil)
 }
 
-// Secret returns the [Secret] of the box. card must be the private key of c.
-func (c *Card) Secret(card ed25519.PrivateKey, box AccountID) [32]byte {
-	return mask(card, box, c.Masked)
+// Secret returns the [Secret] of the account. card must be the private key of c.
+func (c *Card) Secret(card ed25519.PrivateKey, account AccountID) [32]byte {
+	return mask(card, account, c.Masked)
 }
 
-// mask hides the secret of a box with a pad from the card's key, or reveals it again. A box has only one secret, so
-// no pad hides two values.
-func mask(card ed25519.PrivateKey, box AccountID, value [32]byte) [32]byte {
-	pad := derive([32]byte(card.Seed()), "coffer vault mask\n", box[:])
+// mask hides the secret of an account with a pad from the card's key, or reveals it again. An account has only one
+// secret, so no pad hides two values.
+func mask(card ed25519.PrivateKey, account AccountID, value [32]byte) [32]byte {
+	pad := derive([32]byte(card.Seed()), "coffer vault mask\n", account[:])
 	subtle.XORBytes(value[:], value[:], pad[:])
 	return value
 }
 
-// NewCardPart makes a card of the box, signed by both keys.
+// NewCardPart makes a card of the account, signed by both keys.
 func NewCardPart(owner, card ed25519.PrivateKey, number uint64) Part {
-	box := Public(owner).AccountID()
-	signed := sign(card, message("card", box))
-	body := &Card{Key: signed.By, Sig: signed.Sig, Masked: mask(card, box, Secret(owner))}
+	account := Public(owner).AccountID()
+	signed := sign(card, message("card", account))
+	body := &Card{Key: signed.By, Sig: signed.Sig, Masked: mask(card, account, Secret(owner))}
 	return NewPart(owner, KindCard, number, Encode(body))
 }
 
@@ -154,7 +154,7 @@ var ErrRecordVersion = errors.New("a newer coffer has set this password. Update 
 type Record struct {
 	_          struct{}   `cbor:",toarray"`
 	Version    uint64     // [RecordVersion]; all versions begin with this field
-	Membership Membership // the present list when the record was made; the threshold follows from it
+	Membership Membership // the present membership when the record was made; the threshold follows from it
 	Salt       [16]byte   // of Argon2id
 	Time       uint32     // passes of Argon2id
 	Memory     uint32     // of Argon2id, in KiB
@@ -186,8 +186,8 @@ func (p *Part) Record() (*Record, error) {
 		return nil, fmt.Errorf("%w: record of version %d", ErrMalformed, r.Version)
 	}
 
-	sharesFitList := len(r.Shares) >= r.Membership.Threshold() && len(r.Shares) <= len(r.Membership.Friends)
-	if !r.Membership.Valid() || !sharesFitList || len(r.Envelope) != ppss.EnvelopeSize {
+	sharesFitMembership := len(r.Shares) >= r.Membership.Threshold() && len(r.Shares) <= len(r.Membership.Friends)
+	if !r.Membership.Valid() || !sharesFitMembership || len(r.Envelope) != ppss.EnvelopeSize {
 		return nil, fmt.Errorf("%w: record with %d shares, envelope of %d bytes", ErrMalformed, len(r.Shares), len(r.Envelope))
 	}
 	for i, s := range r.Shares {

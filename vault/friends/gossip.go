@@ -105,16 +105,16 @@ func (p *Peer) connect(ctx context.Context, host string, config *tls.Config) (ne
 	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", host)
 }
 
-// ReadGossip calls f with each page of the server's news, until f returns false. Nothing is verified.
+// ReadGossip calls f with each page of the server's gossip, until f returns false. Nothing is verified.
 func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipAnswer) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
 	defer cancel()
 	for page := range uint32(maxPages) {
-		var news protocol.GossipAnswer
-		if err := p.Call(ctx, protocol.PathGossip, &protocol.GossipRequest{Skip: page * protocol.MaxItems, Port: p.port}, &news); err != nil {
+		var gossip protocol.GossipAnswer
+		if err := p.Call(ctx, protocol.PathGossip, &protocol.GossipRequest{Skip: page * protocol.MaxItems, Port: p.port}, &gossip); err != nil {
 			return err
 		}
-		if p.Status = news.Status; !f(&news) || len(news.Items) < protocol.MaxItems {
+		if p.Status = gossip.Status; !f(&gossip) || len(gossip.Items) < protocol.MaxItems {
 			break
 		}
 	}
@@ -133,9 +133,9 @@ func isSilent(address string) bool {
 	return ok
 }
 
-// Pull looks for the servers at all known addresses, and adds their news. It returns the servers of the vault that have
-// answered. When a majority has answered, it does not wait for addresses that were silent in the last minute. So a dead
-// server delays a command only once.
+// Pull looks for the servers at all known addresses, and adds their gossip. It returns the servers of the vault that
+// have answered. When a majority has answered, it does not wait for addresses that were silent in the last minute. So a
+// dead server delays a command only once.
 func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -215,9 +215,9 @@ func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer 
 	}
 }
 
-// preferredAddress returns the address to keep for a server that has answered at p.Address, and has told these addresses. It
-// tries the address that the server names for itself. Otherwise, a hostile friend could relay connections, and get his
-// own addresses onto the cards.
+// preferredAddress returns the address to keep for a server that has answered at p.Address, and has told these
+// addresses. It tries the address that the server names for itself. Otherwise, a hostile friend could relay
+// connections, and get his own addresses onto the cards.
 func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) string {
 	reached := p.Address
 	if len(told) == 0 {
@@ -248,23 +248,23 @@ func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) str
 	return named
 }
 
-// isNewAddress reports whether [Vault.reached] would store a new address for a server.
+// isNewAddress reports whether [Vault.recordAddress] would store a new address for a server.
 func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.ContainsFunc(v.owners(id), func(key protocol.PublicKey) bool { return v.facts.Book.Reached[key] != address })
 }
 
-// pull adds the news of one server, and returns its addresses.
+// pull adds the gossip of one server, and returns its addresses.
 func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
-	err = p.ReadGossip(ctx, func(news *protocol.GossipAnswer) bool {
-		v.Add(time.Time{}, true, news.Items...) // the time does not matter for late items
-		for _, i := range news.Items {
+	err = p.ReadGossip(ctx, func(gossip *protocol.GossipAnswer) bool {
+		v.Add(time.Time{}, true, gossip.Items...) // the time does not matter for late items
+		for _, i := range gossip.Items {
 			p.has[itemID(i)] = true
 		}
-		told = news.Addresses
+		told = gossip.Addresses
 		own := v.Items() // before the sum, because other servers may add items meanwhile
-		if news.Sum == [32]byte{} || news.Sum != v.Sum() {
+		if gossip.Sum == [32]byte{} || gossip.Sum != v.Sum() {
 			return true
 		}
 		for _, i := range own {
@@ -286,7 +286,7 @@ func itemID(i protocol.Item) string {
 	return string(hash[:16])
 }
 
-// Sum returns a hash of the items. It ignores their order and old lists, because they differ between machines.
+// Sum returns a hash of the items. It ignores their order and old memberships, because they differ between machines.
 func (v *Vault) Sum() [32]byte {
 	present := v.Membership()
 	var ids []string
@@ -370,8 +370,8 @@ func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, own
 	return n
 }
 
-// HandleGossip handles a request to the server self. from is the caller's address, and caller the id of its TLS key, or zero.
-// Hear reports whether the server has learnt something, and whether the caller is the server of another friend.
+// HandleGossip handles a request to the server self. from is the caller's address, and caller the id of its TLS key, or
+// zero. Hear reports whether the server has learnt something, and whether the caller is the server of another friend.
 func (v *Vault) HandleGossip(now time.Time, t *protocol.GossipRequest, self, caller protocol.ServerID, from netip.Addr) (changed, member bool) {
 	sender := t.Sender(self)
 	changed = v.Add(now, v.Membership().Has(sender), t.Items[:min(len(t.Items), protocol.MaxItems)]...)

@@ -41,20 +41,20 @@ func (l *Ledger) CleanUp(ctx context.Context) error {
 	var err error
 	var failed []change
 	for _, c := range changes {
-		if e := l.cleanUpAccount(ctx, c.account); e != nil { // the other boxes must not wait for this one
+		if e := l.cleanUpAccount(ctx, c.account); e != nil { // the other accounts must not wait for this one
 			failed, err = append(failed, c), cmp.Or(err, e)
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		l.file.cleaned = upTo // the next line records this, so that a restart does not repeat the work
+		l.file.cleaned = upTo // the next entry records this, so that a restart does not repeat the work
 	}
 	l.uncleaned = append(failed, l.uncleaned...)
 	return err
 }
 
-// cleanUpAccount destroys the keys of one box that the rules do not keep.
+// cleanUpAccount destroys the keys of one account that the rules do not keep.
 func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) error {
 	done, err := l.keyLocks.lock(id, math.MaxInt)
 	if err != nil {
@@ -85,8 +85,8 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 	return nil
 }
 
-// destroySpentKey destroys a key after ten guesses. It first writes down the answers to all of them, because the last guess may
-// have been the right one.
+// destroySpentKey destroys a key after ten guesses. It first writes down the answers to all of them, because the last
+// guess may have been the right one.
 func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *view, k Key) error {
 	unwritten, err := l.answerAll(ctx, id, v, k)
 	if err != nil && !errors.Is(err, ErrKeyLost) {
@@ -125,7 +125,7 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, 
 }
 
 // retire writes down the answers, if there are any, and marks the key as lost. So an owner who clears the guesses later
-// learns that the key is gone, and renews the record. If the owner has changed the box since v, the key is not due.
+// learns that the key is gone, and renews the record. If the owner has changed the account since v, the key is not due.
 func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

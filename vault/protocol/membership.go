@@ -17,7 +17,7 @@ import (
 	"coffer/ppss"
 )
 
-// VaultID is random, and the same in all lists of a vault.
+// VaultID is random, and the same in all memberships of a vault.
 type VaultID [16]byte
 
 // ServerID is the SHA-256 hash of the SubjectPublicKeyInfo of a server's TLS certificate.
@@ -31,14 +31,14 @@ type Membership struct {
 	Friends []Friend // sorted by name
 }
 
-// Friend is a person in a [List].
+// Friend is a person in a [Membership].
 type Friend struct {
 	_    struct{} `cbor:",toarray"`
 	Name string
 	Key  PublicKey // owner key
 }
 
-// Valid reports whether the list has one to seven friends, in order, with different names and keys.
+// Valid reports whether the membership has one to seven friends, in order, with different names and keys.
 func (l *Membership) Valid() bool {
 	for i, f := range l.Friends {
 		if CheckName(f.Name) != nil || l.Index(f.Key) != i || i > 0 && l.Friends[i-1].Name >= f.Name {
@@ -53,7 +53,7 @@ func (l *Membership) Index(key PublicKey) int {
 	return slices.IndexFunc(l.Friends, func(f Friend) bool { return f.Key == key })
 }
 
-// Has reports whether the list has a friend with this key.
+// Has reports whether the membership has a friend with this key.
 func (l *Membership) Has(key PublicKey) bool { return l.Index(key) >= 0 }
 
 // KeyOf returns the key of the friend with this name, or zero.
@@ -79,18 +79,20 @@ func CheckName(s string) error {
 	return nil
 }
 
-// SignedMembership is a list with the votes for it.
+// SignedMembership is a membership with the votes for it.
 type SignedMembership struct {
 	_          struct{} `cbor:",toarray"`
 	Membership Membership
 	Votes      []Signed
 }
 
-// Vote signs the list.
-func (l *Membership) Vote(friend ed25519.PrivateKey) Signed { return sign(friend, message("list", l)) }
+// Vote signs the membership.
+func (l *Membership) Vote(friend ed25519.PrivateKey) Signed {
+	return sign(friend, message("membership", l))
+}
 
-// Verify reports whether the vote is for this list.
-func (l *Membership) Verify(vote Signed) bool { return vote.covers(message("list", l)) }
+// Verify reports whether the vote is for this membership.
+func (l *Membership) Verify(vote Signed) bool { return vote.covers(message("membership", l)) }
 
 // Server says which server a person has chosen. The one with the highest number counts.
 type Server struct {
@@ -104,7 +106,7 @@ type Server struct {
 type Confirmation struct {
 	_    struct{} `cbor:",toarray"`
 	Info []byte   // SubjectPublicKeyInfo of the TLS key
-	Sig  []byte   // ECDSA of [Confirmed], in ASN.1
+	Sig  []byte   // ECDSA of [ConfirmationHash], in ASN.1
 }
 
 // ConfirmationHash returns the hash that a server signs in a [Confirmation].
@@ -147,15 +149,15 @@ func (s *Server) Verify(vault VaultID) bool {
 	return ecdsa.VerifyASN1(key, ConfirmationHash(vault, s.Signed.By), c.Sig)
 }
 
-// Invitation is a friend's word about a name: a line for this person, or a removal. Of a friend's words about one name,
-// the one with the highest number counts.
+// Invitation is a friend's word about a name: an invitation for this person, or a removal. Of a friend's words about
+// one name, the one with the highest number counts.
 type Invitation struct {
 	_          struct{}   `cbor:",toarray"`
-	Membership Membership // the present list of the friend. A new person begins with it
+	Membership Membership // the present membership of the friend. A new person begins with it
 	Name       string
 	Number     uint64    // see [NextNumber]
 	Key        PublicKey // zero for a removal
-	MAC        [32]byte  // by the key of the line, so that a false server cannot invite into a false vault
+	MAC        [32]byte  // by the key of the invitation, so that a false server cannot invite into a false vault
 	Signed     Signed
 }
 
@@ -165,27 +167,27 @@ type InvitationKeys struct {
 	mac []byte
 }
 
-// NewInvitationKeys derives the keys of a line. It is as slow as [CardKey].
+// NewInvitationKeys derives the keys of an invitation. It is as slow as [CardKey].
 func NewInvitationKeys(c Code) *InvitationKeys {
-	b := stretchCode(c, "coffer vault line", 2*ed25519.SeedSize)
+	b := stretchCode(c, "coffer vault invitation keys", 2*ed25519.SeedSize)
 	return &InvitationKeys{ed25519.NewKeyFromSeed(b[:ed25519.SeedSize]), b[ed25519.SeedSize:]}
 }
 
 func (l *InvitationKeys) sum(i *Invitation, by PublicKey) [32]byte {
 	h := hmac.New(sha256.New, l.mac)
-	h.Write(message("line", i.Membership, i.Name, i.Number, by))
+	h.Write(message("invitation mac", i.Membership, i.Name, i.Number, by))
 	return [32]byte(h.Sum(nil))
 }
 
-// Match reports whether the friend who made this line has signed the invitation.
+// Match reports whether the friend who made this invitation has signed the invitation.
 func (l *InvitationKeys) Match(i *Invitation) bool {
 	want := l.sum(i, i.Signed.By)
 	return i.Key == Public(l.Key) && hmac.Equal(want[:], i.MAC[:]) && i.Verify()
 }
 
-// NewInvitation signs an invitation. If line is nil, it signs a removal.
-func NewInvitation(friend ed25519.PrivateKey, list *Membership, name string, number uint64, line *InvitationKeys) *Invitation {
-	i := &Invitation{Membership: *list, Name: name, Number: number}
+// NewInvitation signs an invitation. If invitation is nil, it signs a removal.
+func NewInvitation(friend ed25519.PrivateKey, membership *Membership, name string, number uint64, line *InvitationKeys) *Invitation {
+	i := &Invitation{Membership: *membership, Name: name, Number: number}
 	if line != nil {
 		i.Key, i.MAC = Public(line.Key), line.sum(i, Public(friend))
 	}
@@ -205,14 +207,14 @@ func (i *Invitation) Verify() bool {
 // IsRemoval reports whether this is a removal.
 func (i *Invitation) IsRemoval() bool { return i.Key == PublicKey{} }
 
-// Expires returns the time until which the line can be used.
+// Expires returns the time until which the invitation can be used.
 func (i *Invitation) Expires() time.Time { return NumberTime(i.Number).Add(31 * 24 * time.Hour) }
 
-// Admission permits a box for an owner key.
+// Admission permits an account for an owner key.
 type Admission struct {
 	_      struct{} `cbor:",toarray"`
 	Owner  PublicKey
-	Signed Signed // by the key of a line, or by an older owner key of the same person
+	Signed Signed // by the key of an invitation, or by an older owner key of the same person
 }
 
 // NewAdmission signs an admission.
@@ -225,13 +227,13 @@ func (a *Admission) Verify(vault VaultID) bool {
 	return a.Signed.covers(message("admission", vault, a.Owner))
 }
 
-// Vote says that the user of a friend's line may become a friend. The line alone is no vote, because anybody who reads
-// it can use it. A vote counts while its line is the friend's newest [Invitation] for the name.
+// Vote says that the user of a friend's invitation may become a friend. The invitation alone is no vote, because
+// anybody who reads it can use it. A vote counts while its invitation is the friend's newest [Invitation] for the name.
 type Vote struct {
 	_             struct{} `cbor:",toarray"`
 	InvitationKey PublicKey
-	Friend        PublicKey // owner key of the line's user
-	Signed        Signed    // by the friend who has made the line
+	Friend        PublicKey // owner key of the invitation's user
+	Signed        Signed    // by the friend who has made the invitation
 }
 
 // NewVote signs a vote. Call it only after the friend has typed the [FriendCode] of user.
@@ -245,14 +247,14 @@ func (v *Vote) Verify(vault VaultID) bool {
 }
 
 // FriendCode returns the code that a person reads out to the friends, so that they vote for the right key. It is no
-// secret. It does not depend on the list, because an attacker could then choose both sides of a collision.
+// secret. It does not depend on the membership, because an attacker could then choose both sides of a collision.
 func FriendCode(vault VaultID, owner PublicKey) Code {
 	hash := sha256.Sum256(message("friend code", vault, owner))
 	return newCode([15]byte(hash[:15]))
 }
 
-// NextNumber returns the number of a new password, note, invitation or server: the time in milliseconds and 16 random
-// bits. It is at least a second above highest, the highest number that the caller has seen.
+// NextNumber returns the number of a new password, metadata, invitation or server: the time in milliseconds and 16
+// random bits. It is at least a second above highest, the highest number that the caller has seen.
 func NextNumber(now time.Time, highest uint64) uint64 {
 	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
 }

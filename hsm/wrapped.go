@@ -9,8 +9,8 @@ import (
 	"github.com/miekg/pkcs11"
 )
 
-// record is a key outside the token. The server stores its fields one after the other.
-type record struct {
+// wrappedKey is the blob of a key outside the token. The server stores its fields one after the other.
+type wrappedKey struct {
 	public  [33]byte // compressed
 	mac     [32]byte // see [session.bind]
 	wrapped []byte
@@ -18,12 +18,12 @@ type record struct {
 
 const wrappedAt = 33 + 32
 
-func (r *record) bytes() []byte { return slices.Concat(r.public[:], r.mac[:], r.wrapped) }
+func (r *wrappedKey) bytes() []byte { return slices.Concat(r.public[:], r.mac[:], r.wrapped) }
 
 // bind returns the MAC of r for owner. Without it, an attacker who can write to the server's disk could move a victim's
-// record to a box of his own and guess there.
-func (s *session) bind(owner []byte, r *record) (mac [32]byte, err error) {
-	head := binary.BigEndian.AppendUint32([]byte("coffer hsm 1 record"), uint32(len(owner)))
+// blob to an account of his own and guess there.
+func (s *session) bind(owner []byte, r *wrappedKey) (mac [32]byte, err error) {
+	head := binary.BigEndian.AppendUint32([]byte("coffer hsm 1 blob"), uint32(len(owner)))
 	var out []byte
 	if err = s.p.SignInit(s.h, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err == nil {
 		out, err = s.p.Sign(s.h, slices.Concat(head, owner, r.public[:], r.wrapped))
@@ -37,15 +37,15 @@ func (s *session) bind(owner []byte, r *record) (mac [32]byte, err error) {
 	return [32]byte(out), nil
 }
 
-// verify reads a record. It returns [ErrRecord] unless this token made the record for owner.
-func (s *session) verify(owner, b []byte) (*record, error) {
+// verify reads a blob. It returns [ErrBlob] unless this token made the blob for owner.
+func (s *session) verify(owner, b []byte) (*wrappedKey, error) {
 	if len(b) < wrappedAt {
-		return nil, ErrRecord
+		return nil, ErrBlob
 	}
-	r := &record{[33]byte(b), [32]byte(b[33:]), b[wrappedAt:]}
+	r := &wrappedKey{[33]byte(b), [32]byte(b[33:]), b[wrappedAt:]}
 	mac, err := s.bind(owner, r)
 	if err == nil && !hmac.Equal(mac[:], r.mac[:]) {
-		err = ErrRecord
+		err = ErrBlob
 	}
 	return r, err
 }
