@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/upstream"
@@ -47,7 +46,7 @@ func (c claim) next() (claim, error) {
 }
 
 // claimOf returns the claim of the phone that has made s, or "" if a computer has made s.
-func claimOf(s *backup.Snapshot) claim {
+func claimOf(s *snapshot.Snapshot) claim {
 	if c := claim(s.Host); c.valid() && s.Source == source {
 		return c
 	}

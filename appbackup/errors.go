@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -71,11 +72,11 @@ var causes = []struct {
 	{upstream.ErrFull, ErrFull},
 	{upstream.ErrDenied, ErrDenied},
 	{upstream.ErrUnavailable, ErrOffline},
-	{backup.ErrCorrupt, ErrDamaged},
-	{backup.ErrNotExist, ErrDamaged},
-	{backup.ErrBadSnapshot, ErrDamaged},
-	{backup.ErrRollback, ErrDamaged},
-	{backup.ErrUnconfirmed, ErrDamaged},
+	{store.ErrCorrupt, ErrDamaged},
+	{store.ErrNotExist, ErrDamaged},
+	{snapshot.ErrBadSnapshot, ErrDamaged},
+	{snapshot.ErrRollback, ErrDamaged},
+	{snapshot.ErrUnconfirmed, ErrDamaged},
 	{seal.ErrKey, ErrWrongKey},
 }
 

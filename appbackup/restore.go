@@ -11,8 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/browse"
 	"coffer/backup/choose"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 )
@@ -78,7 +79,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 }
 
 // chooseBackup returns the backup to restore, and the newest complete backup in the drive.
-func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newest *backup.Snapshot, err error) {
+func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newest *snapshot.Snapshot, err error) {
 	n, err := c.loadNote(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -89,7 +90,7 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 	if problem != nil && !isDamage(problem) {
 		return nil, nil, problem
 	}
-	all = slices.DeleteFunc(all, func(s *backup.Snapshot) bool { return s.Incomplete || claimOf(s) == "" })
+	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return s.Incomplete || claimOf(s) == "" })
 
 	var stored position
 	for _, s := range all {
@@ -126,7 +127,7 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 }
 
 // candidates returns the backups of the greatest claim that has one before a time. A zero time means any time.
-func (c *call) candidates(complete []*backup.Snapshot, before time.Time) (all []choose.Backup) {
+func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all []choose.Backup) {
 	var greatest claim
 	for _, s := range complete {
 		tooLate := !before.IsZero() && !s.Time.Before(before)
@@ -144,14 +145,14 @@ func (c *call) candidates(complete []*backup.Snapshot, before time.Time) (all []
 
 // isDamage reports whether the content of the drive has caused an error, and not a request or this phone.
 func isDamage(err error) bool {
-	kinds := []error{backup.ErrBadSnapshot, backup.ErrRollback, backup.ErrNeverSaved, snapshot.ErrBadTombstone}
+	kinds := []error{snapshot.ErrBadSnapshot, snapshot.ErrRollback, restore.ErrNeverSaved, snapshot.ErrBadTombstone}
 	return store.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // restoreFiles adds the missing files to Files. It reports whether it has given up damaged files.
-func (c *call) restoreFiles(ctx context.Context, s *backup.Snapshot, acceptDamage bool) (lost bool, err error) {
+func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDamage bool) (lost bool, err error) {
 	_, err = c.repo.Stat(ctx, s, "/"+filesName)
-	if errors.Is(err, backup.ErrNoPath) {
+	if errors.Is(err, browse.ErrNoPath) {
 		return false, nil
 	}
 	if err != nil {
@@ -165,7 +166,7 @@ func (c *call) restoreFiles(ctx context.Context, s *backup.Snapshot, acceptDamag
 		info, err := os.Lstat(filepath.Join(c.config.Files, strings.TrimPrefix(path, filesName+"/")))
 		return err == nil && !(dir && info.IsDir())
 	}
-	o := backup.RestoreOptions{To: c.config.Files, Paths: []string{filesName}, Skip: exists, SyncEach: true}
+	o := restore.Options{To: c.config.Files, Paths: []string{filesName}, Skip: exists, SyncEach: true}
 	err = c.restoreArea(ctx, s, o)
 	if acceptDamage && errors.Is(err, ErrDamaged) {
 		return true, nil
@@ -173,13 +174,13 @@ func (c *call) restoreFiles(ctx context.Context, s *backup.Snapshot, acceptDamag
 	return false, err
 }
 
-func (c *call) restoreExport(ctx context.Context, s *backup.Snapshot) error {
+func (c *call) restoreExport(ctx context.Context, s *snapshot.Snapshot) error {
 	// An interrupted Import may have changed the last copy.
 	if err := os.RemoveAll(c.path(exportDir)); err != nil {
 		return fmt.Errorf("removing the last export: %w", err)
 	}
 
-	err := c.restoreArea(ctx, s, backup.RestoreOptions{To: c.path(exportDir), Paths: []string{exportName}})
+	err := c.restoreArea(ctx, s, restore.Options{To: c.path(exportDir), Paths: []string{exportName}})
 	if errors.Is(err, ErrDamaged) {
 		return fmt.Errorf("%w, in the export of %s", err, s.Time.UTC().Format(time.RFC3339))
 	}
@@ -188,7 +189,7 @@ func (c *call) restoreExport(ctx context.Context, s *backup.Snapshot) error {
 
 // restoreArea restores one folder of a snapshot. It returns [ErrDamaged] only if damage is the reason for each file
 // that is missing.
-func (c *call) restoreArea(ctx context.Context, s *backup.Snapshot, o backup.RestoreOptions) error {
+func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.Options) error {
 	var once sync.Once
 	var failure error
 	o.Failed = func(path string, err error) {
@@ -200,25 +201,25 @@ func (c *call) restoreArea(ctx context.Context, s *backup.Snapshot, o backup.Res
 	o.Merge = true
 	o.Progress = c.progress
 
-	report, err := c.repo.Restore(ctx, s, o)
+	result, err := c.repo.Restore(ctx, s, o)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case failure != nil:
 		return failure
-	case errors.Is(err, backup.ErrNeverSaved):
+	case errors.Is(err, restore.ErrNeverSaved):
 		return fmt.Errorf("%w: %v", ErrDamaged, err)
 	case err != nil:
 		return err
-	case len(report.Failed) > 0:
-		first := report.Failed[0]
+	case len(result.Failed) > 0:
+		first := result.Failed[0]
 		const text = "%w: %d files cannot be restored, such as %s: %s"
-		return fmt.Errorf(text, ErrDamaged, len(report.Failed), first.Path, first.Err)
+		return fmt.Errorf(text, ErrDamaged, len(result.Failed), first.Path, first.Err)
 	}
 	return nil
 }
 
-func (c *call) importExport(ctx context.Context, s *backup.Snapshot) error {
+func (c *call) importExport(ctx context.Context, s *snapshot.Snapshot) error {
 	if err := c.config.Data.Import(ctx, c.path(exportDir)); err != nil {
 		return fmt.Errorf("%w: Import: %v", ErrFailed, err)
 	}

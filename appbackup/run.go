@@ -12,6 +12,8 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/loss"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/upstream"
 )
 
@@ -60,7 +62,7 @@ func (c *call) run(ctx context.Context) error {
 }
 
 // afterBackup records a new snapshot, and does the upkeep. lacking says why the snapshot is not whole, or is nil.
-func (c *call) afterBackup(ctx context.Context, s *backup.Snapshot, lacking error) error {
+func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, lacking error) error {
 	noteErr := c.updateNote(ctx, positionOf(s))
 	if errors.Is(noteErr, ErrMoved) {
 		return noteErr
@@ -80,7 +82,7 @@ func (c *call) afterBackup(ctx context.Context, s *backup.Snapshot, lacking erro
 
 // backUp stores a snapshot, and advances the status. If the snapshot lacks some of Files, backUp returns it with an
 // error, and the status stays.
-func (c *call) backUp(ctx context.Context) (*backup.Snapshot, error) {
+func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	if err := c.checkFiles(); err != nil {
 		return nil, err
 	}
@@ -104,7 +106,7 @@ func (c *call) backUp(ctx context.Context) (*backup.Snapshot, error) {
 		// The app knows its deletions, so a large loss only sets a pin.
 		Losses: loss.Options{Cache: c.lossCache(), Accept: true},
 	})
-	if errors.Is(err, backup.ErrUnconfirmed) {
+	if errors.Is(err, snapshot.ErrUnconfirmed) {
 		return s, err
 	}
 	if err != nil {
@@ -129,7 +131,7 @@ func (c *call) lossCache() *loss.Cache {
 	return &loss.Cache{Dir: filepath.Join(c.path(cacheDir), "losses")}
 }
 
-func (c *call) progress(p backup.Progress) {
+func (c *call) progress(p report.Progress) {
 	if c.config.Progress != nil {
 		c.config.Progress(p.Bytes, p.AllBytes)
 	}

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup"
 	"coffer/backup/osfs"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 )
@@ -204,7 +204,7 @@ func TestMovedFoldersUploadNothingAgain(t *testing.T) {
 }
 
 // snapshots returns the snapshots that count, the oldest first.
-func (p *phone) snapshots() (all []*backup.Snapshot) {
+func (p *phone) snapshots() (all []*snapshot.Snapshot) {
 	must(p.t, p.do(p.t.Context(), anyState, func(c *call, ctx context.Context) (err error) {
 		must(p.t, c.openRepo())
 		all, err = c.repo.Snapshots(ctx)

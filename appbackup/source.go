@@ -74,7 +74,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	return areaDir{a, dir}, a.report(err)
 }
 
-func (s *appSource) Dir(name string) (scan.Dir, error) {
+func (s *appSource) Dir(name string) (scan.SourceDir, error) {
 	dir, err := s.open(name)
 	if err != nil {
 		return nil, err
@@ -103,9 +103,9 @@ func (s *appSource) Stat(name string, e *tree.Entry) error {
 	return err
 }
 
-func (*appSource) Details(string, *tree.Entry) error { return nil }
-func (*appSource) File(string) (scan.File, error)    { return nil, fs.ErrNotExist }
-func (*appSource) Close() error                      { return nil }
+func (*appSource) Details(string, *tree.Entry) error    { return nil }
+func (*appSource) File(string) (scan.SourceFile, error) { return nil, fs.ErrNotExist }
+func (*appSource) Close() error                         { return nil }
 
 func (a *area) isExport() bool { return a.failed != nil }
 
@@ -156,7 +156,7 @@ func (d areaDir) Details(name string, e *tree.Entry) error {
 	return d.report(d.dir.Details(name, e))
 }
 
-func (d areaDir) Dir(name string) (scan.Dir, error) {
+func (d areaDir) Dir(name string) (scan.SourceDir, error) {
 	sub, err := d.dir.Dir(name)
 	if err != nil {
 		return nil, d.report(err)
@@ -166,7 +166,7 @@ func (d areaDir) Dir(name string) (scan.Dir, error) {
 
 // File never opens a database in Files, or its logs. A process that closes any descriptor of a file loses its locks on
 // this file, so the app could corrupt the database.
-func (d areaDir) File(name string) (scan.File, error) {
+func (d areaDir) File(name string) (scan.SourceFile, error) {
 	if database, ok := d.liveDatabase(name); ok {
 		d.database.Store(&database)
 		return nil, fmt.Errorf("%s is a database in use", database)

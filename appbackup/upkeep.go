@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	earlierPhonesStay = 30 * 24 * time.Hour
 )
 
-var keep = backup.Keep{Daily: 7, Weekly: 4}
+var keep = snapshot.Keep{Daily: 7, Weekly: 4}
 
 // isDue reports whether the upkeep should run again. A time in the future comes from a wrong clock.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= upkeepEvery }
@@ -102,7 +102,7 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 // clean forgets the backups that no rule keeps, and frees their space a few days later.
 func (c *call) clean(ctx context.Context) error {
 	pins := c.lossCache().Pins(c.repo.History(), source, time.Now())
-	rules := backup.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins}
+	rules := snapshot.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins}
 	forgotten, err := c.repo.Forget(ctx, rules)
 	if err != nil {
 		return fmt.Errorf("forgetting old backups: %w", err)
@@ -114,7 +114,7 @@ func (c *call) clean(ctx context.Context) error {
 		return err
 	}
 	if ids := c.expiredOfEarlierPhones(forgotten.Kept); len(ids) > 0 && owned >= earlierPhonesStay {
-		if _, err := c.repo.Forget(ctx, backup.ForgetOptions{IDs: ids}); err != nil {
+		if _, err := c.repo.Forget(ctx, snapshot.ForgetOptions{IDs: ids}); err != nil {
 			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
 		}
 	}
@@ -125,7 +125,7 @@ func (c *call) clean(ctx context.Context) error {
 
 // expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones, once their time is over. They stay as long
 // as the drive has no complete backup of this phone.
-func (c *call) expiredOfEarlierPhones(all []*backup.Snapshot) (ids []string) {
+func (c *call) expiredOfEarlierPhones(all []*snapshot.Snapshot) (ids []string) {
 	if c.First.IsZero() || time.Since(c.First) < earlierPhonesStay {
 		return nil
 	}

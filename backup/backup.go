@@ -28,7 +28,6 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/internal/metric"
@@ -37,59 +36,15 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Types in the methods of a Repo. Their packages describe them.
-type (
-	Backend = upstream.Backend
-
-	Statistics = report.Statistics
-	Progress   = report.Progress
-	FileError  = report.FileError
-	Report     = report.Report
-	Rename     = report.Rename
-	NewOwner   = report.NewOwner
-	Move       = report.Move
-	Busy       = report.Busy
-	Gap        = report.Gap
-
-	Snapshot      = snapshot.Snapshot
-	Keep          = snapshot.Keep
-	ForgetOptions = snapshot.ForgetOptions
-
-	Entry  = browse.Entry
-	Child  = browse.Child
-	File   = browse.File
-	Change = browse.Change
-
-	RestoreOptions = restore.Options
-	LeftOut        = scan.LeftOut
-)
-
-// Errors of the methods of a Repo.
-var (
-	ErrNotExist = store.ErrNotExist // there is no such object, snapshot or path
-	ErrCorrupt  = store.ErrCorrupt  // an object is damaged, and the error names it. Trying again does not help
-	ErrVersion  = store.ErrVersion  // a newer coffer has written the repository
-
-	ErrNoSnapshot  = snapshot.ErrNoSnapshot
-	ErrBadSnapshot = snapshot.ErrBadSnapshot
-	ErrRollback    = snapshot.ErrRollback
-	ErrUnconfirmed = snapshot.ErrUnconfirmed
-	ErrNoPath      = browse.ErrNoPath
-	ErrUnmounted   = scan.ErrUnmounted
-	ErrInUse       = scan.ErrInUse
-	ErrStopped     = scan.ErrStopped
-	ErrNeverSaved  = restore.ErrNeverSaved
-)
-
 // Config describes a repository. Bucket and Keys are required.
 type Config struct {
-	Backend  Backend         // required: the folder of the repository
-	Keys     *seal.Keys      // required: the keys of the target
-	CacheDir string          // private folder for the cache; may be lost or full; empty: no cache
-	StateDir string          // private folder for the history, the same for all targets; may be lost or full; empty: none
-	Log      *zap.Logger     // nil logs nothing
-	Metrics  metric.Registry // nil registers nothing
-	Format   store.Format    // zero: [store.DefaultFormat]
+	Backend  upstream.Backend // required: the folder of the repository
+	Keys     *seal.Keys       // required: the keys of the target
+	CacheDir string           // private folder for the cache; may be lost or full; empty: no cache
+	StateDir string           // private folder for the history, the same for all targets; may be lost or full; empty: none
+	Log      *zap.Logger      // nil logs nothing
+	Metrics  metric.Registry  // nil registers nothing
+	Format   store.Format     // zero: [store.DefaultFormat]
 }
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.
@@ -111,18 +66,18 @@ func Open(c Config) (*Repo, error) {
 	}
 	catalog := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}}
 	m := newMetrics(c.Metrics)
-	return &Repo{catalog, browse.New(st), maintenance.New(catalog, m.problems), m}, nil
+	return &Repo{catalog, browse.NewBrowser(st), maintenance.New(catalog, m.problems), m}, nil
 }
 
 // Side returns a snapshot of this repository for the comparisons of package loss.
-func (r *Repo) Side(s *Snapshot) loss.Side { return loss.NewSide(r.Store, s) }
+func (r *Repo) Side(s *snapshot.Snapshot) loss.Side { return loss.NewSide(r.Store, s) }
 
 // Restore writes files of a snapshot into the directory To. It moves replaced files to the folder Replaced in To. All
 // data is verified before it is written. Damaged files are reported and left out. Restore writes nothing outside To,
 // even if there are symlinks.
-func (r *Repo) Restore(ctx context.Context, s *Snapshot, o RestoreOptions) (Report, error) {
+func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Options) (report.Report, error) {
 	if o.To == "" {
-		return Report{}, errors.New("restoring: To is required")
+		return report.Report{}, errors.New("restoring: To is required")
 	}
 	ctx = retry.Long(ctx)
 	o.To = filepath.ToSlash(o.To)

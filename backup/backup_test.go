@@ -12,11 +12,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/browse"
 	"coffer/backup/chunk"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/test/testbucket"
 	"coffer/test/testfiles"
+	"coffer/upstream"
 )
 
 // small makes many chunks, segments and packs from a few megabytes.
@@ -26,7 +30,7 @@ var small = store.Format{Chunk: chunk.Params{Min: 1 << 10, Normal: 4 << 10, Max:
 // fixture is a repository in memory, and a tree to back up.
 type fixture struct {
 	tb      testing.TB
-	backend Backend
+	backend upstream.Backend
 	src     string
 	conf    Config
 	repo    *Repo
@@ -68,7 +72,7 @@ func (f *fixture) write(name string, data []byte) { testfiles.Write(f.tb, f.src,
 // settle waits until the files are old enough that the next run trusts their times.
 func (f *fixture) settle() { time.Sleep(25 * time.Millisecond) }
 
-func (f *fixture) backup(opts ...func(*BackupOptions)) (*Snapshot, Report) {
+func (f *fixture) backup(opts ...func(*BackupOptions)) (*snapshot.Snapshot, report.Report) {
 	f.tb.Helper()
 	o := BackupOptions{Source: "src", Path: f.src, Host: "host"}
 	for _, fn := range opts {
@@ -101,7 +105,7 @@ func (f *fixture) fill() {
 	f.write("empty", nil)
 }
 
-func readAll(tb testing.TB, r *Repo, s *Snapshot, name string, off, n int64) []byte {
+func readAll(tb testing.TB, r *Repo, s *snapshot.Snapshot, name string, off, n int64) []byte {
 	tb.Helper()
 	rc, err := r.ReadFile(context.Background(), s, name)
 	if err != nil {
@@ -135,7 +139,7 @@ func TestBackupAndRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		files := 0
-		err = f.repo.Walk(t.Context(), s, "/", func(p string, e Entry) error {
+		err = f.repo.Walk(t.Context(), s, "/", func(p string, e browse.Entry) error {
 			if e.Type != "file" {
 				return nil
 			}

@@ -15,6 +15,7 @@ import (
 	"coffer/backup/chunk"
 	"coffer/backup/report"
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 )
 
@@ -27,9 +28,9 @@ type Baseline struct {
 
 	snapshot string // ID; empty: the next backup scans everything
 	store    weak.Pointer[store.Store]
-	losses   int          // [store.Store.Losses] before the scan
-	chooses  scan.Options // the rules that chose the files
-	found    Report       // what is wrong with the files
+	losses   int           // [store.Store.Losses] before the scan
+	chooses  scan.Options  // the rules that chose the files
+	found    report.Report // what is wrong with the files
 }
 
 // errNeedsFullScan means that the result of a partial scan must not be published.
@@ -60,7 +61,7 @@ func (x *run) touchedPaths() []string {
 
 	// No event says that a program has unlocked a file.
 	for _, f := range b.found.Failed {
-		if f.Err == ErrInUse.Error() {
+		if f.Err == scan.ErrInUse.Error() {
 			paths = append(paths, f.Path)
 		}
 	}
@@ -97,7 +98,7 @@ func (x *run) compare(ctx context.Context, res *scan.Result) error {
 
 // addUntouched adds what is known about the other paths to the result of a partial scan. more is the change of the
 // totals.
-func (x *run) addUntouched(res *scan.Result, more Statistics) {
+func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
 	r, before := &res.Report, x.parent.Stats
 	r.Files = max(before.Files+more.Files, 0)
 	r.Dirs = max(before.Dirs+more.Dirs, 0)
@@ -109,12 +110,12 @@ func (x *run) addUntouched(res *scan.Result, more Statistics) {
 	res.Groups = merged(x.parent.Groups, res.Groups)
 
 	examined := scan.Examined(x.o.Path, x.touched)
-	examinedFile := func(f FileError) bool { return examined(f.Path) }
+	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
 	found := &x.o.Baseline.found
-	kept := Report{
+	kept := report.Report{
 		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
 		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
-		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b Busy) bool { return examined(b.Path) }),
+		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b report.Busy) bool { return examined(b.Path) }),
 	}
 	stillPartial := x.parent.Partial && len(kept.Warnings)+len(kept.Busy) > 0
 	res.Partial = res.Partial || stillPartial || len(kept.Failed) > 0
@@ -135,7 +136,7 @@ func merged(older, newer map[uint32]string) map[uint32]string {
 }
 
 // remember updates the baseline with the result of the run.
-func (x *run) remember(s *Snapshot, rep *Report, err error) {
+func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
 	b := x.o.Baseline
 	if b == nil {
 		return
@@ -151,5 +152,5 @@ func (x *run) remember(s *Snapshot, rep *Report, err error) {
 	b.store = weak.Make(x.r.Store)
 	b.losses = x.losses
 	b.chooses = x.o.chooses()
-	b.found = Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
+	b.found = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

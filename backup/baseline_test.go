@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/upstream/folder"
 )
@@ -54,7 +55,7 @@ func (s *tracked) write(name string) string {
 	return path
 }
 
-func (s *tracked) backup(touched ...string) *Snapshot {
+func (s *tracked) backup(touched ...string) *snapshot.Snapshot {
 	s.t.Helper()
 	o := s.options
 	o.Touched = touched

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 )
 
 func TestCheckSound(t *testing.T) {
@@ -37,7 +39,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 		}
 		f.backup(func(o *BackupOptions) { o.Losses.Off = true }) // otherwise, a pin keeps the old backups
 	}
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	before := f.all()
 	for range 2 { // the first prune copies the needed chunks, and the second one deletes the old packs
@@ -60,7 +62,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true, Progress: func(Progress) {}})
+	rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true, Progress: func(report.Progress) {}})
 	must(t, err)
 	named, failed := make(map[string]bool), make(map[string]bool)
 	for _, p := range rep.Problems {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/upstream"
@@ -24,7 +25,7 @@ import (
 // dying is a Bucket that fails after a number of calls, as if the process was killed or the network failed.
 // If late is set, the first failing call still takes effect.
 type dying struct {
-	Backend
+	upstream.Backend
 	left atomic.Int64 // calls that are still answered
 	late bool
 }
@@ -110,7 +111,7 @@ func TestDyingAtEachCall(t *testing.T) {
 			d.left.Store(int64(calls))
 			f.conf.Backend = d
 			r, err := Open(f.conf)
-			var rep Report
+			var rep report.Report
 			if err == nil {
 				_, rep, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 			}
@@ -275,7 +276,7 @@ func TestKilled(t *testing.T) {
 
 // slowPacks is a Bucket that takes some time for each pack, and that a test can watch.
 type slowPacks struct {
-	Backend
+	upstream.Backend
 	packs     atomic.Int64
 	snapshots atomic.Int64
 	after     func()

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup/report"
+	"coffer/backup/restore"
 	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/test/exhaustive"
@@ -32,9 +34,9 @@ func (d *madeUp) child(name string) *madeUp {
 	return d.children[name]
 }
 
-func (d *madeUp) Names() ([]string, error)          { return slices.Sorted(maps.Keys(d.children)), nil }
-func (d *madeUp) Dir(name string) (scan.Dir, error) { return d.children[name], nil }
-func (d *madeUp) Close() error                      { return nil }
+func (d *madeUp) Names() ([]string, error)                { return slices.Sorted(maps.Keys(d.children)), nil }
+func (d *madeUp) Dir(name string) (scan.SourceDir, error) { return d.children[name], nil }
+func (d *madeUp) Close() error                            { return nil }
 
 func (d *madeUp) Stat(name string, e *tree.Entry) error {
 	*e = d.child(name).Entry
@@ -47,7 +49,7 @@ func (d *madeUp) Details(name string, e *tree.Entry) error {
 	return nil
 }
 
-func (d *madeUp) File(name string) (scan.File, error) {
+func (d *madeUp) File(name string) (scan.SourceFile, error) {
 	return madeUpFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
 }
 
@@ -102,7 +104,7 @@ func TestExtremeDirectories(t *testing.T) {
 		delete(top.children, "impossible")
 		f.loseCache()
 		out := filepath.Join(t.TempDir(), "out")
-		if got, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out}); err != nil || len(got.Failed) > 0 {
+		if got, err := f.repo.Restore(t.Context(), s, restore.Options{To: out}); err != nil || len(got.Failed) > 0 {
 			t.Fatalf("seed %d: not restored: %.300v, %v", seed, got.Failed, err)
 		}
 		var compare func(path string, want *madeUp, got *tree.Entry)
@@ -111,7 +113,7 @@ func TestExtremeDirectories(t *testing.T) {
 			for _, x := range want.Xattrs {
 				all[x.Name] = x.Value
 			}
-			warned := slices.ContainsFunc(rep.Warnings, func(e FileError) bool { return e.Path == "/made-up"+path })
+			warned := slices.ContainsFunc(rep.Warnings, func(e report.FileError) bool { return e.Path == "/made-up"+path })
 			wrong := slices.ContainsFunc(got.Xattrs, func(x tree.Xattr) bool { return !bytes.Equal(x.Value, all[x.Name]) })
 			if wrong || warned != (len(got.Xattrs) < len(all)) || got.Mtime != want.Mtime || got.Mode != want.Mode || got.UID != want.UID {
 				t.Errorf("seed %d: %q has %d of %d attributes, time %v, warning: %v", seed, path, len(got.Xattrs), len(all), got.Mtime, warned)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/test/exhaustive"
@@ -149,8 +150,8 @@ func (u *unreliable) remember() {
 
 // foreseen reports whether a fault of the storage may cause err.
 func foreseen(err error) bool {
-	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) ||
-		errors.Is(err, ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
+	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) ||
+		errors.Is(err, store.ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
 }
 
 // While the storage has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
@@ -180,7 +181,7 @@ func TestUnreliableBackend(t *testing.T) {
 		if err == nil {
 			switch round % 3 {
 			case 0, 1:
-				var s *Snapshot
+				var s *snapshot.Snapshot
 				s, _, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
 				if err == nil {
 					acknowledged++
@@ -188,7 +189,7 @@ func TestUnreliableBackend(t *testing.T) {
 				}
 			case 2:
 				var rep snapshot.ForgetReport
-				rep, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 4}})
+				rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 4}})
 				for _, s := range rep.Removed {
 					delete(known, s.ID)
 				}
@@ -237,7 +238,7 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	s, err := withID(t.Context(), r, newest)
 	must(t, err)
 	to := filepath.Join(t.TempDir(), "out")
-	got, err := r.Restore(t.Context(), s, RestoreOptions{To: to})
+	got, err := r.Restore(t.Context(), s, restore.Options{To: to})
 	if err != nil || len(got.Failed) > 0 {
 		t.Fatalf("%s: restore: %v, %v", when, got.Failed, err)
 	}
@@ -258,7 +259,7 @@ func TestHostileMachine(t *testing.T) {
 	thief, err := Open(other)
 	must(t, err)
 	clock, did := time.Now().Add(-400*day), make(map[string]int)
-	var mine []*Snapshot // in the order of writing
+	var mine []*snapshot.Snapshot // in the order of writing
 	for round := range *rounds * 2 {
 		jump := []time.Duration{time.Minute, time.Hour, day}[rnd.IntN(3)] * time.Duration(rnd.IntN(9)-3)
 		clock = clock.Add(jump).In(time.FixedZone("", (rnd.IntN(25)-12)*3600))
@@ -275,13 +276,13 @@ func TestHostileMachine(t *testing.T) {
 		action := []string{"keep", "keep", "forge", "delete", "restore"}[rnd.IntN(5)]
 		switch did[action]++; action {
 		case "keep":
-			keep := Keep{Daily: 1 + rnd.IntN(4)}
-			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *Snapshot) bool { return s.History != last.History }), nil)
-			rep, err := f.repo.Forget(ctx, ForgetOptions{Keep: keep})
-			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *Snapshot) bool { return a.ID == b.ID }) {
+			keep := snapshot.Keep{Daily: 1 + rnd.IntN(4)}
+			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *snapshot.Snapshot) bool { return s.History != last.History }), nil)
+			rep, err := f.repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep})
+			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID }) {
 				t.Fatalf("round %d: the rules removed %d backups, and %d without the thief: %v", round, len(rep.Removed), len(expired), err)
 			}
-			mine = slices.DeleteFunc(mine, func(s *Snapshot) bool { return slices.Contains(expired, s) })
+			mine = slices.DeleteFunc(mine, func(s *snapshot.Snapshot) bool { return slices.Contains(expired, s) })
 			f.prune(atOnce)
 		case "forge":
 			forged := *victim
@@ -290,7 +291,7 @@ func TestHostileMachine(t *testing.T) {
 			must(t, err)
 			must(t, p.Rewrite(ctx, &forged))
 		case "delete":
-			_, err := thief.Forget(ctx, ForgetOptions{IDs: []string{victim.ID}})
+			_, err := thief.Forget(ctx, snapshot.ForgetOptions{IDs: []string{victim.ID}})
 			must(t, err)
 			back, err := f.repo.Unforget(ctx, nil) // only what it would report
 			if len(back) != 1 || err != nil {
@@ -301,7 +302,7 @@ func TestHostileMachine(t *testing.T) {
 			edit, saved := fmt.Sprint("edit ", round), make(chan error)
 			file, pause := filepath.Join(f.src, fmt.Sprint("file", rnd.IntN(4))), time.Duration(rnd.IntN(20000))*time.Microsecond
 			go func() { time.Sleep(pause); saved <- os.WriteFile(file, []byte(edit), 0o600) }()
-			_, err := f.repo.Restore(ctx, victim, RestoreOptions{To: f.src})
+			_, err := f.repo.Restore(ctx, victim, restore.Options{To: f.src})
 			must(t, errors.Join(err, <-saved))
 			if exec.Command("grep", "-rqx", edit, f.src).Run() != nil {
 				t.Fatalf("round %d: the restore lost an edit", round)

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"coffer/backup/browse"
+	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/test/testbucket"
 	"coffer/upstream"
@@ -24,7 +26,7 @@ func (f *fixture) list() []string {
 	s, err := latest(context.Background(), f.repo, "")
 	must(f.tb, err)
 	var out []string
-	must(f.tb, f.repo.Walk(context.Background(), s, "", func(p string, e Entry) error {
+	must(f.tb, f.repo.Walk(context.Background(), s, "", func(p string, e browse.Entry) error {
 		if p != "/" {
 			out = append(out, p)
 		}
@@ -251,7 +253,7 @@ func TestOrdinaryUser(t *testing.T) {
 	if err != nil || !e.Missing {
 		t.Errorf("%+v, %v", e, err)
 	}
-	if _, err := f.repo.ReadFile(t.Context(), s, "secret"); !errors.Is(err, ErrNotExist) {
+	if _, err := f.repo.ReadFile(t.Context(), s, "secret"); !errors.Is(err, store.ErrNotExist) {
 		t.Errorf("reading a file that was not saved: got %v, want ErrNotExist", err)
 	}
 	if _, rep = f.backup(); len(rep.Failed) != 2 || rep.Read != 0 {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/test/testuser"
 	"coffer/upstream"
@@ -54,7 +55,7 @@ func TestFullDiskIsFreed(t *testing.T) {
 	if _, _, err := f.repo.Backup(t.Context(), o); !errors.Is(err, upstream.ErrFull) {
 		t.Fatalf("a backup on a full disk: %v", err)
 	}
-	_, err = f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	_, err = f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	if rep := f.prune(atOnce); rep.RemovedBytes < 8<<20 {
 		t.Errorf("removed: %+v", rep)

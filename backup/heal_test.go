@@ -15,6 +15,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/transfer"
@@ -73,7 +74,7 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 	first, err := f.repo.Snapshots(t.Context())
 	must(t, err)
 	out := filepath.Join(t.TempDir(), "out")
-	got, err := f.repo.Restore(t.Context(), first[0], RestoreOptions{To: out})
+	got, err := f.repo.Restore(t.Context(), first[0], restore.Options{To: out})
 	if err != nil || len(got.Failed) > 0 {
 		t.Errorf("%+v, %v", got.Failed, err)
 	}
@@ -84,7 +85,7 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 }
 
 // noPacks is a target that cannot read packs now.
-type noPacks struct{ Backend }
+type noPacks struct{ upstream.Backend }
 
 func (b noPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if folderOf(name) == "packs" {
@@ -144,7 +145,7 @@ func TestRepairLostDirectories(t *testing.T) {
 	}
 	list, err := f.repo.Snapshots(t.Context())
 	must(t, err)
-	if got, err := f.repo.Restore(t.Context(), list[0], RestoreOptions{To: filepath.Join(t.TempDir(), "out")}); err != nil || got.Dirs < 2 {
+	if got, err := f.repo.Restore(t.Context(), list[0], restore.Options{To: filepath.Join(t.TempDir(), "out")}); err != nil || got.Dirs < 2 {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -196,7 +197,7 @@ func TestTargetsStandAlone(t *testing.T) {
 	for day := range 30 { // the disk is not plugged in
 		f.write("large", random(uint64(day), 30<<10))
 		f.backup()
-		_, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 2}})
+		_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}})
 		must(t, err)
 		f.age(24 * time.Hour)
 		f.prune()
@@ -219,7 +220,7 @@ func TestCopyIntoAfterTheft(t *testing.T) {
 	thief.CacheDir, thief.StateDir = t.TempDir(), t.TempDir()
 	r, err := Open(thief)
 	must(t, err)
-	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
+	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	to := f.second(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
@@ -245,7 +246,7 @@ func TestUnforgetKeepsHistory(t *testing.T) {
 	f := newFixture(t)
 	f.write("file", []byte("one"))
 	first, _ := f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 	must(t, err)
 	_, err = f.repo.Unforget(t.Context(), []string{first.ID})
 	must(t, err)
@@ -276,7 +277,7 @@ func TestHistories(t *testing.T) {
 	if first.History != second.History || third.History == second.History {
 		t.Errorf("histories %s, %s, clone %s", first.History, second.History, third.History)
 	}
-	_, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	if _, err := withID(t.Context(), f.repo, second.ID); err != nil {
 		t.Errorf("the clone removed the newest backup of the original: %v", err)
@@ -285,12 +286,12 @@ func TestHistories(t *testing.T) {
 		t.Error("the original machine also began a new history")
 	}
 	for _, repo := range []*Repo{r, f.repo} {
-		_, err := repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+		_, err := repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 		must(t, err)
 	}
 	all, err := f.repo.Snapshots(t.Context())
 	must(t, err)
-	if !slices.ContainsFunc(all, func(s *Snapshot) bool { return s.ID == third.ID }) || len(all) < 2 {
+	if !slices.ContainsFunc(all, func(s *snapshot.Snapshot) bool { return s.ID == third.ID }) || len(all) < 2 {
 		t.Errorf("%d snapshots are left, but the clone's is missing", len(all))
 	}
 	heir := f.conf
@@ -339,7 +340,7 @@ func TestRepairFromCache(t *testing.T) {
 	old, _ := f.backup()
 	f.write("more", []byte("more"))
 	f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
 	_, err = f.repo.Snapshots(t.Context())
 	must(t, err)
@@ -382,7 +383,7 @@ func TestGiveUpForeignSnapshot(t *testing.T) {
 	s, _ := other.backup()
 	name := store.SnapshotDir + s.ID
 	f.put(name, other.all()[name])
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, ErrBadSnapshot) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, snapshot.ErrBadSnapshot) {
 		t.Errorf("prune: %v", err)
 	}
 	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{})

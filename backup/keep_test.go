@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/test/testuser"
 
 	"golang.org/x/sys/unix"
@@ -45,7 +47,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 		must(t, os.Chmod(filepath.Join(f.src, name), mode))
 	}
 	must(t, os.Remove(filepath.Join(f.src, "gone")))
-	var last *Snapshot
+	var last *snapshot.Snapshot
 	for _, lost := range []string{"nothing", "the cache"} {
 		if lost == "the cache" {
 			f.loseCache()
@@ -57,7 +59,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 		}
 		last = s
 	}
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	for name, want := range kept {
 		if got := string(readAll(t, f.repo, last, name, 0, -1)); got != want {
@@ -87,7 +89,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 	f.backup(itself)
 	must(t, unix.Unmount(disk, 0))
 	f.write("disk/under", nil)
-	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, ErrUnmounted) {
+	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, scan.ErrUnmounted) {
 		t.Errorf("an unmounted source: got %v, want ErrUnmounted", err)
 	}
 	f.backup(itself, func(o *BackupOptions) { o.AllowUnmounted = true })

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/internal/config"
 	"coffer/upstream"
@@ -39,7 +40,7 @@ func TestCloudDriveWaits(t *testing.T) {
 }
 
 // lateBackend may list objects late.
-type lateBackend struct{ Backend }
+type lateBackend struct{ upstream.Backend }
 
 func (lateBackend) ListsLate() bool { return true }
 
@@ -51,7 +52,7 @@ func TestWaitForOwnClock(t *testing.T) {
 	f.reopen()
 	f.fill()
 	s, _ := f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	f.age(72 * time.Hour) // the clock of the writer was wrong
 	const week = 7 * 24 * time.Hour
@@ -119,7 +120,7 @@ func TestCommandNextToService(t *testing.T) {
 	f.write("letter", []byte("dear"))
 	first, _ := f.backup()
 	hiding(func() error {
-		_, err := command.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+		_, err := command.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 		return err
 	})
 	if second, _ := f.backup(); second.History != first.History {

@@ -9,7 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coffer/backup/browse"
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/test/testbucket"
 	"coffer/test/testfiles"
@@ -61,7 +64,7 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		}
 
 		backend.delay = 50 * time.Millisecond
-		count := func(what string, most int, read func(all []*Snapshot)) {
+		count := func(what string, most int, read func(all []*snapshot.Snapshot)) {
 			f.loseCache()
 			began := time.Now()
 			all, err := f.repo.Snapshots(ctx)
@@ -75,26 +78,26 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 			}
 		}
 
-		count("a restore", 40, func(all []*Snapshot) {
-			report, err := f.repo.Restore(ctx, all[backups-1], RestoreOptions{To: t.TempDir()})
+		count("a restore", 40, func(all []*snapshot.Snapshot) {
+			report, err := f.repo.Restore(ctx, all[backups-1], restore.Options{To: t.TempDir()})
 			if err != nil || report.Files != backups || len(report.Failed) > 0 {
 				t.Errorf("restored %d files: %v, %v", report.Files, report.Failed, err)
 			}
 		})
-		count("a check", 45, func([]*Snapshot) {
+		count("a check", 45, func([]*snapshot.Snapshot) {
 			report, err := f.repo.Check(ctx, maintenance.CheckOptions{})
 			if err != nil || report.Snapshots != backups || len(report.Problems) > 0 {
 				t.Errorf("checked %d backups: %v, %v", report.Snapshots, report.Problems, err)
 			}
 		})
-		count("a comparison of the first and the last backup", 30, func(all []*Snapshot) {
-			testfiles.Must(t, f.repo.Diff(ctx, all[0], all[backups-1], "/", func(Change) error { return nil }))
+		count("a comparison of the first and the last backup", 30, func(all []*snapshot.Snapshot) {
+			testfiles.Must(t, f.repo.Diff(ctx, all[0], all[backups-1], "/", func(browse.Change) error { return nil }))
 		})
-		count("a list of the changes", 30, func(all []*Snapshot) {
+		count("a list of the changes", 30, func(all []*snapshot.Snapshot) {
 			f.repo.Prefetch(ctx, all)
 			changes := 0
 			for i := 1; i < backups; i++ {
-				testfiles.Must(t, f.repo.Diff(ctx, all[i-1], all[i], "/", func(c Change) error {
+				testfiles.Must(t, f.repo.Diff(ctx, all[i-1], all[i], "/", func(c browse.Change) error {
 					if c.Kind == "added" {
 						changes++
 					}

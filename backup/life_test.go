@@ -10,7 +10,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/backup/browse"
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -32,7 +34,7 @@ func TestDiff(t *testing.T) {
 		t.Errorf("the backups use %d bytes, but the report says %d", stored, rep.Used)
 	}
 	var got []string
-	collect := func(c Change) error {
+	collect := func(c browse.Change) error {
 		if c.Kind != "metadata" || c.New.Type != "dir" {
 			got = append(got, c.Kind+" "+c.Path)
 		}
@@ -57,7 +59,7 @@ func TestDiff(t *testing.T) {
 
 // countingBackend counts the packs that are read.
 type countingBackend struct {
-	Backend
+	upstream.Backend
 	packs atomic.Int64
 }
 
@@ -84,7 +86,7 @@ func TestDirectoriesAreCached(t *testing.T) {
 		must(t, err)
 		changes := 0
 		for i, s := range all[1:] {
-			must(t, r.Diff(t.Context(), all[i], s, "/", func(c Change) error {
+			must(t, r.Diff(t.Context(), all[i], s, "/", func(c browse.Change) error {
 				if c.Path == "/dir1/edit" {
 					changes++
 				}
@@ -175,7 +177,7 @@ func TestRepairHeals(t *testing.T) {
 		}
 	}
 	out := filepath.Join(t.TempDir(), "out")
-	got, err := f.repo.Restore(t.Context(), first, RestoreOptions{To: out})
+	got, err := f.repo.Restore(t.Context(), first, restore.Options{To: out})
 	must(t, err)
 	for _, e := range got.Failed {
 		rel := filepath.Clean("/" + strings.TrimPrefix(e.Path, out))
@@ -193,7 +195,7 @@ func TestRepairHeals(t *testing.T) {
 	f.backup()
 	f.loseCache()
 	healed := filepath.Join(t.TempDir(), "healed")
-	got, err = f.repo.Restore(t.Context(), first, RestoreOptions{To: healed})
+	got, err = f.repo.Restore(t.Context(), first, restore.Options{To: healed})
 	if err != nil || len(got.Failed) > 0 {
 		t.Errorf("files that a repair and a backup did not heal: %+v, %v", got.Failed, err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup/maintenance"
 	"coffer/backup/pack"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -103,7 +104,7 @@ func TestSkimmedIndexIsPruned(t *testing.T) {
 
 	reader := f.reopen()
 	readAll(t, reader, last, name(0), 0, 9000)
-	_, err := writer.Forget(t.Context(), ForgetOptions{IDs: old})
+	_, err := writer.Forget(t.Context(), snapshot.ForgetOptions{IDs: old})
 	must(t, err)
 	for range 2 {
 		_, err = writer.Prune(t.Context(), maintenance.PruneOptions{Now: true})
@@ -131,7 +132,7 @@ func TestIndexShrinks(t *testing.T) {
 
 	must(t, os.Remove(f.src+"/large"))
 	last, _ := f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 	must(t, err)
 	for range 2 {
 		_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true})

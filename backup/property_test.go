@@ -14,8 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"coffer/backup/browse"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 )
 
 // edit makes one random change below dir. There are few names, so files are often replaced by directories
@@ -105,7 +107,7 @@ func TestRandomTrees(t *testing.T) {
 		record := filepath.Join(t.TempDir(), "record")
 		for i, s := range all { // restores to the same folder, so each restore replaces the previous one
 			again := func() {
-				rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Exact: true, Record: record})
+				rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true, Record: record})
 				if err != nil || len(rep.Failed) > 0 {
 					rt.Fatal(rep.Failed, err)
 				}
@@ -133,14 +135,14 @@ func TestRandomTrees(t *testing.T) {
 }
 
 // searchLikeDiff checks that a search finds what a comparison of all directories finds.
-func searchLikeDiff(t *rapid.T, f *fixture, all []*Snapshot) {
+func searchLikeDiff(t *rapid.T, f *fixture, all []*snapshot.Snapshot) {
 	match := func(name string) bool { return name == "a" || name == "\xffc" }
 	var got, want []string
-	if err := f.repo.Search(f.tb.Context(), all, match, func(s *Snapshot, c Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
+	if err := f.repo.Search(f.tb.Context(), all, match, func(s *snapshot.Snapshot, c browse.Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range all {
-		note := func(c Change) error {
+		note := func(c browse.Change) error {
 			if match(filepath.Base(c.Path)) && c.Kind != "metadata" {
 				want = append(want, s.ID+c.Kind+c.Path)
 			}
@@ -148,7 +150,7 @@ func searchLikeDiff(t *rapid.T, f *fixture, all []*Snapshot) {
 		}
 		var err error
 		if i == 0 {
-			err = f.repo.Walk(f.tb.Context(), s, "/", func(path string, _ Entry) error { return note(Change{Path: path, Kind: "added"}) })
+			err = f.repo.Walk(f.tb.Context(), s, "/", func(path string, _ browse.Entry) error { return note(browse.Change{Path: path, Kind: "added"}) })
 		} else {
 			err = f.repo.Diff(f.tb.Context(), all[i-1], s, "/", note)
 		}

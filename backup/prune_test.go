@@ -57,22 +57,22 @@ func (f *fixture) stored() (bytes int64) {
 
 // TestForgetRules checks which snapshots each retention rule keeps.
 func TestForgetRules(t *testing.T) {
-	var group []*Snapshot
+	var group []*snapshot.Snapshot
 	day := time.Date(2020, 1, 1, 0, 0, 0, 0, time.FixedZone("", 11*3600))
 	for i := range 24 * 400 { // one an hour
-		group = append(group, &Snapshot{ID: fmt.Sprintf("%032x", i), Time: day.Add(time.Duration(i) * time.Hour)})
+		group = append(group, &snapshot.Snapshot{ID: fmt.Sprintf("%032x", i), Time: day.Add(time.Duration(i) * time.Hour)})
 	}
 	for _, tt := range []struct {
-		keep  Keep
+		keep  snapshot.Keep
 		count int
 		has   int // index of a snapshot that must be kept
 	}{
-		{Keep{Last: 3}, 3, 24*400 - 3},
-		{Keep{Daily: 7}, 7, 24*400 - 1 - 24*6},
-		{Keep{Weekly: 4}, 4, 24*400 - 1},
-		{Keep{Monthly: 12}, 12, 24*400 - 1},
-		{Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
-		{Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
+		{snapshot.Keep{Last: 3}, 3, 24*400 - 3},
+		{snapshot.Keep{Daily: 7}, 7, 24*400 - 1 - 24*6},
+		{snapshot.Keep{Weekly: 4}, 4, 24*400 - 1},
+		{snapshot.Keep{Monthly: 12}, 12, 24*400 - 1},
+		{snapshot.Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
+		{snapshot.Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
 	} {
 		expired := tt.keep.Expired(group, nil)
 		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
@@ -87,7 +87,7 @@ func TestForgetKeepsTags(t *testing.T) {
 	f.backup(func(o *BackupOptions) { o.Tags = []string{"before the holidays"} })
 	old, _ := f.backup()
 	f.backup()
-	rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	if err != nil || len(rep.Removed) != 1 || rep.Removed[0].ID != old.ID {
 		t.Errorf("%+v, %v", rep.Removed, err)
 	}
@@ -102,13 +102,13 @@ func TestForget(t *testing.T) {
 		s, _ := f.backup(func(o *BackupOptions) { o.Time = time.Now().AddDate(0, 0, i-10) })
 		ids = append(ids, s.ID)
 	}
-	if _, err := f.repo.Forget(t.Context(), ForgetOptions{}); err == nil {
+	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{}); err == nil {
 		t.Error("Forget without rules and ids succeeded")
 	}
-	if _, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, ErrNotExist) {
+	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, store.ErrNotExist) {
 		t.Errorf("an unknown id: got %v, want ErrNotExist", err)
 	}
-	rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 2}, DryRun: true})
+	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}, DryRun: true})
 	if err != nil || len(rep.Removed) != 2 || f.count(store.TombstoneDir) != 0 {
 		t.Errorf("dry run: %d removed, %v", len(rep.Removed), err)
 	}
@@ -117,10 +117,10 @@ func TestForget(t *testing.T) {
 	other.CacheDir, other.StateDir = t.TempDir(), t.TempDir()
 	r, err := Open(other)
 	must(t, err)
-	if rep, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}}); err != nil || len(rep.Removed) != 0 {
+	if rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}); err != nil || len(rep.Removed) != 0 {
 		t.Errorf("a machine forgets snapshots of another machine: %+v, %v", rep.Removed, err)
 	}
-	rep, err = r.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 2}, Host: "host"})
+	rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}, Host: "host"})
 	if err != nil || len(rep.Kept) != 2 || rep.Kept[0].ID != ids[2] || rep.Kept[1].ID != ids[3] {
 		t.Errorf("kept %v: %v", rep.Kept, err)
 	}
@@ -140,7 +140,7 @@ func TestForget(t *testing.T) {
 }
 
 // aheadBackend is storage whose clock is a minute ahead.
-type aheadBackend struct{ Backend }
+type aheadBackend struct{ upstream.Backend }
 
 func (b aheadBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	return b.Backend.List(ctx, prefix, after, func(i upstream.Info) error {
@@ -159,7 +159,7 @@ func TestPruneClockAhead(t *testing.T) {
 	f.conf.Backend = aheadBackend{f.backend}
 	r, err := Open(f.conf)
 	must(t, err)
-	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
 	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 60<<10 {
 		t.Errorf("%+v, %v", rep, err)
@@ -168,7 +168,7 @@ func TestPruneClockAhead(t *testing.T) {
 
 // fullBackend has only reserved space until a pack is deleted.
 type fullBackend struct {
-	Backend
+	upstream.Backend
 	freed atomic.Bool
 }
 
@@ -201,7 +201,7 @@ func TestPruneFull(t *testing.T) {
 	f.conf.Backend = &fullBackend{Backend: f.backend}
 	r, err := Open(f.conf)
 	must(t, err)
-	_, err = r.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
 	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 100<<10 || rep.Rewritten == 0 {
 		t.Errorf("%+v, %v", rep, err)
@@ -211,7 +211,7 @@ func TestPruneFull(t *testing.T) {
 
 // quota is storage with a limited size.
 type quota struct {
-	Backend
+	upstream.Backend
 	f    *fixture
 	most int64
 }
@@ -239,7 +239,7 @@ func TestPruneLeavesRoom(t *testing.T) {
 	f.backup()
 	disk := &quota{f.backend, f, f.stored() + free}
 	f.conf.Backend = disk
-	_, err := f.reopen().Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+	_, err := f.reopen().Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
 	f.age(25 * time.Hour)
 	if rep := f.prune(); rep.Rewritten == 0 || disk.most-f.stored() < free*4/10 { // packs are padded
@@ -269,7 +269,7 @@ func TestPruneFullOfNeeded(t *testing.T) {
 	f.conf.Backend = &quota{f.backend, f, f.stored() + 10*size}
 	r, err := Open(f.conf)
 	must(t, err)
-	_, err = r.Forget(t.Context(), ForgetOptions{IDs: ids[:runs-1]})
+	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: ids[:runs-1]})
 	must(t, err)
 	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || f.stored() > runs*3*size {
 		t.Errorf("%d bytes are left: %+v, %v", f.stored(), rep, err)
@@ -295,7 +295,7 @@ func TestPrune(t *testing.T) {
 	if rep := f.prune(); rep.Marked+rep.Removed != 0 {
 		t.Errorf("a prune right after a backup removed something: %+v", rep)
 	}
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{first.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 	must(t, err)
 	f.age(25 * time.Hour)
 	before := f.count(store.PackDir)
@@ -323,7 +323,7 @@ func TestPruneMerges(t *testing.T) {
 	for i := range backups {
 		f.write(fmt.Sprint("file", i), random(uint64(i), 500))
 		s, _ := f.backup()
-		_, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+		_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 		must(t, err)
 		if i%5 == 0 && s.Stats.Packs == 0 {
 			t.Error("the backup wrote no pack")
@@ -368,14 +368,14 @@ func TestPruneRefuses(t *testing.T) {
 	f.write("a", random(1, 50<<10))
 	f.settle()
 	s, _ := f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	f.write("a", random(2, 50<<10))
 	f.settle()
 	s, _ = f.backup()
 	whole := f.all()
 	for name, b := range whole {
-		harmed := map[string]error{"snapshots": ErrBadSnapshot, "tombstones": snapshot.ErrBadTombstone}[folderOf(name)]
+		harmed := map[string]error{"snapshots": snapshot.ErrBadSnapshot, "tombstones": snapshot.ErrBadTombstone}[folderOf(name)]
 		if harmed == nil || folderOf(name) == "snapshots" && name != store.SnapshotDir+s.ID {
 			continue // forgotten
 		}
@@ -388,7 +388,7 @@ func TestPruneRefuses(t *testing.T) {
 		f.put(name, b)
 	}
 	must(t, f.backend.Delete(t.Context(), store.SnapshotDir+s.ID))
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, ErrRollback) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, snapshot.ErrRollback) {
 		t.Errorf("a snapshot is missing: %v", err)
 	}
 	f.repo.Accept()
@@ -399,7 +399,7 @@ func TestPruneRefuses(t *testing.T) {
 
 // onPut calls a function once, before the first object with a prefix is written.
 type onPut struct {
-	Backend
+	upstream.Backend
 	prefix string
 	done   atomic.Bool
 	do     func()
@@ -423,7 +423,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		f.age(25 * time.Hour)
 		pruner := f.reopen()
 		f.conf.Backend = &onPut{Backend: f.backend, prefix: store.SnapshotDir, do: func() {
-			_, err := pruner.Forget(t.Context(), ForgetOptions{IDs: []string{old.ID}})
+			_, err := pruner.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 			must(t, err)
 			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Now: deleted})
 			must(t, err)
@@ -484,7 +484,7 @@ func TestConnectionLostBeforeConfirming(t *testing.T) {
 
 // outOfReach is a Bucket whose lists fail.
 type outOfReach struct {
-	Backend
+	upstream.Backend
 	now atomic.Bool
 }
 
@@ -524,7 +524,7 @@ func TestForgetNamesake(t *testing.T) {
 	first, _ := f.backup()
 	f.conf.CacheDir, f.conf.StateDir = t.TempDir(), t.TempDir()
 	other := f.reopen()
-	var last *Snapshot
+	var last *snapshot.Snapshot
 	for i := range 3 {
 		f.write("diary", fmt.Append(nil, i))
 		last, _ = f.backup()
@@ -532,7 +532,7 @@ func TestForgetNamesake(t *testing.T) {
 	if last.Host != first.Host || last.Source != first.Source || last.History == first.History {
 		t.Fatalf("%+v, %+v", first, last)
 	}
-	rep, err := other.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	rep, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	all, err := other.Snapshots(t.Context())
 	must(t, err)
@@ -552,7 +552,7 @@ func TestReadAfterPrunes(t *testing.T) {
 		f.write(name(i), content(i))
 	}
 	f.settle()
-	var all []*Snapshot
+	var all []*snapshot.Snapshot
 	for step := 1; step <= 32; step *= 4 { // each snapshot has a quarter of the files of the previous one
 		for i := range files {
 			if i%step != 0 {
@@ -565,7 +565,7 @@ func TestReadAfterPrunes(t *testing.T) {
 	reader := f.repo
 	last := all[len(all)-1]
 	for prunes, s := range all[:len(all)-1] {
-		_, err := f.reopen().Forget(t.Context(), ForgetOptions{IDs: []string{s.ID}})
+		_, err := f.reopen().Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 		must(t, err)
 		f.prune(atOnce)
 		for i := prunes * 16; i < files; i += 32 {

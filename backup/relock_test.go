@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
 
 // lockingBackend records which objects are locked. upstream/s3/lock_test.go tests a real server.
 type lockingBackend struct {
-	Backend
+	upstream.Backend
 	mu       sync.Mutex
 	extended map[string]time.Time
 	err      error
@@ -47,7 +48,7 @@ func TestRelock(t *testing.T) {
 	f.write("large", random(77, 100)) // its old content is not needed any more
 	f.settle()
 	f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
 	clear(b.extended)
 	f.age(25 * time.Hour)

@@ -14,7 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/osfs"
+	"coffer/backup/report"
 	"coffer/backup/restore"
+	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/test/testfiles"
 )
@@ -30,13 +32,13 @@ func same(tb testing.TB, got, want string) {
 	testfiles.Same(tb, describe(tb, got), describe(tb, want))
 }
 
-func (f *fixture) restore(opts ...func(*RestoreOptions)) (string, Report) {
+func (f *fixture) restore(opts ...func(*restore.Options)) (string, report.Report) {
 	f.tb.Helper()
 	s, err := latest(context.Background(), f.repo, "")
 	if err != nil {
 		f.tb.Fatal(err)
 	}
-	o := RestoreOptions{To: filepath.Join(f.tb.TempDir(), "out")}
+	o := restore.Options{To: filepath.Join(f.tb.TempDir(), "out")}
 	for _, fn := range opts {
 		fn(&o)
 	}
@@ -134,7 +136,7 @@ func TestRestoreEqualsSource(t *testing.T) {
 	if _, rep := f.backup(); len(rep.Failed)+len(rep.Warnings) > 0 {
 		t.Errorf("backup: failed %v, warnings %v", rep.Failed, rep.Warnings)
 	}
-	out, rep := f.restore(func(o *RestoreOptions) { o.Verify = true })
+	out, rep := f.restore(func(o *restore.Options) { o.Verify = true })
 	if len(rep.Failed)+len(rep.Warnings) > 0 {
 		t.Errorf("restore: failed %v, warnings %v", rep.Failed, rep.Warnings)
 	}
@@ -146,7 +148,7 @@ func TestRestoreEqualsSource(t *testing.T) {
 	out, _ = f.restore()
 	same(t, out, f.src)
 	// Restoring again to the same place writes nothing.
-	if _, rep := f.restore(func(o *RestoreOptions) { o.To = out }); rep.Read != 0 || len(rep.Failed) > 0 {
+	if _, rep := f.restore(func(o *restore.Options) { o.To = out }); rep.Read != 0 || len(rep.Failed) > 0 {
 		t.Errorf("second restore read %d bytes, failed %v", rep.Read, rep.Failed)
 	}
 	same(t, out, f.src)
@@ -156,7 +158,7 @@ func TestRestorePaths(t *testing.T) {
 	f := newFixture(t)
 	f.fill()
 	f.backup()
-	out, _ := f.restore(func(o *RestoreOptions) { o.Paths = []string{"/dir1", "dir2/file2"}; o.Exclude = []string{"file8"} })
+	out, _ := f.restore(func(o *restore.Options) { o.Paths = []string{"/dir1", "dir2/file2"}; o.Exclude = []string{"file8"} })
 	got := slices.Sorted(func(yield func(string) bool) {
 		for p := range describe(t, out) {
 			if !yield(p) {
@@ -169,18 +171,18 @@ func TestRestorePaths(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("restored %q, want %q", got, want)
 	}
-	out, _ = f.restore(func(o *RestoreOptions) { o.Paths = []string{"dir1"}; o.Strip = true })
+	out, _ = f.restore(func(o *restore.Options) { o.Paths = []string{"dir1"}; o.Strip = true })
 	same(t, out, filepath.Join(f.src, "dir1"))
 	saved, err := os.Stat(filepath.Join(f.src, "dir1"))
 	must(t, err)
 	out = filepath.Join(out, "copy") // a new folder also gets the attributes
-	f.restore(func(o *RestoreOptions) { o.To, o.Paths, o.Strip = out, []string{"dir1"}, true })
+	f.restore(func(o *restore.Options) { o.To, o.Paths, o.Strip = out, []string{"dir1"}, true })
 	if got, err := os.Stat(out); err != nil || got.Mode() != saved.Mode() || !got.ModTime().Equal(saved.ModTime()) {
 		t.Errorf("the copy of a folder: %v, %v", got, err)
 	}
 	s, _ := latest(t.Context(), f.repo, "")
-	_, err = f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Paths: []string{"none"}})
-	if !errors.Is(err, ErrNotExist) {
+	_, err = f.repo.Restore(t.Context(), s, restore.Options{To: out, Paths: []string{"none"}})
+	if !errors.Is(err, store.ErrNotExist) {
 		t.Errorf("a path that is not there: %v", err)
 	}
 }
@@ -194,7 +196,7 @@ func TestRestoreStaysInside(t *testing.T) {
 	must(t, os.Symlink(outside, filepath.Join(out, "dir1")))
 	must(t, os.WriteFile(filepath.Join(outside, "victim"), []byte("old"), 0o644))
 	must(t, os.Symlink(filepath.Join(outside, "victim"), filepath.Join(out, "text")))
-	f.restore(func(o *RestoreOptions) { o.To = out })
+	f.restore(func(o *restore.Options) { o.To = out })
 	same(t, out, f.src)
 	left, err := os.ReadDir(outside)
 	if b, _ := os.ReadFile(filepath.Join(outside, "victim")); err != nil || len(left) != 1 || string(b) != "old" {
@@ -214,7 +216,7 @@ func TestRestoreIntoSetgid(t *testing.T) {
 	must(t, os.Chmod(to, 0o755|fs.ModeSetgid))
 	s, err := latest(t.Context(), f.repo, "")
 	must(t, err)
-	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: to})
+	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: to})
 	must(t, err)
 	if len(rep.Failed)+len(rep.Warnings) > 0 {
 		t.Errorf("%+v", rep)

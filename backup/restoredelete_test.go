@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup/report"
+	"coffer/backup/restore"
 	"coffer/test/testuser"
 
 	"golang.org/x/sys/unix"
@@ -40,7 +42,7 @@ func TestRestoreDeleteSpares(t *testing.T) {
 	}
 	f.write("large", make([]byte, 5000))
 	must(t, os.Link(filepath.Join(f.src, "state/other"), filepath.Join(f.src, "link")))
-	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true,
+	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: f.src, Exact: true,
 		Exclude: []string{"/Videos"}, Spare: func(path string, _ bool, size int64) bool { return path == "state/own" || size > 4999 }})
 	must(t, err)
 	want := []string{"gone", "link", "new/file", "state/other"}
@@ -64,7 +66,7 @@ func TestRestoreDeleteBesideFile(t *testing.T) {
 	f.write("other", nil)
 	s, _ := f.backup(func(o *BackupOptions) { o.Path += "/file" })
 	for _, paths := range [][]string{{"/file"}, nil} {
-		if rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Paths: paths, Exact: true}); err != nil || len(moved(rep)) > 0 {
+		if rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: f.src, Paths: paths, Exact: true}); err != nil || len(moved(rep)) > 0 {
 			t.Errorf("restoring %q: deleted %q, %v", paths, moved(rep), err)
 		}
 	}
@@ -81,7 +83,7 @@ func TestRestoreDeleteSparesCaches(t *testing.T) {
 	f.write("new/cache/thumbnail", nil)
 	f.write("new/file", nil)
 	for _, spare := range []bool{true, false} {
-		rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true, SpareCaches: spare})
+		rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: f.src, Exact: true, SpareCaches: spare})
 		must(t, err)
 		want := "/new /saved/thumbnail"
 		if spare {
@@ -105,7 +107,7 @@ func TestRestoreDeleteSparesSockets(t *testing.T) {
 		must(t, err)
 		defer l.Close()
 	}
-	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true})
+	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: f.src, Exact: true})
 	must(t, err)
 	if want := []string{filepath.Join(f.src, "new/file")}; !slices.Equal(moved(rep), want) || len(rep.Warnings) > 0 {
 		t.Errorf("deleted %q, want %q; warnings %v", moved(rep), want, rep.Warnings)
@@ -113,7 +115,7 @@ func TestRestoreDeleteSparesSockets(t *testing.T) {
 }
 
 // moved returns the paths that a restore has moved to Replaced.
-func moved(rep Report) (paths []string) {
+func moved(rep report.Report) (paths []string) {
 	for _, m := range rep.Replaced {
 		paths = append(paths, m.From)
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/test/testbucket"
 	"coffer/upstream"
@@ -48,7 +49,7 @@ func TestRestoreVerifiesKept(t *testing.T) {
 		must(t, file.Close())
 		must(t, os.Chtimes(p, like.ModTime(), like.ModTime()))
 	}
-	_, rep := f.restore(func(o *RestoreOptions) { o.To = out })
+	_, rep := f.restore(func(o *restore.Options) { o.To = out })
 	if len(rep.Failed) > 0 || len(rep.Replaced) != 3 || rep.Unchanged != 60 {
 		t.Errorf("%+v", rep)
 	}
@@ -82,7 +83,7 @@ func openBelow(tb testing.TB, dir string) (names []string) {
 }
 
 // interruptible makes the storage of the repository fail on request. It returns the last snapshot.
-func (f *fixture) interruptible() (*outage, *Snapshot) {
+func (f *fixture) interruptible() (*outage, *snapshot.Snapshot) {
 	f.tb.Helper()
 	o := &outage{Memory: f.backend.(*testbucket.Memory)}
 	f.conf.Backend = o
@@ -111,7 +112,7 @@ func TestRestoreStoppedClosesFiles(t *testing.T) {
 			return fmt.Errorf("no answer: %w", upstream.ErrUnavailable)
 		}
 		out := filepath.Join(t.TempDir(), "out")
-		rep, err := f.repo.Restore(ctx, s, RestoreOptions{To: out})
+		rep, err := f.repo.Restore(ctx, s, restore.Options{To: out})
 		if err == nil || rep.Read == 0 {
 			t.Errorf("stopped: %v; got %v after %d bytes", stopped, err, rep.Read)
 		}
@@ -158,7 +159,7 @@ func TestRestoreKeepsOldUntilWhole(t *testing.T) {
 			}
 			return upstream.ErrNotExist
 		}
-		rep, err := f.repo.Restore(ctx, s, RestoreOptions{To: out})
+		rep, err := f.repo.Restore(ctx, s, restore.Options{To: out})
 		stop()
 		if (err == nil) != (how == "lost") || (len(rep.Failed) == 0) == (how == "lost") {
 			t.Errorf("%s: %v, failed %q", how, err, rep.Failed)
@@ -185,7 +186,7 @@ func TestRestoreKeepsOldUntilWhole(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(out, n.Name()), []byte("old"), 0o644))
 	}
 	o.left.Store(1 << 30)
-	f.restore(func(r *RestoreOptions) { r.To, r.Verify = out, true })
+	f.restore(func(r *restore.Options) { r.To, r.Verify = out, true })
 	same(t, out, f.src)
 }
 
@@ -197,7 +198,7 @@ func TestRestoreTwiceAtOnce(t *testing.T) {
 	s, _ := f.backup()
 	out := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(out, "large"), []byte("old"), 0o644))
-	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Paths: []string{"large", "/large"}})
+	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Paths: []string{"large", "/large"}})
 	must(t, err)
 	if got := contents(out, "large")[0]; got != "old" && got != contents(f.src, "large")[0] {
 		t.Errorf("large is neither old nor new, but has %d bytes; failed %q", len(got), rep.Failed)
@@ -227,7 +228,7 @@ func TestRestoreTargetItself(t *testing.T) {
 		must(t, os.Chown(there, 1234, 1234))
 	}
 	restore := func(to string, paths ...string) error {
-		_, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: to, Paths: paths})
+		_, err := f.repo.Restore(t.Context(), s, restore.Options{To: to, Paths: paths})
 		return err
 	}
 	must(t, restore(there))

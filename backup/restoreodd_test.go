@@ -39,7 +39,7 @@ func TestRestoreReplacesAnyKind(t *testing.T) {
 	}
 	f.settle()
 	f.backup()
-	_, rep := f.restore(func(o *RestoreOptions) { o.To, o.Exact, o.Verify = out, true, true })
+	_, rep := f.restore(func(o *restore.Options) { o.To, o.Exact, o.Verify = out, true, true })
 	if len(rep.Failed) > 0 || len(rep.Warnings) > 0 {
 		t.Errorf("failed %q, warnings %q", rep.Failed, rep.Warnings)
 	}
@@ -62,7 +62,7 @@ func TestRestoreKeepsAnyKind(t *testing.T) {
 	o.broken = func() error { return fmt.Errorf("no answer: %w", upstream.ErrUnavailable) }
 	o.left.Store(2) // enough to read the directories, but not all files
 	before := found(t, out)
-	rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: out, Exact: true})
+	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true})
 	if err == nil || rep.KeptIn == "" {
 		t.Errorf("got %v, and the report does not say where the replaced files are: %+v", err, rep)
 	}
@@ -76,7 +76,7 @@ func TestRestoreKeepsAnyKind(t *testing.T) {
 		after = slices.Delete(after, i, i+1)
 	}
 	o.left.Store(1 << 30)
-	f.restore(func(r *RestoreOptions) { r.To, r.Exact, r.Verify = out, true, true })
+	f.restore(func(r *restore.Options) { r.To, r.Exact, r.Verify = out, true, true })
 	same(t, out, f.src)
 }
 
@@ -107,7 +107,7 @@ func TestRestoreIntoACL(t *testing.T) {
 	must(t, unix.Setxattr(out, "system.posix_acl_default", acl, 0))
 	must(t, unix.Setxattr(filepath.Join(f.src, "file"), "system.posix_acl_access", acl, 0))
 	for _, to := range []string{out, f.src} {
-		rep, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: to})
+		rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: to})
 		if err != nil || len(rep.Warnings) > 0 {
 			t.Errorf("%v, %v", rep.Warnings, err)
 		}
@@ -134,7 +134,7 @@ func TestRestoreClosesFiles(t *testing.T) {
 		return len(all)
 	}
 	before := open()
-	f.restore(func(o *RestoreOptions) { o.To = out })
+	f.restore(func(o *restore.Options) { o.To = out })
 	if now := open(); now > before+50 {
 		t.Errorf("%d files are open after the restore, and %d were before", now, before)
 	}
@@ -162,7 +162,7 @@ func TestRestoreLeavesDirectoriesAbove(t *testing.T) {
 			must(t, os.Mkdir(deep, 0o700))
 			must(t, os.Chmod(deep, 0o700|fs.ModeSticky))
 		}
-		_, err := f.repo.Restore(t.Context(), all, RestoreOptions{To: f.src, Paths: []string{"/dir/deep/file"}})
+		_, err := f.repo.Restore(t.Context(), all, restore.Options{To: f.src, Paths: []string{"/dir/deep/file"}})
 		must(t, err)
 		mode(dir, 0o700)
 		mode(deep, 0o751)
@@ -197,14 +197,14 @@ func TestRestoreIntoReadOnlyFolders(t *testing.T) {
 	lock(0o555)
 	f.settle()
 	f.backup()
-	one := func(o *RestoreOptions) { o.To, o.Paths = out, []string{"/mod/x/lost"} }
+	one := func(o *restore.Options) { o.To, o.Paths = out, []string{"/mod/x/lost"} }
 	if _, rep := f.restore(one); len(rep.Failed) > 0 {
 		t.Errorf("restoring a single file: %+v", rep.Failed)
 	}
 	if info, err := os.Stat(out + "/mod/x"); err != nil || info.Mode().Perm() != 0o555 {
 		t.Errorf("the folder above the restored file has mode %v, %v", info.Mode(), err)
 	}
-	_, rep := f.restore(func(o *RestoreOptions) { o.To, o.Exact = out, true })
+	_, rep := f.restore(func(o *restore.Options) { o.To, o.Exact = out, true })
 	if len(rep.Failed) > 0 || len(rep.Warnings) > 0 {
 		t.Errorf("failed %q, warnings %q", rep.Failed, rep.Warnings)
 	}

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -28,7 +30,7 @@ func mount(t *testing.T, dir, program string, args ...string) {
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 }
 
-func (f *fixture) wantFile(s *Snapshot, name, want string) {
+func (f *fixture) wantFile(s *snapshot.Snapshot, name, want string) {
 	f.tb.Helper()
 	if got := string(readAll(f.tb, f.repo, s, name, 0, -1)); got != want {
 		f.tb.Errorf("%s has %.40q, want %.40q", name, got, want)
@@ -227,7 +229,7 @@ func TestExactRestoreSparesZFSSnapshots(t *testing.T) {
 	s, _ := f.backup()
 
 	f.write("later/.zfs/snapshot/monday/letter", []byte("old"))
-	_, err := f.repo.Restore(t.Context(), s, RestoreOptions{To: f.src, Exact: true})
+	_, err := f.repo.Restore(t.Context(), s, restore.Options{To: f.src, Exact: true})
 	must(t, err)
 	for _, dataset := range []string{"tank", "later"} {
 		_, err := os.Stat(filepath.Join(f.src, dataset, ".zfs/snapshot/monday/letter"))

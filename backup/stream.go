@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -18,7 +19,7 @@ import (
 
 // ShrunkError means that a stream has less than a tenth of its last size. AllowUnmounted in [BackupOptions] accepts it.
 type ShrunkError struct {
-	Last *Snapshot
+	Last *snapshot.Snapshot
 	Size int64
 }
 
@@ -30,14 +31,14 @@ func (e *ShrunkError) Error() string {
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
 // part of o.Source. It only uses Source, Host, Tags, Time, Settings, Sources, Doubted and AllowUnmounted of o. If
 // body returns an error, there is no snapshot, because the content may be incomplete.
-func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*Snapshot, Report, error) {
+func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*snapshot.Snapshot, report.Report, error) {
 	name := path.Base(o.Source)
 	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") || len(name) > 255 {
-		return nil, Report{}, fmt.Errorf("backing up a stream: %q cannot be the name of a file", name)
+		return nil, report.Report{}, fmt.Errorf("backing up a stream: %q cannot be the name of a file", name)
 	}
 	o.Path = name
 	if err := o.fill(); err != nil {
-		return nil, Report{}, fmt.Errorf("backing up a stream: %w", err)
+		return nil, report.Report{}, fmt.Errorf("backing up a stream: %w", err)
 	}
 	o.Path = "/" + name // on Windows, fill would add a drive
 	began := time.Now()
@@ -48,11 +49,11 @@ func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader
 	return s, rep, nil
 }
 
-func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*Snapshot, Report, error) {
+func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*snapshot.Snapshot, report.Report, error) {
 	r.Store.SuspectLoss(o.Doubted)
 	run, err := r.Begin(ctx)
 	if err != nil {
-		return nil, Report{}, err
+		return nil, report.Report{}, err
 	}
 	o.Time = run.Start(o.Time)
 	owner := tree.Entry{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Mtime: tree.Time{Sec: o.Time.Unix(), Nsec: uint32(o.Time.Nanosecond())}}
@@ -65,13 +66,13 @@ func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*S
 	}
 	in.Fail(err)
 	if err := in.Finish(); err != nil {
-		return nil, Report{}, err
+		return nil, report.Report{}, err
 	}
-	rep := Report{Statistics: Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
+	rep := report.Report{Statistics: report.Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
 	rep.LostPacks = run.LostPacks
 	s := o.snapshot()
 	s.Stats, s.Root, s.Single = rep.Statistics, top, true
-	var last *Snapshot
+	var last *snapshot.Snapshot
 	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.All), snapshot.OldestFirst)) {
 		if old.Source == s.Source {
 			s.Parent, last = old.ID, old

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -70,7 +72,7 @@ func TestTampering(t *testing.T) {
 	f.settle()
 	f.backup()
 	gone, _ := f.backup()
-	_, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{gone.ID}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{gone.ID}})
 	must(t, err)
 	must(t, f.backend.Delete(t.Context(), store.SnapshotDir+gone.ID))
 	all := f.all()
@@ -120,13 +122,13 @@ func (f *fixture) harmed(name, what string) {
 	}
 	s, err := latest(context.Background(), r, "")
 	if err != nil {
-		if !strings.Contains(err.Error(), name) && !(taken && errors.Is(err, ErrRollback)) {
+		if !strings.Contains(err.Error(), name) && !(taken && errors.Is(err, snapshot.ErrRollback)) {
 			f.tb.Errorf("%s %s: finding: %v", name, what, err)
 		}
 		return
 	}
 	to := filepath.Join(f.tb.TempDir(), "out")
-	got, err := r.Restore(context.Background(), s, RestoreOptions{To: to})
+	got, err := r.Restore(context.Background(), s, restore.Options{To: to})
 	if err != nil {
 		f.tb.Errorf("%s %s: restore: %v", name, what, err)
 	}
@@ -198,7 +200,7 @@ func TestForgetBesideBackup(t *testing.T) {
 	}
 	other := f.reopen()
 	f.conf.Backend = &onPut{Backend: f.backend, prefix: store.PackDir, do: func() {
-		_, err := other.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}})
+		_, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 		must(t, err)
 	}}
 	f.reopen()
@@ -221,13 +223,13 @@ func TestForgetDamaged(t *testing.T) {
 	name := store.SnapshotDir + bad.ID
 	f.put(name, f.all()[name][1:])
 	f.loseCache()
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, ErrCorrupt) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, store.ErrCorrupt) {
 		t.Errorf("a prune despite an unreadable snapshot: got %v, want ErrCorrupt", err)
 	}
-	if rep, err := f.repo.Forget(t.Context(), ForgetOptions{Keep: Keep{Last: 1}}); err != nil || len(rep.Removed) > 0 {
+	if rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}); err != nil || len(rep.Removed) > 0 {
 		t.Errorf("by a rule: %+v, %v", rep.Removed, err)
 	}
-	rep, err := f.repo.Forget(t.Context(), ForgetOptions{IDs: []string{bad.ID[:8]}})
+	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{bad.ID[:8]}})
 	if err != nil || len(rep.Removed) != 1 || len(rep.Kept) != 1 {
 		t.Errorf("%+v, %v", rep, err)
 	}

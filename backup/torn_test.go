@@ -118,7 +118,7 @@ func TestInterruptedWrites(t *testing.T) {
 
 // pulledStick leaves a short object when something is written to the folder during.
 type pulledStick struct {
-	Backend
+	upstream.Backend
 	during, leaves string
 }
 
@@ -157,7 +157,7 @@ func TestTornSnapshotOfAnotherMachine(t *testing.T) {
 
 // badFolder cannot read the folder of one pack.
 type badFolder struct {
-	Backend
+	upstream.Backend
 	pack string
 }
 
@@ -177,7 +177,7 @@ func (b badFolder) Head(ctx context.Context, name string) (upstream.Info, error)
 
 // brokenName lists a snapshot that the disk cannot open.
 type brokenName struct {
-	Backend
+	upstream.Backend
 	name string
 }
 
@@ -222,7 +222,7 @@ func TestUnreadableFolderOfPacks(t *testing.T) {
 
 // stuckName cannot replace one object.
 type stuckName struct {
-	Backend
+	upstream.Backend
 	name string
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 )
 
 // If the storage fails at any request while a snapshot is replaced by another version, it is still listed exactly once.
@@ -23,7 +24,7 @@ func TestReplaceSnapshot(t *testing.T) {
 		d.left.Store(n)
 		p, err := f.repo.Begin(t.Context())
 		if err == nil {
-			old := slices.MaxFunc(p.All, func(a, b *Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
+			old := slices.MaxFunc(p.All, func(a, b *snapshot.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 			next := *old
 			next.Partial = true
 			err = p.Replace(t.Context(), old, &next)

@@ -18,6 +18,9 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -56,9 +59,9 @@ func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
 }
 
 // BackupWithNewKey takes an hour.
-func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	time.Sleep(time.Hour)
-	return new(backup.Snapshot), backup.Report{}, nil
+	return new(snapshot.Snapshot), report.Report{}, nil
 }
 
 func (s *quietStore) Listed() []string { return nil }
@@ -80,12 +83,12 @@ type fakeRepo struct {
 	most    int // largest number of backups at the same time
 	takes   map[string]time.Duration
 	fault   error
-	failed  []backup.FileError
+	failed  []report.FileError
 	differs []string  // see [backup.Baseline]
 	doubted time.Time // in the options of the last backup
 }
 
-func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	r.mu.Lock()
 	if r.running == nil {
 		r.running = make(map[string]int)
@@ -110,18 +113,18 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	r.mu.Unlock()
 	defer r.set(func() { r.running[f.Name]-- })
 	began := time.Now()
-	o.Progress(backup.Progress{Phase: "store", Files: 1})
+	o.Progress(report.Progress{Phase: "store", Files: 1})
 	select {
 	case <-o.Stop:
 		r.set(func() { r.takes[f.Name] = max(takes-time.Since(began), time.Millisecond) }) // a checkpoint
-		return nil, backup.Report{}, backup.ErrStopped
+		return nil, report.Report{}, scan.ErrStopped
 	case <-time.After(takes):
 	}
 	if fault != nil {
-		return nil, backup.Report{}, fault
+		return nil, report.Report{}, fault
 	}
 	o.Baseline.Differs = r.differs
-	return &backup.Snapshot{ID: id, Stats: backup.Statistics{Files: 3, Bytes: 84e9}}, backup.Report{Failed: failed}, nil
+	return &snapshot.Snapshot{ID: id, Stats: report.Statistics{Files: 3, Bytes: 84e9}}, report.Report{Failed: failed}, nil
 }
 
 func (r *fakeRepo) set(fn func()) {
@@ -142,11 +145,11 @@ type realRepo struct {
 	open func() (*backup.Repo, error)
 }
 
-func (r *realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (r *realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	o.Source, o.Path = f.Name, f.Path
 	repo, err := r.open()
 	if err != nil {
-		return nil, backup.Report{}, err
+		return nil, report.Report{}, err
 	}
 	return repo.Backup(ctx, o)
 }
@@ -1070,7 +1073,7 @@ func TestNoFolders(t *testing.T) {
 func TestBusyProblem(t *testing.T) {
 	now := time.Now()
 	for version, want := range map[time.Time]string{now.Add(-time.Hour): "", now.Add(-25 * time.Hour): "Its last sound backup is of", {}: "may be damaged"} {
-		got := folderProblems(new(Status), &FolderStatus{Path: "/srv", busy: backup.Busy{Path: "/srv/app/db", Version: version}}, now)
+		got := folderProblems(new(Status), &FolderStatus{Path: "/srv", busy: report.Busy{Path: "/srv/app/db", Version: version}}, now)
 		if (len(got) == 0) != (want == "") || want != "" && !(strings.Contains(got[0].Text, want) && strings.HasSuffix(got[0].Hint, "coffer skip --folder /srv /app")) {
 			t.Errorf("%v: %+v", version, got)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
+	"coffer/backup/report"
 )
 
 // Kind is the kind of an [Event].
@@ -48,8 +48,8 @@ type Event struct {
 	Until    time.Time        `json:"until,omitzero"`
 	Error    string           `json:"error,omitempty"`
 	Snapshot string           `json:"snapshot,omitempty"`
-	Progress *backup.Progress `json:"progress,omitempty"`
-	Report   *backup.Report   `json:"report,omitempty"`
+	Progress *report.Progress `json:"progress,omitempty"`
+	Report   *report.Report   `json:"report,omitempty"`
 }
 
 // waitingLimit is the number of events that wait for a slow subscriber. The subscriber misses further events.

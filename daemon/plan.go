@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/machine"
@@ -42,8 +44,8 @@ type targetPlan struct {
 // store is a [machine.Target]. Tests use one that is slow or fails.
 type store interface {
 	Open(context.Context) (*backup.Repo, error)
-	Backup(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
-	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error)
+	Backup(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
+	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
 	Listed() []string
 	NeedsNewBackups() bool
 	CheckPrograms() string

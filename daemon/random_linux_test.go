@@ -19,6 +19,8 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/seal"
@@ -70,12 +72,12 @@ func TestChangedPathsEqualFullScan(t *testing.T) {
 // lastBackup is a store that keeps the result of its last backup.
 type lastBackup struct {
 	realRepo
-	snapshot *backup.Snapshot
-	report   backup.Report
+	snapshot *snapshot.Snapshot
+	report   report.Report
 	err      error
 }
 
-func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	l.snapshot, l.report, l.err = l.realRepo.Backup(ctx, f, o)
 	return l.snapshot, l.report, l.err
 }

@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/durable"
 )
 
@@ -29,7 +29,7 @@ type record struct {
 	InUse      int         `json:"inUse,omitempty"`      // those of them that other programs have locked
 	InCloud    int64       `json:"inCloud,omitempty"`    // files that exist only in the cloud
 	Used       int64       `json:"used,omitempty"`       // bytes that all backups took up at the target
-	Busy       backup.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
+	Busy       report.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
 
 	failed
 }

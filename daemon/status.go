@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -54,7 +54,7 @@ type FolderStatus struct {
 	InCloud int64 `json:"in_cloud,omitempty"`
 
 	inUse    int // those of the unreadable files that other programs have locked
-	busy     backup.Busy
+	busy     report.Busy
 	settings config.Folder
 	fault    string // why this command failed
 }
@@ -108,7 +108,7 @@ type BackupStatus struct {
 	Failures int              `json:"failures"`         // in a row
 	Error    string           `json:"error,omitempty"`
 	Hint     string           `json:"hint,omitempty"`
-	Progress *backup.Progress `json:"progress,omitempty"`
+	Progress *report.Progress `json:"progress,omitempty"`
 
 	began   time.Time // of the running backup
 	moved   time.Time // when it last made progress

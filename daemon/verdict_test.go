@@ -12,6 +12,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/machine/apps"
 )
@@ -90,7 +93,7 @@ func TestOneTargetFails(t *testing.T) {
 
 // A failed dump is bad at once, and is tried again before the next night. The monitor of another folder is not told.
 func TestFailedDump(t *testing.T) {
-	for _, fault := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(backup.Snapshot)}} {
+	for _, fault := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(snapshot.Snapshot)}} {
 		inBubble(t, func(t *testing.T, state string, _ time.Time) {
 			b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = 2 * time.Second }, nightly("db"), nightly("docs"))
 			time.Sleep(10 * time.Minute)
@@ -126,7 +129,7 @@ func TestOnlyDumpFails(t *testing.T) {
 
 func TestUnreadableFilesGetNoTick(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = make([]backup.FileError, 2) }, testFolder("docs"))
+		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = make([]report.FileError, 2) }, testFolder("docs"))
 		time.Sleep(2 * time.Second)
 		wantHeadline(t, b, "problem", "2 files in docs cannot be read.")
 		b.pings.want(t, "docs/fail")
@@ -159,7 +162,7 @@ func TestOverdueChangesArePending(t *testing.T) {
 // On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
 func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		locked := []backup.FileError{{Path: "mail.pst", Err: backup.ErrInUse.Error()}}
+		locked := []report.FileError{{Path: "mail.pst", Err: scan.ErrInUse.Error()}}
 		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = locked }, testFolder("docs"))
 		time.Sleep(2 * time.Second)
 		wantHeadline(t, b, "waiting", "Waiting for 1 file in use by other programs.")
@@ -210,7 +213,7 @@ type listingRepo struct {
 	listed []string
 }
 
-func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
+func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	s, report, err := r.fakeRepo.Backup(ctx, f, o)
 	if err == nil {
 		r.set(func() { r.listed = []string{s.ID} })
@@ -246,8 +249,8 @@ func TestBackupLeavesListing(t *testing.T) {
 // unconfirmedRepo stores each backup, but cannot confirm it.
 type unconfirmedRepo struct{ quietStore }
 
-func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOptions) (*backup.Snapshot, backup.Report, error) {
-	return &backup.Snapshot{ID: "stored"}, backup.Report{}, backup.ErrUnconfirmed
+func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+	return &snapshot.Snapshot{ID: "stored"}, report.Report{}, snapshot.ErrUnconfirmed
 }
 
 func TestUnconfirmedBackupFails(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -81,7 +81,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	if using < 0 {
 		using = len(repos) - 1
 	}
-	own := make([][]*backup.Snapshot, using+1)
+	own := make([][]*snapshot.Snapshot, using+1)
 	for i := 0; using > 0 && i < len(own); i++ {
 		all, err := repos[i].Snapshots(ctx)
 		if Unreadable(err) {
@@ -108,7 +108,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	})
 	for i := range using {
 		if i > 0 || !room {
-			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *backup.Snapshot) bool { return s.Incomplete }))
+			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool { return s.Incomplete }))
 		}
 	}
 	return err
@@ -116,7 +116,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 
 // missing compares this machine's backups in two repositories. It looks only at the folders of the settings that old
 // has. complete means that next has them, too. size is about the number of bytes that next still needs.
-func (m *Machine) missing(old, next []*backup.Snapshot) (size int64, complete bool) {
+func (m *Machine) missing(old, next []*snapshot.Snapshot) (size int64, complete bool) {
 	complete = true
 	for _, f := range m.Settings.Folders {
 		var need, have int64

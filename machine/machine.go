@@ -20,8 +20,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"coffer/backup"
 	"coffer/backup/loss"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/transfer"
 	"coffer/internal/config"
@@ -62,7 +62,7 @@ type Machine struct {
 // Visit describes how a computer that is not set up reads the backups of another one.
 type Visit struct {
 	Stolen time.Time    // if not zero, backups that were stored later are ignored
-	Gaps   []backup.Gap // why newer backups may exist that the targets of the settings do not show
+	Gaps   []report.Gap // why newer backups may exist that the targets of the settings do not show
 	Flags  string       // with which another command opens the same backups; each begins with a space
 }
 
@@ -150,7 +150,7 @@ func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalo
 }
 
 // CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(backup.Progress)) (all transfer.Report, err error) {
+func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(report.Progress)) (all transfer.Report, err error) {
 	to, err := t.Open(ctx)
 	if err != nil {
 		return all, err

@@ -7,6 +7,9 @@ import (
 	"slices"
 
 	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
 	"coffer/backup/transfer"
 	"coffer/internal/telemetry"
 	"coffer/seal"
@@ -100,12 +103,12 @@ func (t *Target) Writable(ctx context.Context) ([]*Repository, error) {
 // Unreadable reports whether err is an error that does not come from the content of a repository. A thief with an old
 // key controls the content of the old repository, so damage there must not block the others.
 func Unreadable(err error) bool {
-	content := []error{nil, backup.ErrRollback, backup.ErrBadSnapshot, backup.ErrCorrupt, backup.ErrVersion}
+	content := []error{nil, snapshot.ErrRollback, snapshot.ErrBadSnapshot, store.ErrCorrupt, store.ErrVersion}
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
 
 // Delete deletes those of all that are chosen.
-func (r *Repository) Delete(ctx context.Context, all []*backup.Snapshot, chosen func(*backup.Snapshot) bool) (err error) {
+func (r *Repository) Delete(ctx context.Context, all []*snapshot.Snapshot, chosen func(*snapshot.Snapshot) bool) (err error) {
 	var ids []string
 	for _, s := range all {
 		if chosen(s) {
@@ -113,13 +116,13 @@ func (r *Repository) Delete(ctx context.Context, all []*backup.Snapshot, chosen 
 		}
 	}
 	if len(ids) > 0 {
-		_, err = r.Forget(ctx, backup.ForgetOptions{IDs: ids})
+		_, err = r.Forget(ctx, snapshot.ForgetOptions{IDs: ids})
 	}
 	return err
 }
 
 // Copy copies the backups in several repositories to another one, those with the oldest key first.
-func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(backup.Progress)) (all transfer.Report, err error) {
+func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress)) (all transfer.Report, err error) {
 	for _, repo := range slices.Backward(from) {
 		r, e := transfer.Coffer(ctx, repo.Catalog, to.Catalog, forgotten, progress)
 		r.Snapshots, r.Failed, r.Partial = append(all.Snapshots, r.Snapshots...), append(all.Failed, r.Failed...), append(all.Partial, r.Partial...)

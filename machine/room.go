@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/upstream"
 )
@@ -36,7 +36,7 @@ func (t *Target) Full() bool {
 
 // Cost is the space that deleting some consecutive backups of a folder would free.
 type Cost struct {
-	Backups []*backup.Snapshot // oldest first
+	Backups []*snapshot.Snapshot // oldest first
 	Bytes   int64
 	Pinned  bool // a pin keeps one of the backups
 }
@@ -59,7 +59,7 @@ func (m *Machine) Costliest(ctx context.Context, repo *Repository, n int) ([]Cos
 
 	var costs []Cost
 	for _, c := range choices {
-		anyPinned := slices.ContainsFunc(c.Snapshots, func(s *backup.Snapshot) bool { return pinned[s.ID] })
+		anyPinned := slices.ContainsFunc(c.Snapshots, func(s *snapshot.Snapshot) bool { return pinned[s.ID] })
 		costs = append(costs, Cost{Backups: c.Snapshots, Bytes: c.Bytes, Pinned: anyPinned})
 	}
 	return costs, nil

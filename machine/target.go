@@ -352,7 +352,7 @@ func (t *Target) Explain(err error) error {
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
 		return t.Away()
-	case errors.Is(err, backup.ErrUnconfirmed):
+	case errors.Is(err, snapshot.ErrUnconfirmed):
 		return errhint.With(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
 		return errhint.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path

@@ -6,10 +6,11 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/choose"
+	"coffer/backup/snapshot"
 )
 
 // latest returns the present backup of a source, or of the last saved source if source is empty.
-func latest(ctx context.Context, r *backup.Repo, source string) (*backup.Snapshot, error) {
+func latest(ctx context.Context, r *backup.Repo, source string) (*snapshot.Snapshot, error) {
 	all, err := r.Snapshots(ctx)
 	if err != nil {
 		return nil, err
@@ -24,5 +25,5 @@ func latest(ctx context.Context, r *backup.Repo, source string) (*backup.Snapsho
 			return b.Snapshot, nil
 		}
 	}
-	return nil, backup.ErrNoSnapshot
+	return nil, snapshot.ErrNoSnapshot
 }

@@ -20,7 +20,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
+	"coffer/backup/browse"
 	"coffer/backup/maintenance"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -212,7 +215,7 @@ func (m *computer) restored(source string) {
 	s, err := latest(m.t.Context(), r, config.FolderName(m.Path(source)))
 	must(m.t, err)
 	to := filepath.Join(m.t.TempDir(), "out") // must not exist, because an existing folder would keep its attributes
-	if _, err := r.Restore(m.t.Context(), s, backup.RestoreOptions{To: to, Verify: true}); err != nil {
+	if _, err := r.Restore(m.t.Context(), s, restore.Options{To: to, Verify: true}); err != nil {
 		m.t.Fatal(err)
 	}
 	want := testfiles.Describe(m.t, m.Path(source))
@@ -309,10 +312,10 @@ func TestHome(t *testing.T) {
 		t.Errorf("the service backs up without a change: %+v, %v", again.Targets[0].Backups[0], err)
 	}
 	r := m.repo()
-	snapshot, err := latest(t.Context(), r, config.FolderName(s.Path))
+	newest, err := latest(t.Context(), r, config.FolderName(s.Path))
 	must(t, err)
 	found := false
-	err = r.Walk(t.Context(), snapshot, "/", func(path string, _ backup.Entry) error {
+	err = r.Walk(t.Context(), newest, "/", func(path string, _ browse.Entry) error {
 		found = found || strings.HasSuffix(path, "docs/file")
 		for _, private := range []string{"state", "cache", "upstream"} {
 			if strings.Contains(path, "/"+private+"/") || strings.HasSuffix(path, "/"+private) {
@@ -461,7 +464,7 @@ func TestCommands(t *testing.T) {
 	s, err := latest(t.Context(), r, "/dumps/shop.sql")
 	must(t, err)
 	to := t.TempDir()
-	if _, err := r.Restore(t.Context(), s, backup.RestoreOptions{To: to}); err != nil {
+	if _, err := r.Restore(t.Context(), s, restore.Options{To: to}); err != nil {
 		t.Fatal(err)
 	}
 	if got := m.Must("grep", "-rh", "", to); got != "insert into shop\n" {
@@ -474,7 +477,7 @@ func TestCommands(t *testing.T) {
 	}
 	all, err := r.Snapshots(t.Context())
 	must(t, err)
-	named := slices.DeleteFunc(all, func(s *backup.Snapshot) bool { return !slices.Equal(s.Tags, []string{"before upgrade"}) })
+	named := slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return !slices.Equal(s.Tags, []string{"before upgrade"}) })
 	if len(named) != 2 || said() != "before after before after before after" {
 		t.Errorf("%d backups got the name; the commands ran as %q", len(named), said())
 	}

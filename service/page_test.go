@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 )
 
@@ -130,7 +130,7 @@ func TestDeletedBackups(t *testing.T) {
 	p.saved(time.Time{})
 	s, err := latest(t.Context(), m.repo(), "")
 	must(t, err)
-	_, err = m.repo().Forget(t.Context(), backup.ForgetOptions{IDs: []string{s.ID}})
+	_, err = m.repo().Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	m.Write("docs/letter", "dear Anna")
 	p.until("the problem", func(st daemonStatus) bool { return len(st.Problems) > 0 && st.Problems[0].Kind == "deleted" })

@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/loss"
+	"coffer/backup/report"
 	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -108,7 +109,7 @@ func (m *machine) loseCache() {
 }
 
 // replace continues on a new machine without files.
-func (m *machine) replace(last *backup.Snapshot) {
+func (m *machine) replace(last *snapshot.Snapshot) {
 	m.home = m.t.TempDir()
 	m.state = m.t.TempDir()
 	m.check(snapshot.Continue(m.state, last, time.Time{}))
@@ -167,7 +168,7 @@ func (m *machine) options(source string) backup.BackupOptions {
 }
 
 // backUpSource saves a source to a target, five seconds after the last backup.
-func (m *machine) backUpSource(to *target, source string, edit func(*backup.BackupOptions)) (*backup.Snapshot, backup.Report, error) {
+func (m *machine) backUpSource(to *target, source string, edit func(*backup.BackupOptions)) (*snapshot.Snapshot, report.Report, error) {
 	m.now = m.now.Add(5 * time.Second)
 	o := m.options(source)
 	o.Time = m.now
@@ -199,33 +200,33 @@ func (m *machine) backUpSource(to *target, source string, edit func(*backup.Back
 	return to.Backup(m.t.Context(), o)
 }
 
-func (m *machine) backUpTo(to *target) *backup.Snapshot {
+func (m *machine) backUpTo(to *target) *snapshot.Snapshot {
 	m.t.Helper()
 	s, _, err := m.backUpSource(to, m.sources[0], nil)
 	m.check(err)
 	return s
 }
 
-func (m *machine) backUp() *backup.Snapshot {
+func (m *machine) backUp() *snapshot.Snapshot {
 	m.t.Helper()
 	return m.backUpTo(m.repos[0])
 }
 
-func (m *machine) accept(to *target) *backup.Snapshot {
+func (m *machine) accept(to *target) *snapshot.Snapshot {
 	m.t.Helper()
 	s, _, err := m.backUpSource(to, m.sources[0], func(o *backup.BackupOptions) { o.Losses.Accept = true })
 	m.check(err)
 	return s
 }
 
-func (m *machine) snapshots(at *target) []*backup.Snapshot {
+func (m *machine) snapshots(at *target) []*snapshot.Snapshot {
 	all, err := at.Snapshots(m.t.Context())
 	m.check(err)
 	return all
 }
 
 // hasLoss checks the number of files in the open loss of s; 0 means that no loss is open.
-func (m *machine) hasLoss(s *backup.Snapshot, files int64) {
+func (m *machine) hasLoss(s *snapshot.Snapshot, files int64) {
 	m.t.Helper()
 	if s.Loss.Files != files {
 		m.t.Fatalf("the loss is %+v, want %d files", s.Loss, files)
@@ -233,7 +234,7 @@ func (m *machine) hasLoss(s *backup.Snapshot, files int64) {
 }
 
 // find computes the files of the loss of now, which is at the first target.
-func (m *machine) find(now *backup.Snapshot) loss.Found {
+func (m *machine) find(now *snapshot.Snapshot) loss.Found {
 	m.t.Helper()
 	q := loss.Query{Loss: now.Loss, Now: m.repos[0].Side(now)}
 	for _, t := range m.repos {
@@ -249,12 +250,12 @@ func (m *machine) find(now *backup.Snapshot) loss.Found {
 // forget applies the harshest rule to a target, and returns the IDs of the backups that stay.
 func (m *machine) forget(at *target) map[string]bool {
 	m.t.Helper()
-	var all []*backup.Snapshot
+	var all []*snapshot.Snapshot
 	for _, t := range m.repos {
 		all = append(all, m.snapshots(t)...)
 	}
 	pins := append(snapshot.Pins(all), m.losses.Pins(at.History(), "~/"+m.sources[0], m.now)...)
-	_, err := at.Forget(m.t.Context(), backup.ForgetOptions{Keep: backup.Keep{Last: 1}, Pins: pins})
+	_, err := at.Forget(m.t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}, Pins: pins})
 	m.check(err)
 
 	kept := make(map[string]bool)

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/snapshot"
 )
 
@@ -132,7 +131,7 @@ func TestScenes(t *testing.T) {
 // settle waits until a backup trusts the change times of new files.
 func settle() { time.Sleep(50 * time.Millisecond) }
 
-func reactionOf(all []*backup.Snapshot) reaction {
+func reactionOf(all []*snapshot.Snapshot) reaction {
 	last, _ := snapshot.LastLoss(all)
 	switch {
 	case last.Open() && last.Garbled:

@@ -11,12 +11,16 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/loss"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/seal"
 )
 
 // withAlbum returns a machine that has backed up 60 old photos and 200 other files.
-func withAlbum(t *testing.T) (*machine, *backup.Snapshot) {
+func withAlbum(t *testing.T) (*machine, *snapshot.Snapshot) {
 	t.Parallel()
 	m := newMachine(t)
 	each(album, 0, 60, m.create)
@@ -298,7 +302,7 @@ func TestNewRepositoryRefusesEmptyFolder(t *testing.T) {
 	m, _ := withAlbum(t)
 	m.remove("files")
 	m.check(os.Mkdir(m.path("files"), 0o700))
-	if _, _, err := m.backUpSource(m.addTarget(), "files", nil); !errors.Is(err, backup.ErrUnmounted) {
+	if _, _, err := m.backUpSource(m.addTarget(), "files", nil); !errors.Is(err, scan.ErrUnmounted) {
 		t.Errorf("got %v, want ErrUnmounted", err)
 	}
 }
@@ -341,7 +345,7 @@ func TestLaterBackupOfEarlierMachine(t *testing.T) {
 	june := m.addTarget()
 	m.replace(m.backUpTo(june))
 
-	_, err := m.repos[0].Restore(t.Context(), january, backup.RestoreOptions{To: m.path("files")})
+	_, err := m.repos[0].Restore(t.Context(), january, restore.Options{To: m.path("files")})
 	m.check(err)
 	m.repos[0].MarkReconciled(january)
 	m.remove("files/notes")
@@ -375,7 +379,7 @@ func TestCheckpointOpensLoss(t *testing.T) {
 		o.Stop = stop
 		o.Changed = func() []string { return changed }
 	})
-	if err != nil && !errors.Is(err, backup.ErrStopped) {
+	if err != nil && !errors.Is(err, scan.ErrStopped) {
 		t.Fatal(err)
 	}
 	m.hasLoss(m.snapshots(m.repos[0])[1], 20)
@@ -390,7 +394,7 @@ func TestSlowTargetRepeatsLoss(t *testing.T) {
 	m.remove("files/Photos")
 	begun := false
 	s, _, err := m.backUpSource(slow, "files", func(o *backup.BackupOptions) {
-		o.Progress = func(backup.Progress) {
+		o.Progress = func(report.Progress) {
 			if !begun {
 				begun = true
 				m.hasLoss(m.backUp(), 60)
@@ -612,7 +616,7 @@ func TestFindBringsFilesWithNewCopies(t *testing.T) {
 }
 
 // noticesNothing checks that s has neither a loss nor a pin.
-func (m *machine) noticesNothing(s *backup.Snapshot) {
+func (m *machine) noticesNothing(s *snapshot.Snapshot) {
 	m.t.Helper()
 	if s.Loss.Open() || !s.Pin.IsZero() {
 		m.t.Errorf("the loss is %+v and the pin %v, want neither", s.Loss, s.Pin)

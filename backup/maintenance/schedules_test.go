@@ -48,7 +48,7 @@ func TestUndecodableDirectory(t *testing.T) {
 	if rep, err := m.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("after the repair: %+v, %v", rep, err)
 	}
-	if e, err := browse.New(m.Store).Stat(t.Context(), fixed.GivenUp[0], "root/000001"); err != nil || e.Missing || e.Size != 900 {
+	if e, err := browse.NewBrowser(m.Store).Stat(t.Context(), fixed.GivenUp[0], "root/000001"); err != nil || e.Missing || e.Size != 900 {
 		t.Error("the file next to the directory is wrong")
 	}
 }

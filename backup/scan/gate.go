@@ -9,7 +9,7 @@ import (
 // gatedDir is a directory of the source. Its callers hold a read lock on run.gate. gatedDir releases this lock while it
 // waits for the source. So a checkpoint can begin although a network disk does not answer.
 type gatedDir struct {
-	source Dir
+	source SourceDir
 	run    *run
 	path   string
 }
@@ -41,12 +41,12 @@ func (d gatedDir) Details(name string, e *tree.Entry) (err error) {
 	return cmp.Or(err, e.FitXattrs())
 }
 
-func (d gatedDir) Dir(name string) (sub Dir, err error) {
+func (d gatedDir) Dir(name string) (sub SourceDir, err error) {
 	d.ask(name, func() { sub, err = d.source.Dir(name) })
 	return gatedDir{sub, d.run, tree.Join(d.path, name)}, err
 }
 
-func (d gatedDir) File(name string) (f File, err error) {
+func (d gatedDir) File(name string) (f SourceFile, err error) {
 	d.ask(name, func() { f, err = d.source.File(name) })
 	return gatedFile{f, d, name}, err
 }
@@ -54,39 +54,39 @@ func (d gatedDir) File(name string) (f File, err error) {
 func (d gatedDir) Close() error { return d.source.Close() }
 
 type gatedFile struct {
-	File
+	SourceFile
 	dir  gatedDir
 	name string
 }
 
 func (f gatedFile) Read(b []byte) (n int, err error) {
-	f.dir.ask(f.name, func() { n, err = f.File.Read(b) })
+	f.dir.ask(f.name, func() { n, err = f.SourceFile.Read(b) })
 	return n, err
 }
 
 func (f gatedFile) Stat(e *tree.Entry) (err error) {
-	f.dir.ask(f.name, func() { err = f.File.Stat(e) })
+	f.dir.ask(f.name, func() { err = f.SourceFile.Stat(e) })
 	return err
 }
 
 func (f gatedFile) Details(e *tree.Entry) (err error) {
-	f.dir.ask(f.name, func() { err = f.File.Details(e) })
+	f.dir.ask(f.name, func() { err = f.SourceFile.Details(e) })
 	return cmp.Or(err, e.FitXattrs())
 }
 
 func (f gatedFile) Close() (err error) {
-	f.dir.ask(f.name, func() { err = f.File.Close() })
+	f.dir.ask(f.name, func() { err = f.SourceFile.Close() })
 	return err
 }
 
 // Holes implements [sparse]. A source that does not know its holes has none.
 func (f gatedFile) Holes(size int64) (holes []tree.Hole, err error) {
-	if s, ok := f.File.(sparse); ok {
+	if s, ok := f.SourceFile.(sparse); ok {
 		f.dir.ask(f.name, func() { holes, err = s.Holes(size) })
 	}
 	return holes, err
 }
 
 func (f gatedFile) Seek(off int64, whence int) (int64, error) {
-	return f.File.(sparse).Seek(off, whence)
+	return f.SourceFile.(sparse).Seek(off, whence)
 }

@@ -147,10 +147,10 @@ func (s *source) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-func (s *source) Details(string, *tree.Entry) error { return nil }
-func (s *source) Dir(name string) (Dir, error)      { return &source{s.files, s.at + name + "/"}, nil }
-func (s *source) Close() error                      { return nil }
-func (s *source) File(name string) (File, error) {
+func (s *source) Details(string, *tree.Entry) error  { return nil }
+func (s *source) Dir(name string) (SourceDir, error) { return &source{s.files, s.at + name + "/"}, nil }
+func (s *source) Close() error                       { return nil }
+func (s *source) File(name string) (SourceFile, error) {
 	f := s.files[s.at+name]
 	if f.opened != nil {
 		close(f.opened)
@@ -244,7 +244,7 @@ type enteredDir struct {
 	entered func()
 }
 
-func (d enteredDir) Dir(name string) (Dir, error) {
+func (d enteredDir) Dir(name string) (SourceDir, error) {
 	if name == "a" {
 		d.entered()
 	}
@@ -528,7 +528,7 @@ type slowDir struct {
 	reading chan struct{}
 }
 
-func (d *slowDir) Dir(name string) (Dir, error) {
+func (d *slowDir) Dir(name string) (SourceDir, error) {
 	sub, err := d.osDir.Dir(name)
 	if name == "m" && err == nil {
 		sub = &slowDir{sub.(osDir), d.goOn, d.reading}
@@ -536,14 +536,14 @@ func (d *slowDir) Dir(name string) (Dir, error) {
 	return sub, err
 }
 
-func (d *slowDir) File(name string) (File, error) {
+func (d *slowDir) File(name string) (SourceFile, error) {
 	f, err := d.osDir.File(name)
 	d.reading <- struct{}{}
 	return &slowFile{f, d.goOn}, err
 }
 
 type slowFile struct {
-	File
+	SourceFile
 	goOn chan struct{}
 }
 

@@ -22,12 +22,12 @@ func (d cloudDir) Stat(name string, e *tree.Entry) error {
 	return err
 }
 
-func (d cloudDir) File(name string) (File, error) {
+func (d cloudDir) File(name string) (SourceFile, error) {
 	d.opening(name)
 	return d.osDir.File(name)
 }
 
-func (d cloudDir) Dir(name string) (Dir, error) {
+func (d cloudDir) Dir(name string) (SourceDir, error) {
 	d.opening(name)
 	return d.osDir.Dir(name)
 }

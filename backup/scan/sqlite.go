@@ -329,7 +329,7 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 	return err
 }
 
-func hasAt(f File, off int64, want []byte) bool {
+func hasAt(f SourceFile, off int64, want []byte) bool {
 	got := make([]byte, len(want))
 	_, err := f.(sparse).Seek(off, io.SeekStart)
 	if err == nil {

@@ -23,7 +23,7 @@ type busyFile struct {
 	write func()
 }
 
-func (d busyDir) File(name string) (File, error) {
+func (d busyDir) File(name string) (SourceFile, error) {
 	f, err := d.handle.File(name)
 	if name == "db" && err == nil {
 		return busyFile{f, d.write}, nil

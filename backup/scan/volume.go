@@ -21,14 +21,14 @@ type diskDir interface {
 	Device() uint64
 }
 
-func diskOf(dir Dir) (disk diskDir, ok bool) {
+func diskOf(dir SourceDir) (disk diskDir, ok bool) {
 	gated, _ := dir.(gatedDir)
 	disk, ok = gated.source.(diskDir)
 	return disk, ok
 }
 
 // volumeOf describes the file system whose highest directory in the source is dir.
-func (s *scanner) volumeOf(path string, dir Dir) (v volume) {
+func (s *scanner) volumeOf(path string, dir SourceDir) (v volume) {
 	if disk, ok := diskOf(dir); ok {
 		v.kind = disk.Kind()
 	}

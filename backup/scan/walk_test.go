@@ -44,13 +44,13 @@ func (s *justChanged) Stat(name string, e *tree.Entry) error {
 	return err
 }
 
-func (s *justChanged) File(name string) (File, error) {
+func (s *justChanged) File(name string) (SourceFile, error) {
 	f, err := s.source.File(name)
-	return justChangedFile{File: f, source: s, name: name}, err
+	return justChangedFile{SourceFile: f, source: s, name: name}, err
 }
 
 type justChangedFile struct {
-	File
+	SourceFile
 	source *justChanged
 	name   string
 }
@@ -66,7 +66,7 @@ func (f justChangedFile) Stat(e *tree.Entry) error {
 // Read is slow, so that the change is long ago when the file has been read.
 func (f justChangedFile) Read(b []byte) (int, error) {
 	time.Sleep(2 * racy)
-	return f.File.Read(b)
+	return f.SourceFile.Read(b)
 }
 
 // If a file changed just before it was read, it may have changed again without a new time. So the next run reads it

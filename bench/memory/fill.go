@@ -13,6 +13,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/pack"
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/machine"
@@ -86,7 +87,7 @@ func (f filler) fill(host string) {
 	file := tree.Entry{Name: "letter", Type: tree.File, Mode: 0o644, Size: int64(len(letter))}
 	must(f.t, in.File(&file, strings.NewReader(letter)))
 
-	s := &backup.Snapshot{Time: time.Now(), End: time.Now(), Host: host, Source: "photos", Path: "/photos"}
+	s := &snapshot.Snapshot{Time: time.Now(), End: time.Now(), Host: host, Source: "photos", Path: "/photos"}
 	s.Root = tree.Entry{Name: "photos", Type: tree.Dir, Mode: 0o755}
 	must(f.t, in.Dir(&s.Root, append(entries, file)))
 	must(f.t, in.Finish())

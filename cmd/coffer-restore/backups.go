@@ -17,6 +17,7 @@ import (
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -24,7 +25,7 @@ import (
 
 // saved is the present backup of one folder.
 type saved struct {
-	*backup.Snapshot
+	*snapshot.Snapshot
 	repo    *backup.Repo
 	host    string // the newest Host of its machine
 	machine string // the name that the user sees; see present and separate
@@ -49,7 +50,7 @@ type contents struct {
 func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
 	var list []saved
 	var sides []loss.Side
-	repos := make(map[*backup.Snapshot]*backup.Repo)
+	repos := make(map[*snapshot.Snapshot]*backup.Repo)
 	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
 		k := key.Repository(target)
@@ -86,7 +87,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 //
 // A machine that was replaced counts as a part of its successor, whatever their names are. So its backups appear only
 // for the folders that the successor has never saved.
-func present(repo *backup.Repo, all []*backup.Snapshot) []saved {
+func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
 	var machines [][]choose.Backup
 	for _, s := range slices.Backward(all) {
 		i := slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Host == s.Host && own[0].Continues(s) })
@@ -124,7 +125,7 @@ func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 }
 
 // top returns the path of the top directory of s. The output of a command has this path only in the name of its source.
-func top(s *backup.Snapshot) string {
+func top(s *snapshot.Snapshot) string {
 	if s.Single && s.TopDir() == "/" {
 		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
 	}

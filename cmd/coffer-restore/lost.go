@@ -8,6 +8,7 @@ import (
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 )
 
 // lost contains the files of an open loss.
@@ -15,14 +16,14 @@ type lost struct {
 	of    saved
 	text  string // what has happened
 	found loss.Found
-	repos map[*backup.Snapshot]*backup.Repo
+	repos map[*snapshot.Snapshot]*backup.Repo
 }
 
 // findLost adds the open losses of the saved folders to c. all are the backups on the disk, with all keys.
-func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*backup.Snapshot]*backup.Repo) {
+func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*snapshot.Snapshot]*backup.Repo) {
 	for _, s := range c.saved {
 		q := loss.Query{Now: s.repo.Side(s.Snapshot)}
-		var snapshots []*backup.Snapshot
+		var snapshots []*snapshot.Snapshot
 		for _, b := range all {
 			if b.Source == s.Source && s.Continues(b.Snapshot) {
 				q.Backups = append(q.Backups, b)
@@ -49,5 +50,5 @@ func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*bac
 }
 
 func (c *contents) addGap(kind, text string) {
-	c.gaps = append(c.gaps, choose.Gap{Gap: backup.Gap{Kind: kind, Text: text}})
+	c.gaps = append(c.gaps, choose.Gap{Gap: report.Gap{Kind: kind, Text: text}})
 }

@@ -19,10 +19,11 @@ import (
 
 	"golang.org/x/term"
 
-	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/restore"
 	"coffer/internal/ask"
 	"coffer/internal/collector"
 	"coffer/internal/errhint"
@@ -146,7 +147,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 	for _, s := range all.saved {
 		place, host := s.TopDir(), s.machine
 		say("%s on %s, saved %s: %s, %s", s.Source, host, human.When(s.Time, time.Now()), human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
-		report, err := s.repo.Restore(ctx, s.Snapshot, backup.RestoreOptions{
+		report, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
 			To:       filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)),
 			Skip:     s.part.Yields,
 			Progress: r.progress(),
@@ -197,7 +198,7 @@ func restoreLost(ctx context.Context, all []lost, to string) (failed int, err er
 		dir := filepath.Join(to, "Lost files", osfs.FitPath(l.of.machine), osfs.FitPath(l.of.TopDir()))
 		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {
 			s := part.In.Snapshot
-			report, err := l.repos[s].Restore(ctx, s, backup.RestoreOptions{To: dir, Skip: part.Skip, Merge: true})
+			report, err := l.repos[s].Restore(ctx, s, restore.Options{To: dir, Skip: part.Skip, Merge: true})
 			if err != nil {
 				return failed, fmt.Errorf("restoring the lost files of %s: %w", l.of.Source, err)
 			}
@@ -225,7 +226,7 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 		later := all.gaps[i].Other
 		name, _ := later.Inside(s.part.Path) // the gap comes from this path
 		dir := filepath.Join(to, "Newer files", osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
-		report, err := s.repo.Restore(ctx, later.Snapshot, backup.RestoreOptions{To: dir, Paths: []string{name}, Strip: true})
+		report, err := s.repo.Restore(ctx, later.Snapshot, restore.Options{To: dir, Paths: []string{name}, Strip: true})
 		if err != nil {
 			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
 		}
@@ -240,11 +241,11 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 const progressWidth = 50
 
 // progress returns a function that shows how much is restored, or nil without a terminal.
-func (r *restorer) progress() func(backup.Progress) {
+func (r *restorer) progress() func(report.Progress) {
 	if !r.asks {
 		return nil
 	}
-	return func(p backup.Progress) {
+	return func(p report.Progress) {
 		fmt.Printf("\r%-*s", progressWidth, fmt.Sprintf("  %s, %s restored so far", human.Count(p.Files, "file"), human.Size(p.Bytes)))
 	}
 }

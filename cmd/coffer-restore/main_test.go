@@ -77,7 +77,7 @@ func TestNamesakes(t *testing.T) {
 		}
 		return r
 	}
-	save := func(r *backup.Repo, text string) *backup.Snapshot {
+	save := func(r *backup.Repo, text string) *snapshot.Snapshot {
 		if err := os.WriteFile(filepath.Join(files, "letter"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -164,7 +164,7 @@ func TestOlderKeys(t *testing.T) {
 	if err != nil || e != nil {
 		t.Fatal(err, e)
 	}
-	at := func(days ...int) (all []*backup.Snapshot) { // a negative day is an incomplete backup
+	at := func(days ...int) (all []*snapshot.Snapshot) { // a negative day is an incomplete backup
 		for _, d := range days {
 			s := *model
 			s.Time, s.Incomplete = time.Date(2026, 1, max(d, -d), 0, 0, 0, 0, time.UTC), d < 0
@@ -187,7 +187,7 @@ func TestOlderKeys(t *testing.T) {
 func TestSeparate(t *testing.T) {
 	newer, older := new(backup.Repo), new(backup.Repo)
 	of := func(repo *backup.Repo, source, path string) saved {
-		return saved{Snapshot: &backup.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo, machine: "pc"}
+		return saved{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo, machine: "pc"}
 	}
 	list := []saved{of(newer, "home", "/home"), of(newer, "dump", "/home/app"), of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
 	separate(list)
@@ -298,7 +298,7 @@ func TestReplacedMachine(t *testing.T) {
 
 	key := seal.NewKey()
 	keys := key.Repository(seal.NewID())
-	save := func(state, host, path string) *backup.Snapshot {
+	save := func(state, host, path string) *snapshot.Snapshot {
 		t.Helper()
 		objects := keyring.Repository(backend, keys.RepositoryID())
 		repo, err := backup.Open(backup.Config{Backend: objects, Keys: keys, StateDir: state})
@@ -356,7 +356,7 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 
 	key := seal.NewKey()
 	keys := key.Repository(seal.NewID())
-	save := func(state, host, path string, sources ...string) *backup.Snapshot {
+	save := func(state, host, path string, sources ...string) *snapshot.Snapshot {
 		t.Helper()
 		repo, err := backup.Open(backup.Config{
 			Backend: keyring.Repository(backend, keys.RepositoryID()), Keys: keys, StateDir: state,

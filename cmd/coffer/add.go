@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -86,10 +86,10 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		all = nil
 	}
 
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	for _, n := range notes {
 		if n.State != "ok" {
-			gaps = append(gaps, backup.Gap{Kind: "app not saved", Text: human.Sentence(n.Text), Hint: n.Fix})
+			gaps = append(gaps, report.Gap{Kind: "app not saved", Text: human.Sentence(n.Text), Hint: n.Fix})
 		}
 	}
 	switch {

@@ -11,8 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -112,7 +113,7 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 	err = errors.Join(failures...)
 	hasResult := slices.ContainsFunc(all, func(c checked) bool { return c.Report != nil })
 	if err != nil && hasResult && ctx.Err() == nil {
-		var gaps []backup.Gap
+		var gaps []report.Gap
 		for _, failure := range failures {
 			gaps = append(gaps, gapOf("not checked", failure))
 		}
@@ -179,7 +180,7 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 		a.note("! %s", gone)
 	}
 	if len(report.Rollbacks) > 0 && len(report.Problems) == 0 {
-		return c, fmt.Errorf("%s: %w", repo.Name, backup.ErrRollback)
+		return c, fmt.Errorf("%s: %w", repo.Name, snapshot.ErrRollback)
 	}
 	if len(report.Problems) == 0 {
 		a.printRepair(c.Repaired)

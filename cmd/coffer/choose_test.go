@@ -78,7 +78,7 @@ func (p *person) pastesHint(output string) {
 }
 
 // lastBackup returns the last backup at a target, and its repository.
-func (p *person) lastBackup(target string) (*backup.Repo, *backup.Snapshot) {
+func (p *person) lastBackup(target string) (*backup.Repo, *snapshot.Snapshot) {
 	p.t.Helper()
 	p.t.Setenv("HOME", p.home)
 	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/internal/human"
 )
@@ -17,21 +16,21 @@ const tick = "✓"
 // outcome is the part of a JSON result that says whether the result is complete.
 type outcome struct {
 	OK   bool         `json:"ok"` // there are no gaps
-	Gaps []backup.Gap `json:"gaps"`
+	Gaps []report.Gap `json:"gaps"`
 }
 
-func outcomeOf(gaps []backup.Gap) outcome {
+func outcomeOf(gaps []report.Gap) outcome {
 	return outcome{OK: len(gaps) == 0, Gaps: report.Distinct(gaps)}
 }
 
 // gapsError means that a result has gaps. The command has already printed them.
-type gapsError struct{ gaps []backup.Gap }
+type gapsError struct{ gaps []report.Gap }
 
 func (e *gapsError) Error() string { return e.gaps[0].Text }
 
 // Unwrap returns the error that decides the exit status.
 func (e *gapsError) Unwrap() error {
-	if slices.ContainsFunc(e.gaps, func(g backup.Gap) bool { return g.Kind == report.Damage }) {
+	if slices.ContainsFunc(e.gaps, func(g report.Gap) bool { return g.Kind == report.Damage }) {
 		return errDamaged
 	}
 	return errIncomplete
@@ -40,7 +39,7 @@ func (e *gapsError) Unwrap() error {
 // conclude reports the result of a command, or of one of its parts. Without gaps, it prints done with a tick.
 // Otherwise, it prints partly, unless that is empty, and then each gap. The error then gives the exit status 3, or 16
 // for damage.
-func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
+func (a *app) conclude(done, partly string, gaps []report.Gap) error {
 	if len(gaps) == 0 {
 		a.done("%s", done)
 		return nil
@@ -50,7 +49,7 @@ func (a *app) conclude(done, partly string, gaps []backup.Gap) error {
 		a.printText("%s", partly)
 	}
 	gaps = report.Distinct(gaps)
-	list(a, gaps, func(g backup.Gap) {
+	list(a, gaps, func(g report.Gap) {
 		a.note("! %s", g.Text)
 		for line := range strings.Lines(g.Hint) {
 			a.note("  %s", strings.TrimSpace(line))
@@ -65,7 +64,7 @@ func (a *app) done(format string, args ...any) {
 }
 
 // split separates the gaps in err, which conclude has printed, from the other errors.
-func split(err error) (gaps []backup.Gap, rest []error) {
+func split(err error) (gaps []report.Gap, rest []error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && is[*gapsError](err) {
 		for _, part := range joined.Unwrap() {
 			more, others := split(part)
@@ -94,10 +93,10 @@ func outcomeAfter(err error) outcome {
 }
 
 // gapOf describes an error as a gap. An error that means damage gets the kind [report.Damage] instead of kind.
-func gapOf(kind string, err error) backup.Gap {
+func gapOf(kind string, err error) report.Gap {
 	code, do := explain(err)
 	if code == exitDamaged {
 		kind = report.Damage
 	}
-	return backup.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: do}
+	return report.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: do}
 }

@@ -15,7 +15,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/machine"
 	"coffer/test/testuser"
@@ -26,8 +25,8 @@ func TestConcludeParts(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{out: &out, err: &out}
 	err := errors.Join(
-		a.conclude("First.", "", []backup.Gap{{Kind: "other", Text: "One is missing."}}),
-		a.conclude("Second.", "", []backup.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
+		a.conclude("First.", "", []report.Gap{{Kind: "other", Text: "One is missing."}}),
+		a.conclude("Second.", "", []report.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
 		errors.New("the third has failed"),
 	)
 

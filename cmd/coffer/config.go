@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/notify"
@@ -112,14 +112,14 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 
 // concludeTest reports valid settings, and what has become of the test notification.
 func (a *app) concludeTest(told []notify.Delivery) error {
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	result := config.FolderName(a.configFile) + " is valid."
 	for _, d := range told {
 		if d.Error == "" {
 			result += "\n  A test notification went to: " + d.Channel
 			continue
 		}
-		gaps = append(gaps, backup.Gap{
+		gaps = append(gaps, report.Gap{
 			Kind: "not notified",
 			Text: human.Sentence(fmt.Sprintf("the test notification did not go to %s: %s", d.Channel, d.Error)),
 			Hint: "Correct [notify]: coffer config edit",

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -396,8 +396,8 @@ func (a *app) recoverContainer(ctx context.Context, c containerSettings, targets
 		return err
 	}
 	refuse := errors.New("the last backup has a key that was replaced")
-	s.ChooseLater = func(_, _ *backup.Snapshot) (bool, error) { return false, nil }
-	s.TrustOld = func(*backup.Snapshot) error {
+	s.ChooseLater = func(_, _ *snapshot.Snapshot) (bool, error) { return false, nil }
+	s.TrustOld = func(*snapshot.Snapshot) error {
 		return hint(refuse, "If it is yours: docker compose run --rm coffer coffer recover")
 	}
 

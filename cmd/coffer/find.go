@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -89,7 +89,7 @@ func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *from
 }
 
 // reportGaps concludes a command whose output is data. Without gaps, it prints nothing.
-func (a *app) reportGaps(gaps []backup.Gap) error {
+func (a *app) reportGaps(gaps []report.Gap) error {
 	if len(gaps) == 0 {
 		return nil
 	}

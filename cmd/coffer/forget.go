@@ -9,8 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -106,7 +107,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 	for _, t := range targets {
 		result, err := a.forgetAt(ctx, m, t, ids, f)
 		switch {
-		case errors.Is(err, backup.ErrNoSnapshot):
+		case errors.Is(err, snapshot.ErrNoSnapshot):
 			unknown, without = err, append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
 			failed = errors.Join(failed, errhint.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))))
@@ -141,7 +142,7 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 		r, err = a.forgetOldKey(ctx, t, f)
 	case len(ids) > 0: // they belong to one repository
 		for _, repo := range repos {
-			if err = a.forgetIn(ctx, m, repo, ids, f, &r); !errors.Is(err, backup.ErrNoSnapshot) {
+			if err = a.forgetIn(ctx, m, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
 				break
 			}
 		}
@@ -252,14 +253,14 @@ func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Re
 			return err
 		}
 
-		var gaps []backup.Gap
+		var gaps []report.Gap
 		if err != nil {
 			gaps = append(gaps, gapOf("not back", err))
 		}
 		again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
 		return a.conclude(again, again, gaps)
 	}
-	o := backup.ForgetOptions{IDs: ids, DryRun: f.dryRun}
+	o := snapshot.ForgetOptions{IDs: ids, DryRun: f.dryRun}
 	if len(ids) == 0 {
 		if o.Keep, o.Host = machine.Keep(m.Settings.Keep), f.from.Host; o.Keep.Empty() {
 			return nil

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -182,11 +182,11 @@ func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string)
 		return err
 	}
 
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	var others []machine.Finding
 	for _, f := range heirs.Findings(m) {
 		if f.Check == heirs.Outdated {
-			gaps = append(gaps, backup.Gap{Kind: f.Check, Text: human.Sentence(f.Text)})
+			gaps = append(gaps, report.Gap{Kind: f.Check, Text: human.Sentence(f.Text)})
 		} else {
 			others = append(others, f)
 		}

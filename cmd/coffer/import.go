@@ -12,7 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/backup/restic"
+	"coffer/backup/snapshot"
 	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -61,13 +63,13 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (transfer.Report, error) {
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (transfer.Report, error) {
 		return machine.Copy(ctx, repos, to, forgotten, progress)
 	})
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
-func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(backup.Progress)) (transfer.Report, error)) error {
+func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (transfer.Report, error)) error {
 	var failed error
 	for _, t := range m.Targets() {
 		repo, err := t.OpenNewest(ctx)
@@ -89,12 +91,12 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 }
 
 // copyGaps returns what the copies of backups lack.
-func copyGaps(r transfer.Report) (gaps []backup.Gap) {
+func copyGaps(r transfer.Report) (gaps []report.Gap) {
 	for _, f := range r.Failed {
-		gaps = append(gaps, backup.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
+		gaps = append(gaps, report.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
 	}
 	if len(r.Partial) > 0 {
-		gaps = append(gaps, backup.Gap{
+		gaps = append(gaps, report.Gap{
 			Kind: "not copied",
 			Text: "Some of the earlier copies lack files that could not be read.",
 			Hint: "To import them again, delete them first: coffer forget " + strings.Join(r.Partial, " "),
@@ -104,7 +106,7 @@ func copyGaps(r transfer.Report) (gaps []backup.Gap) {
 }
 
 // noteOthers says how to see imported backups that belong to other machines.
-func (a *app) noteOthers(repo *backup.Repo, imported []*backup.Snapshot) {
+func (a *app) noteOthers(repo *backup.Repo, imported []*snapshot.Snapshot) {
 	own := repo.Own(imported)
 	var hosts []string
 	for _, s := range imported {
@@ -129,7 +131,7 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(backup.Progress)) (transfer.Report, error) {
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (transfer.Report, error) {
 		return transfer.Restic(ctx, from, to.Catalog, config.FolderName, progress)
 	})
 }

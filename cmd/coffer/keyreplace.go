@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -173,7 +173,7 @@ func (a *app) noteOldVote(m *machine.Machine) error {
 // spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the
 // old key. A target that refuses the news is a gap. The next backup tells a target that does not answer.
 func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) error {
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	var offline []*machine.Target
 	for _, t := range m.Targets() {
 		err := t.SyncKey(ctx)

@@ -13,8 +13,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"coffer/backup"
 	"coffer/backup/choose"
+	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/machine/history"
 )
@@ -72,7 +72,7 @@ func prepareMount(dir string) error {
 
 // mountedBackup is a backup that a mount shows.
 type mountedBackup struct {
-	*backup.Snapshot
+	*snapshot.Snapshot
 	repo   *machine.Repository
 	latest bool // it is the present backup of its source
 }
@@ -102,7 +102,7 @@ func (a *app) mountedBackups(ctx context.Context, own *history.History) ([]mount
 		all = append(all, mountedBackup{Snapshot: s, repo: h.Repo(s), latest: latest[s.Source] == s.ID})
 	}
 	for _, b := range own.Present(time.Time{}) {
-		if !slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == b.ID }) {
+		if !slices.ContainsFunc(h.Backups, func(s *snapshot.Snapshot) bool { return s.ID == b.ID }) {
 			all = append(all, mountedBackup{Snapshot: b.Snapshot, repo: own.Repository(b.Snapshot), latest: true})
 		}
 	}

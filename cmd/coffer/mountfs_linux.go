@@ -15,7 +15,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"coffer/backup"
+	"coffer/backup/browse"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
 )
 
 // reporter reports errors, because programs only see "input/output error".
@@ -43,7 +45,7 @@ func (n *folderNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrO
 
 // addBackup adds the top folder of s as SOURCE/TIME to the mounted folder. If latest is set, the links with
 // that name lead to it.
-func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *entryNode, latest bool) {
+func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *entryNode, latest bool) {
 	put := func(in *fs.Inode, name string, node fs.InodeEmbedder, mode uint32) {
 		in.AddChild(name, in.NewPersistentInode(ctx, node, fs.StableAttr{Mode: mode}), true)
 	}
@@ -73,7 +75,7 @@ func (n *folderNode) addBackup(ctx context.Context, s *backup.Snapshot, top *ent
 type entryNode struct {
 	fs.Inode
 	report   reporter
-	e        *backup.Child
+	e        *browse.Child
 	snapshot string
 }
 
@@ -137,7 +139,7 @@ func (n *entryNode) Readlink(context.Context) ([]byte, syscall.Errno) { return [
 
 func (n *entryNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	e, err := n.e.Child(ctx, name)
-	if errors.Is(err, backup.ErrNotExist) {
+	if errors.Is(err, store.ErrNotExist) {
 		return nil, syscall.ENOENT
 	}
 	if err != nil {
@@ -197,7 +199,7 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 // fileHandle is an open file.
 type fileHandle struct {
 	report reporter
-	f      *backup.File
+	f      *browse.File
 }
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/internal/human"
 )
@@ -26,7 +26,7 @@ type meter struct {
 
 type progressLine struct {
 	Name string `json:"name"` // name of the folder or target
-	backup.Progress
+	report.Progress
 }
 
 func (a *app) meter(name string) *meter {
@@ -38,7 +38,7 @@ func (a *app) meter(name string) *meter {
 }
 
 // update shows new numbers. It ignores errors, because they must not stop a backup.
-func (m *meter) update(p backup.Progress) {
+func (m *meter) update(p report.Progress) {
 	if m.page != nil {
 		name := m.name
 		if name == "~" {
@@ -61,7 +61,7 @@ func (m *meter) update(p backup.Progress) {
 	}
 }
 
-func bar(p backup.Progress) string {
+func bar(p report.Progress) string {
 	const width = 38
 	done, all := p.Bytes, p.AllBytes
 	if all == 0 { // a quick check reads no content
@@ -71,7 +71,7 @@ func bar(p backup.Progress) string {
 	return strings.Repeat("=", full) + strings.Repeat("-", width-full)
 }
 
-func progressText(p backup.Progress) string {
+func progressText(p report.Progress) string {
 	s := p.Phase + ", " + human.Count(p.Files, "file")
 	if p.Counted {
 		s = fmt.Sprintf("%s, %d of %s", p.Phase, p.Files, human.Count(p.AllFiles, "file"))

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/vault"
@@ -251,7 +251,7 @@ func TestRecoverUnfinishedBackup(t *testing.T) {
 	testfiles.Must(t, err)
 	publisher, err := repo.Begin(ctx)
 	testfiles.Must(t, err)
-	checkpoint := &backup.Snapshot{
+	checkpoint := &snapshot.Snapshot{
 		Time: publisher.Start(time.Time{}), End: time.Now(), Incomplete: true,
 		Host: complete.Host, Source: complete.Source, Path: complete.Path, Root: complete.Root, Settings: complete.Settings,
 	}

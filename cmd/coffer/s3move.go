@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/machine"
 	"coffer/seal"
 	"coffer/service"
@@ -99,7 +99,7 @@ func (a *app) awaitMove(ctx context.Context, c *service.Client, s service.MoveSt
 	began := time.Now()
 	for s.Running {
 		if s.Phase != "" {
-			meter.update(backup.Progress{
+			meter.update(report.Progress{
 				Phase: s.Phase, Started: began, Counted: s.Phase == service.MoveCopying,
 				Files: s.Versions, AllFiles: s.AllVersions, Bytes: s.Bytes, AllBytes: s.AllBytes,
 			})

@@ -11,7 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -31,18 +32,18 @@ type search struct {
 	chosen *history.History // the machine whose backups the user wants
 	stolen time.Time        // when the user last had that machine; zero: it was not stolen
 
-	doubts      []backup.Gap    // one for each question about a backup that nobody could answer
+	doubts      []report.Gap    // one for each question about a backup that nobody could answer
 	unconfirmed []config.Target // addresses from the vault that may be the thief's, and were not opened
 }
 
 // gaps returns the reasons why later backups may exist. Call it after Replace or Visit.
-func (s *search) gaps() []backup.Gap {
+func (s *search) gaps() []report.Gap {
 	gaps := slices.Concat(s.doubts, s.Gaps)
 	for _, t := range s.unconfirmed {
 		if slices.ContainsFunc(s.Named, t.SameAddress) { // settings from before the theft confirm it
 			continue
 		}
-		gaps = append(gaps, backup.Gap{
+		gaps = append(gaps, report.Gap{
 			Kind: "unconfirmed address",
 			Text: fmt.Sprintf("The address %q may be the thief's, so its backups are not used.", cmp.Or(t.URL, t.Path)),
 			Hint: s.HowToOpen(t),
@@ -81,8 +82,8 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(conte
 	openAndChoose := func(ctx context.Context) error { return ask.Steps(ctx, ask.Step{Run: open}, ask.Step{Run: choose}) }
 	finish := func(ctx context.Context) error {
 		ask.Settle(ctx)
-		s.ChooseLater = func(last, later *backup.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
-		s.TrustOld = func(last *backup.Snapshot) error { return a.trustOld(ctx, f, s, last) }
+		s.ChooseLater = func(last, later *snapshot.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
+		s.TrustOld = func(last *snapshot.Snapshot) error { return a.trustOld(ctx, f, s, last) }
 		a.working("Reading your settings")
 		return use(ctx, s)
 	}
@@ -566,14 +567,14 @@ func machineChoice(h *history.History) ask.Choice {
 }
 
 // rivalGaps returns a gap for each of the other machines that may have newer files than chosen.
-func rivalGaps(chosen *history.History, others []*history.History) (gaps []backup.Gap) {
+func rivalGaps(chosen *history.History, others []*history.History) (gaps []report.Gap) {
 	for _, h := range others {
 		if !chosen.Rivals(h) {
 			continue
 		}
 
 		_, _, last := h.Newest()
-		gaps = append(gaps, backup.Gap{
+		gaps = append(gaps, report.Gap{
 			Kind: "other machine",
 			Text: fmt.Sprintf("%s has continued the same backups until %s, and may have newer files.", h.Name, shownTime(last)),
 			Hint: "To look at them, add --from " + human.ShellWord(h.Name) + " to coffer find or coffer restore.",
@@ -584,9 +585,9 @@ func rivalGaps(chosen *history.History, others []*history.History) (gaps []backu
 
 // chooseLater asks whether to use the backup later, which has an older key than last. The owner may have continued with
 // an old paper key, or a thief may have forged it.
-func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last, later *backup.Snapshot) (bool, error) {
+func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last, later *snapshot.Snapshot) (bool, error) {
 	if !f.asks {
-		s.doubts = append(s.doubts, backup.Gap{
+		s.doubts = append(s.doubts, report.Gap{
 			Kind: "older key",
 			Text: fmt.Sprintf("A backup of %s from %s has an older key, and is not used.", later.Source, shownTime(later.Time)),
 			Hint: fmt.Sprintf("If it is yours: coffer restore %s --at %.8s\n", human.ShellWord(later.Source), later.ID) +
@@ -595,7 +596,7 @@ func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last,
 		return false, nil
 	}
 
-	describe := func(value string, b *backup.Snapshot) ask.Choice {
+	describe := func(value string, b *snapshot.Snapshot) ask.Choice {
 		detail := human.Size(b.Stats.Bytes) + " in " + b.Source
 		return ask.Choice{Value: value, Name: "The backup from " + shownTime(b.Time), Detail: detail, Icon: "computer"}
 	}
@@ -609,8 +610,8 @@ func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last,
 }
 
 // trustOld warns that the last backup has an older key than the user has entered, and asks whether to use it.
-func (a *app) trustOld(ctx context.Context, f *recoverFlags, s *search, last *backup.Snapshot) error {
-	doubt := backup.Gap{
+func (a *app) trustOld(ctx context.Context, f *recoverFlags, s *search, last *snapshot.Snapshot) error {
+	doubt := report.Gap{
 		Kind: "older key",
 		Text: fmt.Sprintf("The last backup here is from %s, and has an older key than yours.", shownTime(last.Time)),
 		Hint: "Anyone with that key may have written its files and settings.",

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -322,7 +322,7 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) erro
 	// A script starts the service in its own way. A person who has only answered questions would have no backups.
 	if ready != "" && !answer.Service && a.guided(f) {
 		ready = ""
-		err = a.conclude("", "", []backup.Gap{{
+		err = a.conclude("", "", []report.Gap{{
 			Kind: "no service",
 			Text: "Your choices are saved, but coffer cannot start by itself, because this computer has no systemd.",
 			Hint: "Backups happen only while this program runs: " + service.Command("start"),
@@ -352,7 +352,7 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 		a.warn([]machine.Finding{{Text: err.Error(), Fix: errhint.Of(err)}})
 	case err != nil:
 		again := cmp.Or(errhint.Of(err), "Try again: coffer service start")
-		incomplete = a.conclude("", "", []backup.Gap{gapOf("no service", hint(err, again))})
+		incomplete = a.conclude("", "", []report.Gap{gapOf("no service", hint(err, again))})
 	default:
 		ready = runsByItself() + "\n  The first backup begins now."
 	}

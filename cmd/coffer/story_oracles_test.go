@@ -26,7 +26,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/machine/history"
 )
@@ -109,7 +109,7 @@ func (w *world) requireCause(r reply, explained bool) {
 }
 
 // explainsGap reports whether the story contains a cause for a gap.
-func (w *world) explainsGap(g backup.Gap) bool {
+func (w *world) explainsGap(g report.Gap) bool {
 	switch g.Kind {
 	case "loss", "deleted":
 		return w.explainsLoss() || g.Kind == "deleted" && w.hasDeleted()
@@ -176,13 +176,13 @@ func (w *world) lacksBackup() bool {
 	})
 }
 
-func hasGap(gaps []backup.Gap, kinds ...string) bool {
-	return slices.ContainsFunc(gaps, func(g backup.Gap) bool { return slices.Contains(kinds, g.Kind) })
+func hasGap(gaps []report.Gap, kinds ...string) bool {
+	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return slices.Contains(kinds, g.Kind) })
 }
 
 // judgeGaps requires a cause for each gap of a command that reads backups, and returns the gaps. If the command has
 // failed without gaps, the disks that are plugged in must be damaged or lack a backup, and done is false.
-func (w *world) judgeGaps(r reply) (gaps []backup.Gap, done bool) {
+func (w *world) judgeGaps(r reply) (gaps []report.Gap, done bool) {
 	gaps = w.gaps(r)
 	if len(gaps) == 0 {
 		w.requireCause(r, w.lacksBackup() || w.anyDrive((*drive).isDamaged))
@@ -196,7 +196,7 @@ func (w *world) judgeGaps(r reply) (gaps []backup.Gap, done bool) {
 	return gaps, true
 }
 
-func (w *world) requireCauses(r reply, gaps []backup.Gap) {
+func (w *world) requireCauses(r reply, gaps []report.Gap) {
 	for _, g := range gaps {
 		if !w.explainsGap(g) {
 			w.complain(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
@@ -269,7 +269,7 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	}
 
 	// The last good backup of such a loss is in the drawer, or it is damaged.
-	needsDisk := func(g backup.Gap) bool { return g.Kind == "loss" && strings.HasPrefix(g.Hint, "Connect") }
+	needsDisk := func(g report.Gap) bool { return g.Kind == "loss" && strings.HasPrefix(g.Hint, "Connect") }
 	if slices.ContainsFunc(gaps, needsDisk) && (w.anyDrive((*drive).inDrawer) || w.anyDrive((*drive).isDamaged)) {
 		folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return folder == pics })
 	}
@@ -288,7 +288,7 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 }
 
 // follow types a command from a hint. It returns the files that are then in the folders, and the gaps of the command.
-func (w *world) follow(command, dir string, folders []string) (fileSet, []backup.Gap) {
+func (w *world) follow(command, dir string, folders []string) (fileSet, []report.Gap) {
 	args := append(strings.Fields(command), "--json")
 	r := w.coffer(args...)
 	r.name = "the advice"
@@ -381,7 +381,7 @@ func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time
 		return
 	}
 	if oldest >= 0 {
-		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g backup.Gap) bool { return isAboutThePast(g.Kind) }))
+		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g report.Gap) bool { return isAboutThePast(g.Kind) }))
 	}
 	if hasGap(gaps, "damage", "not written", "unfinished") {
 		return

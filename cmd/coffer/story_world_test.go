@@ -20,7 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/service"
 )
@@ -278,7 +278,7 @@ func (w *world) decode(r reply, result any) {
 }
 
 // gaps returns the gaps in the JSON result of a command.
-func (w *world) gaps(r reply) []backup.Gap {
+func (w *world) gaps(r reply) []report.Gap {
 	var result outcome
 	w.decode(r, &result)
 	return result.Gaps

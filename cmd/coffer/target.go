@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -114,7 +114,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name str
 	a.warn(checkup.DiskRisk(added))
 	a.welcome(ctx, added, need, programs)
 
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	if history {
 		gaps = a.copyHistory(ctx, m, added)
 	}
@@ -145,7 +145,7 @@ func addPrograms(cmd *cobra.Command, yes *bool) {
 }
 
 // copyHistory copies the backups of another target to t, and returns what the copies lack.
-func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Target) []backup.Gap {
+func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Target) []report.Gap {
 	meter := a.meter(t.Name)
 	r, err := m.CopyHistory(ctx, t, meter.update)
 	meter.stop()

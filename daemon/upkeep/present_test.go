@@ -4,16 +4,16 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 )
 
 // The rehearsal tests the backup that a restore would take, and not a later checkpoint that lacks its files.
 func TestRehearsalTakesPresentBackup(t *testing.T) {
-	complete := &backup.Snapshot{Host: "pc", Source: "~", Path: "/home/anna", Time: time.Unix(1, 0)}
-	checkpoint := &backup.Snapshot{Host: "pc", Source: "~", Path: "/home/ann", Time: time.Unix(2, 0), Incomplete: true}
-	foreign := &backup.Snapshot{Host: "other", Source: "~", Path: "/home/anna", Time: time.Unix(3, 0)}
+	complete := &snapshot.Snapshot{Host: "pc", Source: "~", Path: "/home/anna", Time: time.Unix(1, 0)}
+	checkpoint := &snapshot.Snapshot{Host: "pc", Source: "~", Path: "/home/ann", Time: time.Unix(2, 0), Incomplete: true}
+	foreign := &snapshot.Snapshot{Host: "other", Source: "~", Path: "/home/anna", Time: time.Unix(3, 0)}
 
-	got := presentBackups(nil, []*backup.Snapshot{complete, checkpoint, foreign}, "pc")
+	got := presentBackups(nil, []*snapshot.Snapshot{complete, checkpoint, foreign}, "pc")
 	if got["~"] != complete {
 		t.Errorf("got %+v", got["~"])
 	}

@@ -129,7 +129,7 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		if keep.Empty() {
 			break
 		}
-		r, err := repo.Forget(ctx, backup.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
+		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
 			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
 		}
@@ -141,7 +141,7 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 	}
 	r, err := repo.Prune(ctx, maintenance.PruneOptions{})
-	if errors.Is(err, backup.ErrRollback) || errors.Is(err, backup.ErrBadSnapshot) {
+	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
 		err = damage(err, "See what is missing: coffer check")
 	}
 	if err != nil {

@@ -125,7 +125,7 @@ func TestClean(t *testing.T) {
 	if len(all) != 2 {
 		t.Errorf("%d backups left", len(all))
 	}
-	if _, err := h.other.Forget(t.Context(), backup.ForgetOptions{IDs: []string{all[1].ID}}); err != nil {
+	if _, err := h.other.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{all[1].ID}}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := h.run("clean"); err != nil || !strings.HasPrefix(got, "no space was freed") {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/ignore"
@@ -139,7 +140,7 @@ func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder
 			continue
 		}
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
-		saved := slices.ContainsFunc(repo.Own(all), func(s *backup.Snapshot) bool { return s.Source == f.Name })
+		saved := slices.ContainsFunc(repo.Own(all), func(s *snapshot.Snapshot) bool { return s.Source == f.Name })
 		failure, err := os.Stat(failureFile(u, f))
 		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpPatience
 		if s, _ := Of(f); !saved || failing || !s.Exists() {

@@ -22,7 +22,9 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/chunk"
+	"coffer/backup/restore"
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/proxy"
@@ -81,7 +83,7 @@ func TestRoundTrip(t *testing.T) {
 	for key, content := range want {
 		put(key, content)
 	}
-	save := func(read int) *backup.Snapshot {
+	save := func(read int) *snapshot.Snapshot {
 		t.Helper()
 		s, r, err := repo.Backup(ctx, backup.BackupOptions{Source: "photos", Path: "/photos", Files: must(Open(ctx, g, "photos"))})
 		if err != nil || len(r.Failed) > 0 || r.New != int64(read) {
@@ -89,7 +91,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		return s
 	}
-	restore := func(bucket string, s *backup.Snapshot, want int) {
+	restoreBucket := func(bucket string, s *snapshot.Snapshot, want int) {
 		t.Helper()
 		if n, failed, err := Restore(ctx, g, bucket, repo, s); err != nil || len(failed) > 0 || n != int64(want) {
 			t.Fatalf("%s: restored %d objects, want %d; %v", bucket, n, want, err)
@@ -99,9 +101,9 @@ func TestRoundTrip(t *testing.T) {
 	put("a", "OBJECT")
 	put("new", "new")
 	second := save(1)
-	restore("restored", first, len(want))
-	restore("restored", second, 1)
-	restore("photos", first, 0)
+	restoreBucket("restored", first, len(want))
+	restoreBucket("restored", second, 1)
+	restoreBucket("photos", first, 0)
 	want["new"] = "new"
 	for key, content := range want {
 		body, _, h, err := minio.Core{Client: c.Client}.GetObject(ctx, "restored", key, minio.GetObjectOptions{})
@@ -112,7 +114,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 
 	to := t.TempDir()
-	must(repo.Restore(ctx, second, backup.RestoreOptions{To: to}))
+	must(repo.Restore(ctx, second, restore.Options{To: to}))
 	for name, content := range map[string]string{"Üben/Bild 1.JPG": "people read this", "a=": "OBJECT", "a/b": "below it", "a%3d": "equals", "x/%2e%2e/y": "parent within"} {
 		if got, err := os.ReadFile(filepath.Join(to, name)); err != nil || string(got) != content {
 			t.Errorf("file %s: %q, %v", name, got, err)
@@ -121,7 +123,7 @@ func TestRoundTrip(t *testing.T) {
 
 	must(0, target.List(ctx, "s3/", "", func(i upstream.Info) error { return target.Delete(ctx, i.Name) }))
 	must(p.Check(ctx, nil, false))
-	restore("photos", second, len(want))
+	restoreBucket("photos", second, len(want))
 	if lost := must(p.Check(ctx, objects.All, false)).Lost; len(lost) != len(want) || lost[0].Bucket != "restored" {
 		t.Errorf("still lost: %v", lost)
 	}
@@ -164,7 +166,7 @@ func TestRestoreContinues(t *testing.T) {
 	ctx := t.Context()
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
 	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID())}))
-	s, in := &backup.Snapshot{Path: "/photos", Root: tree.Entry{Type: tree.Dir}}, scan.NewIntake(ctx, repo.Store)
+	s, in := &snapshot.Snapshot{Path: "/photos", Root: tree.Entry{Type: tree.Dir}}, scan.NewIntake(ctx, repo.Store)
 	in.Fail(in.Dir(&s.Root, []tree.Entry{{Name: "lost", Type: tree.File, Size: 1, Content: []chunk.ID{{1}}},
 		{Name: "never", Type: tree.File, Flags: tree.Missing}, {Name: "sound", Type: tree.File}}))
 	must(0, in.Finish())

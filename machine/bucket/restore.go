@@ -12,6 +12,11 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/backup"
+	"coffer/backup/browse"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
 	"coffer/internal/config"
 )
 
@@ -25,7 +30,7 @@ const (
 // Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces only objects that
 // are lost. It returns the number of objects that it has written, and the objects that the backup lacks or has
 // only in damaged form.
-func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s *backup.Snapshot) (n int64, failed []backup.FileError, err error) {
+func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s *snapshot.Snapshot) (n int64, failed []report.FileError, err error) {
 	c, err := connect(ctx, g, name, true)
 	if err != nil {
 		return 0, nil, err
@@ -33,14 +38,14 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 	if err := c.create(ctx); err != nil {
 		return 0, nil, err
 	}
-	err = repo.Walk(ctx, s, "", func(file string, e backup.Entry) error {
+	err = repo.Walk(ctx, s, "", func(file string, e browse.Entry) error {
 		if e.Dir() && !e.Missing {
 			return nil
 		}
 		file = strings.TrimPrefix(path.Clean(file), "/")
 		written, err := c.restore(ctx, repo, s, file, e)
-		if errors.Is(err, backup.ErrNeverSaved) || errors.Is(err, backup.ErrCorrupt) || errors.Is(err, backup.ErrNotExist) {
-			failed = append(failed, backup.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
+		if errors.Is(err, restore.ErrNeverSaved) || errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) {
+			failed = append(failed, report.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
 		} else if err != nil {
 			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
 		}
@@ -53,9 +58,9 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 }
 
 // restore writes the object of one file, unless the bucket has it.
-func (c *client) restore(ctx context.Context, repo *backup.Repo, s *backup.Snapshot, file string, e backup.Entry) (written bool, err error) {
+func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e browse.Entry) (written bool, err error) {
 	if e.Missing {
-		return false, backup.ErrNeverSaved
+		return false, restore.ErrNeverSaved
 	}
 	key, ok := keyOf(file)
 	if !ok || e.Type != "file" {
@@ -88,7 +93,7 @@ func (c *client) restore(ctx context.Context, repo *backup.Repo, s *backup.Snaps
 }
 
 // writing returns the options of the PUT that restores a file with its headers.
-func writing(e backup.Entry) (minio.PutObjectOptions, error) {
+func writing(e browse.Entry) (minio.PutObjectOptions, error) {
 	var h map[string]string
 	if value, ok := e.Xattrs[attribute]; ok {
 		if err := json.Unmarshal(value, &h); err != nil {

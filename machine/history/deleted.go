@@ -9,9 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/browse"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -29,7 +30,7 @@ const (
 
 // deletedGaps returns a gap if the user has probably asked for files that were deleted before the restored backup.
 // wrote says whether the restore has changed anything.
-func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOptions, wrote bool) []backup.Gap {
+func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOptions, wrote bool) []report.Gap {
 	if o.Unnamed || !o.At.IsZero() || h.from.Until != "" {
 		return nil
 	}
@@ -39,7 +40,7 @@ func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOption
 		parts = parts[:1]
 	}
 
-	var gaps []backup.Gap
+	var gaps []report.Gap
 	for _, p := range parts {
 		if p.Entry.Dir() {
 			gaps = append(gaps, h.deletedFrom(ctx, p, o, wrote)...)
@@ -49,7 +50,7 @@ func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOption
 }
 
 // deletedFrom compares a folder with its earlier states, the fullest first, until it finds deleted files.
-func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wrote bool) []backup.Gap {
+func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wrote bool) []report.Gap {
 	states, gaps := h.statesSince(ctx, p, h.now().Add(-recently))
 	var suspects []Version
 	if len(states) > 0 {
@@ -76,7 +77,7 @@ func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wro
 	return gaps
 }
 
-// now returns the present time, on the scale of [backup.Snapshot.Order].
+// now returns the present time, on the scale of [snapshot.Snapshot.Order].
 func (h *History) now() time.Time {
 	all := h.backups()
 	last := all[len(all)-1]
@@ -85,7 +86,7 @@ func (h *History) now() time.Time {
 
 // statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They
 // include the last backup before that time. An earlier backup that cannot be read is a gap.
-func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []backup.Gap) {
+func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []report.Gap) {
 	replaced := p.Backup.Order()
 	for _, b := range slices.Backward(h.backups()) {
 		if replaced.Before(since) {
@@ -100,7 +101,7 @@ func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (sta
 		switch {
 		case err == nil && v.Entry.Dir():
 			states = append(states, v)
-		case err == nil, errors.Is(err, backup.ErrNoPath):
+		case err == nil, errors.Is(err, browse.ErrNoPath):
 		case h.holder(b.Snapshot).forgot(err): // the cache need not have old directories
 		case len(gaps) == 0: // one damaged directory may be in many backups
 			gaps = append(gaps, h.withHint(choose.Unreadable(b, err), RestoreOptions{}))
@@ -140,7 +141,7 @@ func (h *History) countDeleted(ctx context.Context, old Version, p Part) (files 
 	return files, nil
 }
 
-func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) backup.Gap {
+func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) report.Gap {
 	owner := "it"
 	if p.Path != o.Path {
 		owner = config.FolderName(p.Path)
@@ -154,7 +155,7 @@ func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) b
 	if old.In.Away {
 		get = fmt.Sprintf("Connect %q, then get %s back", old.In.Target.Name, them)
 	}
-	return backup.Gap{
+	return report.Gap{
 		Kind: Deleted,
 		Text: fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), owner, human.When(old.Time, time.Now()), verb),
 		Hint: get + ": " + h.command(o, p.Path, old.Backup),

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"coffer/backup"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
 	"coffer/machine"
 	"coffer/seal"
 	"coffer/upstream/folder"
@@ -35,10 +37,10 @@ func TestSummaryOfDamaged(t *testing.T) {
 	must(os.RemoveAll(filepath.Join(target, "packs")))
 	r, err = backup.Open(conf)
 	must(err)
-	h, err := Gather(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Snapshots(t.Context()) })
+	h, err := Gather(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Snapshots(t.Context()) })
 	must(err)
 	all, err := h.Summary(t.Context())
-	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, backup.ErrNotExist) {
+	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, store.ErrNotExist) {
 		t.Errorf("%+v, %v, %v", all, h.Problem, err)
 	}
 }

@@ -8,10 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/backup/store"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -32,7 +33,7 @@ func (h *History) lastLosses(path string) (all []lossOf) {
 		}
 
 		l := lossOf{present: present}
-		var snapshots []*backup.Snapshot
+		var snapshots []*snapshot.Snapshot
 		for _, b := range backups {
 			if b.Source == present.Source {
 				l.backups = append(l.backups, b)
@@ -57,10 +58,10 @@ func (l lossOf) inside(path string) string {
 	return "/"
 }
 
-func (h *History) side(s *backup.Snapshot) loss.Side { return h.Repository(s).Side(s) }
+func (h *History) side(s *snapshot.Snapshot) loss.Side { return h.Repository(s).Side(s) }
 
 // findLost returns the files of l that now lacks. The gaps say why there may be more.
-func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.Found, []backup.Gap, error) {
+func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.Found, []report.Gap, error) {
 	q := loss.Query{Loss: l.Loss, Now: now}
 	for _, b := range reachable(l.backups) {
 		q.Backups = append(q.Backups, h.side(b.Snapshot))
@@ -81,8 +82,8 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	}
 
 	found, err := loss.Find(ctx, q)
-	if errors.Is(err, backup.ErrCorrupt) || errors.Is(err, backup.ErrNotExist) {
-		return found, []backup.Gap{damage("Some lost files of "+l.Source+" cannot be listed", err)}, nil
+	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) {
+		return found, []report.Gap{damage("Some lost files of "+l.Source+" cannot be listed", err)}, nil
 	}
 	if err != nil {
 		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
@@ -97,8 +98,8 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 
 // newerOffline returns a gap if an offline backup from the end of the loss or later may have a lost file in a version
 // that found lacks. found is the answer to q. Such backups are common, so it compares their cached directories.
-func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, found loss.Found) []backup.Gap {
-	offline := make(map[*backup.Snapshot]string)
+func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, found loss.Found) []report.Gap {
+	offline := make(map[*snapshot.Snapshot]string)
 	var last string
 	for _, b := range l.backups {
 		if b.Offline != "" && !b.Order().Before(l.To) && !l.hasTwin(b) {
@@ -113,7 +114,7 @@ func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, foun
 
 	everywhere, err := loss.Find(ctx, q)
 	if err != nil {
-		return []backup.Gap{l.newerGap(last)}
+		return []report.Gap{l.newerGap(last)}
 	}
 
 	here := make(map[string]loss.File)
@@ -124,33 +125,33 @@ func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, foun
 		own, has := here[f.Path]
 		sameVersion := has && own.Mtime == f.Mtime && own.Size() == f.Size()
 		if target := offline[f.In.Snapshot]; target != "" && !sameVersion {
-			return []backup.Gap{l.newerGap(target)}
+			return []report.Gap{l.newerGap(target)}
 		}
 	}
 	return nil
 }
 
 // newerGap says that a target which does not answer may have newer versions of lost files.
-func (l lossOf) newerGap(target string) backup.Gap {
+func (l lossOf) newerGap(target string) report.Gap {
 	return l.connectGap(fmt.Sprintf("%q does not answer, and may have newer versions of them.", target))
 }
 
 // hiddenByDamage returns a gap if a damaged snapshot may have more lost files than found, or newer versions.
-func (h *History) hiddenByDamage(l lossOf, found loss.Found) []backup.Gap {
+func (h *History) hiddenByDamage(l lossOf, found loss.Found) []report.Gap {
 	if found.LastGood.Snapshot == nil {
 		return nil
 	}
 
 	for _, problem := range h.problems {
 		if snapshot.MayHide(problem, found.LastGood.Snapshot) {
-			return []backup.Gap{damage("Some lost files of "+l.Source+" cannot be listed", problem)}
+			return []report.Gap{damage("Some lost files of "+l.Source+" cannot be listed", problem)}
 		}
 	}
 	return nil
 }
 
 // unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
-func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
+func (l lossOf) unreachable(found loss.Found, now loss.Side) []report.Gap {
 	lacking := slices.DeleteFunc(slices.Clone(l.backups), func(b choose.Backup) bool {
 		ofLoss := !b.Order().Before(l.From) && b.Order().Before(l.To)
 		return !ofLoss || b.Offline == "" || l.hasTwin(b)
@@ -165,15 +166,15 @@ func (l lossOf) unreachable(found loss.Found, now loss.Side) []backup.Gap {
 
 	switch {
 	case len(lacking) > 0 && (!found.Complete || fewer || lacksVersions):
-		return []backup.Gap{l.offlineGap(lacking[0].Offline)}
+		return []report.Gap{l.offlineGap(lacking[0].Offline)}
 	case !found.Complete:
-		return []backup.Gap{l.offlineGap("")}
+		return []report.Gap{l.offlineGap("")}
 	}
 	return nil
 }
 
 // offlineGap says that the loss needs backups at a target that does not answer. Its name is empty if it is unknown.
-func (l lossOf) offlineGap(target string) backup.Gap {
+func (l lossOf) offlineGap(target string) report.Gap {
 	where := "The backups from before are at a target that is not connected, or they were deleted."
 	if target != "" {
 		where = fmt.Sprintf("The backups from before are on %q, which does not answer.", target)
@@ -182,8 +183,8 @@ func (l lossOf) offlineGap(target string) backup.Gap {
 }
 
 // connectGap returns the gap of a loss that needs another target. The sentence why says which one.
-func (l lossOf) connectGap(why string) backup.Gap {
-	return backup.Gap{
+func (l lossOf) connectGap(why string) report.Gap {
+	return report.Gap{
 		Kind: loss.GapKind,
 		Text: l.Text() + " " + why,
 		Hint: "Connect it, then: coffer restore --lost\nTo do without them: coffer backup --accept",
@@ -196,7 +197,7 @@ func (l lossOf) hasTwin(b choose.Backup) bool {
 }
 
 // lossGaps returns a gap for each open loss that has files in the path of the restore o.
-func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) (gaps []backup.Gap, err error) {
+func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) (gaps []report.Gap, err error) {
 	if h.named(parts[0].Backup) {
 		return nil, nil
 	}
@@ -228,7 +229,7 @@ func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) 
 
 // backupFor returns the backup of the source that a restore takes. If the restore takes its files from a source around
 // or inside this one, it returns the present backup as of until, or nil.
-func (l lossOf) backupFor(parts []Part, until time.Time) *backup.Snapshot {
+func (l lossOf) backupFor(parts []Part, until time.Time) *snapshot.Snapshot {
 	for _, p := range parts {
 		if p.Backup.Source == l.Source {
 			return p.Backup
@@ -241,7 +242,7 @@ func (l lossOf) backupFor(parts []Part, until time.Time) *backup.Snapshot {
 }
 
 // lossGap returns the gap of a loss. Its hint restores the lost files to the place where the restore o writes.
-func (h *History) lossGap(n loss.Notice, o RestoreOptions) backup.Gap {
+func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 	g := n.Gap()
 	m := h.Target.Machine
 	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == n.Source })

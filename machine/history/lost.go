@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
@@ -162,7 +161,7 @@ func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o Resto
 	done.Failed = append(done.Failed, failed...)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
-		done.Gaps = append(done.Gaps, backup.Gap{
+		done.Gaps = append(done.Gaps, report.Gap{
 			Kind: "older",
 			Text: fmt.Sprintf("Your backups have newer versions of %s in %s. The versions here stay.", human.Count(len(older), "file"), config.FolderName(dir)),
 			Hint: "To replace them: " + h.command(o, dir, older[0].In.Snapshot) + "\nTo keep them: coffer backup --accept",
@@ -219,7 +218,7 @@ func (d destination) of(name string) string {
 
 // missing returns those of files that are not on the disk, or only empty or garbled. The disk may be ahead of the last
 // backup. older are the absent files that the disk has in an older version.
-func (d destination) missing(files []loss.File, ransomware bool) (missing, older []loss.File, failed []backup.FileError) {
+func (d destination) missing(files []loss.File, ransomware bool) (missing, older []loss.File, failed []report.FileError) {
 	for _, f := range files {
 		name := d.of(f.Path)
 		info, err := os.Lstat(name)
@@ -227,7 +226,7 @@ func (d destination) missing(files []loss.File, ransomware bool) (missing, older
 		case errors.Is(err, fs.ErrNotExist):
 			missing = append(missing, f)
 		case err != nil:
-			failed = append(failed, backup.FileError{Path: name, Err: errors.Unwrap(err).Error()})
+			failed = append(failed, report.FileError{Path: name, Err: errors.Unwrap(err).Error()})
 		case !info.Mode().IsRegular() || f.Size() == 0:
 			// It is back, or the user has put something else there.
 		case info.Size() == 0:
@@ -263,7 +262,7 @@ func (h *History) writeLost(ctx context.Context, parts []lostPart, o RestoreOpti
 	m := h.Target.Machine
 	command := rand.Text()
 	for i, p := range parts {
-		r := backup.RestoreOptions{
+		r := restore.Options{
 			To:       p.place.dir,
 			Skip:     p.Skip,
 			Aside:    p.Aside,

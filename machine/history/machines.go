@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/snapshot"
 )
 
 // Machines lists the machines that have backups in h: those with the newest key first, and then the last used first.
@@ -26,7 +26,7 @@ func (h *History) Machines() (found []*History) {
 		found = append(found, h)
 	}
 	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
-		return h.in[slices.MinFunc(x.Backups, func(a, b *backup.Snapshot) int { return h.in[a].Age - h.in[b].Age })].Age
+		return h.in[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int { return h.in[a].Age - h.in[b].Age })].Age
 	}
 	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
 	own := h.Own()
@@ -53,7 +53,7 @@ func called(machines []*History, name string) []*History {
 // longName returns the host name, and the first digits of the machine's history.
 func (h *History) longName() string { return h.Host + " " + h.newest().History[:8] }
 
-func (h *History) newest() *backup.Snapshot { return h.Backups[len(h.Backups)-1] }
+func (h *History) newest() *snapshot.Snapshot { return h.Backups[len(h.Backups)-1] }
 
 // Newest adds up the files and bytes in the newest backup of each folder. last is the time of the newest one.
 func (h *History) Newest() (files, bytes int64, last time.Time) {

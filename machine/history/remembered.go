@@ -35,7 +35,7 @@ func remembered(ctx context.Context, t *machine.Target, host string) (*History, 
 	if err != nil {
 		return nil, err
 	}
-	h, err := Gather(t, repos, func(r *backup.Repo) ([]*backup.Snapshot, error) { return r.Remembered(ctx), nil })
+	h, err := Gather(t, repos, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Remembered(ctx), nil })
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"coffer/backup"
+	"coffer/backup/browse"
 	"coffer/backup/snapshot"
 )
 
@@ -84,7 +84,7 @@ func matcher(word string) func(name string) bool {
 // series contains the backups of one folder in one repository, oldest first.
 type series struct {
 	in      *History
-	backups []*backup.Snapshot
+	backups []*snapshot.Snapshot
 }
 
 // series groups the backups at the target of h, up to until.
@@ -114,9 +114,9 @@ type search struct {
 // hit is what a search knows about one path.
 type hit struct {
 	Found
-	asTop   int                          // number of backups that have the path as their top folder, at the target with the most
-	counted map[versionKey]*series       // which series has counted a version; the others repeat it
-	lastIn  map[*series]*backup.Snapshot // the last backup with the path
+	asTop   int                            // number of backups that have the path as their top folder, at the target with the most
+	counted map[versionKey]*series         // which series has counted a version; the others repeat it
+	lastIn  map[*series]*snapshot.Snapshot // the last backup with the path
 }
 
 type versionKey struct{ size, modified int64 }
@@ -126,14 +126,14 @@ func (x *search) hit(path string) *hit {
 		x.hits[path] = &hit{
 			Found:   Found{Path: path},
 			counted: make(map[versionKey]*series),
-			lastIn:  make(map[*series]*backup.Snapshot),
+			lastIn:  make(map[*series]*snapshot.Snapshot),
 		}
 	}
 	return x.hits[path]
 }
 
 // read searches backups, which are the last ones of a series.
-func (x *search) read(ctx context.Context, one *series, backups []*backup.Snapshot) error {
+func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snapshot) error {
 	last := backups[len(backups)-1]
 
 	// No backup contains the name of its top folder.
@@ -145,7 +145,7 @@ func (x *search) read(ctx context.Context, one *series, backups []*backup.Snapsh
 		hit.saw(last.Time, true)
 	}
 
-	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *backup.Snapshot, c backup.Change) {
+	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c browse.Change) {
 		hit := x.hit(filepath.Join(one.in.Top(s), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:
@@ -172,7 +172,7 @@ func (h *hit) saw(at time.Time, dir bool) {
 
 // deletion returns the time of the first backup that shows that the path was deleted, or the zero time.
 func (h *hit) deletion(all []*series) time.Time {
-	var seen *backup.Snapshot
+	var seen *snapshot.Snapshot
 	var seenIn *series
 	for one, s := range h.lastIn {
 		if seen == nil || snapshot.OldestFirst(s, seen) > 0 {
@@ -184,10 +184,10 @@ func (h *hit) deletion(all []*series) time.Time {
 		return time.Time{}
 	}
 
-	var first *backup.Snapshot
+	var first *snapshot.Snapshot
 	for _, one := range all {
 		// A checkpoint in another repository may not have reached the path.
-		i := slices.IndexFunc(one.backups, func(s *backup.Snapshot) bool {
+		i := slices.IndexFunc(one.backups, func(s *snapshot.Snapshot) bool {
 			return s.Source == seen.Source && snapshot.OldestFirst(s, seen) > 0 && (one == seenIn || !s.Incomplete)
 		})
 		if i >= 0 && (first == nil || snapshot.OldestFirst(one.backups[i], first) < 0) {

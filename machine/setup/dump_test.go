@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/seal"
 	"coffer/test/testuser"
@@ -26,7 +26,7 @@ func TestFailingDumps(t *testing.T) {
 		files int64
 	}{{":", 1}, {"rm output", 1}, {"touch -d '2 days ago' state/dump-failed-*", 2}, {"echo dump >output", 1}} {
 		testuser.Shell(t, dir, step.shell)
-		var report backup.Report
+		var report report.Report
 		for _, f := range m.Settings.Folders {
 			_, report, err = m.Targets()[0].Backup(t.Context(), f, m.BackupOptions(f))
 		}

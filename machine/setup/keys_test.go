@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -44,7 +43,7 @@ type keyWorld struct {
 
 // kept is a backup that was reported as saved.
 type kept struct {
-	*backup.Snapshot
+	*snapshot.Snapshot
 	key seal.Key
 }
 
@@ -83,7 +82,7 @@ func (w *keyWorld) open(name string) *machine.Machine {
 }
 
 // save changes the folder, and backs it up.
-func (w *keyWorld) save(m *machine.Machine, newKey bool, stop chan struct{}) (*backup.Snapshot, error) {
+func (w *keyWorld) save(m *machine.Machine, newKey bool, stop chan struct{}) (*snapshot.Snapshot, error) {
 	w.edits++
 	w.must(os.WriteFile(w.path("files", "letter"), make([]byte, w.edits), 0o600))
 	f := m.Settings.Folders[0]
@@ -164,11 +163,11 @@ func (w *keyWorld) step(text string) {
 		repos, err := t.Writable(ctx)
 		w.must(err)
 		for _, r := range repos {
-			_, err := r.Forget(ctx, backup.ForgetOptions{Keep: backup.Keep{Last: 1}})
+			_, err := r.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 			w.must(err)
 		}
 	case "ends": // coffer forget --old-key
-		if old, err := history.FindOld(ctx, t, ""); !errors.Is(err, backup.ErrRollback) {
+		if old, err := history.FindOld(ctx, t, ""); !errors.Is(err, snapshot.ErrRollback) {
 			w.must(err)
 			w.must(old.Forget(ctx))
 		}
@@ -197,16 +196,16 @@ func (w *keyWorld) recover(name, lost string, key seal.Key) {
 	}
 	w.must(err)
 	i := slices.IndexFunc(r.Machines, func(h *history.History) bool {
-		return want != nil && slices.ContainsFunc(h.Backups, func(s *backup.Snapshot) bool { return s.ID == want.ID })
+		return want != nil && slices.ContainsFunc(h.Backups, func(s *snapshot.Snapshot) bool { return s.ID == want.ID })
 	})
 	if i < 0 {
 		if want != nil && slices.ContainsFunc(r.keys, want.key.Equal) {
 			w.Fatalf("the last backup of %s is not offered", lost)
 		}
-		i, want = 0, &kept{Snapshot: new(backup.Snapshot)} // an old paper key opens only earlier backups
+		i, want = 0, &kept{Snapshot: new(snapshot.Snapshot)} // an old paper key opens only earlier backups
 	}
-	r.ChooseLater = func(_, later *backup.Snapshot) (bool, error) { return later.ID == want.ID, nil }
-	r.TrustOld = func(*backup.Snapshot) error { return nil }
+	r.ChooseLater = func(_, later *snapshot.Snapshot) (bool, error) { return later.ID == want.ID, nil }
+	r.TrustOld = func(*snapshot.Snapshot) error { return nil }
 	m, err := r.Replace(ctx, r.Machines[i])
 	w.must(errors.Join(err, r.Finish()))
 	h, err := history.Open(ctx, m, history.From{})
@@ -258,7 +257,7 @@ func (w *keyWorld) check() {
 			}
 			if !slices.ContainsFunc(repos, func(r *machine.Repository) bool {
 				all, _ := r.Snapshots(w.Context())
-				return slices.ContainsFunc(all, func(s *backup.Snapshot) bool { return s.ID == k.ID })
+				return slices.ContainsFunc(all, func(s *snapshot.Snapshot) bool { return s.ID == k.ID })
 			}) {
 				w.Fatalf("the last backup of %s on %s is lost or locked", name, disk)
 			}
@@ -423,14 +422,14 @@ func TestUnfinishedFirstBackup(t *testing.T) {
 	target := w.open("A").Targets()[0]
 	repos, err := target.Writable(t.Context())
 	w.must(err)
-	parts := func() (all []*backup.Snapshot) {
+	parts := func() (all []*snapshot.Snapshot) {
 		all, err := repos[0].Snapshots(t.Context())
 		w.must(err)
 		return all
 	}
 	w.must(os.WriteFile(w.path("files", "large"), bytes.Repeat([]byte("coffer"), 1<<20), 0o600))
 	for len(parts()) == 0 || !parts()[0].Incomplete { // the backup may fail before its first checkpoint, or complete
-		w.must(repos[0].Delete(t.Context(), parts(), func(*backup.Snapshot) bool { return true }))
+		w.must(repos[0].Delete(t.Context(), parts(), func(*snapshot.Snapshot) bool { return true }))
 		o, stop := target.Machine.BackupOptions(target.Machine.Settings.Folders[0]), make(chan struct{})
 		o.Stop = stop
 		time.AfterFunc(rand.N(10*time.Millisecond), func() { close(stop) })

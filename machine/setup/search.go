@@ -12,6 +12,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -144,7 +145,7 @@ func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
 		p.err = fmt.Errorf("%s: %w", p.Name, err)
 		return
 	}
-	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*backup.Snapshot, error) {
+	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
 		return repo.Rewind(ctx, r.stolen)
 	})
 }
@@ -184,8 +185,8 @@ func (r *Recovery) Opened() (all []config.Target) {
 }
 
 // has reports whether s is at p.
-func (p *searchedTarget) has(s *backup.Snapshot) bool {
-	return slices.ContainsFunc(p.all.Backups, func(other *backup.Snapshot) bool { return other.ID == s.ID })
+func (p *searchedTarget) has(s *snapshot.Snapshot) bool {
+	return slices.ContainsFunc(p.all.Backups, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
 }
 
 // is reports whether p is the target t of the settings in a backup. id is that of t, or "" if the backup lacks it.
@@ -212,14 +213,14 @@ func (p *searchedTarget) as(t config.Target) config.Target {
 }
 
 // targetGaps returns the gaps for a newer key, and for the places that could not be read. m has the settings of last.
-func (r *Recovery) targetGaps(m *machine.Machine, last *backup.Snapshot) (gaps []backup.Gap) {
+func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps []report.Gap) {
 	useNewKey := "The paper key from that day also opens the later backups."
 	if !r.visit {
 		useNewKey += " Enter it, and then restore again: coffer recover --paper-key -"
 	}
 	if n := r.newer; !n.Since.IsZero() {
 		text := fmt.Sprintf("This key was replaced %s, on %q.", human.When(n.Since, time.Now()), n.Host)
-		gaps = append(gaps, backup.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
+		gaps = append(gaps, report.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
 	}
 
 	for _, p := range r.failed {
@@ -232,7 +233,7 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *backup.Snapshot) (gaps [
 			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
 			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host, human.When(p.profile.Created, time.Now()))
-			gaps = append(gaps, backup.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
+			gaps = append(gaps, report.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
 		}
 	}
 	return gaps
@@ -251,8 +252,8 @@ func (r *Recovery) HowToOpen(t config.Target) string {
 }
 
 // unread returns the gap for a target whose backups could not all be listed because of err.
-func unread(name string, err error, hint string) backup.Gap {
-	gap := backup.Gap{Kind: choose.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
+func unread(name string, err error, hint string) report.Gap {
+	gap := report.Gap{Kind: choose.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
 	switch {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		gap.Text = fmt.Sprintf("%q does not answer, and may have newer backups.", name)

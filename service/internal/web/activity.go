@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
@@ -32,7 +32,7 @@ type line struct {
 	// The other fields describe a backup.
 	Folder  backupPath // at the time when the backup began
 	Targets []string
-	Report  backup.Report
+	Report  report.Report
 }
 
 func (w *Web) activity(*http.Request) (page, error) {
@@ -69,7 +69,7 @@ func describe(e daemon.Event, now time.Time) line {
 	switch e.Kind {
 	case daemon.Saved:
 		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
-		l.Targets, l.Report = []string{e.Target}, *cmp.Or(e.Report, new(backup.Report))
+		l.Targets, l.Report = []string{e.Target}, *cmp.Or(e.Report, new(report.Report))
 		l.Text = fmt.Sprintf("%s: %s, %s", e.Folder, human.Count(l.Report.New+l.Report.Changed, "file"), human.Size(l.Report.Uploaded))
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"

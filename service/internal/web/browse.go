@@ -12,7 +12,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"coffer/backup"
+	"coffer/backup/browse"
+	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
@@ -30,7 +31,7 @@ const (
 // item is an entry of a folder.
 type item struct {
 	backupPath
-	Entry   backup.Entry
+	Entry   browse.Entry
 	Saved   time.Time // of the backup that the entry is from
 	Deleted time.Time // of the first backup without it; zero: it was not deleted
 	Offline bool      // its target does not answer
@@ -167,7 +168,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 // listTop lists the folders that have backups.
 func (b *restoreView) listTop(h *history.History) {
 	for _, s := range h.Present(b.At) {
-		e := backup.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
+		e := browse.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
 		if s.File() != "" {
 			e.Type = "file"
 		}
@@ -192,7 +193,7 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 		known[e.Name] = true
 		b.Items.add(item{backupPath: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
 	}
-	var older []*backup.Snapshot
+	var older []*snapshot.Snapshot
 	for _, s := range v.In.Backups {
 		switch {
 		case s.Source != v.Backup.Source:
@@ -238,9 +239,9 @@ func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time
 }
 
 // children returns the entries of a folder in a backup, sorted by name regardless of case.
-func children(ctx context.Context, h *history.History, s *backup.Snapshot, dir string) ([]*backup.Child, error) {
+func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir string) ([]*browse.Child, error) {
 	all, err := h.Repo(s).List(ctx, s, dir)
-	slices.SortStableFunc(all, func(a, b *backup.Child) int {
+	slices.SortStableFunc(all, func(a, b *browse.Child) int {
 		return strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
 	})
 	return all, err
@@ -248,7 +249,7 @@ func children(ctx context.Context, h *history.History, s *backup.Snapshot, dir s
 
 // listDeleted lists the entries of a folder in older backups whose names are not known, the last deleted first. It
 // skips backups that it cannot read.
-func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*backup.Snapshot, known map[string]bool) {
+func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool) {
 	ctx, cancel := context.WithTimeout(ctx, deletedTime)
 	defer cancel()
 	listed, later := v.Entry, v.Time
@@ -256,7 +257,7 @@ func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older 
 		if b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted; b.MoreDeleted {
 			return
 		}
-		var all []*backup.Child
+		var all []*browse.Child
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
 			all, _ = children(ctx, v.In, s, v.Inside)

@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
+	"coffer/backup/browse"
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/config"
@@ -37,7 +37,7 @@ type restoredView struct {
 	Item   string     // the name in Folder that gets the focus then
 	Text   string
 	Kept   string // the folder with the files that were replaced
-	Gaps   []backup.Gap
+	Gaps   []report.Gap
 	Notes  []string
 	Undo   bool
 }
@@ -51,7 +51,7 @@ func (b *restoredView) withoutUndo(reason string) {
 }
 
 // noteOwners adds a sentence for each new owner that the view does not name yet.
-func (b *restoredView) noteOwners(all []backup.NewOwner) {
+func (b *restoredView) noteOwners(all []report.NewOwner) {
 	for _, o := range all {
 		if !slices.Contains(b.Notes, o.String()) {
 			b.Notes = append(b.Notes, o.String())
@@ -82,7 +82,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 			return page{}, err
 		} else if err != nil {
 			failed++
-			got.Gaps = append(got.Gaps, history.FailedGaps([]backup.FileError{{Path: v.Path, Err: err.Error()}})...)
+			got.Gaps = append(got.Gaps, history.FailedGaps([]report.FileError{{Path: v.Path, Err: err.Error()}})...)
 		}
 		if len(got.Replaced) > 0 {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
@@ -186,7 +186,7 @@ func (w *Web) send(rw http.ResponseWriter, name, kind string, write func() error
 // zipPlan says what an archive will contain.
 type zipPlan struct {
 	parts []zipPart
-	gaps  []backup.Gap
+	gaps  []report.Gap
 }
 
 // zipPart is a part of a restore, and its name in an archive.
@@ -225,7 +225,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
 	for _, p := range a.parts {
 		defer p.In.Target.Hold()()
-		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e backup.Entry) error {
+		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e browse.Entry) error {
 			if p.Yields(name, e.Dir()) {
 				return nil
 			}
@@ -253,7 +253,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 }
 
 // zip adds the entry at the path p, at or below v, to an archive. A symlink becomes a file that contains its target.
-func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e backup.Entry) error {
+func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e browse.Entry) error {
 	if e.Missing || e.Type != "file" && e.Type != "symlink" && !e.Dir() {
 		return nil
 	}

@@ -18,7 +18,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/notify"
@@ -209,19 +209,19 @@ type service struct {
 func newService() *service {
 	now := time.Now()
 	s := &service{status: state("ok", now)}
-	report := func(n, sent int64, failed ...backup.FileError) *backup.Report {
-		return &backup.Report{Statistics: backup.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
+	saved := func(n, sent int64, failed ...report.FileError) *report.Report {
+		return &report.Report{Statistics: report.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
 	}
 	day := 24 * time.Hour
 	s.events = []daemon.Event{
-		{Time: now.Add(-2 * time.Minute), Kind: daemon.Saved, Folder: "~", Target: "anna-backups", Report: report(14, 2.1e6)},
-		{Time: now.Add(-2*time.Minute - time.Second), Kind: daemon.Saved, Folder: "~", Target: "Backup", Report: report(14, 2.1e6)},
+		{Time: now.Add(-2 * time.Minute), Kind: daemon.Saved, Folder: "~", Target: "anna-backups", Report: saved(14, 2.1e6)},
+		{Time: now.Add(-2*time.Minute - time.Second), Kind: daemon.Saved, Folder: "~", Target: "Backup", Report: saved(14, 2.1e6)},
 		{Time: now.Add(-3 * time.Minute), Kind: daemon.PluggedIn, Target: "Backup"},
 		{Time: now.Add(-2 * day), Kind: daemon.TaskDone, Target: "anna-backups", Task: "drill", Result: "Restore rehearsed: 20 of 20 files were right"},
 		{Time: now.Add(-3 * day), Kind: daemon.Unplugged, Target: "Backup"},
-		{Time: now.Add(-3*day - time.Hour), Kind: daemon.Saved, Folder: "/srv/photos", Target: "anna-backups", Report: report(3, 48e6, backup.FileError{Path: "/srv/photos/private.key", Err: "permission denied"})},
+		{Time: now.Add(-3*day - time.Hour), Kind: daemon.Saved, Folder: "/srv/photos", Target: "anna-backups", Report: saved(3, 48e6, report.FileError{Path: "/srv/photos/private.key", Err: "permission denied"})},
 		{Time: now.Add(-5 * day), Kind: daemon.Failed, Folder: "~", Target: "anna-backups", Error: "the server does not answer"},
-		{Time: now.Add(-9 * day), Kind: daemon.Saved, Folder: "~", Target: "anna-backups", Report: report(1204, 91e6)},
+		{Time: now.Add(-9 * day), Kind: daemon.Saved, Folder: "~", Target: "anna-backups", Report: saved(1204, 91e6)},
 	}
 	return s
 }
