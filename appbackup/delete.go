@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/store"
+	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -54,7 +54,7 @@ func (c *call) findInDrive(ctx context.Context) (Found, error) {
 	found := Found{ID: there.Repository.String(), Password: there.Has(keyring.MethodPassword)}
 	for _, o := range objects {
 		found.Size += o.Size
-		if strings.HasPrefix(o.Name, store.SnapshotDir) && o.ModTime.After(found.Time) {
+		if snapshot.IsObject(o.Name) && o.ModTime.After(found.Time) {
 			found.Time = o.ModTime
 		}
 	}
@@ -200,7 +200,7 @@ func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []
 		switch {
 		case strings.HasPrefix(o.Name, claimsFolder):
 			return 0
-		case strings.HasPrefix(o.Name, store.SnapshotDir):
+		case snapshot.IsObject(o.Name):
 			return 1
 		case path.Ext(o.Name) != path.Ext(keyring.ProfileName):
 			return 2

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -72,8 +72,8 @@ var causes = []struct {
 	{upstream.ErrFull, ErrFull},
 	{upstream.ErrDenied, ErrDenied},
 	{upstream.ErrUnavailable, ErrOffline},
-	{store.ErrCorrupt, ErrDamaged},
-	{store.ErrNotExist, ErrDamaged},
+	{report.ErrCorrupt, ErrDamaged},
+	{report.ErrNotExist, ErrDamaged},
 	{snapshot.ErrBadSnapshot, ErrDamaged},
 	{snapshot.ErrRollback, ErrDamaged},
 	{snapshot.ErrUnconfirmed, ErrDamaged},

@@ -13,9 +13,9 @@ import (
 
 	"coffer/backup/browse"
 	"coffer/backup/choose"
+	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 )
 
 // RestoreOptions choose what [Backup.Restore] restores. The zero value is the newest complete backup, without any loss.
@@ -145,8 +145,8 @@ func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all 
 
 // isDamage reports whether the content of the drive has caused an error, and not a request or this phone.
 func isDamage(err error) bool {
-	kinds := []error{snapshot.ErrBadSnapshot, snapshot.ErrRollback, restore.ErrNeverSaved, snapshot.ErrBadTombstone}
-	return store.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	kinds := []error{snapshot.ErrBadSnapshot, snapshot.ErrRollback, report.ErrNeverSaved, snapshot.ErrBadTombstone}
+	return report.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
 
 // restoreFiles adds the missing files to Files. It reports whether it has given up damaged files.
@@ -207,7 +207,7 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 		return ctx.Err()
 	case failure != nil:
 		return failure
-	case errors.Is(err, restore.ErrNeverSaved):
+	case errors.Is(err, report.ErrNeverSaved):
 		return fmt.Errorf("%w: %v", ErrDamaged, err)
 	case err != nil:
 		return err

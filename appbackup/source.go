@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"coffer/backup/osfs"
-	"coffer/backup/scan"
 	"coffer/backup/tree"
 )
 
@@ -22,7 +21,7 @@ const (
 	filesName  = "files"
 )
 
-// appSource is the top directory of a snapshot. It implements [scan.Dir].
+// appSource is the top directory of a snapshot. It implements [tree.SourceDir].
 type appSource struct {
 	export, files *area           // files may be nil
 	run           context.Context // when it is done, all directories are closed
@@ -74,7 +73,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	return areaDir{a, dir}, a.report(err)
 }
 
-func (s *appSource) Dir(name string) (scan.SourceDir, error) {
+func (s *appSource) Dir(name string) (tree.SourceDir, error) {
 	dir, err := s.open(name)
 	if err != nil {
 		return nil, err
@@ -104,7 +103,7 @@ func (s *appSource) Stat(name string, e *tree.Entry) error {
 }
 
 func (*appSource) Details(string, *tree.Entry) error    { return nil }
-func (*appSource) File(string) (scan.SourceFile, error) { return nil, fs.ErrNotExist }
+func (*appSource) File(string) (tree.SourceFile, error) { return nil, fs.ErrNotExist }
 func (*appSource) Close() error                         { return nil }
 
 func (a *area) isExport() bool { return a.failed != nil }
@@ -129,7 +128,7 @@ func (a *area) simplify(e *tree.Entry) {
 	}
 }
 
-// areaDir is a directory of an area. It implements [scan.Dir].
+// areaDir is a directory of an area. It implements [tree.SourceDir].
 type areaDir struct {
 	*area
 	dir *osfs.Dir
@@ -156,7 +155,7 @@ func (d areaDir) Details(name string, e *tree.Entry) error {
 	return d.report(d.dir.Details(name, e))
 }
 
-func (d areaDir) Dir(name string) (scan.SourceDir, error) {
+func (d areaDir) Dir(name string) (tree.SourceDir, error) {
 	sub, err := d.dir.Dir(name)
 	if err != nil {
 		return nil, d.report(err)
@@ -166,7 +165,7 @@ func (d areaDir) Dir(name string) (scan.SourceDir, error) {
 
 // File never opens a database in Files, or its logs. A process that closes any descriptor of a file loses its locks on
 // this file, so the app could corrupt the database.
-func (d areaDir) File(name string) (scan.SourceFile, error) {
+func (d areaDir) File(name string) (tree.SourceFile, error) {
 	if database, ok := d.liveDatabase(name); ok {
 		d.database.Store(&database)
 		return nil, fmt.Errorf("%s is a database in use", database)
@@ -192,7 +191,7 @@ func (d areaDir) liveDatabase(name string) (database string, ok bool) {
 	return name, slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return exists(name + suffix) })
 }
 
-// areaFile implements [scan.File].
+// areaFile implements [tree.SourceFile].
 type areaFile struct {
 	*area
 	file *osfs.File

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/backup/store"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
 	"coffer/keyring"
@@ -208,7 +207,7 @@ func (c *call) openRepo() (err error) {
 		Keys:     c.keys(),
 		CacheDir: c.path(cacheDir),
 		StateDir: c.dir,
-		Format:   store.PhoneFormat,
+		Format:   backup.PhoneFormat,
 	})
 	return err
 }

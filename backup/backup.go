@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/browse"
+	"coffer/backup/chunk"
 	"coffer/backup/loss"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
@@ -45,6 +46,16 @@ type Config struct {
 	Log      *zap.Logger      // nil logs nothing
 	Metrics  metric.Registry  // nil registers nothing
 	Format   store.Format     // zero: [store.DefaultFormat]
+}
+
+// PhoneFormat needs less memory than the default, wastes less work at a kill, and sends less of a changed database.
+var PhoneFormat = store.Format{
+	Chunk:    chunk.Params{Min: 128 << 10, Normal: 256 << 10, Max: 512 << 10, Candidate: 8, Short: 12, Long: 8},
+	PackSize: 4 << 20,
+	Segment:  512 << 10,
+	InMemory: 1 << 17,
+	Piece:    16 << 10,
+	Cores:    2,
 }
 
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.

@@ -61,7 +61,7 @@ func (x *run) touchedPaths() []string {
 
 	// No event says that a program has unlocked a file.
 	for _, f := range b.found.Failed {
-		if f.Err == scan.ErrInUse.Error() {
+		if f.Err == report.ErrInUse.Error() {
 			paths = append(paths, f.Path)
 		}
 	}

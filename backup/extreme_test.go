@@ -15,7 +15,6 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/test/exhaustive"
 )
@@ -35,7 +34,7 @@ func (d *madeUp) child(name string) *madeUp {
 }
 
 func (d *madeUp) Names() ([]string, error)                { return slices.Sorted(maps.Keys(d.children)), nil }
-func (d *madeUp) Dir(name string) (scan.SourceDir, error) { return d.children[name], nil }
+func (d *madeUp) Dir(name string) (tree.SourceDir, error) { return d.children[name], nil }
 func (d *madeUp) Close() error                            { return nil }
 
 func (d *madeUp) Stat(name string, e *tree.Entry) error {
@@ -49,7 +48,7 @@ func (d *madeUp) Details(name string, e *tree.Entry) error {
 	return nil
 }
 
-func (d *madeUp) File(name string) (scan.SourceFile, error) {
+func (d *madeUp) File(name string) (tree.SourceFile, error) {
 	return madeUpFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
@@ -150,8 +151,8 @@ func (u *unreliable) remember() {
 
 // foreseen reports whether a fault of the storage may cause err.
 func foreseen(err error) bool {
-	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) ||
-		errors.Is(err, store.ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
+	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) ||
+		errors.Is(err, report.ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
 }
 
 // While the storage has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check

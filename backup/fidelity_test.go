@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"coffer/backup/browse"
-	"coffer/backup/store"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/test/testbucket"
 	"coffer/upstream"
@@ -253,7 +253,7 @@ func TestOrdinaryUser(t *testing.T) {
 	if err != nil || !e.Missing {
 		t.Errorf("%+v, %v", e, err)
 	}
-	if _, err := f.repo.ReadFile(t.Context(), s, "secret"); !errors.Is(err, store.ErrNotExist) {
+	if _, err := f.repo.ReadFile(t.Context(), s, "secret"); !errors.Is(err, report.ErrNotExist) {
 		t.Errorf("reading a file that was not saved: got %v, want ErrNotExist", err)
 	}
 	if _, rep = f.backup(); len(rep.Failed) != 2 || rep.Read != 0 {

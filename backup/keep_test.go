@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
-	"coffer/backup/scan"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/test/testuser"
 
@@ -89,7 +89,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 	f.backup(itself)
 	must(t, unix.Unmount(disk, 0))
 	f.write("disk/under", nil)
-	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, scan.ErrUnmounted) {
+	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, report.ErrUnmounted) {
 		t.Errorf("an unmounted source: got %v, want ErrUnmounted", err)
 	}
 	f.backup(itself, func(o *BackupOptions) { o.AllowUnmounted = true })

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/test/testbucket"
@@ -105,7 +106,7 @@ func TestForget(t *testing.T) {
 	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{}); err == nil {
 		t.Error("Forget without rules and ids succeeded")
 	}
-	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, store.ErrNotExist) {
+	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, report.ErrNotExist) {
 		t.Errorf("an unknown id: got %v, want ErrNotExist", err)
 	}
 	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}, DryRun: true})

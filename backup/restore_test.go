@@ -16,7 +16,6 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/test/testfiles"
 )
@@ -182,7 +181,7 @@ func TestRestorePaths(t *testing.T) {
 	}
 	s, _ := latest(t.Context(), f.repo, "")
 	_, err = f.repo.Restore(t.Context(), s, restore.Options{To: out, Paths: []string{"none"}})
-	if !errors.Is(err, store.ErrNotExist) {
+	if !errors.Is(err, report.ErrNotExist) {
 		t.Errorf("a path that is not there: %v", err)
 	}
 }

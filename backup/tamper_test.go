@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/store"
@@ -223,7 +224,7 @@ func TestForgetDamaged(t *testing.T) {
 	name := store.SnapshotDir + bad.ID
 	f.put(name, f.all()[name][1:])
 	f.loseCache()
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, store.ErrCorrupt) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, report.ErrCorrupt) {
 		t.Errorf("a prune despite an unreadable snapshot: got %v, want ErrCorrupt", err)
 	}
 	if rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}); err != nil || len(rep.Removed) > 0 {

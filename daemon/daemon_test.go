@@ -19,7 +19,6 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
@@ -117,7 +116,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	select {
 	case <-o.Stop:
 		r.set(func() { r.takes[f.Name] = max(takes-time.Since(began), time.Millisecond) }) // a checkpoint
-		return nil, report.Report{}, scan.ErrStopped
+		return nil, report.Report{}, report.ErrStopped
 	case <-time.After(takes):
 	}
 	if fault != nil {

@@ -9,7 +9,6 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/transfer"
 	"coffer/internal/telemetry"
 	"coffer/seal"
@@ -103,7 +102,7 @@ func (t *Target) Writable(ctx context.Context) ([]*Repository, error) {
 // Unreadable reports whether err is an error that does not come from the content of a repository. A thief with an old
 // key controls the content of the old repository, so damage there must not block the others.
 func Unreadable(err error) bool {
-	content := []error{nil, snapshot.ErrRollback, snapshot.ErrBadSnapshot, store.ErrCorrupt, store.ErrVersion}
+	content := []error{nil, snapshot.ErrRollback, snapshot.ErrBadSnapshot, report.ErrCorrupt, report.ErrVersion}
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
 

@@ -13,9 +13,8 @@ import (
 	"time"
 
 	"coffer/backup/browse"
-	"coffer/backup/restore"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 )
 
 func day(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
@@ -28,7 +27,7 @@ type repository struct {
 func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) (browse.Entry, error) {
 	files, ok := r.files[s]
 	if !ok {
-		return browse.Entry{}, store.ErrCorrupt
+		return browse.Entry{}, report.ErrCorrupt
 	}
 	for file, e := range files {
 		if file == name {
@@ -131,7 +130,7 @@ func describe(p Plan, err error) string {
 	switch {
 	case errors.Is(err, ErrNotBackedUp):
 		return "not backed up"
-	case errors.Is(err, restore.ErrNeverSaved):
+	case errors.Is(err, report.ErrNeverSaved):
 		return "never saved"
 	case err != nil:
 		return "error"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/browse"
-	"coffer/backup/restore"
+	"coffer/backup/report"
 	"coffer/internal/human"
 )
 
@@ -76,7 +76,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	}
 
 	then, err := look(ctx, last, p.Path)
-	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 		return
 	}
 	var paths []string
@@ -215,7 +215,7 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 	switch {
 	case errors.Is(err, browse.ErrNoPath):
 		return s, nil
-	case errors.Is(err, restore.ErrNeverSaved):
+	case errors.Is(err, report.ErrNeverSaved):
 		s.unsaved = []string{path}
 		return s, nil
 	case err != nil:

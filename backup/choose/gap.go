@@ -10,8 +10,6 @@ import (
 
 	"coffer/backup/browse"
 	"coffer/backup/report"
-	"coffer/backup/restore"
-	"coffer/backup/store"
 	"coffer/internal/human"
 )
 
@@ -57,7 +55,7 @@ func Unreadable(b Backup, err error) Gap {
 	}
 
 	kind := NotRead
-	if store.IsLost(err) {
+	if report.IsLost(err) {
 		kind = report.Damage
 	}
 	return newGap(kind, "The backup of %s from %s cannot be read: %v.", b.Source, human.When(b.Time, time.Now()), err)
@@ -176,7 +174,7 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 		}
 
 		files, err := c.countNewer(ctx, p, b)
-		if errors.Is(err, browse.ErrNoPath) || errors.Is(err, restore.ErrNeverSaved) {
+		if errors.Is(err, browse.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 			continue
 		}
 

@@ -15,7 +15,6 @@ import (
 	"coffer/backup"
 	"coffer/backup/loss"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/seal"
@@ -141,7 +140,7 @@ func (m *machine) move(from, to string) {
 // noise returns n random bytes that coffer recognises as such.
 func (m *machine) noise(n int) string {
 	b := make([]byte, n)
-	for !scan.IsNoise(b) {
+	for !tree.IsNoise(b) {
 		_, err := m.random.Read(b)
 		m.check(err)
 	}

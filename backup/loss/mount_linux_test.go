@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/scan"
+	"coffer/backup/report"
 	"coffer/test/testuser"
 )
 
@@ -50,7 +50,7 @@ func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {
 
 	m.unmount("files")
 	_, _, err := m.backUpSource(m.addTarget(), "files", nil)
-	if !errors.Is(err, scan.ErrUnmounted) {
+	if !errors.Is(err, report.ErrUnmounted) {
 		t.Errorf("got %v, want ErrUnmounted", err)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"coffer/backup/loss"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/seal"
@@ -302,7 +301,7 @@ func TestNewRepositoryRefusesEmptyFolder(t *testing.T) {
 	m, _ := withAlbum(t)
 	m.remove("files")
 	m.check(os.Mkdir(m.path("files"), 0o700))
-	if _, _, err := m.backUpSource(m.addTarget(), "files", nil); !errors.Is(err, scan.ErrUnmounted) {
+	if _, _, err := m.backUpSource(m.addTarget(), "files", nil); !errors.Is(err, report.ErrUnmounted) {
 		t.Errorf("got %v, want ErrUnmounted", err)
 	}
 }
@@ -379,7 +378,7 @@ func TestCheckpointOpensLoss(t *testing.T) {
 		o.Stop = stop
 		o.Changed = func() []string { return changed }
 	})
-	if err != nil && !errors.Is(err, scan.ErrStopped) {
+	if err != nil && !errors.Is(err, report.ErrStopped) {
 		t.Fatal(err)
 	}
 	m.hasLoss(m.snapshots(m.repos[0])[1], 20)

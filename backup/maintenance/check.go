@@ -138,7 +138,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", rerr)
 		}
 		// Try again if a prune has written a tombstone or deleted an index object meanwhile.
-		if !slices.ContainsFunc(after, func(x *snapshot.Tombstone) bool { return !slices.Contains(before, x) }) && !errors.Is(err, store.ErrNotExist) {
+		if !slices.ContainsFunc(after, func(x *snapshot.Tombstone) bool { return !slices.Contains(before, x) }) && !errors.Is(err, report.ErrNotExist) {
 			break
 		}
 		before = after
@@ -217,7 +217,7 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 
 		for i, n := range names {
 			err := errs[i]
-			if err == nil || errors.Is(err, store.ErrNotExist) { // if it does not exist, a prune has deleted it meanwhile
+			if err == nil || errors.Is(err, report.ErrNotExist) { // if it does not exist, a prune has deleted it meanwhile
 				continue
 			}
 			if err := errors.Join(ctx.Err(), fn(dir, n, err)); err != nil {
@@ -294,7 +294,7 @@ func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pac
 		c.bytes.Add(int64(s.Stored))
 		for _, x := range segments[i].Chunks {
 			if c.m.st.Sum(data[:x.Len]) != x.ID {
-				return fmt.Errorf("chunk %s: %w", x.ID, store.ErrCorrupt)
+				return fmt.Errorf("chunk %s: %w", x.ID, report.ErrCorrupt)
 			}
 			data = data[x.Len:]
 		}
@@ -304,7 +304,7 @@ func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pac
 	}
 	rest, err := io.ReadAll(body)
 	if err == nil && !bytes.HasSuffix(rest, rec.End()) {
-		err = fmt.Errorf("footer and index differ: %w", store.ErrCorrupt)
+		err = fmt.Errorf("footer and index differ: %w", report.ErrCorrupt)
 	}
 	return err
 }
@@ -398,7 +398,7 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 
 // readable reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it names the path.
 func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) bool {
-	err := store.ErrNotExist
+	err := report.ErrNotExist
 	for _, l := range c.table.All(id) {
 		if _, bad := c.bad.Load([2]int{l.Pack, l.Segment}); bad || c.table.State(l.Pack) == table.Lost {
 			continue

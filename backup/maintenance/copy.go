@@ -12,6 +12,7 @@ import (
 	"coffer/backup/chunk"
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -120,7 +121,7 @@ func (p *pruner) copyPack(w *store.Writer, rec *pack.Manifest, going map[pack.Na
 	info := table.Info{Name: rec.Name, Size: rec.Size, Segments: table.SegmentInfos(rec)}
 	return new(store.SegmentReader).ReadPack(ctx, st, info, wants, func(i int, data []byte, err error) error {
 		switch s := info.Segments[wants[i].Segment]; {
-		case store.IsLost(err):
+		case report.IsLost(err):
 		case err != nil:
 			return err
 		case s.Tree:

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"coffer/backup/chunk"
+	"coffer/backup/report"
 	"coffer/backup/scan"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -22,12 +22,12 @@ type healer struct {
 // at every target of a backup key.
 func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
 	data, err := h.m.st.Chunk(ctx, id, ahead)
-	if !store.IsLost(err) {
+	if !report.IsLost(err) {
 		return data, err
 	}
 	for _, o := range h.others {
 		if _, known := o.Store.Lookup(id); known {
-			if data, oerr := o.Store.Chunk(ctx, id, ahead); !store.IsLost(oerr) {
+			if data, oerr := o.Store.Chunk(ctx, id, ahead); !report.IsLost(oerr) {
 				return data, oerr // if the target does not answer, the chunk may still be there
 			}
 		}
@@ -49,7 +49,7 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 	lost = make(map[chunk.ID]bool)
 	missing, undecodable, err := h.m.cat.Lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
 		data, err := h.chunk(ctx, id, true)
-		if store.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
+		if report.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
 			lost[id] = true
 			return nil, snapshot.ErrSkip
 		}
@@ -111,7 +111,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 		return false, ctx.Err()
 	}
 	entries, err := g.m.st.Dir(ctx, e.Subtree)
-	if store.IsLost(err) {
+	if report.IsLost(err) {
 		e.Flags |= tree.Missing
 		return true, g.in.Dir(e, nil)
 	}
@@ -129,7 +129,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 			changed = changed || below
 		case tree.File:
 			ids, err := g.m.st.FileIDs(ctx, c)
-			if err != nil && !store.IsLost(err) {
+			if err != nil && !report.IsLost(err) {
 				return false, err
 			}
 			if err != nil || g.anyLost(ids) {

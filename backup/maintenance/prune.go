@@ -233,10 +233,10 @@ func (p *pruner) use(ctx context.Context) error {
 		return err
 	}
 	if p.stuck = lost > 0; p.stuck {
-		p.problem(store.PackDir, fmt.Errorf("%d needed chunks of files are lost: %w", lost, store.ErrNotExist))
+		p.problem(store.PackDir, fmt.Errorf("%d needed chunks of files are lost: %w", lost, report.ErrNotExist))
 	}
 	if n := len(u.Undecodable); n > 0 {
-		p.problem(store.SnapshotDir, fmt.Errorf("%d directories cannot be decoded: %w", n, store.ErrCorrupt))
+		p.problem(store.SnapshotDir, fmt.Errorf("%d directories cannot be decoded: %w", n, report.ErrCorrupt))
 	}
 	p.needed = make([]usage, p.table.Packs())
 	return p.table.Visit(func(_ chunk.ID, l table.Loc) {

@@ -55,7 +55,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		return err
 	}
 	return m.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
-		if !errors.Is(err, store.ErrCorrupt) && !errors.Is(err, store.ErrVersion) { // damage can change the version
+		if !errors.Is(err, report.ErrCorrupt) && !errors.Is(err, report.ErrVersion) { // damage can change the version
 			return err
 		}
 		name := dir + n.String()
@@ -63,7 +63,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		case sealed != nil:
 			rep.Cached = append(rep.Cached, name)
 			return m.st.PutSealed(ctx, name, sealed)
-		case !o.GiveUp || !errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrBroken):
+		case !o.GiveUp || !errors.Is(err, report.ErrCorrupt) || errors.Is(err, store.ErrBroken):
 			rep.Lost = append(rep.Lost, ObjectProblem{Object: name, Err: err.Error()})
 			return nil
 		case dir == store.TombstoneDir:

@@ -13,6 +13,7 @@ import (
 	"coffer/backup/browse"
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/scan"
 	"coffer/backup/store"
@@ -118,7 +119,7 @@ func TestOddLists(t *testing.T) {
 	all = nil
 	must(t, s.backend.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
 	m.port.stale = slices.Concat(all, all)
-	if _, err := m.Begin(t.Context()); !errors.Is(err, store.ErrCorrupt) {
+	if _, err := m.Begin(t.Context()); !errors.Is(err, report.ErrCorrupt) {
 		t.Errorf("a list that repeats its names: got %v, want store.ErrCorrupt", err)
 	}
 }

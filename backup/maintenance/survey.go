@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/upstream"
@@ -125,9 +126,9 @@ func (v *survey) examine(ctx context.Context, n int) error {
 		i, err := v.m.st.Backend().Head(ctx, store.PackName(name))
 		switch {
 		case errors.Is(err, upstream.ErrNotExist):
-			err = store.ErrNotExist
+			err = report.ErrNotExist
 		case errors.Is(err, upstream.ErrDamaged):
-			err = fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+			err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
 		case err != nil:
 			return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
 		default:
@@ -135,7 +136,7 @@ func (v *survey) examine(ctx context.Context, n int) error {
 			if i.Size == size {
 				return nil
 			}
-			err = fmt.Errorf("%d bytes, want %d: %w", i.Size, size, store.ErrCorrupt)
+			err = fmt.Errorf("%d bytes, want %d: %w", i.Size, size, report.ErrCorrupt)
 		}
 		v.packProblem(name, err)
 	}
@@ -163,9 +164,9 @@ func (v *survey) readFooters(ctx context.Context) error {
 			v.unindexed = append(v.unindexed, rec)
 			v.add(rec)
 			v.m.st.AddUnindexed(rec)
-		case errors.Is(err, store.ErrNotExist):
+		case errors.Is(err, report.ErrNotExist):
 			delete(v.packs, n)
-		case !errors.Is(err, store.ErrCorrupt):
+		case !errors.Is(err, report.ErrCorrupt):
 			return err
 		case !v.m.st.Removed(n):
 			v.packProblem(n, err)
@@ -213,7 +214,7 @@ func (v *survey) problem(object string, err error) *ObjectProblem {
 // packProblem records that a pack cannot be read.
 func (v *survey) packProblem(n pack.Name, err error) {
 	v.problem(store.PackName(n), err)
-	if store.IsLost(err) {
+	if report.IsLost(err) {
 		v.m.st.MarkLost(n)
 		v.mu.Lock()
 		defer v.mu.Unlock()

@@ -242,7 +242,7 @@ const unfinishedTarget = 0o1700
 
 func (x *restorer) plan(ctx context.Context) error {
 	if x.saved.Root.Flags&tree.Missing != 0 {
-		return ErrNeverSaved
+		return report.ErrNeverSaved
 	}
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
@@ -290,7 +290,7 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 			x.log.Renamed(tree.Join(at.path, name), e.Name)
 		}
 		if e.Type != tree.Dir && !last {
-			return fmt.Errorf("%q: %w", p, store.ErrNotExist)
+			return fmt.Errorf("%q: %w", p, report.ErrNotExist)
 		}
 		switch {
 		case last && x.o.Strip && e.Type == tree.Dir && e.Flags&tree.Missing == 0:
@@ -375,13 +375,10 @@ func (x *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) s
 	return name
 }
 
-// ErrNeverSaved means that a snapshot contains only the name of a file or directory.
-var ErrNeverSaved = errors.New("it was never saved, because no backup could read it")
-
 // entry plans an entry. l contains its logs, if it is a database.
 func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel string, l logs) error {
 	if e.Flags&tree.Missing != 0 {
-		x.log.Failed(tree.Join(d.path, e.Name), ErrNeverSaved)
+		x.log.Failed(tree.Join(d.path, e.Name), report.ErrNeverSaved)
 		return nil
 	}
 	switch e.Type {

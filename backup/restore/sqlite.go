@@ -9,7 +9,6 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -58,7 +57,7 @@ func (x *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, er
 	for _, suffix := range osfs.Logs {
 		if log, err := x.st.Child(x.ctx, dir.Subtree, e.Name+suffix); err == nil {
 			l.add(&log)
-		} else if !errors.Is(err, store.ErrNotExist) {
+		} else if !errors.Is(err, report.ErrNotExist) {
 			return e, l, err
 		}
 	}

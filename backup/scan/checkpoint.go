@@ -14,15 +14,13 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/osfs"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
 // A long run publishes its progress as checkpoints. For each checkpoint, reading pauses, and incomplete directories are
 // stored with the entries that are known so far. The scanner and the readers hold a read lock on run.gate while they
 // work, and release it while they wait for the source. A checkpoint locks run.gate, and so pauses them.
-
-// ErrStopped means that [Options.Stop] ended the run. The last checkpoint contains what was stored.
-var ErrStopped = errors.New("the backup was stopped")
 
 const (
 	checkpointEvery = 30 * time.Minute
@@ -65,7 +63,7 @@ func (n *run) checkpoints() (end func()) {
 				return
 			case <-stop:
 				n.warn(n.saveChanged())
-				n.w.Fail(cmp.Or(n.checkpoint(), ErrStopped))
+				n.w.Fail(cmp.Or(n.checkpoint(), report.ErrStopped))
 				return
 			case <-tick.C:
 				n.warn(save())

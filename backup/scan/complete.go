@@ -84,7 +84,7 @@ type content struct {
 	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks [][]chunk.ID
 	holes  []tree.Hole
-	noise  bool         // see [IsNoise]
+	noise  bool         // see [tree.IsNoise]
 	left   atomic.Int32 // chunks without id, plus one until the reader is done
 	valid  bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
 }
@@ -101,7 +101,7 @@ const maxBlock = 4096
 // next implements [chunkIDs].
 func (c *content) next(data []byte) *chunk.ID {
 	if len(c.blocks) == 0 {
-		c.noise = IsNoise(data)
+		c.noise = tree.IsNoise(data)
 	}
 
 	c.left.Add(1)

@@ -9,7 +9,7 @@ import (
 // gatedDir is a directory of the source. Its callers hold a read lock on run.gate. gatedDir releases this lock while it
 // waits for the source. So a checkpoint can begin although a network disk does not answer.
 type gatedDir struct {
-	source SourceDir
+	source tree.SourceDir
 	run    *run
 	path   string
 }
@@ -41,12 +41,12 @@ func (d gatedDir) Details(name string, e *tree.Entry) (err error) {
 	return cmp.Or(err, e.FitXattrs())
 }
 
-func (d gatedDir) Dir(name string) (sub SourceDir, err error) {
+func (d gatedDir) Dir(name string) (sub tree.SourceDir, err error) {
 	d.ask(name, func() { sub, err = d.source.Dir(name) })
 	return gatedDir{sub, d.run, tree.Join(d.path, name)}, err
 }
 
-func (d gatedDir) File(name string) (f SourceFile, err error) {
+func (d gatedDir) File(name string) (f tree.SourceFile, err error) {
 	d.ask(name, func() { f, err = d.source.File(name) })
 	return gatedFile{f, d, name}, err
 }
@@ -54,7 +54,7 @@ func (d gatedDir) File(name string) (f SourceFile, err error) {
 func (d gatedDir) Close() error { return d.source.Close() }
 
 type gatedFile struct {
-	SourceFile
+	tree.SourceFile
 	dir  gatedDir
 	name string
 }

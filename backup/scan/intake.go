@@ -29,12 +29,12 @@ func NewIntake(ctx context.Context, st *store.Store) *Intake {
 type knownIDs struct {
 	st    *store.Store
 	ids   []chunk.ID
-	noise bool // see [IsNoise]
+	noise bool // see [tree.IsNoise]
 }
 
 func (k *knownIDs) next(data []byte) *chunk.ID {
 	if len(k.ids) == 0 {
-		k.noise = IsNoise(data)
+		k.noise = tree.IsNoise(data)
 	}
 	k.ids = append(k.ids, k.st.Sum(data))
 	return nil

@@ -84,7 +84,7 @@ func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) e
 
 // automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened.
 // If autofs has mounted something there since, automounted describes e again.
-func automounted(n *dirNode, dir SourceDir, e *tree.Entry, dev uint64) uint64 {
+func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint64 {
 	disk, ok := diskOf(dir)
 	if !ok || disk.Device() == dev {
 		return dev
@@ -98,13 +98,10 @@ func automounted(n *dirNode, dir SourceDir, e *tree.Entry, dev uint64) uint64 {
 	return disk.Device()
 }
 
-// ErrUnmounted means that the path is suddenly empty, or is not a mount point any more.
-var ErrUnmounted = errors.New("its disk may not be mounted")
-
 // mounted returns an error for a path that was a mount point and is not one any more.
 func (s *scanner) mounted(top *dirNode, prev *tree.Entry) error {
 	if prev != nil && prev.Flags&tree.Mounted != 0 && top.top.Flags&tree.Mounted == 0 && !s.o.AllowUnmounted {
-		return fmt.Errorf("is not a mount point any more: %w", ErrUnmounted)
+		return fmt.Errorf("is not a mount point any more: %w", report.ErrUnmounted)
 	}
 	return nil
 }
@@ -128,7 +125,7 @@ func (n *run) stored(old *tree.Entry) bool {
 
 // lostDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. dir is the
 // directory that is there now, such as an empty mount point.
-func (s *scanner) lostDir(n, child *dirNode, e, old *tree.Entry, dir SourceDir) error {
+func (s *scanner) lostDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
 	if old == nil || old.Flags&tree.Missing != 0 {
 		e.Flags |= tree.Missing
 		return errors.Join(dir.Close(), s.empty(n, e))
@@ -150,9 +147,9 @@ func (d noDir) Stat(string, *tree.Entry) error { return d.err }
 
 func (d noDir) Details(string, *tree.Entry) error { return d.err }
 
-func (d noDir) Dir(string) (SourceDir, error) { return nil, d.err }
+func (d noDir) Dir(string) (tree.SourceDir, error) { return nil, d.err }
 
-func (d noDir) File(string) (SourceFile, error) { return nil, d.err }
+func (d noDir) File(string) (tree.SourceFile, error) { return nil, d.err }
 
 func (d noDir) Close() error { return nil }
 

@@ -8,28 +8,9 @@ import (
 	"slices"
 
 	"coffer/backup/osfs"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
-
-// LeftOut says what a scan would save and what it would leave out.
-type LeftOut struct {
-	Files     int64         `json:"files"`     // number of files left out
-	Bytes     int64         `json:"bytes"`     // size of the files left out
-	Places    int64         `json:"places"`    // number of files and folders left out; a folder counts once, without its content
-	Biggest   []LeftOutPath `json:"biggest"`   // the largest files and folders left out
-	Snapshots []string      `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
-	Saved     int64         `json:"saved"`     // number of files that would be saved
-	Size      int64         `json:"size"`      // size of the files that would be saved
-	Partial   bool          `json:"partial"`   // the time was too short to see everything
-}
-
-// LeftOutPath is a file or folder that is left out.
-type LeftOutPath struct {
-	Path  string `json:"path"` // absolute
-	Dir   bool   `json:"dir"`
-	Files int64  `json:"files"`
-	Bytes int64  `json:"bytes"`
-}
 
 // maxPlaces limits LeftOut.Biggest.
 const maxPlaces = 20
@@ -37,13 +18,13 @@ const maxPlaces = 20
 // looker walks like a scanner, but reads only directories.
 type looker struct {
 	*scanner
-	all   LeftOut
+	all   report.LeftOut
 	visit func(*tree.Entry) // if not nil, it gets each file that would be saved, and left-out folders are not entered
 }
 
 // Look returns what a scan would leave out. If ctx ends early, the result is Partial.
 // Entries that cannot be read do not count.
-func Look(ctx context.Context, o Options) (LeftOut, error) { return look(ctx, o, nil) }
+func Look(ctx context.Context, o Options) (report.LeftOut, error) { return look(ctx, o, nil) }
 
 // Files calls visit for each entry that a scan would save, except directories. It reads no content, and skips entries
 // that cannot be read. If ctx ends early, it returns without an error.
@@ -52,10 +33,10 @@ func Files(ctx context.Context, o Options, visit func(*tree.Entry)) error {
 	return err
 }
 
-func look(ctx context.Context, o Options, visit func(*tree.Entry)) (LeftOut, error) {
+func look(ctx context.Context, o Options, visit func(*tree.Entry)) (report.LeftOut, error) {
 	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
-	l.all.Biggest = []LeftOutPath{}
+	l.all.Biggest = []report.LeftOutPath{}
 	top := &dirNode{run: l.run}
 	if err := l.open(top); err != nil {
 		if l.all.Partial = ctx.Err() != nil; l.all.Partial {
@@ -78,7 +59,7 @@ func look(ctx context.Context, o Options, visit func(*tree.Entry)) (LeftOut, err
 	return l.all, nil
 }
 
-func bigger(a, b LeftOutPath) int {
+func bigger(a, b report.LeftOutPath) int {
 	return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Path, b.Path))
 }
 
@@ -137,7 +118,7 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 		return
 	}
 
-	p := LeftOutPath{Path: child.path, Dir: e.Type == tree.Dir}
+	p := report.LeftOutPath{Path: child.path, Dir: e.Type == tree.Dir}
 	if p.Dir {
 		l.count(n, e.Name, &p)
 	} else {
@@ -153,7 +134,7 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 }
 
 // count adds up the files in a folder.
-func (l *looker) count(up *dirNode, name string, p *LeftOutPath) {
+func (l *looker) count(up *dirNode, name string, p *report.LeftOutPath) {
 	d, err := up.dir.Dir(name)
 	if err != nil {
 		return

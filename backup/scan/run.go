@@ -27,14 +27,14 @@ import (
 
 // Options describe a scan.
 type Options struct {
-	Path           string    // absolute, with slashes
-	Files          SourceDir // read this source instead of the file system; the caller closes it. Path is its name
-	Exclude        []string  // gitignore patterns, relative to Path
-	Private        []string  // more patterns, which Exclude cannot overrule
-	ExcludeCaches  bool      // leave out directories with a valid CACHEDIR.TAG, except the tag
-	ExcludeLarger  int64     // bytes; 0: none
-	ExcludeDir     string    // a folder that is never scanned, because it contains the cache
-	Targets        []string  // ids of targets, which are never scanned
+	Path           string         // absolute, with slashes
+	Files          tree.SourceDir // read this source instead of the file system; the caller closes it. Path is its name
+	Exclude        []string       // gitignore patterns, relative to Path
+	Private        []string       // more patterns, which Exclude cannot overrule
+	ExcludeCaches  bool           // leave out directories with a valid CACHEDIR.TAG, except the tag
+	ExcludeLarger  int64          // bytes; 0: none
+	ExcludeDir     string         // a folder that is never scanned, because it contains the cache
+	Targets        []string       // ids of targets, which are never scanned
 	OneFileSystem  bool
 	AllowUnmounted bool // if a disk is not mounted any more, save its mount point as it is now
 	DropGoneMounts bool // leave out the mount points of Parent that do not exist any more

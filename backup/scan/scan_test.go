@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/osfs"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/seal"
@@ -147,10 +148,12 @@ func (s *source) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-func (s *source) Details(string, *tree.Entry) error  { return nil }
-func (s *source) Dir(name string) (SourceDir, error) { return &source{s.files, s.at + name + "/"}, nil }
-func (s *source) Close() error                       { return nil }
-func (s *source) File(name string) (SourceFile, error) {
+func (s *source) Details(string, *tree.Entry) error { return nil }
+func (s *source) Dir(name string) (tree.SourceDir, error) {
+	return &source{s.files, s.at + name + "/"}, nil
+}
+func (s *source) Close() error { return nil }
+func (s *source) File(name string) (tree.SourceFile, error) {
 	f := s.files[s.at+name]
 	if f.opened != nil {
 		close(f.opened)
@@ -244,7 +247,7 @@ type enteredDir struct {
 	entered func()
 }
 
-func (d enteredDir) Dir(name string) (SourceDir, error) {
+func (d enteredDir) Dir(name string) (tree.SourceDir, error) {
 	if name == "a" {
 		d.entered()
 	}
@@ -402,7 +405,7 @@ func TestCheckpoint(t *testing.T) {
 		}
 	}()
 	close(stop)
-	if err := <-ended; !errors.Is(err, ErrStopped) {
+	if err := <-ended; !errors.Is(err, report.ErrStopped) {
 		t.Fatalf("stopped: %v", err)
 	}
 	left := int64(len(long))
@@ -528,7 +531,7 @@ type slowDir struct {
 	reading chan struct{}
 }
 
-func (d *slowDir) Dir(name string) (SourceDir, error) {
+func (d *slowDir) Dir(name string) (tree.SourceDir, error) {
 	sub, err := d.osDir.Dir(name)
 	if name == "m" && err == nil {
 		sub = &slowDir{sub.(osDir), d.goOn, d.reading}
@@ -536,14 +539,14 @@ func (d *slowDir) Dir(name string) (SourceDir, error) {
 	return sub, err
 }
 
-func (d *slowDir) File(name string) (SourceFile, error) {
+func (d *slowDir) File(name string) (tree.SourceFile, error) {
 	f, err := d.osDir.File(name)
 	d.reading <- struct{}{}
 	return &slowFile{f, d.goOn}, err
 }
 
 type slowFile struct {
-	SourceFile
+	tree.SourceFile
 	goOn chan struct{}
 }
 

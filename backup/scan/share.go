@@ -28,7 +28,7 @@ func (n *run) isShare(dir *dirNode, name string) bool {
 
 // openedShare reports whether a share was mounted on the directory e in parent since the run began. autofs mounts a
 // share when its directory is opened.
-func (s *scanner) openedShare(parent *dirNode, e *tree.Entry, opened SourceDir) bool {
+func (s *scanner) openedShare(parent *dirNode, e *tree.Entry, opened tree.SourceDir) bool {
 	if s.o.Shares == nil || s.o.Files != nil {
 		return false
 	}

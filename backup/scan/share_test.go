@@ -22,12 +22,12 @@ func (d cloudDir) Stat(name string, e *tree.Entry) error {
 	return err
 }
 
-func (d cloudDir) File(name string) (SourceFile, error) {
+func (d cloudDir) File(name string) (tree.SourceFile, error) {
 	d.opening(name)
 	return d.osDir.File(name)
 }
 
-func (d cloudDir) Dir(name string) (SourceDir, error) {
+func (d cloudDir) Dir(name string) (tree.SourceDir, error) {
 	d.opening(name)
 	return d.osDir.Dir(name)
 }

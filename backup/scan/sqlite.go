@@ -27,7 +27,7 @@ const databaseAttempts = 10
 // dbFiles are the suffixes of the files to save, in the order in which they must be read.
 var dbFiles = [3]string{"", osfs.WAL, osfs.Journal}
 
-// logHolder is a [Dir] of the file system. Other sources contain no databases that are in use.
+// logHolder is a [tree.SourceDir] of the file system. Other sources contain no databases that are in use.
 type logHolder interface {
 	HoldLog(database string) (release func())
 }
@@ -329,7 +329,7 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 	return err
 }
 
-func hasAt(f SourceFile, off int64, want []byte) bool {
+func hasAt(f tree.SourceFile, off int64, want []byte) bool {
 	got := make([]byte, len(want))
 	_, err := f.(sparse).Seek(off, io.SeekStart)
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/test/testsqlite"
 )
 
@@ -23,7 +24,7 @@ type busyFile struct {
 	write func()
 }
 
-func (d busyDir) File(name string) (SourceFile, error) {
+func (d busyDir) File(name string) (tree.SourceFile, error) {
 	f, err := d.handle.File(name)
 	if name == "db" && err == nil {
 		return busyFile{f, d.write}, nil

@@ -15,20 +15,20 @@ type volume struct {
 	round *reread.Volume // nil: no unchanged file is read again
 }
 
-// diskDir is a [Dir] of the file system.
+// diskDir is a [tree.SourceDir] of the file system.
 type diskDir interface {
 	Kind() osfs.Kind
 	Device() uint64
 }
 
-func diskOf(dir SourceDir) (disk diskDir, ok bool) {
+func diskOf(dir tree.SourceDir) (disk diskDir, ok bool) {
 	gated, _ := dir.(gatedDir)
 	disk, ok = gated.source.(diskDir)
 	return disk, ok
 }
 
 // volumeOf describes the file system whose highest directory in the source is dir.
-func (s *scanner) volumeOf(path string, dir SourceDir) (v volume) {
+func (s *scanner) volumeOf(path string, dir tree.SourceDir) (v volume) {
 	if disk, ok := diskOf(dir); ok {
 		v.kind = disk.Kind()
 	}

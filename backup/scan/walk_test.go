@@ -44,13 +44,13 @@ func (s *justChanged) Stat(name string, e *tree.Entry) error {
 	return err
 }
 
-func (s *justChanged) File(name string) (SourceFile, error) {
+func (s *justChanged) File(name string) (tree.SourceFile, error) {
 	f, err := s.source.File(name)
 	return justChangedFile{SourceFile: f, source: s, name: name}, err
 }
 
 type justChangedFile struct {
-	SourceFile
+	tree.SourceFile
 	source *justChanged
 	name   string
 }

@@ -6,19 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/internal/human"
 	"coffer/upstream"
 )
 
 var (
-	// ErrNoSnapshot is a [store.ErrNotExist]: there is no such snapshot.
+	// ErrNoSnapshot is a [report.ErrNotExist]: there is no such snapshot.
 	ErrNoSnapshot error = store.NotExist("there is no such backup")
 	// ErrBadSnapshot means that a snapshot is damaged. To remove it, pass its ID to [Catalog.Forget].
 	ErrBadSnapshot = errors.New("a snapshot cannot be opened")
@@ -191,8 +193,8 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 		case err == nil:
 			found[i].stored = l.stored[names[i]]
 			l.Counted = append(l.Counted, found[i])
-		case errors.Is(err, store.ErrNotExist): // deleted since it was listed
-		case errors.Is(err, store.ErrCorrupt), errors.Is(err, store.ErrVersion):
+		case errors.Is(err, report.ErrNotExist): // deleted since it was listed
+		case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion):
 			l.Damaged = append(l.Damaged, BadObject{names[i], err})
 		default:
 			return err
@@ -291,4 +293,9 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 		}
 	})
 	return copies, l.Err()
+}
+
+// IsObject reports whether the object with this name, relative to the repository, is a snapshot.
+func IsObject(name string) bool {
+	return strings.HasPrefix(name, store.SnapshotDir)
 }

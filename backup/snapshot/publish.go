@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -225,7 +226,7 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missi
 // missing returns the chunks that s needs and that no valid pack contains.
 func (c *Catalog) missing(ctx context.Context, s *Snapshot) (ChunkSet, error) {
 	missing, _, err := c.Lacking(ctx, c.Store.NodeData, s)
-	if store.IsLost(err) {
+	if report.IsLost(err) {
 		return nil, fmt.Errorf("%w: %w", ErrOvertaken, err)
 	}
 	if err != nil || len(missing) == 0 {
@@ -267,7 +268,7 @@ func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch func(cont
 		node := missing[id]
 		data, err := fetch(ctx, id, false)
 		switch {
-		case store.IsLost(err):
+		case report.IsLost(err):
 			lost = append(lost, id)
 			continue
 		case err != nil:

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"coffer/backup/pack"
-	"coffer/backup/store"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
@@ -24,7 +24,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := decodeSnapshot(pack.Name{1}, b)
 		if err != nil {
-			if !errors.Is(err, store.ErrCorrupt) && !errors.Is(err, store.ErrVersion) {
+			if !errors.Is(err, report.ErrCorrupt) && !errors.Is(err, report.ErrVersion) {
 				t.Errorf("got %v, want ErrCorrupt or ErrVersion", err)
 			}
 			return

@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup/internal/field"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -42,7 +43,7 @@ func (x *Tombstone) Encode() []byte {
 // DecodeTombstone parses the result of [Tombstone.Encode].
 func DecodeTombstone(name pack.Name, b []byte) (*Tombstone, error) {
 	x := &Tombstone{Name: name}
-	d := field.NewReader(b, store.ErrCorrupt)
+	d := field.NewReader(b, report.ErrCorrupt)
 	for _, names := range []*[]pack.Name{&x.Replaces, &x.Names} {
 		for range d.Length(len(name)) {
 			*names = append(*names, pack.Name(d.Bytes(len(name))))
@@ -78,7 +79,7 @@ func (c *Catalog) ReadTombstones(ctx context.Context) (all []*Tombstone, err err
 		x := c.tombstones.read[n]
 		if x == nil {
 			b, rerr := c.Store.CachedDoc(ctx, store.TombstoneDir, n)
-			if errors.Is(rerr, store.ErrNotExist) { // a prune replaced it by another one
+			if errors.Is(rerr, report.ErrNotExist) { // a prune replaced it by another one
 				continue
 			}
 			if rerr == nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -47,19 +48,19 @@ func encodeDoc(payload []byte) []byte {
 
 func decodeDoc(b []byte) ([]byte, error) {
 	if len(b) < docHead {
-		return nil, fmt.Errorf("document of %d bytes: %w", len(b), ErrCorrupt)
+		return nil, fmt.Errorf("document of %d bytes: %w", len(b), report.ErrCorrupt)
 	}
 	if b[0] != docVersion {
-		return nil, fmt.Errorf("document version %d: %w", b[0], ErrVersion)
+		return nil, fmt.Errorf("document version %d: %w", b[0], report.ErrVersion)
 	}
 	stored, plain := int(binary.LittleEndian.Uint32(b[2:])), int(binary.LittleEndian.Uint32(b[6:]))
 	if stored > len(b)-docHead || plain > pack.MaxPlain || b[1] > 1 || b[1] == 0 && plain != stored {
-		return nil, fmt.Errorf("document lengths: %w", ErrCorrupt)
+		return nil, fmt.Errorf("document lengths: %w", report.ErrCorrupt)
 	}
 	body, rest := b[docHead:docHead+stored], b[docHead+stored:]
 	for _, x := range rest {
 		if x != 0 {
-			return nil, fmt.Errorf("document padding: %w", ErrCorrupt)
+			return nil, fmt.Errorf("document padding: %w", report.ErrCorrupt)
 		}
 	}
 	if b[1] == 0 {
@@ -67,7 +68,7 @@ func decodeDoc(b []byte) ([]byte, error) {
 	}
 	out, err := pack.Decompress(nil, body, plain)
 	if err != nil {
-		return nil, fmt.Errorf("document: %w: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("document: %w: %w", report.ErrCorrupt, err)
 	}
 	return out, nil
 }
@@ -106,7 +107,7 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 		if sealed, err = s.Fetch(ctx, name); err == nil {
 			payload, err = s.OpenDoc(name, sealed)
 		}
-		if !errors.Is(err, ErrCorrupt) {
+		if !errors.Is(err, report.ErrCorrupt) {
 			break
 		}
 	}
@@ -130,7 +131,7 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 	}
 
 	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.
-	if errors.Is(err, ErrCorrupt) && dir != IndexDir {
+	if errors.Is(err, report.ErrCorrupt) && dir != IndexDir {
 		if own := s.IntactCopy(dir, n); own != nil {
 			return s.OpenDoc(name, own)
 		}
@@ -158,7 +159,7 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 	}
 	defer body.Close()
 	if info.Size > docMax {
-		return nil, fmt.Errorf("reading %s: %d bytes: %w", name, info.Size, ErrCorrupt)
+		return nil, fmt.Errorf("reading %s: %d bytes: %w", name, info.Size, report.ErrCorrupt)
 	}
 	var b bytes.Buffer
 	b.Grow(int(min(max(info.Size, 0), 1<<20)) + bytes.MinRead)
@@ -166,7 +167,7 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 		return nil, Damaged(name, err)
 	}
 	if b.Len() > docMax {
-		return nil, fmt.Errorf("reading %s: too long: %w", name, ErrCorrupt)
+		return nil, fmt.Errorf("reading %s: too long: %w", name, report.ErrCorrupt)
 	}
 	return b.Bytes(), nil
 }
@@ -175,16 +176,16 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 // wraps the matching error of this package, such as ErrCorrupt.
 func Damaged(name string, err error) error {
 	switch {
-	case errors.Is(err, ErrCorrupt), errors.Is(err, ErrVersion), errors.Is(err, ErrNotExist):
+	case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion), errors.Is(err, report.ErrNotExist):
 		return fmt.Errorf("reading %s: %w", name, err)
 	case errors.Is(err, seal.ErrCorrupt), errors.Is(err, seal.ErrKey), errors.Is(err, upstream.ErrDamaged), errors.Is(err, pack.ErrFormat):
-		return fmt.Errorf("reading %s: %w: %w", name, ErrCorrupt, err)
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
 	case errors.Is(err, seal.ErrVersion):
-		return fmt.Errorf("reading %s: %w: %w", name, ErrVersion, err)
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrVersion, err)
 	case errors.Is(err, upstream.ErrNotExist):
-		return fmt.Errorf("reading %s: %w: %w", name, ErrNotExist, err)
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrNotExist, err)
 	case errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, upstream.ErrUnavailable): // the object is truncated
-		return fmt.Errorf("reading %s: %w: %w", name, ErrCorrupt, err)
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
 	default:
 		return fmt.Errorf("reading %s: %w", name, err)
 	}

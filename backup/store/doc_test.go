@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coffer/backup/pack"
+	"coffer/backup/report"
 )
 
 func TestDoc(t *testing.T) {
@@ -29,12 +30,12 @@ func TestDoc(t *testing.T) {
 		"zstd":        func(b []byte) []byte { b[1] = 1; return b },
 		"bomb":        func(b []byte) []byte { b[1], b[9] = 1, 0xff; return b },
 	} {
-		if _, err := decodeDoc(edit(bytes.Clone(good))); !errors.Is(err, ErrCorrupt) {
+		if _, err := decodeDoc(edit(bytes.Clone(good))); !errors.Is(err, report.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	good[0] = 2
-	if _, err := decodeDoc(good); !errors.Is(err, ErrVersion) {
+	if _, err := decodeDoc(good); !errors.Is(err, report.ErrVersion) {
 		t.Errorf("version 2: %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -15,7 +16,7 @@ import (
 func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
 	size, err := seal.PlainSize(i.Size)
 	if err != nil || size < pack.TailSize {
-		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, ErrCorrupt)
+		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, report.ErrCorrupt)
 	}
 	o, err := seal.OpenObject(ctx, s.source(i.Name, i.Size), i.Size, s.keys, i.Name)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -31,7 +32,7 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 	last, count := "", 0
 	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
 		if count++; i.Name < last || count > maxListed { // otherwise, a hostile storage could send an endless list
-			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, ErrCorrupt)
+			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, report.ErrCorrupt)
 		}
 		last = i.Name
 		n, err := pack.ParseName(path.Base(i.Name))
@@ -149,7 +150,7 @@ func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.In
 		if err != nil {
 			return err
 		}
-		if err = fn(listed); !errors.Is(err, ErrNotExist) {
+		if err = fn(listed); !errors.Is(err, report.ErrNotExist) {
 			return err
 		}
 		if try == refreshes {
@@ -213,7 +214,7 @@ func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(cont
 					err = Damaged(IndexDir+n.String(), err)
 				}
 			}
-			if err == nil || gctx.Err() == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, ErrVersion)) {
+			if err == nil || gctx.Err() == nil && (errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrVersion)) {
 				return fn(n, x, err)
 			}
 			return err

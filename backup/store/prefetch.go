@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
@@ -42,7 +43,7 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 			break
 		}
 		g.Go(func() error {
-			if _, err := s.segment(ctx, at, false); !IsLost(err) {
+			if _, err := s.segment(ctx, at, false); !report.IsLost(err) {
 				return err
 			}
 			return nil

@@ -12,6 +12,7 @@ import (
 	"coffer/backup/chunk"
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 )
 
@@ -100,7 +101,7 @@ func (s *Store) Pack(n pack.Name) (table.Info, error) {
 	defer s.mu.RUnlock()
 	number, ok := s.table.Number(n)
 	if !ok {
-		return table.Info{}, fmt.Errorf("reading %s: no index describes it: %w", PackName(n), ErrNotExist)
+		return table.Info{}, fmt.Errorf("reading %s: no index describes it: %w", PackName(n), report.ErrNotExist)
 	}
 	return s.table.Pack(number)
 }
@@ -149,7 +150,7 @@ func (s *Store) source(name string, sealedSize int64) seal.Source {
 		}
 		if info.Size != sealedSize {
 			body.Close()
-			return nil, fmt.Errorf("%d bytes, want %d: %w", info.Size, sealedSize, ErrCorrupt)
+			return nil, fmt.Errorf("%d bytes, want %d: %w", info.Size, sealedSize, report.ErrCorrupt)
 		}
 		return body, nil
 	}
@@ -226,7 +227,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 // once more.
 func (s *Store) readPack(ctx context.Context, p table.Info, off int64, b []byte) error {
 	err := s.readPackOnce(ctx, p, off, b)
-	if errors.Is(err, ErrCorrupt) {
+	if errors.Is(err, report.ErrCorrupt) {
 		s.reads.forget(p.Name)
 		err = s.readPackOnce(ctx, p, off, b)
 	}
@@ -278,10 +279,10 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 		return nil, err
 	}
 	data, err := s.chunkAt(ctx, at, id, ahead)
-	if ahead && errors.Is(err, ErrCorrupt) { // the damage may be in a later segment
+	if ahead && errors.Is(err, report.ErrCorrupt) { // the damage may be in a later segment
 		data, err = s.chunkAt(ctx, at, id, false)
 	}
-	if IsLost(err) {
+	if report.IsLost(err) {
 		return s.elsewhere(ctx, id, at.Name, err)
 	}
 	return data, err
@@ -304,7 +305,7 @@ func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, e
 		if !ok {
 			return nil, err
 		}
-		if data, err := s.chunkAt(ctx, at, id, false); !IsLost(err) {
+		if data, err := s.chunkAt(ctx, at, id, false); !report.IsLost(err) {
 			return data, err
 		}
 		tried = append(tried, at.Name)
@@ -356,7 +357,7 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 	}
 	part := data[loc.Off : loc.Off+loc.Len]
 	if s.Sum(part) != id {
-		return nil, fmt.Errorf("reading %s: chunk %s: %w", PackName(loc.Name), id, ErrCorrupt)
+		return nil, fmt.Errorf("reading %s: chunk %s: %w", PackName(loc.Name), id, report.ErrCorrupt)
 	}
 	return part, nil
 }
@@ -366,7 +367,7 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 func (s *Store) Missing(id chunk.ID) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	err := fmt.Errorf("chunk %s: %w: %w", id, ErrCorrupt, ErrNoChunk)
+	err := fmt.Errorf("chunk %s: %w: %w", id, report.ErrCorrupt, ErrNoChunk)
 	for _, b := range s.broken {
 		err = fmt.Errorf("%w; %w", err, b)
 	}
@@ -387,7 +388,7 @@ func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bo
 		if !ok {
 			return nil
 		}
-		if _, err := s.chunkAt(ctx, at, id, true); !IsLost(err) {
+		if _, err := s.chunkAt(ctx, at, id, true); !report.IsLost(err) {
 			return err
 		}
 		s.MarkLost(at.Name)

@@ -11,6 +11,7 @@ import (
 	"coffer/backup/chunk"
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -101,7 +102,7 @@ func (r *SegmentReader) ReadPack(ctx context.Context, s *Store, p table.Info, wa
 			}
 			continue
 		}
-		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, ErrNotExist)); {
+		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, report.ErrNotExist)); {
 			give(s.elsewhere(ctx, wants[done].ID, p.Name, err))
 		}
 		attempt = 0
@@ -127,7 +128,7 @@ func (r *SegmentReader) stream(ctx context.Context, s *Store, p table.Info, want
 		}
 		part := data[w.Off : w.Off+w.Len]
 		if s.Sum(part) != w.ID {
-			return fmt.Errorf("chunk %s: %w", w.ID, ErrCorrupt)
+			return fmt.Errorf("chunk %s: %w", w.ID, report.ErrCorrupt)
 		}
 		if !give(part, nil) {
 			break

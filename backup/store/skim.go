@@ -9,6 +9,7 @@ import (
 	"coffer/backup/chunk"
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 )
 
 // A reader needs few of the chunks in a large repository. So it only skims most index objects: it keeps four bytes of
@@ -77,7 +78,7 @@ func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 	defer s.refreshing.Unlock()
 	for try := 1; ; try++ {
 		err := s.expandOnce(ctx, id)
-		if !errors.Is(err, ErrNotExist) {
+		if !errors.Is(err, report.ErrNotExist) {
 			return err
 		}
 		if try == refreshes {
@@ -97,7 +98,7 @@ func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 		payload, err := s.ReadIndex(ctx, n)
 
 		// The storage may still list the deleted object, so a refresh must not take it for known.
-		if errors.Is(err, ErrNotExist) {
+		if errors.Is(err, report.ErrNotExist) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			delete(s.skimmed, n)

@@ -16,6 +16,7 @@ import (
 
 	"coffer/backup/internal/table"
 	"coffer/backup/pack"
+	"coffer/backup/report"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/seal"
@@ -70,9 +71,9 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	}
 }
 
-// ErrBroken is an [ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
+// ErrBroken is an [report.ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
 // of an outage, it may be sound again.
-var ErrBroken = fmt.Errorf("the disk cannot open it: %w", ErrCorrupt)
+var ErrBroken = fmt.Errorf("the disk cannot open it: %w", report.ErrCorrupt)
 
 // isBroken reports whether err comes from a torn document that the disk cannot even open.
 func (s *Store) isBroken(object string, err error) bool {

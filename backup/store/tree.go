@@ -7,6 +7,7 @@ import (
 
 	"coffer/backup/chunk"
 	"coffer/backup/internal/local"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
@@ -45,10 +46,10 @@ func (s *Store) CacheNode(id chunk.ID, node []byte) {
 func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
 	entries, leaves, err := tree.Select(node, keep)
 	if errors.Is(err, tree.ErrVersion) {
-		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrVersion, err)
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrVersion, err)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, ErrCorrupt, err)
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrCorrupt, err)
 	}
 	return entries, leaves, nil
 }
@@ -76,7 +77,7 @@ func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, erro
 			return nil, err
 		}
 		if deeper != nil {
-			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, ErrCorrupt)
+			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrCorrupt)
 		}
 		entries = append(entries, more...)
 	}
@@ -90,7 +91,7 @@ func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) 
 	}
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, true) })
 	if errors.Is(err, tree.ErrFormat) {
-		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
+		err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
 	}
 	return ids, err
 }
@@ -115,7 +116,7 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 			return entries[i], nil
 		}
 	}
-	return tree.Entry{}, ErrNotExist
+	return tree.Entry{}, report.ErrNotExist
 }
 
 // Span is a part of a file: a chunk of data, or a hole.
@@ -151,7 +152,7 @@ func (s *Store) Spans(ctx context.Context, e *tree.Entry) ([]Span, error) {
 		at, holes = at+holes[0].Len, holes[1:]
 	}
 	if at != e.Size || len(holes) > 0 {
-		return nil, fmt.Errorf("content of %d bytes, want %d: %w", at, e.Size, ErrCorrupt)
+		return nil, fmt.Errorf("content of %d bytes, want %d: %w", at, e.Size, report.ErrCorrupt)
 	}
 	return out, nil
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/scan"
+	"coffer/backup/tree"
 	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/test/testuser"
@@ -34,7 +34,7 @@ func withPhotos(t *testing.T) *person {
 func (p *person) encrypts(name, suffix string) {
 	p.t.Helper()
 	sum := sha256.Sum256([]byte(filepath.Base(name)))
-	for !scan.IsNoise(sum[:]) {
+	for !tree.IsNoise(sum[:]) {
 		sum = sha256.Sum256(sum[:])
 	}
 	p.check(os.Remove(p.path(name)))
@@ -94,7 +94,7 @@ func TestRansomwareIsUndone(t *testing.T) {
 
 		p.run(exitOK, "restore", "--undo")
 		p.lacksFile("files/Replaced")
-		if !scan.IsNoise([]byte(p.Read(photoName(1) + suffix))) {
+		if !tree.IsNoise([]byte(p.Read(photoName(1) + suffix))) {
 			t.Error("the undo has not brought the garbled file back")
 		}
 

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/browse"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 )
 
 // reporter reports errors, because programs only see "input/output error".
@@ -139,7 +139,7 @@ func (n *entryNode) Readlink(context.Context) ([]byte, syscall.Errno) { return [
 
 func (n *entryNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
 	e, err := n.e.Child(ctx, name)
-	if errors.Is(err, store.ErrNotExist) {
+	if errors.Is(err, report.ErrNotExist) {
 		return nil, syscall.ENOENT
 	}
 	if err != nil {

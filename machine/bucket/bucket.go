@@ -20,7 +20,6 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -38,7 +37,7 @@ type dir struct {
 }
 
 // Open returns a bucket as a source of backups.
-func Open(ctx context.Context, g config.S3, name string) (scan.SourceDir, error) {
+func Open(ctx context.Context, g config.S3, name string) (tree.SourceDir, error) {
 	c, err := connect(ctx, g, name, false)
 	if err != nil {
 		return nil, err
@@ -50,7 +49,7 @@ func Open(ctx context.Context, g config.S3, name string) (scan.SourceDir, error)
 	return c.list(ctx, "")
 }
 
-func (c *client) list(ctx context.Context, prefix string) (scan.SourceDir, error) {
+func (c *client) list(ctx context.Context, prefix string) (tree.SourceDir, error) {
 	d := &dir{ctx, c, make(map[string]minio.ObjectInfo), make(map[string]string)}
 	var files []minio.ObjectInfo
 	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix, WithMetadata: true}) {
@@ -92,14 +91,14 @@ func (d *dir) Stat(name string, e *tree.Entry) error {
 
 func (d *dir) Details(string, *tree.Entry) error { return nil }
 
-func (d *dir) Dir(name string) (scan.SourceDir, error) {
+func (d *dir) Dir(name string) (tree.SourceDir, error) {
 	if d.folders[name] == "" {
 		return nil, fs.ErrNotExist
 	}
 	return d.client.list(d.ctx, d.folders[name])
 }
 
-func (d *dir) File(name string) (scan.SourceFile, error) {
+func (d *dir) File(name string) (tree.SourceFile, error) {
 	o, ok := d.files[name]
 	if !ok {
 		return nil, fs.ErrNotExist

@@ -14,9 +14,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/browse"
 	"coffer/backup/report"
-	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/internal/config"
 )
 
@@ -44,7 +42,7 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 		}
 		file = strings.TrimPrefix(path.Clean(file), "/")
 		written, err := c.restore(ctx, repo, s, file, e)
-		if errors.Is(err, restore.ErrNeverSaved) || errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) {
+		if errors.Is(err, report.ErrNeverSaved) || errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) {
 			failed = append(failed, report.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
 		} else if err != nil {
 			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
@@ -60,7 +58,7 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 // restore writes the object of one file, unless the bucket has it.
 func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e browse.Entry) (written bool, err error) {
 	if e.Missing {
-		return false, restore.ErrNeverSaved
+		return false, report.ErrNeverSaved
 	}
 	key, ok := keyOf(file)
 	if !ok || e.Type != "file" {

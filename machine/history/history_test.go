@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/machine"
 	"coffer/seal"
 	"coffer/upstream/folder"
@@ -40,7 +40,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 	h, err := Gather(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Snapshots(t.Context()) })
 	must(err)
 	all, err := h.Summary(t.Context())
-	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, store.ErrNotExist) {
+	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, report.ErrNotExist) {
 		t.Errorf("%+v, %v, %v", all, h.Problem, err)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"coffer/backup/loss"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -82,7 +81,7 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	}
 
 	found, err := loss.Find(ctx, q)
-	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, store.ErrNotExist) {
+	if errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) {
 		return found, []report.Gap{damage("Some lost files of "+l.Source+" cannot be listed", err)}, nil
 	}
 	if err != nil {

@@ -19,7 +19,6 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -253,8 +252,8 @@ func hasNoise(name string) bool {
 	}
 	defer f.Close()
 
-	head, err := io.ReadAll(io.LimitReader(f, scan.NoiseSample))
-	return err == nil && scan.IsNoise(head)
+	head, err := io.ReadAll(io.LimitReader(f, tree.NoiseSample))
+	return err == nil && tree.IsNoise(head)
 }
 
 // writeLost runs the restores, so that one undo reverses all of them.

@@ -17,8 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/browse"
-	"coffer/backup/restore"
-	"coffer/backup/store"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
@@ -212,11 +211,11 @@ func explain(err error) *pageError {
 		return &pageError{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
 	case errhint.Of(err) != "":
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
-	case errors.Is(err, restore.ErrNeverSaved):
+	case errors.Is(err, report.ErrNeverSaved):
 		return &pageError{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
-	case errors.Is(err, store.ErrNotExist), errors.Is(err, browse.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+	case errors.Is(err, report.ErrNotExist), errors.Is(err, browse.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", ""}
-	case errors.Is(err, store.ErrCorrupt):
+	case errors.Is(err, report.ErrCorrupt):
 		return &pageError{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &pageError{http.StatusGatewayTimeout, "The target did not answer in time.", "Try again in a minute."}

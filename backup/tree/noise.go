@@ -1,11 +1,9 @@
-package scan
+package tree
 
 import (
 	"bytes"
 	"slices"
 	"unicode/utf8"
-
-	"coffer/backup/tree"
 )
 
 const (
@@ -44,12 +42,4 @@ func IsNoise(head []byte) bool {
 	}
 	n := len(head)
 	return equalPairs <= n*(n-1)/400+12
-}
-
-// markNoise sets or clears the flag [tree.Noise].
-func markNoise(e *tree.Entry, noise bool) {
-	e.Flags &^= tree.Noise
-	if noise {
-		e.Flags |= tree.Noise
-	}
 }

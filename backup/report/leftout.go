@@ -1,0 +1,21 @@
+package report
+
+// LeftOut says what a scan would save and what it would leave out.
+type LeftOut struct {
+	Files     int64         `json:"files"`     // number of files left out
+	Bytes     int64         `json:"bytes"`     // size of the files left out
+	Places    int64         `json:"places"`    // number of files and folders left out; a folder counts once, without its content
+	Biggest   []LeftOutPath `json:"biggest"`   // the largest files and folders left out
+	Snapshots []string      `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
+	Saved     int64         `json:"saved"`     // number of files that would be saved
+	Size      int64         `json:"size"`      // size of the files that would be saved
+	Partial   bool          `json:"partial"`   // the time was too short to see everything
+}
+
+// LeftOutPath is a file or folder that is left out.
+type LeftOutPath struct {
+	Path  string `json:"path"` // absolute
+	Dir   bool   `json:"dir"`
+	Files int64  `json:"files"`
+	Bytes int64  `json:"bytes"`
+}
