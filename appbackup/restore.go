@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/backup/restore"
@@ -152,7 +151,7 @@ func isDamage(err error) bool {
 // restoreFiles adds the missing files to Files. It reports whether it has given up damaged files.
 func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDamage bool) (lost bool, err error) {
 	_, err = c.repo.Stat(ctx, s, "/"+filesName)
-	if errors.Is(err, browse.ErrNoPath) {
+	if errors.Is(err, snapshot.ErrNoPath) {
 		return false, nil
 	}
 	if err != nil {

@@ -10,9 +10,9 @@
 //	snapshots/NAME  one backup: time, machine, source, the id of the root directory
 //	tombstones/NAME   names of packs and snapshots that count as deleted
 //
-// This package makes backups (create.go) and restores them. Package snapshot lists, publishes and forgets them. Package
-// browse reads their files, package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md
-// specifies the bytes, and proves that no saved data is lost.
+// This package makes backups (create.go) and restores them. Package snapshot lists, publishes and forgets them, and
+// reads their files. Package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md specifies
+// the bytes, and proves that no saved data is lost.
 package backup
 
 import (
@@ -23,7 +23,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/browse"
 	"coffer/backup/chunk"
 	"coffer/backup/loss"
 	"coffer/backup/maintenance"
@@ -61,7 +60,7 @@ var PhoneFormat = store.Format{
 // Repo is an open repository. It is safe for concurrent use, also by other processes and machines.
 type Repo struct {
 	*snapshot.Catalog       // Snapshots, Forget
-	*browse.Browser         // Stat, List, ReadFile, Diff, Search
+	*snapshot.Browser       // Stat, List, ReadFile, Diff, Search
 	*maintenance.Maintainer // Prune, Check, Repair
 
 	metrics *metrics
@@ -77,7 +76,7 @@ func Open(c Config) (*Repo, error) {
 	}
 	catalog := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}}
 	m := newMetrics(c.Metrics)
-	return &Repo{catalog, browse.NewBrowser(st), maintenance.New(catalog, m.problems), m}, nil
+	return &Repo{catalog, snapshot.NewBrowser(st), maintenance.New(catalog, m.problems), m}, nil
 }
 
 // Side returns a snapshot of this repository for the comparisons of package loss.

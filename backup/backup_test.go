@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/browse"
 	"coffer/backup/chunk"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -139,7 +138,7 @@ func TestBackupAndRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		files := 0
-		err = f.repo.Walk(t.Context(), s, "/", func(p string, e browse.Entry) error {
+		err = f.repo.Walk(t.Context(), s, "/", func(p string, e snapshot.Entry) error {
 			if e.Type != "file" {
 				return nil
 			}

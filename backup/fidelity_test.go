@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/test/testbucket"
 	"coffer/upstream"
@@ -26,7 +26,7 @@ func (f *fixture) list() []string {
 	s, err := latest(context.Background(), f.repo, "")
 	must(f.tb, err)
 	var out []string
-	must(f.tb, f.repo.Walk(context.Background(), s, "", func(p string, e browse.Entry) error {
+	must(f.tb, f.repo.Walk(context.Background(), s, "", func(p string, e snapshot.Entry) error {
 		if p != "/" {
 			out = append(out, p)
 		}

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
@@ -91,13 +90,13 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 			}
 		})
 		count("a comparison of the first and the last backup", 30, func(all []*snapshot.Snapshot) {
-			testfiles.Must(t, f.repo.Diff(ctx, all[0], all[backups-1], "/", func(browse.Change) error { return nil }))
+			testfiles.Must(t, f.repo.Diff(ctx, all[0], all[backups-1], "/", func(snapshot.Change) error { return nil }))
 		})
 		count("a list of the changes", 30, func(all []*snapshot.Snapshot) {
 			f.repo.Prefetch(ctx, all)
 			changes := 0
 			for i := 1; i < backups; i++ {
-				testfiles.Must(t, f.repo.Diff(ctx, all[i-1], all[i], "/", func(c browse.Change) error {
+				testfiles.Must(t, f.repo.Diff(ctx, all[i-1], all[i], "/", func(c snapshot.Change) error {
 					if c.Kind == "added" {
 						changes++
 					}

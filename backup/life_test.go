@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/backup/browse"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/upstream"
 )
@@ -34,7 +34,7 @@ func TestDiff(t *testing.T) {
 		t.Errorf("the backups use %d bytes, but the report says %d", stored, rep.Used)
 	}
 	var got []string
-	collect := func(c browse.Change) error {
+	collect := func(c snapshot.Change) error {
 		if c.Kind != "metadata" || c.New.Type != "dir" {
 			got = append(got, c.Kind+" "+c.Path)
 		}
@@ -86,7 +86,7 @@ func TestDirectoriesAreCached(t *testing.T) {
 		must(t, err)
 		changes := 0
 		for i, s := range all[1:] {
-			must(t, r.Diff(t.Context(), all[i], s, "/", func(c browse.Change) error {
+			must(t, r.Diff(t.Context(), all[i], s, "/", func(c snapshot.Change) error {
 				if c.Path == "/dir1/edit" {
 					changes++
 				}

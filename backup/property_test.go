@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"coffer/backup/browse"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
@@ -138,11 +137,11 @@ func TestRandomTrees(t *testing.T) {
 func searchLikeDiff(t *rapid.T, f *fixture, all []*snapshot.Snapshot) {
 	match := func(name string) bool { return name == "a" || name == "\xffc" }
 	var got, want []string
-	if err := f.repo.Search(f.tb.Context(), all, match, func(s *snapshot.Snapshot, c browse.Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
+	if err := f.repo.Search(f.tb.Context(), all, match, func(s *snapshot.Snapshot, c snapshot.Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range all {
-		note := func(c browse.Change) error {
+		note := func(c snapshot.Change) error {
 			if match(filepath.Base(c.Path)) && c.Kind != "metadata" {
 				want = append(want, s.ID+c.Kind+c.Path)
 			}
@@ -150,7 +149,7 @@ func searchLikeDiff(t *rapid.T, f *fixture, all []*snapshot.Snapshot) {
 		}
 		var err error
 		if i == 0 {
-			err = f.repo.Walk(f.tb.Context(), s, "/", func(path string, _ browse.Entry) error { return note(browse.Change{Path: path, Kind: "added"}) })
+			err = f.repo.Walk(f.tb.Context(), s, "/", func(path string, _ snapshot.Entry) error { return note(snapshot.Change{Path: path, Kind: "added"}) })
 		} else {
 			err = f.repo.Diff(f.tb.Context(), all[i-1], s, "/", note)
 		}

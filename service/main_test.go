@@ -20,7 +20,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup"
-	"coffer/backup/browse"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
@@ -315,7 +314,7 @@ func TestHome(t *testing.T) {
 	newest, err := latest(t.Context(), r, config.FolderName(s.Path))
 	must(t, err)
 	found := false
-	err = r.Walk(t.Context(), newest, "/", func(path string, _ browse.Entry) error {
+	err = r.Walk(t.Context(), newest, "/", func(path string, _ snapshot.Entry) error {
 		found = found || strings.HasSuffix(path, "docs/file")
 		for _, private := range []string{"state", "cache", "upstream"} {
 			if strings.Contains(path, "/"+private+"/") || strings.HasSuffix(path, "/"+private) {

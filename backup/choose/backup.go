@@ -7,14 +7,13 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/snapshot"
 )
 
-// Lookup reads the directories of the backups in one repository. [browse.Browser] documents the methods.
+// Lookup reads the directories of the backups in one repository. [snapshot.Browser] documents the methods.
 type Lookup interface {
-	Stat(ctx context.Context, s *snapshot.Snapshot, name string) (browse.Entry, error)
-	Walk(ctx context.Context, s *snapshot.Snapshot, name string, fn func(name string, e browse.Entry) error) error
+	Stat(ctx context.Context, s *snapshot.Snapshot, name string) (snapshot.Entry, error)
+	Walk(ctx context.Context, s *snapshot.Snapshot, name string, fn func(name string, e snapshot.Entry) error) error
 }
 
 // Backup is a snapshot of one machine, at any target and with any key.

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 )
@@ -21,29 +20,29 @@ func day(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
 
 // repository is a [Lookup] in memory. A snapshot without files in it is damaged.
 type repository struct {
-	files map[*snapshot.Snapshot]map[string]browse.Entry
+	files map[*snapshot.Snapshot]map[string]snapshot.Entry
 }
 
-func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) (browse.Entry, error) {
+func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) (snapshot.Entry, error) {
 	files, ok := r.files[s]
 	if !ok {
-		return browse.Entry{}, report.ErrCorrupt
+		return snapshot.Entry{}, report.ErrCorrupt
 	}
 	for file, e := range files {
 		if file == name {
 			return e, nil
 		}
 		if strings.HasPrefix(file, name+"/") {
-			return browse.Entry{Type: "dir"}, nil
+			return snapshot.Entry{Type: "dir"}, nil
 		}
 	}
 	if name == "/" {
-		return browse.Entry{Type: "dir"}, nil
+		return snapshot.Entry{Type: "dir"}, nil
 	}
-	return browse.Entry{}, browse.ErrNoPath
+	return snapshot.Entry{}, snapshot.ErrNoPath
 }
 
-func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, fn func(string, browse.Entry) error) error {
+func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, fn func(string, snapshot.Entry) error) error {
 	for _, file := range slices.Sorted(maps.Keys(r.files[s])) {
 		if !Within(name, file) {
 			continue
@@ -71,7 +70,7 @@ func parse(t *testing.T, lines []string) []Backup {
 	for i, line := range lines {
 		words := strings.Fields(line)
 		if repos[words[0]] == nil {
-			repos[words[0]] = &repository{files: make(map[*snapshot.Snapshot]map[string]browse.Entry)}
+			repos[words[0]] = &repository{files: make(map[*snapshot.Snapshot]map[string]snapshot.Entry)}
 		}
 		repo := repos[words[0]]
 		source := words[1]
@@ -79,7 +78,7 @@ func parse(t *testing.T, lines []string) []Backup {
 		s.End = s.Time
 		s.Root.Subtree[0] = byte(i)
 		b := Backup{Snapshot: s, Top: filepath.FromSlash(source), Repo: repo}
-		repo.files[s] = make(map[string]browse.Entry)
+		repo.files[s] = make(map[string]snapshot.Entry)
 
 		for _, word := range words[2:] {
 			name, changed, _ := strings.Cut(word, "@")
@@ -109,7 +108,7 @@ func parse(t *testing.T, lines []string) []Backup {
 				s.Seen = day(int(word[4] - '0'))
 			case changed == "?":
 				s.Partial = true
-				repo.files[s]["/"+name] = browse.Entry{Type: "file", Missing: true}
+				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", Missing: true}
 			default:
 				changed, kept := strings.CutSuffix(changed, "!")
 				s.Partial = s.Partial || kept
@@ -117,7 +116,7 @@ func parse(t *testing.T, lines []string) []Backup {
 				if err != nil {
 					t.Fatalf("%q: %v", line, err)
 				}
-				repo.files[s]["/"+name] = browse.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
+				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
 			}
 		}
 		all = append(all, b)

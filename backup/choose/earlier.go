@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/human"
 )
 
@@ -76,7 +76,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	}
 
 	then, err := look(ctx, last, p.Path)
-	if errors.Is(err, browse.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
+	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 		return
 	}
 	var paths []string
@@ -90,7 +90,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 
 	for _, path := range paths {
 		_, err := look(ctx, p.Backup, path)
-		deletedSince := errors.Is(err, browse.ErrNoPath)
+		deletedSince := errors.Is(err, snapshot.ErrNoPath)
 		for _, b := range others {
 			missed := c.neverArrived(ctx, b, last, path)
 			if missed || !deletedSince {
@@ -152,7 +152,7 @@ func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 		}
 	}
 
-	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e browse.Entry) error {
+	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		inLast := len(paths) > 0 && Within(paths[len(paths)-1], path)
 		if (e.Changed || e.Missing) && !inLast {
@@ -213,7 +213,7 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 	s := state{files: make(map[string]version)}
 	top, err := look(ctx, b, path)
 	switch {
-	case errors.Is(err, browse.ErrNoPath):
+	case errors.Is(err, snapshot.ErrNoPath):
 		return s, nil
 	case errors.Is(err, report.ErrNeverSaved):
 		s.unsaved = []string{path}
@@ -222,7 +222,7 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 		return s, err
 	}
 
-	err = b.Repo.Walk(ctx, b.Snapshot, top.Name, func(name string, e browse.Entry) error {
+	err = b.Repo.Walk(ctx, b.Snapshot, top.Name, func(name string, e snapshot.Entry) error {
 		// A camera with a wrong clock must not hide all real changes.
 		if e.ModTime.Before(b.End.Add(coarseTime)) {
 			s.changed = later(s.changed, e.ModTime)

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/human"
 )
 
@@ -135,7 +135,7 @@ func (c *chooser) beforeLeftOut(ctx context.Context, source, path string) Backup
 // hasLeftOut reports whether b has a file in path that its source leaves out now. An error only hides advice.
 func (c *chooser) hasLeftOut(ctx context.Context, b Backup, path string) (found bool) {
 	name, _ := b.Inside(path)
-	_ = b.Repo.Walk(ctx, b.Snapshot, name, func(name string, e browse.Entry) error {
+	_ = b.Repo.Walk(ctx, b.Snapshot, name, func(name string, e snapshot.Entry) error {
 		found = found || (e.Type == "file" && c.LeftOut(b.Source, filepath.Join(b.Top, name), e.Size))
 		return nil
 	})
@@ -174,7 +174,7 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 		}
 
 		files, err := c.countNewer(ctx, p, b)
-		if errors.Is(err, browse.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
+		if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 			continue
 		}
 
@@ -215,7 +215,7 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 		return 0, err
 	}
 
-	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e browse.Entry) error {
+	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		later, ok := recent[path]
 		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && e.ModTime.Equal(later.modified) {
@@ -262,7 +262,7 @@ func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, err
 	laterState := b.Source == p.Backup.Source && !b.Incomplete
 	began := p.Backup.Time.Add(-coarseTime)
 	files := make(map[string]version)
-	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e browse.Entry) error {
+	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e snapshot.Entry) error {
 		// If a file could not be read, b has its content from an earlier backup.
 		recent := e.ModTime.After(began) || (laterState && !e.Changed)
 		if recent && e.Type == "file" && !e.Missing {
@@ -273,6 +273,6 @@ func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, err
 	return files, err
 }
 
-func sameFile(a, b browse.Entry) bool {
+func sameFile(a, b snapshot.Entry) bool {
 	return a.Type == b.Type && a.Size == b.Size && a.ModTime.Equal(b.ModTime)
 }

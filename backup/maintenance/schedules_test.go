@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/backup/browse"
 	"coffer/backup/chunk"
 	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/scan"
+	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/upstream"
@@ -49,7 +49,7 @@ func TestUndecodableDirectory(t *testing.T) {
 	if rep, err := m.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("after the repair: %+v, %v", rep, err)
 	}
-	if e, err := browse.NewBrowser(m.Store).Stat(t.Context(), fixed.GivenUp[0], "root/000001"); err != nil || e.Missing || e.Size != 900 {
+	if e, err := snapshot.NewBrowser(m.Store).Stat(t.Context(), fixed.GivenUp[0], "root/000001"); err != nil || e.Missing || e.Size != 900 {
 		t.Error("the file next to the directory is wrong")
 	}
 }

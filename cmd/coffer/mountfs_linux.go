@@ -15,7 +15,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 )
@@ -75,7 +74,7 @@ func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *e
 type entryNode struct {
 	fs.Inode
 	report   reporter
-	e        *browse.Child
+	e        *snapshot.Child
 	snapshot string
 }
 
@@ -199,7 +198,7 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 // fileHandle is an open file.
 type fileHandle struct {
 	report reporter
-	f      *browse.File
+	f      *snapshot.File
 }
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {

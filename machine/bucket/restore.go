@@ -12,7 +12,6 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/backup"
-	"coffer/backup/browse"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
@@ -36,7 +35,7 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 	if err := c.create(ctx); err != nil {
 		return 0, nil, err
 	}
-	err = repo.Walk(ctx, s, "", func(file string, e browse.Entry) error {
+	err = repo.Walk(ctx, s, "", func(file string, e snapshot.Entry) error {
 		if e.Dir() && !e.Missing {
 			return nil
 		}
@@ -56,7 +55,7 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 }
 
 // restore writes the object of one file, unless the bucket has it.
-func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e browse.Entry) (written bool, err error) {
+func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e snapshot.Entry) (written bool, err error) {
 	if e.Missing {
 		return false, report.ErrNeverSaved
 	}
@@ -91,7 +90,7 @@ func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Sna
 }
 
 // writing returns the options of the PUT that restores a file with its headers.
-func writing(e browse.Entry) (minio.PutObjectOptions, error) {
+func writing(e snapshot.Entry) (minio.PutObjectOptions, error) {
 	var h map[string]string
 	if value, ok := e.Xattrs[attribute]; ok {
 		if err := json.Unmarshal(value, &h); err != nil {

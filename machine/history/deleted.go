@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/browse"
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 )
@@ -101,7 +101,7 @@ func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (sta
 		switch {
 		case err == nil && v.Entry.Dir():
 			states = append(states, v)
-		case err == nil, errors.Is(err, browse.ErrNoPath):
+		case err == nil, errors.Is(err, snapshot.ErrNoPath):
 		case h.holder(b.Snapshot).forgot(err): // the cache need not have old directories
 		case len(gaps) == 0: // one damaged directory may be in many backups
 			gaps = append(gaps, h.withHint(choose.Unreadable(b, err), RestoreOptions{}))

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"coffer/backup/browse"
 	"coffer/backup/snapshot"
 )
 
@@ -145,7 +144,7 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 		hit.saw(last.Time, true)
 	}
 
-	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c browse.Change) {
+	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c snapshot.Change) {
 		hit := x.hit(filepath.Join(one.in.Top(s), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:

@@ -12,7 +12,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"coffer/backup/browse"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/calendar"
@@ -31,7 +30,7 @@ const (
 // item is an entry of a folder.
 type item struct {
 	backupPath
-	Entry   browse.Entry
+	Entry   snapshot.Entry
 	Saved   time.Time // of the backup that the entry is from
 	Deleted time.Time // of the first backup without it; zero: it was not deleted
 	Offline bool      // its target does not answer
@@ -168,7 +167,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 // listTop lists the folders that have backups.
 func (b *restoreView) listTop(h *history.History) {
 	for _, s := range h.Present(b.At) {
-		e := browse.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
+		e := snapshot.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
 		if s.File() != "" {
 			e.Type = "file"
 		}
@@ -239,9 +238,9 @@ func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time
 }
 
 // children returns the entries of a folder in a backup, sorted by name regardless of case.
-func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir string) ([]*browse.Child, error) {
+func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir string) ([]*snapshot.Child, error) {
 	all, err := h.Repo(s).List(ctx, s, dir)
-	slices.SortStableFunc(all, func(a, b *browse.Child) int {
+	slices.SortStableFunc(all, func(a, b *snapshot.Child) int {
 		return strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
 	})
 	return all, err
@@ -257,7 +256,7 @@ func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older 
 		if b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted; b.MoreDeleted {
 			return
 		}
-		var all []*browse.Child
+		var all []*snapshot.Child
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
 			all, _ = children(ctx, v.In, s, v.Inside)

@@ -16,8 +16,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
@@ -213,7 +213,7 @@ func explain(err error) *pageError {
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
 	case errors.Is(err, report.ErrNeverSaved):
 		return &pageError{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
-	case errors.Is(err, report.ErrNotExist), errors.Is(err, browse.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, report.ErrCorrupt):
 		return &pageError{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/browse"
+	"coffer/backup/snapshot"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/machine/history"
@@ -139,7 +139,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 // open returns the content of a file, and the media type that its first bytes suggest.
 func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, err error) {
 	if v.Entry.Type != "file" {
-		return nil, "", browse.ErrNoPath
+		return nil, "", snapshot.ErrNoPath
 	}
 	if f, err = v.Repo().ReadFile(ctx, v.Backup, v.Inside); err != nil {
 		return nil, "", err

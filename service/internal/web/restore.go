@@ -22,8 +22,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/browse"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -225,7 +225,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
 	for _, p := range a.parts {
 		defer p.In.Target.Hold()()
-		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e browse.Entry) error {
+		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e snapshot.Entry) error {
 			if p.Yields(name, e.Dir()) {
 				return nil
 			}
@@ -253,7 +253,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 }
 
 // zip adds the entry at the path p, at or below v, to an archive. A symlink becomes a file that contains its target.
-func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e browse.Entry) error {
+func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
 	if e.Missing || e.Type != "file" && e.Type != "symlink" && !e.Dir() {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package browse
+package snapshot
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"coffer/backup/chunk"
-	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 )
 
@@ -24,9 +23,9 @@ type Change struct {
 // Diff calls fn for each path at or below name that differs between two snapshots, in the order of the names. from may
 // be nil, and a snapshot may lack name. Files that were never saved count as absent. Diff does not read directories
 // that are equal.
-func (r *Browser) Diff(ctx context.Context, from, to *snapshot.Snapshot, name string, fn func(Change) error) error {
+func (r *Browser) Diff(ctx context.Context, from, to *Snapshot, name string, fn func(Change) error) error {
 	var both [2]*tree.Entry
-	for i, s := range []*snapshot.Snapshot{from, to} {
+	for i, s := range []*Snapshot{from, to} {
 		if s == nil {
 			continue
 		}

@@ -1,4 +1,4 @@
-package browse
+package snapshot
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/chunk"
-	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 )
@@ -19,7 +18,7 @@ import (
 // Search compares each snapshot with the previous one. It calls fn for each file or directory that was added, removed
 // or changed, if match accepts the name. The snapshots must be of one source, oldest first. Each directory is read
 // once, however many snapshots contain it.
-func (r *Browser) Search(ctx context.Context, snapshots []*snapshot.Snapshot, match func(name string) bool, fn func(*snapshot.Snapshot, Change)) error {
+func (r *Browser) Search(ctx context.Context, snapshots []*Snapshot, match func(name string) bool, fn func(*Snapshot, Change)) error {
 	if len(snapshots) == 0 {
 		return nil
 	}

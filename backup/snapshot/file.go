@@ -1,4 +1,4 @@
-package browse
+package snapshot
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"coffer/backup/report"
-	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 )
@@ -27,7 +26,7 @@ type File struct {
 	data []byte // the last chunk that was read, because the next read often needs it again
 }
 
-func (r *Browser) open(ctx context.Context, s *snapshot.Snapshot, name string, e *tree.Entry) (*File, error) {
+func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*File, error) {
 	if e.Type != tree.File {
 		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
 	}
@@ -95,14 +94,14 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 type Child struct {
 	Entry
 	r *Browser
-	s *snapshot.Snapshot
+	s *Snapshot
 	e tree.Entry
 }
 
 // Top returns the root directory of a snapshot.
-func (r *Browser) Top(s *snapshot.Snapshot) *Child { return r.child(s, &s.Root) }
+func (r *Browser) Top(s *Snapshot) *Child { return r.child(s, &s.Root) }
 
-func (r *Browser) child(s *snapshot.Snapshot, e *tree.Entry) *Child {
+func (r *Browser) child(s *Snapshot, e *tree.Entry) *Child {
 	return &Child{entryOf(e), r, s, *e}
 }
 

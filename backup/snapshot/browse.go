@@ -1,6 +1,4 @@
-// Package browse reads the files of snapshots without restoring them. It lists, opens, compares and searches them. All
-// data that it returns is verified.
-package browse
+package snapshot
 
 import (
 	"context"
@@ -10,7 +8,6 @@ import (
 	"time"
 
 	"coffer/backup/report"
-	"coffer/backup/snapshot"
 	"coffer/backup/store"
 	"coffer/backup/tree"
 )
@@ -25,8 +22,8 @@ type Browser struct{ st *store.Store }
 func NewBrowser(st *store.Store) *Browser { return &Browser{st} }
 
 // Prefetch prepares reads in many snapshots, so that they need not wait for one request after the other.
-func (r *Browser) Prefetch(ctx context.Context, all []*snapshot.Snapshot) {
-	r.st.Prefetch(ctx, snapshot.Roots(all))
+func (r *Browser) Prefetch(ctx context.Context, all []*Snapshot) {
+	r.st.Prefetch(ctx, Roots(all))
 }
 
 // Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.
@@ -72,7 +69,7 @@ func entryOf(e *tree.Entry) Entry {
 }
 
 // find returns the entry at a path; "" and "/" are the root.
-func (r *Browser) find(ctx context.Context, s *snapshot.Snapshot, name string) (tree.Entry, error) {
+func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entry, error) {
 	e := s.Root
 	for _, part := range tree.Split(name) {
 		if e.Type != tree.Dir {
@@ -91,7 +88,7 @@ func (r *Browser) find(ctx context.Context, s *snapshot.Snapshot, name string) (
 }
 
 // Stat describes the entry at a path of the snapshot. Paths are relative to its root, with or without a leading "/".
-func (r *Browser) Stat(ctx context.Context, s *snapshot.Snapshot, name string) (Entry, error) {
+func (r *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return Entry{}, err
@@ -100,7 +97,7 @@ func (r *Browser) Stat(ctx context.Context, s *snapshot.Snapshot, name string) (
 }
 
 // List returns the entries of a directory, in the byte order of the names.
-func (r *Browser) List(ctx context.Context, s *snapshot.Snapshot, name string) ([]*Child, error) {
+func (r *Browser) List(ctx context.Context, s *Snapshot, name string) ([]*Child, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return nil, err
@@ -110,7 +107,7 @@ func (r *Browser) List(ctx context.Context, s *snapshot.Snapshot, name string) (
 
 // Walk calls fn for the entry at name and for everything below it: parents first, and each directory
 // in the byte order of its names. Paths begin with "/".
-func (r *Browser) Walk(ctx context.Context, s *snapshot.Snapshot, name string, fn func(path string, e Entry) error) error {
+func (r *Browser) Walk(ctx context.Context, s *Snapshot, name string, fn func(path string, e Entry) error) error {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return err
@@ -139,7 +136,7 @@ func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(
 }
 
 // ReadFile returns the content of a file. The data is verified, so the bytes before an error are correct.
-func (r *Browser) ReadFile(ctx context.Context, s *snapshot.Snapshot, name string) (*io.SectionReader, error) {
+func (r *Browser) ReadFile(ctx context.Context, s *Snapshot, name string) (*io.SectionReader, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return nil, err
