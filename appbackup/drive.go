@@ -20,7 +20,7 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Drive is the storage of one user. It sees only encrypted data, sizes and times.
+// Drive is the backend of one user. It sees only encrypted data, sizes and times.
 //
 // Up to 32 goroutines call its methods at once. A failed request is repeated five times, unless its error matches
 // [ErrFull], [ErrDenied] or [fs.ErrNotExist]. A canceled call does not wait for its requests.

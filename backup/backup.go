@@ -1,4 +1,4 @@
-// Package backup saves snapshots of directory trees in a repository, on storage that is not trusted.
+// Package backup saves snapshots of directory trees in a repository, on a backend that is not trusted.
 //
 // A backup cuts files into chunks, and stores equal chunks once. Directories are chunks, too, so an unchanged directory
 // is not stored again. Several chunks are compressed together in a segment, and segments are collected in packs of
@@ -36,7 +36,7 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Config describes a repository. Bucket and Keys are required.
+// Config describes a repository. Backend and Keys are required.
 type Config struct {
 	Backend  upstream.Backend // required: the folder of the repository
 	Keys     *seal.Keys       // required: the keys of the target

@@ -22,7 +22,7 @@ import (
 	"coffer/upstream/folder"
 )
 
-// dying is a Bucket that fails after a number of calls, as if the process was killed or the network failed.
+// dying is a Backend that fails after a number of calls, as if the process was killed or the network failed.
 // If late is set, the first failing call still takes effect.
 type dying struct {
 	upstream.Backend
@@ -274,7 +274,7 @@ func TestKilled(t *testing.T) {
 	}
 }
 
-// slowPacks is a Bucket that takes some time for each pack, and that a test can watch.
+// slowPacks is a Backend that takes some time for each pack, and that a test can watch.
 type slowPacks struct {
 	upstream.Backend
 	packs     atomic.Int64

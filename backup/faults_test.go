@@ -32,7 +32,7 @@ var (
 	roundsSeed = flag.Uint64("rounds-seed", 1, "seed of the faults")
 )
 
-// unreliable is a Bucket with random faults. Calls fail or time out, answers are lost, lists are out of date,
+// unreliable is a Backend with random faults. Calls fail or time out, answers are lost, lists are out of date,
 // and bodies are cut, changed, or belong to another object.
 type unreliable struct {
 	*testbucket.Memory
@@ -149,13 +149,13 @@ func (u *unreliable) remember() {
 	u.mu.Unlock()
 }
 
-// foreseen reports whether a fault of the storage may cause err.
+// foreseen reports whether a fault of the backend may cause err.
 func foreseen(err error) bool {
 	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) ||
 		errors.Is(err, report.ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
 }
 
-// While the storage has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
+// While the backend has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
 // finds no problem after the faults have ended. Lists may be as old as the waiting period.
 func TestUnreliableBackend(t *testing.T) {
 	f := newFixture(t)

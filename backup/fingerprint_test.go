@@ -12,7 +12,7 @@ import (
 	"coffer/backup/pack"
 )
 
-// storedSizes returns the sizes of the packs that the storage sees for a file.
+// storedSizes returns the sizes of the packs that the backend sees for a file.
 func storedSizes(tb testing.TB, data []byte, secret string) (sizes []int) {
 	c, err := chunk.NewCutter(small.Chunk, sha256.Sum256([]byte(secret)))
 	must(tb, err)

@@ -124,7 +124,7 @@ func TestGiveUpNothingWhileOffline(t *testing.T) {
 	f.sound(f.src)
 }
 
-// Directories that the storage has lost come back from the cache, so that only lost files are given up.
+// Directories that the backend has lost come back from the cache, so that only lost files are given up.
 func TestRepairLostDirectories(t *testing.T) {
 	f := newFixture(t)
 	f.fill()
@@ -150,7 +150,7 @@ func TestRepairLostDirectories(t *testing.T) {
 	}
 }
 
-// A very large file has lists of its chunks. If the storage has lost such a list, a repair gives up only this file.
+// A very large file has lists of its chunks. If the backend has lost such a list, a repair gives up only this file.
 func TestRepairLostList(t *testing.T) {
 	f := newFixture(t)
 	f.conf.Format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}

@@ -70,7 +70,7 @@ func (c *countingBackend) Get(ctx context.Context, name string, off, n int64) (i
 	return c.Backend.Get(ctx, name, off, n)
 }
 
-// Listing all snapshots reads each directory from the storage only once, even in several processes.
+// Listing all snapshots reads each directory from the backend only once, even in several processes.
 func TestDirectoriesAreCached(t *testing.T) {
 	f := newFixture(t)
 	f.fill()

@@ -140,7 +140,7 @@ func TestForget(t *testing.T) {
 	f.sound(f.src)
 }
 
-// aheadBackend is storage whose clock is a minute ahead.
+// aheadBackend is a backend whose clock is a minute ahead.
 type aheadBackend struct{ upstream.Backend }
 
 func (b aheadBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
@@ -150,7 +150,7 @@ func (b aheadBackend) List(ctx context.Context, prefix, after string, fn func(up
 	})
 }
 
-// A prune without a waiting period frees space at once, even if the clock of the storage is ahead.
+// A prune without a waiting period frees space at once, even if the clock of the backend is ahead.
 func TestPruneClockAhead(t *testing.T) {
 	f := newFixture(t)
 	f.write("old", random(1, 60<<10))
@@ -210,7 +210,7 @@ func TestPruneFull(t *testing.T) {
 	f.sound(f.src)
 }
 
-// quota is storage with a limited size.
+// quota is a backend with a limited size.
 type quota struct {
 	upstream.Backend
 	f    *fixture
@@ -483,7 +483,7 @@ func TestConnectionLostBeforeConfirming(t *testing.T) {
 	f.sound(f.src)
 }
 
-// outOfReach is a Bucket whose lists fail.
+// outOfReach is a Backend whose lists fail.
 type outOfReach struct {
 	upstream.Backend
 	now atomic.Bool

@@ -56,7 +56,7 @@ func TestRestoreVerifiesKept(t *testing.T) {
 	same(t, out, f.src)
 }
 
-// outage is storage that serves a few ranges of packs. Then broken decides what happens.
+// outage is a backend that serves a few ranges of packs. Then broken decides what happens.
 type outage struct {
 	*testbucket.Memory
 	left   atomic.Int64
@@ -82,7 +82,7 @@ func openBelow(tb testing.TB, dir string) (names []string) {
 	return names
 }
 
-// interruptible makes the storage of the repository fail on request. It returns the last snapshot.
+// interruptible makes the backend of the repository fail on request. It returns the last snapshot.
 func (f *fixture) interruptible() (*outage, *snapshot.Snapshot) {
 	f.tb.Helper()
 	o := &outage{Memory: f.backend.(*testbucket.Memory)}
@@ -93,7 +93,7 @@ func (f *fixture) interruptible() (*outage, *snapshot.Snapshot) {
 	return o, s
 }
 
-// A restore closes its files when it is stopped or the storage fails.
+// A restore closes its files when it is stopped or the backend fails.
 func TestRestoreStoppedClosesFiles(t *testing.T) {
 	f := newFixture(t)
 	for i := range 10 {

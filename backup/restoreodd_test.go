@@ -46,7 +46,7 @@ func TestRestoreReplacesAnyKind(t *testing.T) {
 	same(t, out, f.src)
 }
 
-// If the storage fails, the old file stays, under its name or in the folder of replaced files,
+// If the backend fails, the old file stays, under its name or in the folder of replaced files,
 // whatever its type is.
 func TestRestoreKeepsAnyKind(t *testing.T) {
 	f := newFixture(t)

@@ -19,7 +19,7 @@ import (
 	"coffer/upstream"
 )
 
-// all reads every object upstream.
+// all reads every object in the backend.
 func (f *fixture) all() map[string][]byte {
 	f.tb.Helper()
 	out := make(map[string][]byte)
@@ -63,7 +63,7 @@ func harm(name string, b []byte, all map[string][]byte) map[string][]byte {
 	return out
 }
 
-// If the storage changes or deletes any object, check names the object. A restore names it as well, and never writes
+// If the backend changes or deletes any object, check names the object. A restore names it as well, and never writes
 // wrong bytes.
 func TestTampering(t *testing.T) {
 	f := newFixture(t)

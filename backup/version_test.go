@@ -9,7 +9,7 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// If the storage fails at any request while a snapshot is replaced by another version, it is still listed exactly once.
+// If the backend fails at any request while a snapshot is replaced by another version, it is still listed exactly once.
 func TestReplaceSnapshot(t *testing.T) {
 	f := newFixture(t)
 	f.fill()

@@ -70,7 +70,7 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// Two machines change their methods and merge them, in all orders. One clock is ahead, and the storage may show an
+// Two machines change their methods and merge them, in all orders. One clock is ahead, and the backend may show an
 // older file. A method that was replaced never comes back.
 func TestMerge(t *testing.T) {
 	type world struct {
@@ -137,7 +137,7 @@ func TestProfileTampered(t *testing.T) {
 	}
 }
 
-// What a storage or a thief with the key writes into key.json neither crashes nor stops a machine.
+// What a backend or a thief with the key writes into key.json neither crashes nor stops a machine.
 func TestHostileProfile(t *testing.T) {
 	ctx, target, key := t.Context(), seal.NewID(), testKey(t)
 	keys, end := key.Repository(target), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)

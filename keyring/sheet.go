@@ -156,7 +156,7 @@ func (s Sheet) draw(body func(sheetWriter), size float64) sheetWriter {
 	return p
 }
 
-// drawTargets lists the places. Below each one that needs a login, it says that secret is not enough.
+// drawTargets lists the targets. Below each one that needs a login, it says that secret is not enough.
 func (s Sheet) drawTargets(p sheetWriter, secret string, needsLogin func(SheetTarget) bool) {
 	p.head("Your backups")
 	for _, place := range s.Targets {

@@ -82,7 +82,7 @@ func TestCardPage(t *testing.T) {
 		s.Targets[1].Text+s.Targets[2].Text+"Card and password cannot reach this place")
 }
 
-// Long names, many places and seven servers fit on one page. More places get more pages, and none is left out.
+// Long names, many targets and seven servers fit on one page. More targets get more pages, and none is left out.
 func TestFullSheet(t *testing.T) {
 	for places, onePage := range map[int]bool{8: true, 60: false} {
 		s := Sheet{Host: strings.Repeat("workstation-", 5), Number: "123456"}

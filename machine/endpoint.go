@@ -108,7 +108,7 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
-// [ErrMoved] if the objects are at another place, and [ErrUnfinishedCopy] if a move here is unfinished.
+// [ErrMoved] if the objects are at another location, and [ErrUnfinishedCopy] if a move here is unfinished.
 func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
 		return 0, 0, err
@@ -173,7 +173,7 @@ func (e *Endpoint) End() error {
 
 // UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
 // move, it stops that endpoint instead, and the endpoint of this machine continues with its objects. The error is
-// [ErrMoved] if the objects are at another place, and [ErrUnfinishedCopy] if a move here is unfinished.
+// [ErrMoved] if the objects are at another location, and [ErrUnfinishedCopy] if a move here is unfinished.
 func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 	c, err := t.readClaims(ctx)
 	if err != nil {

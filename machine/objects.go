@@ -44,7 +44,7 @@ type ObjectLocation struct {
 	Repository seal.ID `json:"repository"` // of the key at this target
 }
 
-// NewestLocation returns the place for S3 objects with the newest key at the target. It makes sure that this key can
+// NewestLocation returns the location for S3 objects with the newest key at the target. It makes sure that this key can
 // recover from the target.
 func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 	if err := t.SyncKey(ctx); err != nil {
@@ -56,7 +56,7 @@ func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 // errNoNewTarget means that the target of an [ObjectLocation] was not found.
 var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings, or does not answer")
 
-// TargetOf returns the target of a place, and its keys there.
+// TargetOf returns the target of a location, and its keys there.
 func (m *Machine) TargetOf(ctx context.Context, place ObjectLocation) (*Target, *seal.Keys, error) {
 	var found *Target
 	for _, t := range m.targets {
@@ -227,7 +227,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 	return next, c.take(ctx, claim{ID: rand.Text(), From: next.from, Number: number + 1})
 }
 
-// CommitMove records that all objects are at another place. The caller has verified them there, and writes no more.
+// CommitMove records that all objects are at another location. The caller has verified them there, and writes no more.
 // After an error, [Endpoint.Epoch] tells whether the move has happened.
 func (e *Endpoint) CommitMove(ctx context.Context, to ObjectLocation) error {
 	if err := e.busy.Acquire(ctx, 1); err != nil {
@@ -245,8 +245,8 @@ func (e *Endpoint) CommitMove(ctx context.Context, to ObjectLocation) error {
 	return c.take(ctx, claim{ID: e.id, Moved: to})
 }
 
-// FollowMove makes the state and the settings file name the place to which the objects at the target have moved. It
-// returns the target of this place, or nil if the objects have not moved. It can be repeated after a kill.
+// FollowMove makes the state and the settings file name the location to which the objects at the target have moved. It
+// returns the target of this location, or nil if the objects have not moved. It can be repeated after a kill.
 func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 	c, err := t.readClaims(ctx)
 	if err != nil || !c.known.moved() {
@@ -261,7 +261,7 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 		return nil, err
 	}
 
-	// A new machine must learn of the move before the new place gets objects that the old one lacks.
+	// A new machine must learn of the move before the new location gets objects that the old one lacks.
 	if c.stored != c.known.claim {
 		if err := c.put(ctx); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.Name, err)
@@ -285,8 +285,8 @@ func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 }
 
 // ForgetMove lets an endpoint use the target again, if its objects have moved away. The endpoint gets only the objects
-// that the move has not deleted yet. Those at the other place stay there. It also accepts the copies of an unfinished
-// move.
+// that the move has not deleted yet. Those at the other location stay there. It also accepts the copies of an
+// unfinished move.
 func (t *Target) ForgetMove(ctx context.Context) error {
 	c, err := t.readClaims(ctx)
 	if err != nil || (!c.known.moved() && c.known.From == none) {

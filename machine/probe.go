@@ -29,7 +29,7 @@ func (t *Target) ProbeObjects(ctx context.Context) error {
 	return t.probe(ctx, t.ObjectBackend())
 }
 
-// probe tests the store of the target.
+// probe tests the backend of the target.
 func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) error {
 	name := probeFolder + strings.ToLower(rand.Text())
 	content := rand.Text()
@@ -49,7 +49,7 @@ func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) erro
 	return nil
 }
 
-// deleteProbes deletes the test object with a name, unless the storage hides it. It also deletes the test objects that
+// deleteProbes deletes the test object with a name, unless the backend hides it. It also deletes the test objects that
 // were hidden in earlier tests.
 func deleteProbes(ctx context.Context, b upstream.Backend, name string) error {
 	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, staging.ErrHidden) {

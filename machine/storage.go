@@ -63,7 +63,7 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 	return err
 }
 
-// OpenBackend opens the storage of a target that is not set up on this machine. The storage must exist.
+// OpenBackend opens the backend of a target that is not set up on this machine. The backend must exist.
 func OpenBackend(ctx context.Context, t config.Target) (open.Backend, error) {
 	c, err := open.FromConfig(t, nil)
 	if err != nil {
@@ -72,10 +72,10 @@ func OpenBackend(ctx context.Context, t config.Target) (open.Backend, error) {
 	return open.Now(ctx, c)
 }
 
-// probeFolder contains the objects that test a storage.
+// probeFolder contains the objects that test a backend.
 const probeFolder = "coffer-test/"
 
-// Probe writes a small object, reads it back and deletes it. skew is how far the clock of the storage is ahead.
+// Probe writes a small object, reads it back and deletes it. skew is how far the clock of the backend is ahead.
 // S3 returns whole seconds, so a skew of a second means nothing.
 func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err error) {
 	began := time.Now()

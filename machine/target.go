@@ -41,7 +41,7 @@ type Target struct {
 	Machine *Machine
 
 	backend open.Backend
-	guard   *share.Guard // for each access to the folder that does not use bucket
+	guard   *share.Guard // for each access to the folder that does not use backend
 	metrics telemetry.Lease
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
@@ -64,18 +64,18 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	return t, err
 }
 
-// Backend returns the storage of the target. While the disk of the target is not mounted, each call
+// Backend returns the backend of the target. While the disk of the target is not mounted, each call
 // fails with [upstream.ErrUnavailable].
 func (t *Target) Backend() upstream.Backend { return t.backend }
 
-// ObjectBackend returns the storage of the target for the S3 endpoint. For an SSH server or a cloud drive, it collects
+// ObjectBackend returns the backend of the target for the S3 endpoint. For an SSH server or a cloud drive, it collects
 // uploads in the state folder.
 func (t *Target) ObjectBackend() upstream.ObjectBackend {
 	if backend, ok := t.Backend().(upstream.ObjectBackend); ok {
 		return backend
 	}
 
-	// All callers share one store, because it counts the parts that are arriving.
+	// All callers share one backend, because it counts the parts that are arriving.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.staging == nil {
@@ -200,7 +200,7 @@ func (t *Target) config(keys *seal.Keys) backup.Config {
 // ErrOtherTarget means that a different target is now at the address of a target.
 var ErrOtherTarget = upstream.ErrOtherTarget
 
-// verify returns [ErrOtherTarget] if b is not this target. The storage calls it by itself, so no caller can write to
+// verify returns [ErrOtherTarget] if b is not this target. The backend calls it by itself, so no caller can write to
 // the wrong disk.
 func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 	id := t.State().ID

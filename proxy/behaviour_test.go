@@ -156,7 +156,7 @@ func TestMultipart(t *testing.T) {
 	putPart(7, second)
 	putPart(2, randomBytes(9, five+5))
 	putPart(2, []byte("small"))
-	putPart(2, first) // from the spool to the upstream
+	putPart(2, first) // from the spool to the backend
 	putPart(3, []byte("not listed"))
 	list := func(numbers ...int) []byte {
 		var b strings.Builder
@@ -232,7 +232,7 @@ func TestPresigned(t *testing.T) {
 	}
 }
 
-// uploadsEnded is an upstream that knows no upload any more.
+// uploadsEnded is a backend that knows no upload any more.
 type uploadsEnded struct{ upstream.ObjectBackend }
 
 func (uploadsEnded) PutPart(context.Context, string, string, int, io.Reader, int64) (string, error) {
@@ -505,7 +505,7 @@ func TestLateKeys(t *testing.T) {
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 }
 
-// TestUpstreamDown: clients get 503 while the storage is offline. Afterwards, the endpoint finds out
+// TestUpstreamDown: clients get 503 while the backend is offline. Afterwards, the endpoint finds out
 // whether an interrupted write succeeded.
 func TestUpstreamDown(t *testing.T) {
 	g, l := startLying(t)
@@ -515,7 +515,7 @@ func TestUpstreamDown(t *testing.T) {
 	down := func(string, string) error { return upstream.ErrUnavailable }
 	for _, taken := range []bool{false, true} {
 		if taken {
-			l.after = func(op, _ string) error { // the storage has the object, but the answer is lost
+			l.after = func(op, _ string) error { // the backend has the object, but the answer is lost
 				if op == "put" {
 					l.fail = down
 					return upstream.ErrUnavailable
@@ -561,7 +561,7 @@ func TestQuietLog(t *testing.T) {
 }
 
 // TestNothingUpstream: neither names nor contents nor attributes are readable in
-// the storage.
+// the backend.
 func TestNothingUpstream(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)

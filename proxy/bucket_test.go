@@ -44,7 +44,7 @@ func TestRemovedWhileWriting(t *testing.T) {
 	}
 }
 
-// TestRemovalUnsure: the answer to the deletion of a bucket is lost, so the bucket may be gone from the storage. The
+// TestRemovalUnsure: the answer to the deletion of a bucket is lost, so the bucket may be gone from the backend. The
 // endpoint must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not find.
 func TestRemovalUnsure(t *testing.T) {
 	for _, atOnce := range []bool{true, false} {
@@ -74,7 +74,7 @@ func TestRemovalUnsure(t *testing.T) {
 	}
 }
 
-// TestBucketRolledBack: after a failed change of the settings, the storage cannot return older ones.
+// TestBucketRolledBack: after a failed change of the settings, the backend cannot return older ones.
 func TestBucketRolledBack(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)
@@ -96,7 +96,7 @@ func TestBucketRolledBack(t *testing.T) {
 	}
 }
 
-// TestListWhileDown: listings work while the storage is offline, because they come from the index.
+// TestListWhileDown: listings work while the backend is offline, because they come from the index.
 func TestListWhileDown(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)

@@ -45,7 +45,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	return findVersion(make(http.Header), rq, bucket, key, id)
 }
 
-// copyObject lets the storage copy the encrypted object if possible; see copyVersion.
+// copyObject lets the backend copy the encrypted object if possible; see copyVersion.
 func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	wr, err := newWrite(rq)
 	if err != nil {

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// dying kills its process as soon as an upload has started at the storage.
+// dying kills its process as soon as an upload has started at the backend.
 type dying struct{ upstream.ObjectBackend }
 
 func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
@@ -42,7 +42,7 @@ func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOp
 	return "", errors.Join(syscall.Kill(os.Getpid(), syscall.SIGKILL), errors.New("still alive"))
 }
 
-// aged is a storage whose uploads have started nine days ago.
+// aged is a backend whose uploads have started nine days ago.
 type aged struct{ upstream.ObjectBackend }
 
 func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
@@ -52,7 +52,7 @@ func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream
 	})
 }
 
-// crashConfig describes an endpoint whose state and storage are in dir.
+// crashConfig describes an endpoint whose state and backend are in dir.
 func crashConfig(dir, key string) (Config, error) {
 	raw, err := hex.DecodeString(key)
 	if err != nil {
@@ -96,7 +96,7 @@ func beginUpload(dir, key string) error {
 }
 
 // TestKilledStartingUpload: if the endpoint is killed while it starts an upload, the upload is deleted
-// at the storage later.
+// at the backend later.
 func TestKilledStartingUpload(t *testing.T) {
 	dir := t.TempDir()
 	key := seal.NewKey().Bytes()

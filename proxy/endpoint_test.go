@@ -30,13 +30,13 @@ type knownKeys struct{ keys *seal.Keys }
 
 func (u knownKeys) Keys() (*seal.Keys, error) { return u.keys, nil }
 
-// testEndpoint is a running Endpoint. It stores objects in a folder, unless a test sets another storage.
+// testEndpoint is a running Endpoint. It stores objects in a folder, unless a test sets another backend.
 type testEndpoint struct {
 	*Endpoint
 	t        testing.TB
 	config   Config
 	url      string // http://127.0.0.1:PORT
-	upstream string // folder of the upstream; "" if it is none
+	upstream string // folder of the backend; "" if it is none
 	server   *httptest.Server
 }
 
@@ -120,7 +120,7 @@ func (g *testEndpoint) client() *minio.Client {
 	return c
 }
 
-// storedName is the name of an object in the storage, as FORMAT.md describes it.
+// storedName is the name of an object in the backend, as FORMAT.md describes it.
 func (g *testEndpoint) storedName(bucket, key, version string) string {
 	g.t.Helper()
 	keys, err := g.config.Keys.Keys()
@@ -142,7 +142,7 @@ func (g *testEndpoint) storedName(bucket, key, version string) string {
 	return g.fileWith(prefix)
 }
 
-// fileWith returns the name in the storage that begins with prefix, or "" if there is none.
+// fileWith returns the name in the backend that begins with prefix, or "" if there is none.
 func (g *testEndpoint) fileWith(prefix string) (name string) {
 	g.t.Helper()
 	err := g.config.Backend.List(g.t.Context(), prefix, "", func(info upstream.Info) error {

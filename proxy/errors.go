@@ -18,7 +18,7 @@ const statusHungUp = 499
 var errStateFull = s3.ErrFull.WithMessage("The disk of coffer's state folder is full. Free some space on this machine and try again. Nothing was written.")
 
 // responses translates the errors of the packages below into those of S3. If several match, the
-// first one counts. So ErrUnavailable precedes ErrNotExist: if the storage does not answer, the
+// first one counts. So ErrUnavailable precedes ErrNotExist: if the backend does not answer, the
 // object may still exist.
 var responses = []struct {
 	err      error

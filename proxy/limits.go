@@ -69,7 +69,7 @@ func (a *admission) leave(client string) {
 }
 
 // clientBody is the body of a request. It blames the client for errors, so that they do not count as errors of the
-// storage.
+// backend.
 type clientBody struct {
 	io.ReadCloser
 	ended bool // all bytes are read

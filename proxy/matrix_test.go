@@ -20,7 +20,7 @@ import (
 type specimen struct {
 	kind, bucket, key, version string
 	want                       []byte
-	name, twin                 string // upstream
+	name, twin                 string // in the backend
 	older                      stored
 	parts                      []int64 // sealed sizes, of one with several
 }
@@ -65,7 +65,7 @@ func specimens(t *testing.T, g *testEndpoint, l *liar) []specimen {
 		s.older = l.objects[name(key, "")]
 		s.version = make(key, s.want)
 		s.name, s.twin = name(key, s.version), name(key+"2", make(key+"2", randomBytes(13, size)))
-		if s.version != "" { // the older version has its own name in the storage
+		if s.version != "" { // the older version has its own name in the backend
 			s.older = l.objects[name(key, make(key, randomBytes(14, size)))]
 		}
 		all = append(all, s)
@@ -102,7 +102,7 @@ func (s *specimen) get(t *testing.T, g *testEndpoint) ([]byte, error) {
 	return io.ReadAll(body)
 }
 
-// damages returns the ways in which storage can damage an object.
+// damages returns the ways in which a backend can damage an object.
 func (s *specimen) damages(whole, twin stored) map[string]stored {
 	with := func(data []byte) stored { return stored{data, whole.meta, whole.etag} }
 	out := map[string]stored{
@@ -148,7 +148,7 @@ func flipped(data []byte, at int) []byte {
 	return data
 }
 
-// TestDamageOfEveryKind: for each kind of object, a GET fails whatever the storage changed. With a
+// TestDamageOfEveryKind: for each kind of object, a GET fails whatever the backend changed. With a
 // rebuilt index, this is true for everything except a rollback.
 func TestDamageOfEveryKind(t *testing.T) {
 	g, l := startLying(t)

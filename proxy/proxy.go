@@ -28,7 +28,7 @@ import (
 	"coffer/upstream"
 )
 
-// Keys provides the keys of the store, which never change. While it returns an error, requests fail with 503.
+// Keys provides the keys of the repository, which never change. While it returns an error, requests fail with 503.
 type Keys interface {
 	Keys() (*seal.Keys, error)
 }
@@ -45,7 +45,7 @@ type Config struct {
 	Domain string // host name of the endpoint; if it is set, the host name BUCKET.DOMAIN selects a bucket
 	Host   string // another host name of the endpoint; names below it select no bucket
 
-	Report func(Result) // called after each request that has used the storage, or has failed; may be nil
+	Report func(Result) // called after each request that has used the backend, or has failed; may be nil
 
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil registers nothing

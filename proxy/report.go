@@ -7,13 +7,13 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// Result says whether the endpoint and its storage have worked for a request.
+// Result says whether the endpoint and its backend have worked for a request.
 type Result struct {
 	Write bool  // the request stores data
-	Err   error // nil: the storage has done its part
+	Err   error // nil: the backend has done its part
 }
 
-// report passes the result of a request to [Config].Report. Mistakes of clients say nothing about the storage, and
+// report passes the result of a request to [Config].Report. Mistakes of clients say nothing about the backend, and
 // neither do answers from the index.
 func (p *Endpoint) report(rq *request, err error) {
 	if p.config.Report == nil {

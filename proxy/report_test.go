@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Only requests that have reached the storage count as signs that it works.
+// Only requests that have reached the backend count as signs that it works.
 func TestReport(t *testing.T) {
 	var mu sync.Mutex
 	var got []Result

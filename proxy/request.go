@@ -36,7 +36,7 @@ type request struct {
 	found   *index.Bucket // the bucket, except for CreateBucket
 	answer  *answer
 
-	fromIndex bool // the index has answered, although the operation usually needs the storage
+	fromIndex bool // the index has answered, although the operation usually needs the backend
 }
 
 // answer records the status and size of a response. They are for the log, and show whether an error can still be sent.
@@ -180,7 +180,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
 	return rq.op.handle(p, w, rq)
 }
 
-// account counts and logs a response. It logs bucket and key only for errors of the endpoint or the storage.
+// account counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
 func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
 	level := zap.InfoLevel

@@ -18,7 +18,7 @@ type operation struct {
 	name   string
 	write  bool // needs the right to write
 	body   bool // the handler reads the body; without this, a request with a body is refused
-	proof  bool // a success proves that the storage works; see [Endpoint.report]
+	proof  bool // a success proves that the backend works; see [Endpoint.report]
 	handle handler
 }
 
@@ -40,7 +40,7 @@ func receives(name string, handle handler) *operation {
 	return &operation{name: name, write: true, body: true, handle: handle}
 }
 
-// withProof marks an operation that succeeds only after the storage has stored or returned data.
+// withProof marks an operation that succeeds only after the backend has stored or returned data.
 func (op *operation) withProof() *operation {
 	op.proof = true
 	return op

@@ -99,7 +99,7 @@ func TestBucketTags(t *testing.T) {
 	w.must(get, 404)
 }
 
-// heldCopies is a storage whose copies wait for the test.
+// heldCopies is a backend whose copies wait for the test.
 type heldCopies struct {
 	upstream.ObjectBackend
 	begun, released chan struct{}

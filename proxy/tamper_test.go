@@ -20,7 +20,7 @@ import (
 	"coffer/upstream"
 )
 
-// liar is an upstream in memory whose objects a test can change.
+// liar is a backend in memory whose objects a test can change.
 type liar struct {
 	mu      sync.Mutex
 	objects map[string]stored
@@ -284,7 +284,7 @@ func refuses(t *testing.T, c *minio.Client, key string, want []byte, what string
 	}
 }
 
-// TestTamper: if the storage changes an object in any way, a GET fails. It never returns a wrong byte,
+// TestTamper: if the backend changes an object in any way, a GET fails. It never returns a wrong byte,
 // and never a part as if it were complete.
 func TestTamper(t *testing.T) {
 	g, l := startLying(t)

@@ -68,7 +68,7 @@ func TestRemovingPages(t *testing.T) {
 	w.must(call{method: "DELETE", path: "/bucket"}, 204)
 }
 
-// TestAbsentBehindMarker: a deleted object is absent, although the storage has its delete marker or an
+// TestAbsentBehindMarker: a deleted object is absent, although the backend has its delete marker or an
 // older version.
 func TestAbsentBehindMarker(t *testing.T) {
 	w := newBucket(t)

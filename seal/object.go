@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// Source fetches n bytes of a sealed object from offset off. The storage need not be trusted, because this package
+// Source fetches n bytes of a sealed object from offset off. The backend need not be trusted, because this package
 // verifies the data.
 type Source func(ctx context.Context, off, n int64) (io.ReadCloser, error)
 

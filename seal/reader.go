@@ -53,7 +53,7 @@ func (b *Object) NewReader(ctx context.Context, off, n int64) (*ObjectReader, er
 	return b.newReader(ctx, off, n, 0)
 }
 
-// NewWholeReader reads the whole object, which has sealedSize bytes in the storage, with one request. It returns the
+// NewWholeReader reads the whole object, which has sealedSize bytes in the backend, with one request. It returns the
 // last chunk only after it has verified the footer. So readers notice a damaged footer, although they do not need it.
 func (b *Object) NewWholeReader(ctx context.Context, sealedSize int64) (*ObjectReader, error) {
 	return b.newReader(ctx, 0, -1, sealedSize-b.sealed[len(b.parts)])
@@ -121,7 +121,7 @@ func (r *ObjectReader) begin(first uint64) {
 	r.chunk.next = first
 }
 
-// checkHeader verifies the header of the current part. Another header means that the storage has exchanged the part.
+// checkHeader verifies the header of the current part. Another header means that the backend has exchanged the part.
 func (r *ObjectReader) checkHeader() error {
 	if _, err := io.ReadFull(r.body, r.buf[:headerSize]); err != nil {
 		return fmt.Errorf("reading header: %w", noEOF(err))

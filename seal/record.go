@@ -11,7 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Record is the content of a footer: attributes that the storage must not see, and the table of parts.
+// Record is the content of a footer: attributes that the backend must not see, and the table of parts.
 // Strings may contain any bytes, as in S3. This package uses only Size and Parts.
 type Record struct {
 	Size      int64             // size of the plaintext; set by this package

@@ -1,4 +1,4 @@
-// Package seal encrypts objects for storage that is not trusted. To seal means to encrypt and authenticate; to open is
+// Package seal encrypts objects for a backend that is not trusted. To seal means to encrypt and authenticate; to open is
 // the inverse.
 //
 //	object       = part+ [footer]

@@ -56,7 +56,7 @@ type endpoint struct {
 	claim    *machine.Endpoint
 	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
 	health   health
-	moved    atomic.Bool // its objects may be at another place now
+	moved    atomic.Bool // its objects may be at another location now
 }
 
 // problems returns what the user should know.

@@ -381,8 +381,8 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	return v.follow(ctx, e)
 }
 
-// follow starts an endpoint at the new place, and returns errSwitched. If the objects have not moved, it lets programs
-// write again.
+// follow starts an endpoint at the new location, and returns errSwitched. If the objects have not moved, it lets
+// programs write again.
 func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	// The settings of e may lack the new target.
 	t, err := v.service.Machine().Target(e.target.Name)
@@ -408,7 +408,7 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	return errSwitched
 }
 
-// copy makes the objects at a place equal to those of e, and verifies them. It leaves e frozen.
+// copy makes the objects at a location equal to those of e, and verifies them. It leaves e frozen.
 func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectLocation) error {
 	m := v.service.Machine()
 	t, keys, err := m.TargetOf(ctx, place)
@@ -502,7 +502,7 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*mac
 
 // erase deletes the S3 objects of a repository at the target t, if their claim proves that they are not needed.
 func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
-	// If the place of the endpoint has failed since the move, the old files are the only ones.
+	// If the location of the endpoint has failed since the move, the old files are the only ones.
 	check := func(ctx context.Context, s *objects.Store) error { return s.CheckSound(ctx) }
 	if err := e.WithStore(ctx, check); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// DeleteAll deletes objects concurrently, and returns the first error. It continues after an error, unless the storage
+// DeleteAll deletes objects concurrently, and returns the first error. It continues after an error, unless the backend
 // is unavailable.
 func DeleteAll(ctx context.Context, b Backend, names []string) error {
 	var g errgroup.Group

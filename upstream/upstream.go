@@ -1,4 +1,4 @@
-// Package upstream defines the interface of storage that is not trusted.
+// Package upstream defines the interface of a backend, which is not trusted.
 //
 // [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
 // need nothing else, so every store can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging makes one of
@@ -121,7 +121,7 @@ const (
 type Info struct {
 	Name    string
 	Size    int64             // bytes; in a listing, may include the size of Meta
-	ModTime time.Time         // when it was written, by the clock of the storage
+	ModTime time.Time         // when it was written, by the clock of the backend
 	ETag    string            // changes with every write; has no quotes; its format is not defined
 	Meta    map[string]string // as given to Put; nil in a listing
 }
@@ -172,7 +172,7 @@ type Upload struct {
 
 // Errors that callers test for.
 var (
-	// ErrNotExist is the storage's explicit answer that the object or upload does
+	// ErrNotExist is the backend's explicit answer that the object or upload does
 	// not exist. Timeouts and missing permissions are other errors.
 	ErrNotExist = errors.New("object does not exist")
 
@@ -180,20 +180,20 @@ var (
 	// written.
 	ErrExists = errors.New("object exists or has changed")
 
-	// ErrUnavailable means that the storage did not answer in time, or asked to
+	// ErrUnavailable means that the backend did not answer in time, or asked to
 	// retry later. A write may have succeeded.
 	ErrUnavailable = errors.New("storage is unavailable")
 
-	// ErrDenied means that the storage does not accept the access key at all.
+	// ErrDenied means that the backend does not accept the access key at all.
 	ErrDenied = errors.New("the access key is refused")
 
-	// ErrOtherTarget means that another target is now at the address of the storage.
+	// ErrOtherTarget means that another target is now at the address of the backend.
 	ErrOtherTarget = errors.New("this folder or bucket contains another target")
 
-	// ErrFull means that the storage has no space left. Nothing was written.
+	// ErrFull means that the backend has no space left. Nothing was written.
 	ErrFull = errors.New("storage is full")
 
-	// ErrDamaged means that the storage returned something that cannot be the
+	// ErrDamaged means that the backend returned something that cannot be the
 	// object, or stored fewer bytes than it received.
 	ErrDamaged = errors.New("object is damaged")
 )

@@ -12,7 +12,7 @@ import (
 	"coffer/appbackup"
 )
 
-// Drive is the storage of one user. It sees only encrypted data. Up to 32 threads call it at once.
+// Drive is the backend of one user. It sees only encrypted data. Up to 32 threads call it at once.
 //
 // The library repeats a request that fails, unless the text of the error begins with "full:", "denied:" or "missing:".
 type Drive interface {

@@ -111,7 +111,7 @@ func (m *Maintainer) newChecker(x *reading) *checker {
 	}
 }
 
-// Check verifies the repository as the options say. It reads the storage, not the cache. Damage is in
+// Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in
 // the report; an error means that Check could not continue.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
 	x := &reading{o: o, started: time.Now()}
@@ -192,7 +192,7 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	return rep, ctx.Err()
 }
 
-// badDocuments reads all tombstones and snapshots from the storage, not from the cache. It calls fn for those that do not
+// badDocuments reads all tombstones and snapshots from the backend, not from the cache. It calls fn for those that do not
 // open.
 func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pack.Name, err error) error) error {
 	for _, dir := range []string{store.TombstoneDir, store.SnapshotDir} {
@@ -384,7 +384,7 @@ func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err err
 	return err == nil
 }
 
-// fetch reads a chunk from the storage. If it cannot, it names the path and returns ErrSkip.
+// fetch reads a chunk from the backend. If it cannot, it names the path and returns ErrSkip.
 func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) ([]byte, error) {
 	if !c.readable(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip

@@ -86,7 +86,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	}
 	w := p.m.st.NewRewriter(ctx, going)
 	var readers errgroup.Group
-	readers.SetLimit(min(2, p.m.st.Workers())) // one can read while the other waits for the storage
+	readers.SetLimit(min(2, p.m.st.Workers())) // one can read while the other waits for the backend
 	w.Fail(p.eachManifest(w.Context(), func(n int, rec *pack.Manifest) error {
 		if some[n] {
 			readers.Go(func() error {

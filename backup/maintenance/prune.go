@@ -33,7 +33,7 @@ const (
 	maxPasses = 20  // on a full disk, each pass of a prune makes space for the copies of the next one
 )
 
-// ErrListsLate means that a prune cannot delete at once, because the storage may list new backups late.
+// ErrListsLate means that a prune cannot delete at once, because the backend may list new backups late.
 var ErrListsLate = errors.New("a cloud drive frees space a day later")
 
 // PruneReport says what a prune did.

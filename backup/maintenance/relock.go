@@ -14,7 +14,7 @@ import (
 // relockers is how many objects are locked at the same time.
 const relockers = 8
 
-// Relock extends the locks of all objects except removed packs and snapshots, if the storage locks objects (see
+// Relock extends the locks of all objects except removed packs and snapshots, if the backend locks objects (see
 // [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as well:
 // without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {

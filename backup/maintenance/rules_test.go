@@ -87,7 +87,7 @@ func lookForOwnTombstone(s *scene, rule bool) bool {
 	return !w.lacks(snap) && s.intact(snap)
 }
 
-// The storage is rolled back after the snapshot was written.
+// The backend is rolled back after the snapshot was written.
 func readBack(s *scene, rule bool) bool {
 	w := s.machine()
 	w.save(1)
@@ -106,7 +106,7 @@ func readBack(s *scene, rule bool) bool {
 	return !w.lacks(snap) && s.intact(snap)
 }
 
-// The storage is rolled back to a state without a pack that the writer relies on.
+// The backend is rolled back to a state without a pack that the writer relies on.
 func listIndexAgain(s *scene, rule bool) bool {
 	w := s.machine()
 	old := s.backend.State()

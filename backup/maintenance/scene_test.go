@@ -84,7 +84,7 @@ func (m *machine) lacks(s *snapshot.Snapshot) bool {
 	return len(missing) > 0
 }
 
-// port is the connection of one machine to the bucket.
+// port is the connection of one machine to the backend.
 type port struct {
 	*testbucket.Memory
 	mu     sync.Mutex
@@ -132,7 +132,7 @@ func (p *port) Head(ctx context.Context, name string) (upstream.Info, error) {
 	return p.Memory.Head(ctx, name)
 }
 
-// List looks at the bucket again for each object, so objects may change during the listing.
+// List looks at the backend again for each object, so objects may change during the listing.
 func (p *port) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	p.pass("list " + prefix)
 	if p.stale != nil {

@@ -21,7 +21,7 @@ import (
 // Its table does not change afterwards, whatever other runs do. It only shares its memory with the table of the Store.
 type survey struct {
 	m    *Maintainer
-	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the storage
+	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the backend
 
 	indexes   map[pack.Name]*indexObject
 	packs     map[pack.Name]listedPack // packs that exist
@@ -39,7 +39,7 @@ type listedPack struct {
 	ModTime time.Time
 }
 
-// indexObject is an index object that the storage lists.
+// indexObject is an index object that the backend lists.
 type indexObject struct {
 	upstream.Info
 	err      error // why it does not open

@@ -36,7 +36,7 @@ type world struct {
 	rnd   *rand.Rand
 	clock time.Time
 	keys  *seal.Keys
-	judge *repo // reads the bucket without waiting for a turn
+	judge *repo // reads the backend without waiting for a turn
 
 	mu       sync.Mutex
 	objects  []*worldObject // also deleted ones, for late lists
@@ -52,7 +52,7 @@ type world struct {
 	deleted  int
 }
 
-// worldKind contains the properties of the storage, and how machines prune.
+// worldKind contains the properties of the backend, and how machines prune.
 type worldKind struct {
 	name     string
 	lag      time.Duration // maximum age of lists
@@ -288,7 +288,7 @@ func (m *worldMachine) promise(s *snapshot.Snapshot) {
 	w.audit()
 }
 
-// still is a read-only view of the bucket, for world.judge.
+// still is a read-only view of the backend, for world.judge.
 type still struct {
 	upstream.Backend
 	w *world

@@ -50,7 +50,7 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{T: t, st: st, backend: backend, dir: t.TempDir(), record: filepath.Join(t.TempDir(), "last-restore")}
 }
 
-// slowBackend is storage that calls a function before it reads a pack.
+// slowBackend is a backend that calls a function before it reads a pack.
 type slowBackend struct {
 	upstream.Backend
 	before func()

@@ -24,7 +24,7 @@ var (
 	ErrNoSnapshot error = store.NotExist("there is no such backup")
 	// ErrBadSnapshot means that a snapshot is damaged. To remove it, pass its ID to [Catalog.Forget].
 	ErrBadSnapshot = errors.New("a snapshot cannot be opened")
-	// ErrRollback means that the storage lacks snapshots that this machine has seen. [Memory.Accept] accepts the loss.
+	// ErrRollback means that the backend lacks snapshots that this machine has seen. [Memory.Accept] accepts the loss.
 	ErrRollback = errors.New("the storage shows an older state than it had")
 	// ErrAmbiguous means that the IDs of several snapshots begin with the given digits.
 	ErrAmbiguous = errors.New("the ID matches several backups")
@@ -54,7 +54,7 @@ func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	return shown(l.Counted), l.Err()
 }
 
-// Rewind is like [Catalog.Snapshots], but ignores snapshots that the storage received after t. It includes forgotten
+// Rewind is like [Catalog.Snapshots], but ignores snapshots that the backend received after t. It includes forgotten
 // backups that still exist, because a thief may have forgotten them. A zero t changes nothing.
 func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) {
 	if t.IsZero() {
@@ -94,7 +94,7 @@ type Listing struct {
 	Removed   []pack.Name             // still there, but a tombstone names them
 	Damaged   []BadObject             // snapshots that cannot be decrypted or parsed
 	Missing   []SeenObject            // snapshots that this machine has seen, and that are gone
-	stored    map[pack.Name]time.Time // when the storage received each listed snapshot
+	stored    map[pack.Name]time.Time // when the backend received each listed snapshot
 	unread    []unread                // describes Damaged and Missing
 	unchecked error                   // not nil: a tombstone cannot be read, so it is unknown which snapshots count
 }
@@ -203,7 +203,7 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 	return nil
 }
 
-// awaitChanges waits until the storage shows what other processes have changed so far.
+// awaitChanges waits until the backend shows what other processes have changed so far.
 func (c *Catalog) awaitChanges(ctx context.Context) error {
 	if !c.Store.Backend().ListsLate() {
 		return nil
@@ -217,7 +217,7 @@ func (c *Catalog) awaitChanges(ctx context.Context) error {
 	}
 }
 
-// findMissing looks for snapshots that this machine has seen, but that the storage did not list. Another machine may
+// findMissing looks for snapshots that this machine has seen, but that the backend did not list. Another machine may
 // have removed them just now. If not, findMissing requests each by its name, because the list may be late.
 func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 	c.view(func(m *machineState) {

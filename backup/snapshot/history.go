@@ -18,7 +18,7 @@ import (
 type ancestor struct {
 	ID     pack.Name `cbor:"1,keyasint"`
 	Until  time.Time `cbor:"2,keyasint"` // snapshots with a higher [Snapshot.Order] do not belong to the machine
-	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the storage received later
+	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the backend received later
 }
 
 // join chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
@@ -147,13 +147,13 @@ func (s *Snapshot) in(history pack.Name, earlier []ancestor, trusted bool) bool 
 	})
 }
 
-// storedBy reports whether the storage is known to have had s at time t. A zero t means any time.
+// storedBy reports whether the backend is known to have had s at time t. A zero t means any time.
 func (s *Snapshot) storedBy(t time.Time) bool {
 	return t.IsZero() || !s.stored.IsZero() && !s.stored.After(t)
 }
 
 // Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
-// targets. If stolen is not zero, it leaves out those that a storage received later. dir is [Memory.Dir].
+// targets. If stolen is not zero, it leaves out those that a backend received later. dir is [Memory.Dir].
 func Continue(dir string, last *Snapshot, stolen time.Time) error {
 	until := last.Order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
 	earlier := append(slices.Clone(last.earlier), ancestor{ID: last.history, Until: until})

@@ -19,7 +19,7 @@ import (
 // Waiting is how long a removed pack stays before a prune deletes it. Younger packs are not removed.
 const Waiting = 24 * time.Hour
 
-// Tombstone names packs and snapshots that count as deleted, even if the storage still has them. A tombstone is never
+// Tombstone names packs and snapshots that count as deleted, even if the backend still has them. A tombstone is never
 // revoked.
 type Tombstone struct {
 	Name     pack.Name
@@ -110,9 +110,9 @@ func (c *Catalog) NoteTombstones(ctx context.Context) error {
 	return nil
 }
 
-// writeTime returns when the waiting period of a tombstone begins. Usually, this is when the storage received it.
+// writeTime returns when the waiting period of a tombstone begins. Usually, this is when the backend received it.
 //
-// If the storage lists late, data is lost unless at least an hour passes, and ModTime comes from the clock of another
+// If the backend lists late, data is lost unless at least an hour passes, and ModTime comes from the clock of another
 // machine. So this machine waits twice for half the period, beginning when it first reads the tombstone. A clock that
 // jumps can shorten only one half.
 func (c *Catalog) writeTime(n pack.Name, i upstream.Info) time.Time {

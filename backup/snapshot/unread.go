@@ -20,7 +20,7 @@ func (u unread) mayFollow(s *Snapshot) bool {
 }
 
 // describe returns what this machine and the readable snapshots know about the snapshot with a name. It does not use
-// the time at which the storage has received the snapshot, because a copy of the target changes these times.
+// the time at which the backend has received the snapshot, because a copy of the target changes these times.
 func (m *machineState) describe(name pack.Name, readable []*Snapshot) (u unread) {
 	for _, o := range m.Seen {
 		if o.Name == name {

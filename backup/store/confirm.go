@@ -72,7 +72,7 @@ type written struct {
 	name   pack.Name
 }
 
-// Confirm asks the bucket for each pack and index object that was written since the last call. If the bucket has lost
+// Confirm asks the backend for each pack and index object that was written since the last call. If the backend has lost
 // an object, the packs that depend on it are not valid afterwards.
 func (s *Store) Confirm(ctx context.Context) error {
 	s.confirming.Lock()

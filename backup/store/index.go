@@ -31,7 +31,7 @@ const indexFetchers = 8
 func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
 	last, count := "", 0
 	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
-		if count++; i.Name < last || count > maxListed { // otherwise, a hostile storage could send an endless list
+		if count++; i.Name < last || count > maxListed { // otherwise, a hostile backend could send an endless list
 			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, report.ErrCorrupt)
 		}
 		last = i.Name
@@ -50,7 +50,7 @@ func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstrea
 	return nil
 }
 
-// objectName returns the name in the bucket of an object in one of the folders of the repository.
+// objectName returns the name in the backend of an object in one of the folders of the repository.
 func objectName(dir string, n pack.Name) string {
 	if dir == PackDir {
 		return PackName(n)
@@ -71,9 +71,9 @@ func (s *Store) ListNames(ctx context.Context, dir string) (names []pack.Name, e
 // refreshes is how often ListIndex lists the index objects before it gives up.
 const refreshes = 5
 
-// Refresh updates the table from the index objects in the bucket. A pack that no index object describes any more counts
-// as lost. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the next
-// backup stores the chunk again.
+// Refresh updates the table from the index objects in the backend. A pack that no index object describes any more
+// counts as lost. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the
+// next backup stores the chunk again.
 func (s *Store) Refresh(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
@@ -138,13 +138,13 @@ func (s *Store) noteBroken(object pack.Name, err error) {
 
 var errRestless = fmt.Errorf("reading %s: it changes faster than it can be read: %w", IndexDir, upstream.ErrUnavailable)
 
-// ListIndex calls fn with the index objects in the bucket. If fn returns ErrNotExist, because an index object was
+// ListIndex calls fn with the index objects in the backend. If fn returns ErrNotExist, because an index object was
 // deleted before fn could read it, ListIndex lists again and repeats the call.
 func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.Info) error) error {
 	for try := 1; ; try++ {
 		listed := make(map[pack.Name]upstream.Info)
 		err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i })
-		if err == nil && try == refreshes { // the bucket still lists deleted objects
+		if err == nil && try == refreshes { // the backend still lists deleted objects
 			err = s.dropDeleted(ctx, listed)
 		}
 		if err != nil {

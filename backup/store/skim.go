@@ -97,7 +97,7 @@ func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 	read := func(ctx context.Context, n pack.Name) ([]byte, error) {
 		payload, err := s.ReadIndex(ctx, n)
 
-		// The storage may still list the deleted object, so a refresh must not take it for known.
+		// The backend may still list the deleted object, so a refresh must not take it for known.
 		if errors.Is(err, report.ErrNotExist) {
 			s.mu.Lock()
 			defer s.mu.Unlock()

@@ -140,7 +140,7 @@ func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
 	return nil
 }
 
-// writeAgain replaces a document by this machine's copy, if the bucket has it with another size.
+// writeAgain replaces a document by this machine's copy, if the backend has it with another size.
 func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
 	sealed := s.IntactCopy(path.Dir(object)+"/", n)
 	if sealed == nil {
@@ -168,7 +168,7 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 	return true, nil
 }
 
-// SuspectLoss notes that the bucket may have lost data until t. It does nothing if it knows this already.
+// SuspectLoss notes that the backend may have lost data until t. It does nothing if it knows this already.
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
@@ -217,7 +217,7 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	return s.setAbsent(unseen), nil
 }
 
-// expectedPacks returns the size that each pack must have in the bucket. It includes the packs that only the last
+// expectedPacks returns the size that each pack must have in the backend. It includes the packs that only the last
 // comparison has found lost, because they may be back.
 func (s *Store) expectedPacks() map[pack.Name]int64 {
 	s.mu.RLock()
@@ -233,7 +233,7 @@ func (s *Store) expectedPacks() map[pack.Name]int64 {
 	return sizes
 }
 
-// concernsObject reports whether err may be about one file or folder, so that the rest of the storage works.
+// concernsObject reports whether err may be about one file or folder, so that the rest of the backend works.
 func concernsObject(ctx context.Context, err error) bool {
 	general := errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)
 	return ctx.Err() == nil && (!general || isMediaError(err))

@@ -62,7 +62,7 @@ func (j *Job) Len() int { return len(j.chunks) }
 // Size returns the bytes of all chunks.
 func (j *Job) Size() int { return len(j.raw) }
 
-// Writer puts chunks into packs, and packs into the bucket. Submit gives data to workers, one for each
+// Writer puts chunks into packs, and packs into the backend. Submit gives data to workers, one for each
 // core. They add segments to the open pack. Senders upload full packs. Submit blocks when too many jobs or packs are
 // in memory.
 type Writer struct {

@@ -103,7 +103,7 @@ func TestDamageBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := onlyPack(t, s)
-	file := filepath.Join(dir, filepath.FromSlash(PackName(rec.Name))+"=") // the name in a folder upstream
+	file := filepath.Join(dir, filepath.FromSlash(PackName(rec.Name))+"=") // the name in a folder backend
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -169,7 +169,7 @@ func TestManySmallChunks(t *testing.T) {
 	t.Logf("%d of %d chunks were held", most, chunks)
 }
 
-// afterPut is a Bucket that calls a function after each write.
+// afterPut is a Backend that calls a function after each write.
 type afterPut struct {
 	upstream.Backend
 	do func()

@@ -21,7 +21,7 @@ import (
 	"coffer/upstream"
 )
 
-// ResticBackend opens the files of a restic repository in a bucket.
+// ResticBackend opens the files of a restic repository in a backend.
 func ResticBackend(b upstream.Backend) restic.Files { return resticBackend{b} }
 
 type resticBackend struct{ b upstream.Backend }

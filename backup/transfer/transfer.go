@@ -1,5 +1,5 @@
 // Package transfer imports snapshots from another repository: one of restic, or one of coffer with another key. It cuts
-// and encrypts all data again, so the storage cannot see which data the two repositories share.
+// and encrypts all data again, so the backend cannot see which data the two repositories share.
 package transfer
 
 import (

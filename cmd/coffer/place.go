@@ -85,7 +85,7 @@ func (a *app) newTarget(ctx context.Context, place string) (config.Target, error
 	return t, err
 }
 
-// targetKind is a kind of place that needs an address or a path.
+// targetKind is a kind of target that needs an address or a path.
 type targetKind struct {
 	choice ask.Choice
 	text   string
@@ -99,7 +99,7 @@ var keyFields = []ask.Field{
 	{Label: "Secret key", Kind: ask.Hidden, Check: required},
 }
 
-// targetKinds follow the disks in the list of places.
+// targetKinds follow the disks in the list of targets.
 var targetKinds = []targetKind{
 	{
 		choice: ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
@@ -131,14 +131,14 @@ func addressField(example string) ask.Field {
 	}}
 }
 
-// The value of a disk in the list of places begins with diskPrefix, and a path or an address that is typed instead of a
-// choice begins with typedPrefix.
+// The value of a disk in the list of targets begins with diskPrefix, and a path or an address that is typed instead of
+// a choice begins with typedPrefix.
 const (
 	diskPrefix  = "disk:"
 	typedPrefix = "typed:"
 )
 
-// listTargetChoices returns the disks that are plugged in now, and then the other places.
+// listTargetChoices returns the disks that are plugged in now, and then the other targets.
 func listTargetChoices(ctx context.Context, need int64) (all []ask.Choice) {
 	disks, err := setup.Disks(ctx)
 	for _, d := range disks {
@@ -170,7 +170,7 @@ func listTargetChoices(ctx context.Context, need int64) (all []ask.Choice) {
 // acceptTarget uses a target that the user has chosen. After an error, the user can choose again. It must not ask.
 type acceptTarget func(config.Target) error
 
-// askTarget lets the user choose a place, until accept agrees. It marks disks with less than need bytes as too small.
+// askTarget lets the user choose a target, until accept agrees. It marks disks with less than need bytes as too small.
 func (a *app) askTarget(ctx context.Context, question string, need int64, accept acceptTarget) error {
 	var typedBucket *config.Target
 	list := ask.Question{
@@ -182,7 +182,7 @@ func (a *app) askTarget(ctx context.Context, question string, need int64, accept
 		list.Text = fmt.Sprintf("Your files need %s. coffer erases nothing on the disk.", human.Size(need))
 	}
 
-	// The check completes each place that needs no further answer, so that the list returns after a mistake.
+	// The check completes each target that needs no further answer, so that the list returns after a mistake.
 	list.Check = func(answer ask.Answer) error {
 		if uuid, ok := strings.CutPrefix(answer[0], diskPrefix); ok {
 			t, err := setup.NewDiskTarget(ctx, uuid)

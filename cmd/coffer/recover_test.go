@@ -206,7 +206,7 @@ func TestRecoverPrefersNewestKey(t *testing.T) {
 	}
 }
 
-// A thief adds his own storage to the vault's metadata. It claims that his backup is older than the theft.
+// A thief adds his own backend to the vault's metadata. It claims that his backup is older than the theft.
 func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	v, old := testvault.New(t, 1), newComputer(t)
 	disk, his := newFolder(t, "disk"), newFolder(t, "his")

@@ -136,7 +136,7 @@ func (a *app) offerMove(ctx context.Context, m *machine.Machine) error {
 // followMoves makes the settings name the target that has the objects of the S3 endpoint. The settings of a new machine
 // may be from before a move.
 func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
-	// Each move leaves a place, and there is one for each target and key.
+	// Each move leaves a location, and there is one for each target and key.
 	for range len(m.Targets()) * len(m.Ring.State().Own) {
 		t, err := m.EndpointTarget()
 		if err != nil {

@@ -52,7 +52,7 @@ func (s *search) gaps() []report.Gap {
 	return gaps
 }
 
-// searchBackups finds the key and all places with backups, chooses a machine, and then calls use. It takes the answers
+// searchBackups finds the key and all targets with backups, chooses a machine, and then calls use. It takes the answers
 // from f, or asks the user. It is the first part of a recovery, and of a visit. Back ends before use begins.
 func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(context.Context, *search) error) error {
 	stolen, err := parseTheft(f.rewind)
@@ -144,7 +144,7 @@ func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, sett
 }
 
 // confirmAddresses removes the remote addresses in noted from the settings, unless the user confirms them. A thief can
-// store his own address in the vault's metadata, and his storage can claim any time for a backup.
+// store his own address in the vault's metadata, and his backend can claim any time for a backup.
 func (a *app) confirmAddresses(ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
@@ -234,14 +234,14 @@ func (a *app) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 // foundBackups is the result of [app.findBackups].
 type foundBackups struct {
 	places []config.Target
-	noted  []config.Target // the places from the vault's metadata
-	keys   []seal.Key      // they open the first place
+	noted  []config.Target // the targets from the vault's metadata
+	keys   []seal.Key      // they open the first target
 }
 
-// findBackups returns all places that it finds, and their keys.
+// findBackups returns all targets that it finds, and their keys.
 //
-// If the place is clear, it comes before the key, because it may have a card. Otherwise, the key comes first, because a
-// vault also returns the addresses.
+// If the target is clear, it comes before the key, because it may have a card. Otherwise, the key comes first, because
+// a vault also returns the addresses.
 func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswer) (found foundBackups, err error) {
 	a.working("Looking for your backups")
 	named := cmp.Or(f.place, onDisk.place)
@@ -292,12 +292,12 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	return found, nil
 }
 
-// lookAtAll returns the kits of all places. It also returns their card, unless they have different ones, because a try
+// lookAtAll returns the kits of all targets. It also returns their card, unless they have different ones, because a try
 // with the wrong card would count.
 func lookAtAll(ctx context.Context, places []config.Target) (public keyring.Public) {
 	codes := make(map[protocol.Code]bool)
 	for _, t := range places {
-		// A place that fails is no error, because there are other ways to the key.
+		// A target that fails is no error, because there are other ways to the key.
 		found, _ := setup.Look(ctx, t)
 		public.Kits = append(public.Kits, found.Kits...)
 		if found.Card != nil {
@@ -334,7 +334,8 @@ func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]confi
 	return noted, nil
 }
 
-// findTargets returns the place that the user or the flags name, or otherwise the disks with backups. named may be nil.
+// findTargets returns the target that the user or the flags name, or otherwise the disks with backups. named may be
+// nil.
 func (a *app) findTargets(ctx context.Context, f *recoverFlags, named *config.Target) ([]config.Target, error) {
 	if named != nil {
 		return []config.Target{*named}, nil
@@ -347,8 +348,8 @@ func (a *app) findTargets(ctx context.Context, f *recoverFlags, named *config.Ta
 	return disks, err
 }
 
-// chooseBackups returns the first place with backups. If there are keys, they must open it. If there is no such place,
-// it asks for another place.
+// chooseBackups returns the first target with backups. If there are keys, they must open it. If there is no such
+// target, it asks for another target.
 func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []config.Target, keys ...seal.Key) (
 	chosen config.Target, public keyring.Public, err error,
 ) {
@@ -380,7 +381,7 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 	return chosen, public, err
 }
 
-// lookAtNamed is like [app.lookAt], but the error names the place.
+// lookAtNamed is like [app.lookAt], but the error names the target.
 func (a *app) lookAtNamed(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
 	public, err := a.lookAt(ctx, place, keys...)
 	if err != nil {
@@ -389,7 +390,7 @@ func (a *app) lookAtNamed(ctx context.Context, place config.Target, keys ...seal
 	return public, nil
 }
 
-// lookAt calls [setup.Look] for a place.
+// lookAt calls [setup.Look] for a target.
 func (a *app) lookAt(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
 	whole, err := (&config.User{Targets: []config.Target{place}}).Completed(filepath.Dir(a.configFile))

@@ -300,7 +300,7 @@ func TestSamePasswordCountsOnce(t *testing.T) {
 	}
 }
 
-// The disk that is plugged in belongs to other backups. The right password still leads to the places of its vault.
+// The disk that is plugged in belongs to other backups. The right password still leads to the targets of its vault.
 func TestRightPasswordAtWrongDisk(t *testing.T) {
 	backsUpTo(t, testuser.PlugIn(t, "Other").Path)
 	w := newPasswordWorld(t, emptyFolder(t, "usb"))

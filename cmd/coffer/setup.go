@@ -145,8 +145,8 @@ func (a *app) warnInSetup(f *setupFlags, found []machine.Finding) {
 	a.warn(found)
 }
 
-// chooseFirstTarget sets the target and the key of the plan. It tests the place, so that nobody prints a sheet in vain. If
-// the place has backups, the user may recover them instead.
+// chooseFirstTarget sets the target and the key of the plan. It tests the target, so that nobody prints a sheet in vain.
+// If the target has backups, the user may recover them instead.
 func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupPlan) error {
 	place := f.target
 	asks := !f.yes && a.interactive()
@@ -171,7 +171,7 @@ func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupP
 	}
 }
 
-// planTarget makes t the target of the plan, and gets the key. With try, it also tests the place.
+// planTarget makes t the target of the plan, and gets the key. With try, it also tests the target.
 func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, try bool) error {
 	plan.settings.Targets = []config.Target{t}
 	whole, err := plan.settings.Completed(filepath.Dir(a.configFile))
@@ -187,7 +187,7 @@ func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, 
 	return setup.TryTarget(ctx, whole.Targets[0], plan.key)
 }
 
-// offerRecovery asks what to do with the backups at t. It returns nil if the user wants another place, and
+// offerRecovery asks what to do with the backups at t. It returns nil if the user wants another target, and
 // errRecovered after a complete recovery.
 func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
 	title := "This place has backups already."

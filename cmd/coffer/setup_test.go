@@ -231,7 +231,7 @@ func TestRecoveryWithoutSystemd(t *testing.T) {
 	}
 }
 
-// Each place that cannot work is refused before the sheet, at the question that has named it.
+// Each target that cannot work is refused before the sheet, at the question that has named it.
 func TestSetupTestsPlaceFirst(t *testing.T) {
 	p := newPerson(t)
 	started := p.path("started")
@@ -261,7 +261,7 @@ func TestSetupTestsPlaceFirst(t *testing.T) {
 	}
 }
 
-// At a place with backups, the setup offers another place, or continues as a recovery.
+// At a target with backups, the setup offers another target, or continues as a recovery.
 func TestSetupFindsBackups(t *testing.T) {
 	old := ready(t)
 	old.write("cake.md", "butter")

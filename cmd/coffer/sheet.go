@@ -430,7 +430,7 @@ func (a *app) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 	return err
 }
 
-// recordUsed records the page with which the owner has given m its key. found are the places that she has named or
+// recordUsed records the page with which the owner has given m its key. found are the targets that she has named or
 // plugged in. It is nil on a machine that was set up before.
 func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) error {
 	dir := m.Settings.StateDir
@@ -439,7 +439,7 @@ func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) erro
 		// The sheets of the family do not show that the owner has a page.
 		return nil
 	case f.password.got != nil:
-		// A card on paper leads to all places, because the vault returns them. A card on a disk is lost with the disk.
+		// A card on paper leads to all targets, because the vault returns them. A card on a disk is lost with the disk.
 		page := sheet.CardPageOf(m, f.password.recovery.Card)
 		if f.usedCardOnDisk {
 			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Online })

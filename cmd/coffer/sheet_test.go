@@ -146,7 +146,7 @@ func TestSetupWithPrinter(t *testing.T) {
 	straight.hides(t, strings.Fields(readPage(last.Papers[0].PDF).key())...)
 }
 
-// The owner prints the sheet, goes back, and chooses another place. The first paper has the same key, but is refused.
+// The owner prints the sheet, goes back, and chooses another target. The first paper has the same key, but is refused.
 func TestSheetOfAnotherPlace(t *testing.T) {
 	p := newPerson(t).withSystemd("")
 	var first printedPage

@@ -293,7 +293,7 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: "pipe"} }
 
-// simulatedBackend is the storage on a disk. It has the fake clock, can be full, and can kill a command at a write. On
+// simulatedBackend is the backend on a disk. It has the fake clock, can be full, and can kill a command at a write. On
 // the share, it can hang.
 type simulatedBackend struct {
 	share.Folder
@@ -305,7 +305,7 @@ func (s *simulation) WrapBackend(uuid string, real share.Folder) share.Folder {
 	return simulatedBackend{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
 }
 
-// reach returns when the storage answers.
+// reach returns when the backend answers.
 func (s simulatedBackend) reach() {
 	if s.disk == nas {
 		s.sim.AwaitShare()

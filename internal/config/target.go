@@ -28,7 +28,7 @@ type Target struct {
 
 	// No settings file contains these fields. They are for a machine that is not set up.
 	Keys     *AccessKeys `toml:"-" json:"-"` // bucket: used instead of the files
-	ReadOnly bool        `toml:"-" json:"-"` // the storage refuses all changes
+	ReadOnly bool        `toml:"-" json:"-"` // the backend refuses all changes
 }
 
 // AccessKeys are the access key of a bucket and its secret.

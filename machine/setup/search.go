@@ -23,7 +23,7 @@ import (
 	"coffer/upstream/open"
 )
 
-// answerTime is how long a recovery waits for the first answer of a place, unless it is the first place.
+// answerTime is how long a recovery waits for the first answer of a target, unless it is the first target.
 const answerTime = 30 * time.Second
 
 // searchedTarget is an address at which a recovery looks for backups.
@@ -48,7 +48,7 @@ func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
 	}
 	connecting.Wait()
 
-	// A disk from a drawer may have only an older key, to which only a later place leads.
+	// A disk from a drawer may have only an older key, to which only a later target leads.
 	for _, p := range places {
 		if p.err == nil {
 			p.err = r.unlock(ctx, p)
@@ -66,7 +66,7 @@ func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
 	return places
 }
 
-// openOriginals looks at the addresses in r.former that it has not tried yet, and returns the backups there. The place
+// openOriginals looks at the addresses in r.former that it has not tried yet, and returns the backups there. The target
 // that the user has named may be an old copy. An address that fails is no gap, because the target may have moved.
 func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History) {
 	for _, p := range r.former {
@@ -85,12 +85,12 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 	return found
 }
 
-// knows reports whether the address of t is a place of r already.
+// knows reports whether the address of t is a target of r already.
 func (r *Recovery) knows(t config.Target) bool {
 	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool { return p.SameAddress(t) })
 }
 
-// connect opens the storage of p for reading. file is the future settings file. If hurry is set, it waits only for
+// connect opens the backend of p for reading. file is the future settings file. If hurry is set, it waits only for
 // answerTime.
 func (p *searchedTarget) connect(ctx context.Context, file string, hurry bool) error {
 	// The files of the access key have relative paths.
@@ -130,7 +130,7 @@ func (r *Recovery) unlock(ctx context.Context, p *searchedTarget) error {
 	return err
 }
 
-// gather lists the backups at p with all keys, unless p has failed. It sets p.all or p.err, and closes the storage.
+// gather lists the backups at p with all keys, unless p has failed. It sets p.all or p.err, and closes the backend.
 func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
 	if p.backend != nil {
 		defer p.backend.Close()
@@ -176,7 +176,7 @@ func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine
 	return repositories(b, t.Name, id, keys)
 }
 
-// Opened returns the places whose backups were listed.
+// Opened returns the targets whose backups were listed.
 func (r *Recovery) Opened() (all []config.Target) {
 	for _, p := range r.targets {
 		all = append(all, p.Target)
@@ -212,7 +212,7 @@ func (p *searchedTarget) as(t config.Target) config.Target {
 	return found
 }
 
-// targetGaps returns the gaps for a newer key, and for the places that could not be read. m has the settings of last.
+// targetGaps returns the gaps for a newer key, and for the targets that could not be read. m has the settings of last.
 func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps []report.Gap) {
 	useNewKey := "The paper key from that day also opens the later backups."
 	if !r.visit {

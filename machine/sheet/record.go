@@ -81,8 +81,8 @@ func RecordKey(dir string, page Page) error {
 	})
 }
 
-// RecordKeyAlone records that the owner has key on a paper whose places are unknown. The places of the last page still
-// count, because the owner keeps the page of an older key.
+// RecordKeyAlone records that the owner has key on a paper whose targets are unknown. The targets of the last page
+// still count, because the owner keeps the page of an older key.
 func RecordKeyAlone(dir string, key seal.Key) error {
 	page := KeyPage(key, nil)
 	return change(dir, func(p *Printed) {

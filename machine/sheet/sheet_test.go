@@ -107,7 +107,7 @@ func TestStale(t *testing.T) {
 	}
 }
 
-// The number changes with each fact on the page, but not with the order of the places.
+// The number changes with each fact on the page, but not with the order of the targets.
 func TestNumber(t *testing.T) {
 	key, err := seal.KeyFromBytes(make([]byte, seal.KeySize))
 	testfiles.Must(t, err)
@@ -181,7 +181,7 @@ func TestDamagedRecord(t *testing.T) {
 	}
 }
 
-// A key without places keeps the places that the owner has on paper.
+// A key without targets keeps the targets that the owner has on paper.
 func TestRecordKeyAlone(t *testing.T) {
 	dir, key, next := t.TempDir(), seal.NewKey(), seal.NewKey()
 	targets := []config.Target{bucket}

@@ -83,7 +83,7 @@ func Stale(printed Printed, now Present) Reasons {
 	return r
 }
 
-// staleTargets judges the places on a page. One place is enough, because its backups name the others. But a fire can
+// staleTargets judges the targets on a page. One target is enough, because its backups name the others. But a fire can
 // take all disks, so one of them must be online if possible.
 func staleTargets(printed, now []PrintedTarget) Reason {
 	isPrinted := func(p PrintedTarget) bool { return slices.Contains(printed, p) }

@@ -119,7 +119,7 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 	return nil
 }
 
-// readBucket reads the settings of a bucket from the storage.
+// readBucket reads the settings of a bucket from the backend.
 func (s *Store) readBucket(ctx context.Context, name string) (*index.Bucket, error) {
 	body, _, err := s.backend.Get(ctx, name, 0, maxSettings)
 	if err != nil {

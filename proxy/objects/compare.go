@@ -38,14 +38,14 @@ func (s Selection) has(name string) bool {
 	return s(binary.BigEndian.Uint32(sum[:]))
 }
 
-// Compare compares the whole index with the storage, as [Store.reconcile] describes, and verifies the content of the
+// Compare compares the whole index with the backend, as [Store.reconcile] describes, and verifies the content of the
 // versions that read selects. Afterwards, each file is sound, belongs to a version in [Store.Lost], or is in
 // [Store.Foreign]. If the settings of a bucket are lost, Compare writes them again.
 func (s *Store) Compare(ctx context.Context, read Selection) error {
 	return s.compare(ctx, reconcileOptions{read: read})
 }
 
-// comparison is one comparison of the index with the storage.
+// comparison is one comparison of the index with the backend.
 type comparison struct {
 	*Store
 	how  reconcileOptions
@@ -63,7 +63,7 @@ type listedBucket struct {
 	hasVersions bool // other than null versions
 }
 
-// compare lists the storage. It sends a request only for objects that look different than in the last listing.
+// compare lists the backend. It sends a request only for objects that look different than in the last listing.
 func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	start := time.Now().Round(0)
 	var mu sync.Mutex
@@ -137,7 +137,7 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	})
 }
 
-// reconcileListing learns the files that the storage lists. Those of one location are neighbours in the listing.
+// reconcileListing learns the files that the backend lists. Those of one location are neighbours in the listing.
 func (c *comparison) reconcileListing(ctx context.Context) error {
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
@@ -201,7 +201,7 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	return at, f, true, nil
 }
 
-// reconcileUnlisted asks for each version that the listing lacks, because a storage may list late.
+// reconcileUnlisted asks for each version that the listing lacks, because a backend may list late.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return c.parallel(ctx, c.how, func(reconcile func(location, []file) error) error {
 		return c.eachVersion(func(at location, o *index.Object) error {
@@ -230,7 +230,7 @@ func (s *Store) parallel(ctx context.Context, how reconcileOptions, each func(re
 	return err
 }
 
-// mendBuckets learns the settings of all buckets, and writes those again that the storage has lost.
+// mendBuckets learns the settings of all buckets, and writes those again that the backend has lost.
 func (c *comparison) mendBuckets(ctx context.Context) error {
 	err := c.ix.Buckets(func(name string, _ *index.Bucket) bool {
 		c.bucket(name)
@@ -278,10 +278,10 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 	return c.sweepOutdated(ctx, at, replaced, how)
 }
 
-// Lost returns the first 100 versions that the storage has lost, damaged or replaced by older ones.
+// Lost returns the first 100 versions that the backend has lost, damaged or replaced by older ones.
 func (s *Store) Lost() ([]index.Name, error) { return s.ix.Lost(maxReported) }
 
-// Foreign returns the first 100 names in the storage that the last comparison could not assign to a version.
+// Foreign returns the first 100 names in the backend that the last comparison could not assign to a version.
 func (s *Store) Foreign() []string {
 	foreign := s.allForeign()
 	return foreign[:min(len(foreign), maxReported)]

@@ -41,7 +41,7 @@ func (s *testStore) fileOf(key, version string) string {
 	return at.file(files[0].generation)
 }
 
-// stored returns the name of a key in the storage, and a function that brings back the object that is there now, with
+// stored returns the name of a key in the backend, and a function that brings back the object that is there now, with
 // some bytes flipped.
 func (s *testStore) stored(key string) (name string, bringBack func(flip ...int)) {
 	s.t.Helper()
@@ -131,7 +131,7 @@ func TestLost(t *testing.T) {
 	s.expect("given up, and a new index", "missing older sound, lost:")
 }
 
-// The storage brings back deleted objects and buckets in vain, also after another endpoint has used it.
+// The backend brings back deleted objects and buckets in vain, also after another endpoint has used it.
 func TestDeletedStaysDeleted(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
@@ -217,7 +217,7 @@ func TestLostMarker(t *testing.T) {
 	s.expect("new index", ", lost:")
 }
 
-// unlisted is a storage whose listings are empty.
+// unlisted is a backend whose listings are empty.
 type unlisted struct{ upstream.ObjectBackend }
 
 func (unlisted) List(context.Context, string, string, func(upstream.Info) error) error { return nil }

@@ -7,7 +7,7 @@ import (
 	"coffer/proxy/internal/index"
 )
 
-// Copy makes a copy of an object within the storage. The content stays encrypted under its data key; a
+// Copy makes a copy of an object within the backend. The content stays encrypted under its data key; a
 // new envelope binds it to its new name.
 //
 // Copy locks the source, and then calls update to set the attributes of w. If the attributes are too large for an
@@ -52,7 +52,7 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 	})
 }
 
-// copyFile lets the storage copy the file of src. The envelope of the copy contains the attributes of o.
+// copyFile lets the backend copy the file of src. The envelope of the copy contains the attributes of o.
 func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
 	options, err := s.options(at, o, true)
 	if err != nil {

@@ -75,7 +75,7 @@ func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
 }
 
 // deleteVersion deletes the version at a location and returns it. The deletion also covers writes that the index does
-// not know, because it is older than the storage, or because a failed write arrives late.
+// not know, because it is older than the backend, or because a failed write arrives late.
 func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, error) {
 	if err := s.resolve(ctx, at); err != nil {
 		return nil, err

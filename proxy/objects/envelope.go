@@ -106,7 +106,7 @@ type bufferedBody struct {
 	io.Closer
 }
 
-// checkStored returns ErrOther if the storage does not hold the object of o.
+// checkStored returns ErrOther if the backend does not hold the object of o.
 func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) error {
 	e, err := s.openEnvelope(at, info)
 	if err == nil && (e.Object != o.ID || e.Generation != o.Envelope || e.Deleted != o.Marker || info.Size != o.Sealed) {

@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// epochCheckInterval is the time after which the store asks again whether another endpoint has written to the storage.
+// epochCheckInterval is the time after which the store asks again whether another endpoint has written to the backend.
 const epochCheckInterval = 5 * time.Second
 
 // epochBits is the number of bits in a generation below the number of its epoch. So an endpoint uses higher generations
 // than all endpoints before it, even if it cannot see their objects.
 const epochBits = 40
 
-// ErrEpoch means that another endpoint has written to the storage. Open the store again.
+// ErrEpoch means that another endpoint has written to the backend. Open the store again.
 var ErrEpoch = errors.New("another endpoint has used the storage meanwhile")
 
 type epochGuard struct {
@@ -28,7 +28,7 @@ type epochGuard struct {
 	asking singleflight.Group
 }
 
-// inEpoch calls do, and cancels its context when another endpoint takes over the storage. The other endpoint waits before
+// inEpoch calls do, and cancels its context when another endpoint takes over the backend. The other endpoint waits before
 // it writes. So a long request, such as the copy of a large object, cannot replace what the other endpoint has stored.
 func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) error {
 	if s.epoch.ask == nil {
@@ -57,7 +57,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	return err
 }
 
-// CheckEpoch returns an error if another endpoint has written to the storage since the store was opened, or is writing
+// CheckEpoch returns an error if another endpoint has written to the backend since the store was opened, or is writing
 // now.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	age := time.Duration(time.Now().UnixNano() - s.epoch.asked.Load())

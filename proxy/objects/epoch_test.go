@@ -13,7 +13,7 @@ import (
 	"coffer/upstream"
 )
 
-// slow is a storage whose writes take effect after two seconds.
+// slow is a backend whose writes take effect after two seconds.
 type slow struct{ upstream.ObjectBackend }
 
 func wait(ctx context.Context) error {
@@ -40,7 +40,7 @@ func (s slow) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) 
 	return s.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
-// A write that takes long must not replace the objects of another endpoint, which has taken over the storage meanwhile.
+// A write that takes long must not replace the objects of another endpoint, which has taken over the backend meanwhile.
 func TestEpochEndsLongWrites(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
@@ -54,7 +54,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	s.epoch.fresh = 100 * time.Millisecond
 	s.epoch.ask = func(context.Context) (first, number uint64, err error) {
 		if time.Now().UnixNano()-began.Load() > int64(500*time.Millisecond) {
-			first = 1 // the other endpoint has the storage now
+			first = 1 // the other endpoint has the backend now
 		}
 		return first, first, nil
 	}

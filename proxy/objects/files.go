@@ -12,7 +12,7 @@ import (
 	"coffer/upstream"
 )
 
-// LateAfter is the time after which a failed request has probably arrived, and a storage that lists late lists a file.
+// LateAfter is the time after which a failed request has probably arrived, and a backend that lists late lists a file.
 const LateAfter = time.Hour
 
 // file is one stored object of a location. Usually, a location has only the file that the index knows.
@@ -33,7 +33,7 @@ func withFiles(generations []uint64, files []file) []uint64 {
 	return append(others, generations...)
 }
 
-// listFiles asks the storage for the files of a location.
+// listFiles asks the backend for the files of a location.
 func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
 	var files []file
 	err := s.backend.List(ctx, at.name, "", func(info upstream.Info) error {
@@ -117,7 +117,7 @@ func (s *Store) reconcileBuried(ctx context.Context, at location, files []file) 
 	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, buried, reconcileOptions{}) })
 }
 
-// strays are files that the storage may have although the index does not use them, because a write or a deletion has
+// strays are files that the backend may have although the index does not use them, because a write or a deletion has
 // failed. After a restart, the first comparison finds them. The zero value is ready.
 type strays struct {
 	mu  sync.Mutex

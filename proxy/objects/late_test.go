@@ -16,14 +16,14 @@ import (
 	"coffer/upstream/staging"
 )
 
-// tardy is a storage that can refuse changes and execute them later, and that can list late.
+// tardy is a backend that can refuse changes and execute them later, and that can list late.
 type tardy struct {
 	upstream.ObjectBackend
 
 	mu      sync.Mutex
 	holding bool
 	held    []func() error
-	hidden  map[string]bool // names that listings lack; nil: the storage lists at once
+	hidden  map[string]bool // names that listings lack; nil: the backend lists at once
 	written map[string]int
 }
 
@@ -103,7 +103,7 @@ func (l *tardy) List(ctx context.Context, prefix, after string, fn func(upstream
 	})
 }
 
-// expectFiles compares the number of files in the storage, including hidden ones.
+// expectFiles compares the number of files in the backend, including hidden ones.
 func (s *testStore) expectFiles(what string, want int) {
 	s.t.Helper()
 	var names []string

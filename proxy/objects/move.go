@@ -26,7 +26,7 @@ var (
 	// ErrUnsound means that a store has lost versions or foreign files, so a copy would be incomplete.
 	ErrUnsound = errors.New("objects of the S3 endpoint are lost or damaged")
 
-	// ErrRecent means that the storage lists late, and may not yet show the last writes of another endpoint.
+	// ErrRecent means that the backend lists late, and may not yet show the last writes of another endpoint.
 	ErrRecent = errors.New("the drive may not list its newest objects yet, so try again in an hour")
 )
 
@@ -80,7 +80,7 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	return dst.ix.SetTakeover(time.Time{})
 }
 
-// CheckSound compares the index with the storage. It returns [ErrUnsound] if a version is lost or a file is foreign.
+// CheckSound compares the index with the backend. It returns [ErrUnsound] if a version is lost or a file is foreign.
 func (s *Store) CheckSound(ctx context.Context) error { return s.checkSound(ctx, nil) }
 
 // checkSound is like CheckSound, and also verifies the content of the versions that read selects.
@@ -288,7 +288,7 @@ func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error
 		return failed
 	}
 
-	// The storage may have executed a deletion late.
+	// The backend may have executed a deletion late.
 	changed, err := s.Refresh(ctx, v, failed)
 	if changed {
 		return nil

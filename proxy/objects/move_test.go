@@ -78,7 +78,7 @@ func (s *testStore) fill() {
 	s.must(s.put("versions", []byte("two")))
 }
 
-// failing is a storage that loses the answer of each write after the first ones.
+// failing is a backend that loses the answer of each write after the first ones.
 type failing struct {
 	upstream.ObjectBackend
 	left atomic.Int64
@@ -142,7 +142,7 @@ func TestCopyTo(t *testing.T) {
 	}
 }
 
-// A copy that the storage has damaged is noticed, and replaced by the next attempt.
+// A copy that the backend has damaged is noticed, and replaced by the next attempt.
 func TestCopyToVerifies(t *testing.T) {
 	s, dst := newStore(t), newStore(t)
 	s.bucket("bucket", "")

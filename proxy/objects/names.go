@@ -14,10 +14,10 @@ import (
 	"coffer/upstream"
 )
 
-// The names in the storage begin with "s3/ID/BUCKET/", and end with a generation. Between them is "bucket." for the
+// The names in the backend begin with "s3/ID/BUCKET/", and end with a generation. Between them is "bucket." for the
 // settings of a bucket, "KEY.o" for the null version of an object, or "KEY.vID." for another version.
 //
-// No name is used twice. So a request that the storage executes late cannot destroy a newer write.
+// No name is used twice. So a request that the backend executes late cannot destroy a newer write.
 const (
 	bucketObject     = "bucket."
 	nullEnding       = ".o"
@@ -31,7 +31,7 @@ func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.Repositor
 // location is one version of one object.
 type location struct {
 	bucket, key, version string // version "" is the null version, key "" the bucket itself
-	name                 string // of its files in the storage, without the generation
+	name                 string // of its files in the backend, without the generation
 }
 
 // Name returns the name of the version in the index.

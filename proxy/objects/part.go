@@ -29,7 +29,7 @@ func (s *Store) PutPart(ctx context.Context, bucket, key string, u *index.Upload
 		return nil, err
 	}
 	part := &index.Part{Number: number}
-	// Spool small parts, because the storage accepts a small part only as the last one. Also spool part 10,000: no part
+	// Spool small parts, because the backend accepts a small part only as the last one. Also spool part 10,000: no part
 	// can follow it, so the footer must be added to it.
 	if b.Size() < upstream.MinPart || number == upstream.MaxParts {
 		return part, s.spoolPart(ctx, bucket, key, u, object, b, part)
@@ -43,8 +43,8 @@ func describePart(part *index.Part, d Digests, w *seal.PartWriter) {
 	part.ETag, part.Modified = hex.EncodeToString(d.MD5), time.Now().UnixNano()
 }
 
-// streamPart sends a part to the storage while it arrives. It sends the last chunk only while it holds the lock of the
-// part. So if two attempts run at the same time, the storage and the index keep the same one.
+// streamPart sends a part to the backend while it arrives. It sends the last chunk only while it holds the lock of the
+// part. So if two attempts run at the same time, the backend and the index keep the same one.
 func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upload, object *seal.ObjectKey, b Body, part *index.Part) error {
 	at, err := s.locate(bucket, key, u.Object.Version)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upl
 	return s.keepPart(ctx, bucket, key, u, part)
 }
 
-// uploadEnded adds index.ErrNoUpload if the storage no longer knows the upload: it was completed,
+// uploadEnded adds index.ErrNoUpload if the backend no longer knows the upload: it was completed,
 // aborted or too old.
 func uploadEnded(err error) error {
 	if errors.Is(err, upstream.ErrNotExist) {
@@ -238,7 +238,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 		}
 	}
 	o.ETag = fmt.Sprintf("%s-%d", hex.EncodeToString(sums.Sum(nil)), len(chosen.Parts))
-	// An earlier call may have completed the upload in the storage without learning the result.
+	// An earlier call may have completed the upload in the backend without learning the result.
 	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ type Write struct {
 	// called while nobody else writes this key. Nil allows every write.
 	Check func(newest *index.Object) error
 
-	// Set Absent if Check refuses every existing object. Then the write also asks the storage, as long as it may have
+	// Set Absent if Check refuses every existing object. Then the write also asks the backend, as long as it may have
 	// an object that the index does not know.
 	Absent bool
 
@@ -80,7 +80,7 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
 
 // Put stores an object. It encrypts the body, and calls [Store.replace] only after it is complete and correct.
-// When Put returns nil, the storage has the object and the index knows it.
+// When Put returns nil, the backend has the object and the index knows it.
 func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
 	if w.Check != nil {
@@ -189,7 +189,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 }
 
 // streamSize returns the size of the sealed object. It returns -1 if the size is unknown or larger than onePut: the
-// storage client then sends parts.
+// backend client then sends parts.
 func streamSize(b Body, o *index.Object, at location) (int64, error) {
 	if b.Size() < 0 || b.Size() > onePut {
 		return -1, nil
@@ -206,7 +206,7 @@ func finish(o *index.Object, d Digests) {
 	o.Size, o.ETag, o.Checksum, o.Modified = d.Size, hex.EncodeToString(d.MD5), d.Checksum, time.Now().UnixNano()
 }
 
-// sealedBy records what the index needs to open the object, and its size in the storage.
+// sealedBy records what the index needs to open the object, and its size in the backend.
 func sealedBy(o *index.Object, w *seal.Writer, size int64) {
 	o.ID, o.Header, o.Salt, o.Sealed = w.ObjectKey().ID(), w.ObjectKey().Header(), w.Part().Salt, size
 }

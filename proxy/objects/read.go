@@ -59,7 +59,7 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 	return s.ix.Parts(v.at.bucket, v.at.key, v.Object)
 }
 
-// Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the storage,
+// Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the backend,
 // Refresh returns true: find the version again and repeat the read. Otherwise, it marks a damaged version as lost.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
 	if !s.damaged(ctx, failed) && !errors.Is(failed, upstream.ErrNotExist) || errors.Is(failed, index.ErrNoUpload) {

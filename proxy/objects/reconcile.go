@@ -38,7 +38,7 @@ type survey struct {
 }
 
 // reconcile compares one version in the index with its file, and with the given files of its location. It is the only way
-// by which the index learns from the storage:
+// by which the index learns from the backend:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
 //   - It drops a version without a file only if an endpoint may have deleted it.
@@ -74,7 +74,7 @@ func (s *Store) reconcile(ctx context.Context, at location, files []file, how re
 	return s.sweepOutdated(ctx, at, found.outdated, how)
 }
 
-// reconcileListed is like reconcile, for all files that the storage lists for a location.
+// reconcileListed is like reconcile, for all files that the backend lists for a location.
 func (s *Store) reconcileListed(ctx context.Context, at location) error {
 	files, err := s.listFiles(ctx, at)
 	if err != nil {
@@ -199,7 +199,7 @@ func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, 
 		return err
 	}
 
-	// An endpoint deletes older files first. If one is left, the storage has been rolled back.
+	// An endpoint deletes older files first. If one is left, the backend has been rolled back.
 	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
 	o.Deleting = o.Deleting || how.deleted
 	if gone && (o.Deleting || deletedByOther) {
@@ -221,7 +221,7 @@ func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) err
 	return s.checkStored(at, o, info)
 }
 
-// sweepOutdated deletes files that were replaced or deleted. If the storage refuses this, they are foreign, so that the
+// sweepOutdated deletes files that were replaced or deleted. If the backend refuses this, they are foreign, so that the
 // objects can still be used.
 func (s *Store) sweepOutdated(ctx context.Context, at location, generations []uint64, how reconcileOptions) error {
 	for _, generation := range generations {
@@ -250,7 +250,7 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 }
 
 // bury records that the version with this generation is gone. If the deletion is sure, no earlier write may come back,
-// not even a failed one. Otherwise, the storage may only have hidden this version, so it may come back.
+// not even a failed one. Otherwise, the backend may only have hidden this version, so it may come back.
 func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool) {
 	upTo := generation - 1
 	if sure {

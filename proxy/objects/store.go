@@ -1,10 +1,10 @@
-// Package objects stores the endpoint's objects, encrypted, on storage that is not trusted.
+// Package objects stores the endpoint's objects, encrypted, on a backend that is not trusted.
 //
 // A [Store] has buckets, objects, versions and multipart uploads, but knows nothing of HTTP. When a write
-// returns nil, the storage has the whole object and the local index knows it. After a crash or a lost answer,
-// the store finds out what the storage accepted before it uses the name again.
+// returns nil, the backend has the whole object and the local index knows it. After a crash or a lost answer,
+// the store finds out what the backend accepted before it uses the name again.
 //
-// One S3 object is one object in the storage, in the format of package seal. FORMAT.md in the parent folder
+// One S3 object is one object in the backend, in the format of package seal. FORMAT.md in the parent folder
 // describes names, metadata and the order of a write. All methods are safe for concurrent use.
 package objects
 
@@ -49,7 +49,7 @@ var (
 	// ErrStateFull means that the disk of the state folder is full. Nothing was written.
 	ErrStateFull = errors.New("disk of the state folder is full")
 
-	// ErrOther means that the storage has another object than the one that was written last.
+	// ErrOther means that the backend has another object than the one that was written last.
 	ErrOther = fmt.Errorf("the storage has another object than was last written: %w", seal.ErrCorrupt)
 
 	errUnreadable = fmt.Errorf("the stored object does not open: %w", seal.ErrCorrupt)
@@ -61,10 +61,10 @@ type Config struct {
 	Keys    *seal.Keys
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
-	Epoch   Epoch // nil: nobody else writes to the storage
+	Epoch   Epoch // nil: nobody else writes to the backend
 }
 
-// Epoch returns the number of the current epoch. During an epoch, only this endpoint writes to the storage. Each epoch has a
+// Epoch returns the number of the current epoch. During an epoch, only this endpoint writes to the backend. Each epoch has a
 // higher number than all before it. No other endpoint has written since the epoch first. If another endpoint writes now,
 // Epoch returns an error. Two endpoints would replace each other's objects, because neither index has those of the other.
 type Epoch func(ctx context.Context) (first, number uint64, err error)
@@ -92,8 +92,8 @@ type Store struct {
 	tidied time.Time // the daily tasks run a day after this time; for Tidy only
 }
 
-// Open opens the store. If the index is missing, or another endpoint has written to the storage, it first compares the
-// index with the storage, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
+// Open opens the store. If the index is missing, or another endpoint has written to the backend, it first compares the
+// index with the backend, which takes a request for each unknown object. Otherwise, the first call of Tidy does this.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
@@ -177,7 +177,7 @@ func (s *Store) CheckRoom(removal bool) error {
 	return nil
 }
 
-// damaged reports whether err means that the storage cannot return an object as this endpoint wrote it. Trying again
+// damaged reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
 	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone

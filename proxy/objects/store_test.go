@@ -288,7 +288,7 @@ func TestDeleteBucketWhileCompleting(t *testing.T) {
 	}
 }
 
-// TestLateWrite: a write fails, and takes effect in the storage later. After a restart, a client that writes only if
+// TestLateWrite: a write fails, and takes effect in the backend later. After a restart, a client that writes only if
 // there is no object must see what prevents this, such as its own lock file.
 func TestLateWrite(t *testing.T) {
 	s := newStore(t)

@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// transfer is a request to the storage whose body is written with Write.
+// transfer is a request to the backend whose body is written with Write.
 type transfer struct {
 	w      *io.PipeWriter
 	size   int64
@@ -38,7 +38,7 @@ func (t *transfer) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// close ends the body and waits for the storage.
+// close ends the body and waits for the backend.
 func (t *transfer) close() error {
 	t.w.Close()
 	return t.wait()

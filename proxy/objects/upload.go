@@ -45,7 +45,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 	o.ID, o.Header, o.Version = key.ID(), key.Header(), w.version
-	meta, err := s.envelope(at, o, false) // the storage does not allow a change later
+	meta, err := s.envelope(at, o, false) // the backend does not allow a change later
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *Store) AbortUpload(ctx context.Context, bucket, key, id string) error {
 	return s.endUpload(ctx, bucket, key, u)
 }
 
-// endUpload aborts an upload in the storage, then removes its rows and files. The caller holds its lock.
+// endUpload aborts an upload in the backend, then removes its rows and files. The caller holds its lock.
 func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Upload) error {
 	at, err := s.locate(bucket, key, u.Object.Version)
 	if err != nil {
@@ -141,7 +141,7 @@ func (s *Store) expireUploads(ctx context.Context) error {
 	return s.endUploads(ctx, func(_ string, u *index.Upload) bool { return time.Since(time.Unix(0, u.Started)) >= uploadAge })
 }
 
-// sweepUploads removes uploads from the storage that the index no longer knows, because of a crash.
+// sweepUploads removes uploads from the backend that the index no longer knows, because of a crash.
 // MinIO does not list them, but removes them itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
 	return s.backend.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {

@@ -20,7 +20,7 @@ const (
 )
 
 // replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
-// assigns a generation, calls do to change the storage, and commits the change of the index. A null version replaces
+// assigns a generation, calls do to change the backend, and commits the change of the index. A null version replaces
 // the previous null version.
 func (s *Store) replace(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
 	defer s.keepBucket(w.Bucket)()
@@ -76,7 +76,7 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 		replaced = []uint64{old.Envelope}
 	}
 	if old != nil && old.Lost {
-		// The storage may have an older file instead.
+		// The backend may have an older file instead.
 		listed, err := s.listFiles(ctx, at)
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (s *Store) write(ctx context.Context, at location, generation uint64, do fu
 	return c.Commit()
 }
 
-// resolve asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
+// resolve asks the backend for the result of an unfinished write, and corrects the index. The caller holds the lock of
 // the key, or of the bucket.
 func (s *Store) resolve(ctx context.Context, at location) error {
 	in, ok := s.ix.Unresolved(at.name)
@@ -169,7 +169,7 @@ func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
 	return s.resolveMatching(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
 }
 
-// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the storage does not answer, the
+// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the backend does not answer, the
 // listing ignores these writes. This is correct, because no client was told that they succeeded.
 func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
 	within, cancel := context.WithTimeout(ctx, listingTimeout)

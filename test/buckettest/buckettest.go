@@ -1,4 +1,4 @@
-// Package buckettest tests the contract of upstream.Backend. Every store runs this suite.
+// Package buckettest tests the contract of upstream.Backend. Every backend runs this suite.
 package buckettest
 
 import (
@@ -23,8 +23,8 @@ import (
 
 // Subject is an implementation under test.
 type Subject struct {
-	Open  func(t *testing.T) upstream.Backend // returns an empty bucket
-	Names []string                            // unusual names that the store accepts
+	Open  func(t *testing.T) upstream.Backend // returns an empty backend
+	Names []string                            // unusual names that the backend accepts
 	Flat  bool                                // does not list "a/b" if an object "a" exists
 	Page  int                                 // names that one request lists; 0 means all
 }

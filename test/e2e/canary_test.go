@@ -40,7 +40,7 @@ func written(secret []byte) []string {
 }
 
 // TestCanary uses all of coffer with marked secrets. Then it looks for them in everything that
-// others can read: logs, metrics, command output, process lists, the servers' disks and the storage.
+// others can read: logs, metrics, command output, process lists, the servers' disks and the backend.
 func TestCanary(t *testing.T) {
 	storages(t, canaryTour)
 }

@@ -119,7 +119,7 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 	return err
 }
 
-// TestEndpointKilled: the service is killed at random moments, the storage executes requests late, and the objects move
+// TestEndpointKilled: the service is killed at random moments, the backend executes requests late, and the objects move
 // to another target and key. No acknowledged write may be lost, no deleted object may return, no object may be
 // incomplete, and nothing may be left behind.
 func TestEndpointKilled(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestEndpointFull: the disk of the storage or of the state folder is full. Clients get a clear error,
+// TestEndpointFull: the disk of the backend or of the state folder is full. Clients get a clear error,
 // reads continue, and writes succeed when there is room again.
 func TestEndpointFull(t *testing.T) {
 	t.Parallel()

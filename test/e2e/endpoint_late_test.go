@@ -20,7 +20,7 @@ import (
 	"coffer/test/testssh"
 )
 
-// lateStorage is a storage that executes some requests of the S3 endpoint late. It has room for several targets.
+// lateStorage is a backend that executes some requests of the S3 endpoint late. It has room for several targets.
 type lateStorage struct {
 	address string // append "/NAME" for a target
 	dir     string // contains the folder NAME
@@ -188,7 +188,7 @@ func (l *lateFiles) release() {
 
 func (l *lateFiles) count() int { return l.released }
 
-// The storage answers a write or a deletion with 504, and executes it after the program has stored a newer version.
+// The backend answers a write or a deletion with 504, and executes it after the program has stored a newer version.
 func TestLateRequest(t *testing.T) {
 	t.Parallel()
 	server := testminio.Start(t)

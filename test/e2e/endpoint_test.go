@@ -13,7 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// The program aws stores a large file, and reads it after the service was killed. The storage contains neither its name
+// The program aws stores a large file, and reads it after the service was killed. The backend contains neither its name
 // nor its content.
 func TestAWSCopy(t *testing.T) {
 	storages(t, func(t *testing.T, up storage) {

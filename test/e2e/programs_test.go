@@ -97,14 +97,14 @@ func listObjects(t testing.TB, c *minio.Client, bucket string) map[string]int {
 	return sizes
 }
 
-// storage is a place for backups.
+// backend is a place for backups.
 type storage struct {
 	target string   // for "coffer setup"
 	dir    string   // contains its files
 	env    []string // contains its access key
 }
 
-// storages runs a test over a folder and over MinIO.
+// backends runs a test over a folder and over MinIO.
 func storages(t *testing.T, test func(t *testing.T, up storage)) {
 	t.Parallel()
 	t.Run("folder", func(t *testing.T) {

@@ -71,7 +71,7 @@ func TestShortOutage(t *testing.T) {
 	}
 }
 
-// The requests before and after the real work of a backup wait for the storage, too.
+// The requests before and after the real work of a backup wait for the backend, too.
 func TestOutageAtBothEnds(t *testing.T) {
 	t.Parallel()
 	s3 := testminio.Start(t)

@@ -1,4 +1,4 @@
-// Package faulty adds faults to a bucket, for tests. Calls can fail or be delayed, and answers can be lost.
+// Package faulty adds faults to a backend, for tests. Calls can fail or be delayed, and answers can be lost.
 package faulty
 
 import (
@@ -11,7 +11,7 @@ import (
 	"coffer/upstream"
 )
 
-// The kinds of calls that can have a fault, for [Fault.Op] and [Bucket.Calls].
+// The kinds of calls that can have a fault, for [Fault.Op] and [Backend.Calls].
 const (
 	Put      = "put"
 	Get      = "get"
@@ -29,7 +29,7 @@ type Fault struct {
 	Delay time.Duration // before the call
 }
 
-// Backend is a bucket with faults. It is safe for concurrent use.
+// Backend is a backend with faults. It is safe for concurrent use.
 type Backend struct {
 	upstream.ObjectBackend
 
@@ -38,7 +38,7 @@ type Backend struct {
 	calls  map[string]int
 }
 
-// New returns a Bucket that forwards all calls to b. Add adds faults.
+// New returns a Backend that forwards all calls to b. Add adds faults.
 func New(b upstream.ObjectBackend) *Backend {
 	f := &Backend{ObjectBackend: b}
 	f.Reset()

@@ -1,4 +1,4 @@
-// Package testbucket is storage in memory for tests that make many requests.
+// Package testbucket is a backend in memory for tests that make many requests.
 package testbucket
 
 import (
@@ -16,7 +16,7 @@ import (
 	"coffer/upstream"
 )
 
-// Plain has some methods of a Bucket: its lists are never late, and it has no object lock.
+// Plain has some methods of a Backend: its lists are never late, and it has no object lock.
 type Plain struct{}
 
 func (Plain) ListsLate() bool         { return false }
@@ -25,7 +25,7 @@ func (Plain) Close() error            { return nil }
 
 func (Plain) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
-// Memory is a Bucket in memory. It is faster than files.
+// Memory is a Backend in memory. It is faster than files.
 type Memory struct {
 	Plain
 	sync.Mutex // protects the maps
@@ -33,7 +33,7 @@ type Memory struct {
 	Times      map[string]time.Time
 }
 
-// New returns an empty bucket.
+// New returns an empty backend.
 func New() *Memory {
 	return &Memory{Objects: make(map[string][]byte), Times: make(map[string]time.Time)}
 }

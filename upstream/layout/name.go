@@ -14,7 +14,7 @@ const (
 	Own     = ".coffer"           // folder of everything that is not an object
 	Marker  = Own + "/layout"     // if it and Profile are missing, the disk is not mounted
 	Tmp     = Own + "/tmp"        // files that are being written
-	Reserve = Own + "/reserve"    // space that is freed when the storage is full
+	Reserve = Own + "/reserve"    // space that is freed when the backend is full
 	Version = "coffer folder 1\n" // content of Marker
 
 	// Profile is the file of the object coffer.json. If only Marker is missing, the folder is a copy without the hidden

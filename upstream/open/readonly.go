@@ -9,10 +9,10 @@ import (
 	"coffer/upstream"
 )
 
-// ErrReadOnly means that a caller tried to change a storage that was opened only for reading.
+// ErrReadOnly means that a caller tried to change a backend that was opened only for reading.
 var ErrReadOnly = errors.New("the target is open only for reading")
 
-// reader contains the methods of [Storage] that change nothing.
+// reader contains the methods of [Backend] that change nothing.
 type reader interface {
 	Open(ctx context.Context) error
 	Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error)
@@ -23,7 +23,7 @@ type reader interface {
 	Close() error
 }
 
-// readOnly refuses all changes. It does not embed [Storage], so a new method that writes cannot pass through it.
+// readOnly refuses all changes. It does not embed [Backend], so a new method that writes cannot pass through it.
 type readOnly struct{ reader }
 
 func (readOnly) Create(context.Context) error { return fmt.Errorf("creating: %w", ErrReadOnly) }

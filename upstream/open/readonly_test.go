@@ -14,7 +14,7 @@ import (
 	"coffer/upstream/layout"
 )
 
-// A read-only storage refuses each change. It does not even complete a copy that lacks the hidden files.
+// A read-only backend refuses each change. It does not even complete a copy that lacks the hidden files.
 func TestReadOnly(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()
 	c, err := FromConfig(config.Target{Path: dir}, nil)

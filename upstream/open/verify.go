@@ -22,7 +22,7 @@ func verify(b Backend, check func(context.Context, upstream.Backend) error) Back
 	return v
 }
 
-// verified is a storage at a server. It verifies the storage before each change, and before it reports that an object
+// verified is a backend at a server. It verifies the backend before each change, and before it reports that an object
 // is missing. Other reads need no check, because another target cannot have the same objects.
 type verified struct {
 	Backend
@@ -30,7 +30,7 @@ type verified struct {
 	last  atomic.Int64 // of the last success, in Unix nanoseconds: the monotonic clock stops during sleep
 }
 
-// ensure verifies the storage, unless it has just done so.
+// ensure verifies the backend, unless it has just done so.
 func (v *verified) ensure(ctx context.Context) error {
 	now := time.Now().UnixNano()
 	if age := time.Duration(now - v.last.Load()); age >= 0 && age < verifiedFor {
@@ -54,7 +54,7 @@ func (v *verified) confirmAbsence(ctx context.Context, err error) error {
 	return err
 }
 
-// change calls write if the storage is the right one. It checks again afterwards, because a write may take long.
+// change calls write if the backend is the right one. It checks again afterwards, because a write may take long.
 func (v *verified) change(ctx context.Context, write func() (upstream.Info, error)) (upstream.Info, error) {
 	if err := v.ensure(ctx); err != nil {
 		return upstream.Info{}, err
@@ -99,7 +99,7 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 }
 
 // verifiedObjectBackend is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only the
-// storage that has started it accepts them.
+// backend that has started it accepts them.
 type verifiedObjectBackend struct {
 	*verified
 	backend upstream.ObjectBackend

@@ -1,4 +1,4 @@
-// Package retry repeats requests that failed because the storage was unavailable.
+// Package retry repeats requests that failed because the backend was unavailable.
 //
 // Stores call it for each request. So a long upload repeats only the part that failed.
 package retry
@@ -19,7 +19,7 @@ import (
 	"coffer/upstream"
 )
 
-// Policy limits the repetitions of a request. Each storage has a Policy of its own.
+// Policy limits the repetitions of a request. Each backend has a Policy of its own.
 type Policy struct {
 	Retries int         // after the first attempt
 	Log     *zap.Logger // nil logs nothing
@@ -28,13 +28,13 @@ type Policy struct {
 // Default is the usual number of retries. The delays between them add up to at most 7 seconds. See also [Long].
 const Default = 5
 
-// outage is how long a long task waits for a storage that has answered before. A router restarts in this time.
+// outage is how long a long task waits for a backend that has answered before. A router restarts in this time.
 const outage = 5 * time.Minute
 
-// longKey is the key of a [sync.Map] in a context. It contains the *Policy of each storage that has answered.
+// longKey is the key of a [sync.Map] in a context. It contains the *Policy of each backend that has answered.
 type longKey struct{}
 
-// Long marks the context of a long task. Once a storage has answered, a short failure of the network does not end the
+// Long marks the context of a long task. Once a backend has answered, a short failure of the network does not end the
 // task. A task within another one shares its mark. Each command and each job of the service is marked as a whole, so
 // the first and the last request of a backup are as patient as the others.
 func Long(ctx context.Context) context.Context {

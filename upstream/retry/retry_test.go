@@ -13,7 +13,7 @@ import (
 	"coffer/upstream"
 )
 
-// Requests to a storage that always fails end soon, with an error.
+// Requests to a backend that always fails end soon, with an error.
 func TestDo(t *testing.T) {
 	unavailable := fmt.Errorf("test: %w", upstream.ErrUnavailable)
 	never := func(error) bool { return false }
@@ -43,8 +43,8 @@ func TestDo(t *testing.T) {
 	}
 }
 
-// A long task waits for a storage that has answered in any part of the task. It waits only once, and not for another
-// storage.
+// A long task waits for a backend that has answered in any part of the task. It waits only once, and not for another
+// backend.
 func TestLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		task, known, other := Long(t.Context()), &Policy{Retries: Default}, &Policy{Retries: Default}
@@ -78,7 +78,7 @@ func TestDoCancelled(t *testing.T) {
 	}
 }
 
-// Callers take io.ErrUnexpectedEOF for a truncated object, unless the storage is unavailable. A repair would remove it.
+// Callers take io.ErrUnexpectedEOF for a truncated object, unless the backend is unavailable. A repair would remove it.
 func TestGetRefusedIsNotTruncated(t *testing.T) {
 	for _, tt := range []struct{ read, reopen error }{
 		{io.EOF, nil}, {context.Canceled, nil}, {upstream.ErrUnavailable, upstream.ErrDenied},

@@ -504,7 +504,7 @@ func TestLyingStore(t *testing.T) {
 	}
 }
 
-// An answer that does not come from an S3 server, such as a login page, counts as unavailable storage.
+// An answer that does not come from an S3 server, such as a login page, counts as an unavailable backend.
 func TestNoStore(t *testing.T) {
 	b, w := openWire(t, -1)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {

@@ -1,7 +1,7 @@
 // Package share gives each access to a folder on a network share a deadline.
 //
 // A system call on a share that hangs may never return, and nothing can cancel it. A [Guard] makes the call in another
-// goroutine, and abandons this goroutine if the share stops answering. [Storage] does this for all calls of a target.
+// goroutine, and abandons this goroutine if the share stops answering. [Backend] does this for all calls of a target.
 package share
 
 import (

@@ -27,7 +27,7 @@ type server struct {
 	awake chan struct{} // closed while the server answers
 }
 
-// newShare returns a server, and its storage behind a guard.
+// newShare returns a server, and its backend behind a guard.
 func newShare(t *testing.T) (*server, *Backend) {
 	dir := t.TempDir()
 	s := &server{Later: folder.NewLater(func() (string, error) { return dir, nil }), awake: make(chan struct{})}

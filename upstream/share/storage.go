@@ -9,7 +9,7 @@ import (
 	"coffer/upstream"
 )
 
-// Folder is the storage in a folder.
+// Folder is the backend in a folder.
 type Folder interface {
 	upstream.ObjectBackend
 	Open(ctx context.Context) error

@@ -105,7 +105,7 @@ func (c *Change) Resolve(name string) {
 // Commit makes the change durable. The change must not be used afterwards.
 func (c *Change) Commit() error { return c.finish(pebble.Sync) }
 
-// CommitLater writes the change without waiting for the disk. It is for facts that the storage tells again after a
+// CommitLater writes the change without waiting for the disk. It is for facts that the backend tells again after a
 // crash.
 func (c *Change) CommitLater() error { return c.finish(pebble.NoSync) }
 
@@ -127,21 +127,21 @@ func (c *Change) finish(o *pebble.WriteOptions) error {
 	return nil
 }
 
-// Begin durably records that an object in the storage is about to change. name is its name there.
+// Begin durably records that an object in the backend is about to change. name is its name there.
 func (ix *Index) Begin(name string, in Intent) error {
 	c := ix.Change()
 	c.set(intentKey(name), in)
 	return c.Commit()
 }
 
-// MarkUnresolved records that the result of a write is unknown: it failed, but the storage may have accepted it.
+// MarkUnresolved records that the result of a write is unknown: it failed, but the backend may have accepted it.
 func (ix *Index) MarkUnresolved(name string, in Intent) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.intents[name] = in
 }
 
-// Unresolved returns the intent at a name in the storage, if its write has ended with an unknown result.
+// Unresolved returns the intent at a name in the backend, if its write has ended with an unknown result.
 func (ix *Index) Unresolved(name string) (Intent, bool) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
@@ -149,7 +149,7 @@ func (ix *Index) Unresolved(name string) (Intent, bool) {
 	return in, ok
 }
 
-// AllUnresolved returns the intents of writes with an unknown result that match accepts, by their names in the storage.
+// AllUnresolved returns the intents of writes with an unknown result that match accepts, by their names in the backend.
 func (ix *Index) AllUnresolved(match func(Intent) bool) map[string]Intent {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()

@@ -1,9 +1,9 @@
 // Package index keeps the names and versions of the endpoint's objects in byte order, so that a listing
-// needs no request to the storage. It also records unfinished writes and uploads.
+// needs no request to the backend. It also records unfinished writes and uploads.
 //
 // Names are not encrypted on the disk, but values are. A committed [Change] is durable. An Index is safe for concurrent
 // use, but the caller must not change the same name concurrently. Everything in it except unfinished uploads can be
-// rebuilt from the storage.
+// rebuilt from the backend.
 package index
 
 import (
@@ -45,7 +45,7 @@ var (
 	ErrNoUpload = errors.New("upload does not exist")
 )
 
-// Index is the local index of one store.
+// Index is the local index of one repository.
 type Index struct {
 	db   *pebble.DB
 	path string
@@ -60,7 +60,7 @@ type Index struct {
 	// reserved are certainly new.
 	generation, reserved uint64
 
-	// intents are writes with an unknown result, by their name in the storage.
+	// intents are writes with an unknown result, by their name in the backend.
 	intents map[string]Intent
 }
 
@@ -69,7 +69,7 @@ type head struct {
 	Format int      `cbor:"1,keyasint"`
 	Store  [16]byte `cbor:"2,keyasint"`
 	Salt   [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
-	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the storage
+	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the backend
 	Epoch  uint64   `cbor:"5,keyasint"` // the first of the latest epochs in which only this index was used
 }
 
@@ -96,11 +96,11 @@ var (
 	}()
 )
 
-// Path returns the folder of the index of a store, in the state folder dir.
+// Path returns the folder of the index of a repository, in the state folder dir.
 func Path(dir string, id seal.ID) string { return filepath.Join(dir, "index", id.String()) }
 
 // Open opens the index in the folder dir, or creates it. If the index is new or from another epoch, complete is false.
-// Then the caller must compare it with the storage, and call [Index.Complete].
+// Then the caller must compare it with the backend, and call [Index.Complete].
 func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: Path(dir, keys.RepositoryID()), intents: make(map[string]Intent)}
 	if err := ix.openDB(); err != nil {
@@ -196,7 +196,7 @@ func (ix *Index) writeHead() error {
 	return ix.db.Set(headKey, raw, pebble.Sync)
 }
 
-// Complete records that the index was compared with the storage.
+// Complete records that the index was compared with the backend.
 func (ix *Index) Complete() error {
 	if _, err := ix.Next(); err != nil { // stores the highest generation that was seen
 		return err

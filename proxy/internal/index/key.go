@@ -11,7 +11,7 @@ const (
 	rowBucket   = 'b' // a bucket
 	rowObject   = 'o' // a version of an object
 	rowParts    = 'd' // the table of parts of a version
-	rowLost     = 'l' // a version that the storage has lost
+	rowLost     = 'l' // a version that the backend has lost
 	rowDeletion = 'x' // a version or bucket that was deleted
 	rowUpload   = 'u' // an unfinished upload
 	rowPart     = 'p' // a part of an unfinished upload

@@ -11,8 +11,8 @@ import (
 // NullVersion is the version id of objects that were written while the bucket kept no versions.
 const NullVersion = "null"
 
-// Object is one version of an object. With it, the endpoint can answer HEAD and LIST without the storage, and GET with
-// one request to the storage.
+// Object is one version of an object. With it, the endpoint can answer HEAD and LIST without the backend, and GET with
+// one request to the backend.
 type Object struct {
 	Generation uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
 	Version    string            `cbor:"2,keyasint,omitempty"` // "" is the null version
@@ -21,7 +21,7 @@ type Object struct {
 	ETag       string            `cbor:"5,keyasint,omitempty"`
 	Modified   int64             `cbor:"6,keyasint,omitempty"` // ns since 1970
 	ID         seal.ObjectID     `cbor:"7,keyasint,omitempty"`
-	Sealed     int64             `cbor:"8,keyasint,omitempty"`  // size in the storage
+	Sealed     int64             `cbor:"8,keyasint,omitempty"`  // size in the backend
 	Header     []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
 	Salt       [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
 	PartCount  int               `cbor:"11,keyasint,omitempty"` // of a multipart object
@@ -29,10 +29,10 @@ type Object struct {
 	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
 	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
 	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
-	Lost       bool              `cbor:"16,keyasint,omitempty"` // the storage does not return this version
-	Stamp      string            `cbor:"17,keyasint,omitempty"` // how a listing of the storage showed it when it was last verified
+	Lost       bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
+	Stamp      string            `cbor:"17,keyasint,omitempty"` // how a listing of the backend showed it when it was last verified
 
-	// Deleting means that a deletion has failed. The storage may still execute it, and then the version is not lost.
+	// Deleting means that a deletion has failed. The backend may still execute it, and then the version is not lost.
 	Deleting bool `cbor:"18,keyasint,omitempty"`
 }
 
@@ -78,7 +78,7 @@ func (o *Object) Same(other *Object) bool {
 	return o.Generation == other.Generation && o.Envelope == other.Envelope
 }
 
-// Bucket describes a bucket. The storage has a sealed copy.
+// Bucket describes a bucket. The backend has a sealed copy.
 type Bucket struct {
 	Created    int64  `cbor:"1,keyasint"`           // ns since 1970
 	Versioning string `cbor:"2,keyasint,omitempty"` // "", Enabled or Suspended
@@ -86,14 +86,14 @@ type Bucket struct {
 	Tags       string `cbor:"4,keyasint,omitempty"` // in the form of a URL query
 }
 
-// Marshal encodes the description for the storage.
+// Marshal encodes the description for the backend.
 func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
 
 // Unmarshal decodes what Marshal returned.
 func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b) }
 
 // Intent records that a write has begun. If the index does not know the result, the endpoint must check the object in
-// the storage before it uses the name again.
+// the backend before it uses the name again.
 type Intent struct {
 	Name
 	File uint64 `cbor:"4,keyasint,omitempty"` // generation in the name of the new file; 0 for a deletion
@@ -103,7 +103,7 @@ type Intent struct {
 type Upload struct {
 	ID        string `cbor:"1,keyasint"`
 	Started   int64  `cbor:"2,keyasint"`           // ns since 1970
-	BackendID string `cbor:"3,keyasint"`           // id of the upload in the storage
+	BackendID string `cbor:"3,keyasint"`           // id of the upload in the backend
 	Object    Object `cbor:"4,keyasint"`           // the fields that do not depend on the content
 	Algorithm string `cbor:"5,keyasint,omitempty"` // of the checksum, if the client chose one
 	Type      string `cbor:"6,keyasint,omitempty"` // of the checksum
@@ -117,7 +117,7 @@ type Part struct {
 	MD5         []byte        `cbor:"4,keyasint,omitempty"`
 	ETag        string        `cbor:"5,keyasint"` // as the client knows it
 	Checksum    seal.Checksum `cbor:"6,keyasint"`
-	BackendETag string        `cbor:"7,keyasint,omitempty"` // ETag of the part in the storage, if it was sent
+	BackendETag string        `cbor:"7,keyasint,omitempty"` // ETag of the part in the backend, if it was sent
 	Spool       string        `cbor:"8,keyasint,omitempty"` // otherwise its file in the spool
 	Modified    int64         `cbor:"9,keyasint"`
 }

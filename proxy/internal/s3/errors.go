@@ -1,4 +1,4 @@
-// Package s3 defines the parts of the S3 protocol that need no storage: errors, XML, checksums, ranges
+// Package s3 defines the parts of the S3 protocol that need no backend: errors, XML, checksums, ranges
 // and conditions.
 package s3
 

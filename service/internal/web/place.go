@@ -90,7 +90,7 @@ func (p backupPath) Way(top string) (all []backupPath) {
 	return all
 }
 
-// history returns the place that a form names, and the backups of its machine.
+// history returns the path that a form names, and the backups of its machine.
 func (w *Web) history(ctx context.Context, form url.Values) (p backupPath, h *history.History, err error) {
 	if p, err = parseBackupPath(form); err == nil {
 		h, err = w.c.History(ctx, p.Machine)
@@ -98,15 +98,15 @@ func (w *Web) history(ctx context.Context, form url.Values) (p backupPath, h *hi
 	return p, h, err
 }
 
-// version is a place, and what the backups contain there.
+// version is a path, and what the backups contain there.
 type version struct {
 	backupPath
 	history.Version
 	history *history.History // with the backups of all targets
 }
 
-// picked returns the versions that the fields "pick" name, each with a [place.Link]. Without such fields, it returns
-// the version that the request itself names. All their targets answer.
+// picked returns the versions that the fields "pick" name, each with a [backupPath.Link]. Without such fields, it
+// returns the version that the request itself names. All their targets answer.
 func (w *Web) picked(r *http.Request) (all []version, err error) {
 	picks := r.Form["pick"]
 	if len(picks) == 0 && r.FormValue("path") == "" {

@@ -16,7 +16,7 @@
 //
 // A flow, such as "target add", runs in a [wizard]. [Alone] serves the setup's flow, without settings or a service.
 //
-// Routes and [place.Link] leave out the root. Templates put {{root}} before each address, except those of assets.
+// Routes and [backupPath.Link] leave out the root. Templates put {{root}} before each address, except those of assets.
 //
 // Files from backups are sent as attachments, never as a page of this origin, and browsers must not cache them. The
 // login link has its one-time token after "#", which browsers do not send in the URL.

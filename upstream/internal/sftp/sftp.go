@@ -164,7 +164,7 @@ func (b *Backend) mounted(ctx context.Context, s *session) error {
 	return err
 }
 
-// do calls fn with a connection, and describes its error. If the storage was unavailable, it repeats the call.
+// do calls fn with a connection, and describes its error. If the backend was unavailable, it repeats the call.
 func (b *Backend) do(ctx context.Context, verb, name string, fn func(*session) error) error {
 	return b.describeError(verb, name, b.c.Retry.Do(ctx, retry.Always, func() error {
 		s, err := b.connect(ctx)
