@@ -46,7 +46,7 @@ type contents struct {
 
 // targetRecord is the part of the state file about one target.
 type targetRecord struct {
-	Location string                `json:"place,omitempty"` // disk and address
+	Location string                `json:"location,omitempty"` // disk and address
 	Folders  map[string]record     `json:"folders,omitempty"`
 	Tasks    map[string]taskRecord `json:"tasks,omitempty"`
 	Seen     time.Time             `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it

@@ -26,7 +26,7 @@ var profileNames = []string{ProfileName, "key-2.json"}
 // Profile is the public description of a repository: which key opens it, and how its owner keeps the key.
 // [Profile.Describes] detects a change that was made without the backup key.
 type Profile struct {
-	Repository seal.ID   `json:"store"`
+	Repository seal.ID   `json:"repository"`
 	Created    time.Time `json:"created"`
 	Host       string    `json:"host"`    // name of the machine that created it
 	Methods    []Method  `json:"methods"` // how the owner keeps the key: one of each kind, oldest first

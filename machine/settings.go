@@ -15,7 +15,7 @@ const SecretsFolder = "secrets"
 type SavedSettings struct {
 	Settings string            `json:"settings"` // the text of the file
 	Secrets  map[string]string `json:"secrets"`  // contents of the files in SecretsFolder, by file name
-	Targets  map[string]string `json:"stores"`   // IDs of the targets, by name
+	Targets  map[string]string `json:"targets"`  // IDs of the targets, by name
 }
 
 // settingsText returns the text of the settings file. While the file is missing or has a mistake, it returns the text

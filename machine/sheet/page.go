@@ -21,7 +21,7 @@ import (
 // Page contains the facts on one page of the sheet. None of them opens anything.
 type Page struct {
 	ID      string          `json:"id"` // of the key or the card; "" in the zero page
-	Targets []PrintedTarget `json:"places,omitempty"`
+	Targets []PrintedTarget `json:"targets,omitempty"`
 	Servers []Server        `json:"servers,omitempty"`
 
 	// Silent says since when no server has answered at the addresses in Servers. It is zero if one does.
