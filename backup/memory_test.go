@@ -30,7 +30,7 @@ func describePhotos(t *testing.T, st *store.Store) (samples []pack.Chunk) {
 				random.Read(c.ID[:])
 				rec.Segments = append(rec.Segments, pack.Segment{Stored: c.Len, Chunks: []pack.Chunk{c}})
 			}
-			x.Records = append(x.Records, rec)
+			x.Manifests = append(x.Manifests, rec)
 		}
 		_, _, err := st.PutIndex(t.Context(), &x)
 		must(t, err)

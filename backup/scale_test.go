@@ -36,7 +36,7 @@ func describeMany(t *testing.T, st *store.Store, chunks int) {
 	}
 	for chunks > 0 {
 		var x pack.Index
-		for len(x.Records) < 90 && chunks > 0 {
+		for len(x.Manifests) < 90 && chunks > 0 {
 			rec := &pack.Manifest{Size: 24 << 20, Segments: make([]pack.Segment, 24)}
 			random(rec.Name[:])
 			for i := range rec.Segments {
@@ -48,7 +48,7 @@ func describeMany(t *testing.T, st *store.Store, chunks int) {
 				}
 				chunks -= len(s.Chunks)
 			}
-			x.Records = append(x.Records, rec)
+			x.Manifests = append(x.Manifests, rec)
 		}
 		_, _, err := st.PutIndex(t.Context(), &x)
 		must(t, err)

@@ -73,7 +73,7 @@ type CheckReport struct {
 // that cannot be restored.
 type checker struct {
 	*survey
-	*reading
+	*checkProgress
 	bad     sync.Map           // has the key [2]int{pack, segment} for each unreadable segment of the table
 	clean   map[chunk.ID]bool  // directories in which everything is readable
 	walked  map[walkedDir]bool // all other directories
@@ -86,39 +86,39 @@ type walkedDir struct {
 	path string
 }
 
-// reading is the progress of a check, over all its attempts.
-type reading struct {
-	o                       CheckOptions
+// checkProgress is the progress of a check, over all its attempts.
+type checkProgress struct {
+	options                 CheckOptions
 	started                 time.Time
 	sound                   sync.Map // has the name of each pack that was read and is undamaged
 	bytes, done, all, wrong atomic.Int64
 }
 
-func (x *reading) progress() report.Progress {
+func (x *checkProgress) progress() report.Progress {
 	return report.Progress{Phase: "check", Started: x.started, Files: x.done.Load(), AllFiles: x.all.Load(), Counted: true,
 		Uploaded: x.bytes.Load(), Failed: x.wrong.Load()}
 }
 
-func (m *Maintainer) newChecker(x *reading) *checker {
+func (m *Maintainer) newChecker(x *checkProgress) *checker {
 	return &checker{
 		// The index does not come from the cache, which would hide damage.
-		survey:  m.newSurvey(m.st.FetchIndex),
-		reading: x,
-		clean:   make(map[chunk.ID]bool),
-		walked:  make(map[walkedDir]bool),
-		lists:   make(map[chunk.ID]bool),
-		touched: make(map[[2]string]bool),
+		survey:        m.newSurvey(m.storage.FetchIndex),
+		checkProgress: x,
+		clean:         make(map[chunk.ID]bool),
+		walked:        make(map[walkedDir]bool),
+		lists:         make(map[chunk.ID]bool),
+		touched:       make(map[[2]string]bool),
 	}
 }
 
 // Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in
 // the report; an error means that Check could not continue.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
-	x := &reading{o: o, started: time.Now()}
+	x := &checkProgress{options: o, started: time.Now()}
 	defer report.Every(o.Progress, x.progress)()
-	defer m.st.DropSegments()
+	defer m.storage.DropSegments()
 	ctx = retry.Long(ctx)
-	before, _ := m.cat.ReadTombstones(ctx) // run reads them again, and returns the error
+	before, _ := m.catalog.ReadTombstones(ctx) // run reads them again, and returns the error
 	for range 5 {
 		c := m.newChecker(x)
 		rep, err = c.run(ctx)
@@ -133,7 +133,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 			break
 		}
 
-		after, rerr := m.cat.ReadTombstones(ctx)
+		after, rerr := m.catalog.ReadTombstones(ctx)
 		if rerr != nil && !errors.Is(rerr, snapshot.ErrBadTombstone) { // an unplugged disk is not damaged
 			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", rerr)
 		}
@@ -154,7 +154,7 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	defer func() {
 		rep.Bytes, rep.Problems = c.bytes.Load(), c.report(nil)
 	}()
-	l, err := c.m.cat.Listing(ctx)
+	l, err := c.repo.catalog.Listing(ctx)
 	if err != nil {
 		return rep, err
 	}
@@ -162,12 +162,12 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 		rep.Rollbacks = append(rep.Rollbacks, fmt.Sprintf("snapshot %s of %s is missing", o.Name, time.Unix(o.Time, 0).Format(time.DateTime)))
 	}
 	documents := func(ctx context.Context) error {
-		return c.m.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
+		return c.repo.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
 			c.problem(dir+n.String(), err)
 			return nil
 		})
 	}
-	for _, step := range []func(context.Context) error{documents, c.take, c.readPacks} {
+	for _, step := range []func(context.Context) error{documents, c.build, c.readPacks} {
 		if err := step(ctx); err != nil {
 			return rep, err
 		}
@@ -196,18 +196,18 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 // open.
 func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pack.Name, err error) error) error {
 	for _, dir := range []string{store.TombstoneDir, store.SnapshotDir} {
-		names, err := m.st.ListNames(ctx, dir)
+		names, err := m.storage.ListNames(ctx, dir)
 		if err != nil {
 			return err
 		}
-		names = slices.DeleteFunc(names, m.st.Removed)
+		names = slices.DeleteFunc(names, m.storage.Removed)
 
 		errs := make([]error, len(names))
 		var g errgroup.Group
 		g.SetLimit(store.Fetchers)
 		for i, n := range names {
 			g.Go(func() error {
-				_, _, errs[i] = m.st.GetDoc(ctx, dir+n.String())
+				_, _, errs[i] = m.storage.GetDoc(ctx, dir+n.String())
 				return ctx.Err()
 			})
 		}
@@ -232,12 +232,12 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 func (c *checker) chosen(n int) bool {
 	name := c.table.Name(n)
 	_, sound := c.sound.Load(name)
-	return c.table.State(n) == table.Valid && !sound && c.o.Part.selects(name)
+	return c.table.State(n) == table.Valid && !sound && c.options.Part.selects(name)
 }
 
 // readPacks fetches the chosen packs and verifies every chunk, if the options ask for it.
 func (c *checker) readPacks(ctx context.Context) error {
-	if !c.o.ReadData {
+	if !c.options.ReadData {
 		return nil
 	}
 	c.all.Store(c.done.Load())
@@ -247,7 +247,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 		}
 	}
 	var g errgroup.Group
-	g.SetLimit(max(2, c.m.st.Workers()))
+	g.SetLimit(max(2, c.repo.storage.Workers()))
 	err := c.eachManifest(ctx, func(n int, rec *pack.Manifest) error {
 		if c.chosen(n) {
 			g.Go(func() error { return c.readPack(ctx, n, rec) })
@@ -280,7 +280,7 @@ func (c *checker) readPack(ctx context.Context, n int, rec *pack.Manifest) error
 // verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
 // footer, it must be the record of the index.
 func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pack.Segment, off, end int64) error {
-	body, err := c.m.st.OpenRange(ctx, rec.Name, rec.Size, off, end)
+	body, err := c.repo.storage.OpenRange(ctx, rec.Name, rec.Size, off, end)
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pac
 		}
 		c.bytes.Add(int64(s.Stored))
 		for _, x := range segments[i].Chunks {
-			if c.m.st.Sum(data[:x.Len]) != x.ID {
+			if c.repo.storage.Sum(data[:x.Len]) != x.ID {
 				return fmt.Errorf("chunk %s: %w", x.ID, report.ErrCorrupt)
 			}
 			data = data[x.Len:]
@@ -346,7 +346,7 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 
 // prefetch fetches the nodes that the walk has not seen yet.
 func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
-	c.m.st.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
+	c.repo.storage.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
 }
 
 // file is like dir, for a file.
@@ -379,7 +379,7 @@ func (c *checker) content(ctx context.Context, s *snapshot.Snapshot, path string
 // parsed reports whether err is nil. Otherwise, it names the path, unless fetch has done so.
 func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err error) bool {
 	if err != nil && !errors.Is(err, snapshot.ErrSkip) {
-		c.touch(s, path, id, err)
+		c.blame(s, path, id, err)
 	}
 	return err == nil
 }
@@ -389,7 +389,7 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 	if !c.readable(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip
 	}
-	data, err := c.m.st.Chunk(ctx, id, true)
+	data, err := c.repo.storage.Chunk(ctx, id, true)
 	if !c.parsed(s, path, id, err) {
 		return nil, snapshot.ErrSkip
 	}
@@ -406,27 +406,27 @@ func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path strin
 		if c.table.State(l.Pack) == table.Valid {
 			return true
 		}
-		if _, err = c.m.st.Chunk(ctx, id, true); err == nil { // readPacks skips removed packs, which may be damaged
+		if _, err = c.repo.storage.Chunk(ctx, id, true); err == nil { // readPacks skips removed packs, which may be damaged
 			return true
 		}
 		c.bad.Store([2]int{l.Pack, l.Segment}, true)
 	}
-	c.touch(s, path, id, err)
+	c.blame(s, path, id, err)
 	return false
 }
 
-// touch records that a path of s cannot be restored because of a chunk. It blames the packs that contain the chunk, but
+// blame records that a path of s cannot be restored because of a chunk. It blames the packs that contain the chunk, but
 // a removed pack only if there is no other.
-func (c *checker) touch(s *snapshot.Snapshot, path string, id chunk.ID, err error) {
+func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err error) {
 	var objects []string
 	all := c.table.All(id)
 	for _, l := range all {
-		if name := c.table.Name(l.Pack); !c.m.st.Removed(name) {
+		if name := c.table.Name(l.Pack); !c.repo.storage.Removed(name) {
 			objects = append(objects, store.PackName(name))
 		}
 	}
 	if len(all) == 0 {
-		objects, err = []string{store.IndexDir}, c.m.st.Missing(id)
+		objects, err = []string{store.IndexDir}, c.repo.storage.Missing(id)
 	} else if len(objects) == 0 {
 		objects = []string{store.PackName(c.table.Name(all[0].Pack))}
 	}

@@ -35,17 +35,17 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	err = p.copyPacks(ctx, from, going)
 	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
-		err = p.m.st.NewWriter(ctx).Finish() // describes the packs that were written until then
+		err = p.repo.storage.NewWriter(ctx).Finish() // describes the packs that were written until then
 	}
 	described := err == nil
 	if described || errors.Is(err, upstream.ErrFull) {
-		err = p.m.st.Confirm(ctx)
+		err = p.repo.storage.Confirm(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	return p.table.Visit(func(id chunk.ID, l table.Loc) {
-		if from[l.Pack] && p.needs(id) && !(described && p.m.st.Has(id, going)) {
+		if from[l.Pack] && p.needs(id) && !(described && p.repo.storage.Has(id, going)) {
 			p.stuck = true
 			for _, at := range p.table.All(id) {
 				p.held[p.table.Name(at.Pack)] = true
@@ -63,7 +63,7 @@ func (p *pruner) needs(id chunk.ID) bool {
 // affordable chooses the packs that need the least space. The copies of a pass take at most half of the free space,
 // because the originals stay for a day, and backups need space, too.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
-	free, err := p.m.st.Backend().Free(ctx)
+	free, err := p.repo.storage.Backend().Free(ctx)
 	room, some := (free-p.copied)/2, make(map[int]bool)
 	for _, n := range slices.SortedFunc(maps.Keys(from), func(a, b int) int { return cmp.Compare(p.needed[a].bytes, p.needed[b].bytes) }) {
 		if p.table.State(n) == table.Lost {
@@ -84,9 +84,9 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	if err != nil || len(some) == 0 {
 		return err
 	}
-	w := p.m.st.NewRewriter(ctx, going)
+	w := p.repo.storage.NewRewriter(ctx, going)
 	var readers errgroup.Group
-	readers.SetLimit(min(2, p.m.st.Workers())) // one can read while the other waits for the backend
+	readers.SetLimit(min(2, p.repo.storage.Workers())) // one can read while the other waits for the backend
 	w.Fail(p.eachManifest(w.Context(), func(n int, rec *pack.Manifest) error {
 		if some[n] {
 			readers.Go(func() error {
@@ -99,13 +99,13 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	_ = readers.Wait() // Finish returns their first error
 	err = w.Finish()
 	p.copied += w.Uploaded()
-	p.rep.Uploaded += w.Uploaded()
+	p.result.Uploaded += w.Uploaded()
 	return err
 }
 
 // copyPack copies the needed chunks of a pack, unless they are lost or readable in a pack that stays.
 func (p *pruner) copyPack(w *store.Writer, rec *pack.Manifest, going map[pack.Name]bool) (err error) {
-	ctx, st := w.Context(), p.m.st
+	ctx, st := w.Context(), p.repo.storage
 	var wants []store.Want
 	rec.Each(func(segment int, off uint32, c pack.Chunk) {
 		if err == nil && p.needs(c.ID) {

@@ -14,14 +14,14 @@ import (
 
 // healer finds chunks that are missing at this target.
 type healer struct {
-	m      *Maintainer
+	repo   *Maintainer
 	others []*snapshot.Catalog
 }
 
 // chunk returns a chunk from this target, from another one, or from the cache of directories. A chunk has the same id
 // at every target of a backup key.
 func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
-	data, err := h.m.st.Chunk(ctx, id, ahead)
+	data, err := h.repo.storage.Chunk(ctx, id, ahead)
 	if !report.IsLost(err) {
 		return data, err
 	}
@@ -32,7 +32,7 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 			}
 		}
 	}
-	if node := h.m.st.CachedNode(id); node != nil {
+	if node := h.repo.storage.CachedNode(id); node != nil {
 		return node, nil
 	}
 	return nil, err
@@ -47,7 +47,7 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 		}
 	}
 	lost = make(map[chunk.ID]bool)
-	missing, undecodable, err := h.m.cat.Lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
+	missing, undecodable, err := h.repo.catalog.Lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
 		data, err := h.chunk(ctx, id, true)
 		if report.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
 			lost[id] = true
@@ -58,7 +58,7 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 	if err != nil {
 		return 0, nil, err
 	}
-	nowhere, err := h.m.cat.Recover(ctx, missing, h.chunk)
+	nowhere, err := h.repo.catalog.Recover(ctx, missing, h.chunk)
 	for _, id := range slices.Concat(nowhere, undecodable) {
 		lost[id] = true
 	}
@@ -68,19 +68,19 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 // giveUp replaces snapshots that need lost chunks by copies in which the lost files and directories are
 // marked as missing.
 func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost map[chunk.ID]bool) (done []*snapshot.Snapshot, err error) {
-	p, err := m.cat.Begin(ctx)
+	p, err := m.catalog.Begin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range all {
-		g := &salvager{m: m, in: scan.NewIntake(ctx, m.st), lost: lost}
+		g := &salvager{repo: m, intake: scan.NewIntake(ctx, m.storage), lost: lost}
 		next := *s
 		changed, err := g.dir(ctx, &next.Root)
-		g.in.Fail(err)
-		if err := g.in.Finish(); err != nil {
+		g.intake.Fail(err)
+		if err := g.intake.Finish(); err != nil {
 			return done, err
 		}
-		if ids, err := m.st.FileIDs(ctx, s.HalfRead()); err != nil || g.anyLost(ids) {
+		if ids, err := m.storage.FileIDs(ctx, s.HalfRead()); err != nil || g.anyLost(ids) {
 			next.Beside = nil
 		}
 		if !changed && len(next.Beside) == len(s.Beside) {
@@ -97,9 +97,9 @@ func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost 
 
 // salvager writes directories again, without the lost files.
 type salvager struct {
-	m    *Maintainer
-	in   *scan.Intake
-	lost map[chunk.ID]bool
+	repo   *Maintainer
+	intake *scan.Intake
+	lost   map[chunk.ID]bool
 }
 
 func (g *salvager) anyLost(ids []chunk.ID) bool {
@@ -110,10 +110,10 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}
-	entries, err := g.m.st.Dir(ctx, e.Subtree)
+	entries, err := g.repo.storage.Dir(ctx, e.Subtree)
 	if report.IsLost(err) {
 		e.Flags |= tree.Missing
-		return true, g.in.Dir(e, nil)
+		return true, g.intake.Dir(e, nil)
 	}
 	if err != nil {
 		return false, err
@@ -128,7 +128,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 			}
 			changed = changed || below
 		case tree.File:
-			ids, err := g.m.st.FileIDs(ctx, c)
+			ids, err := g.repo.storage.FileIDs(ctx, c)
 			if err != nil && !report.IsLost(err) {
 				return false, err
 			}
@@ -142,5 +142,5 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 	if !changed {
 		return false, nil
 	}
-	return true, g.in.Dir(e, entries)
+	return true, g.intake.Dir(e, entries)
 }

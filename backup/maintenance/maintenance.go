@@ -12,8 +12,8 @@ import (
 
 // Maintainer looks after one repository. It is safe for concurrent use, also while backups run.
 type Maintainer struct {
-	cat      *snapshot.Catalog
-	st       *store.Store
+	catalog  *snapshot.Catalog
+	storage  *store.Store
 	problems metric.Counter
 }
 

@@ -15,7 +15,7 @@ func (p *pruner) merge(ctx context.Context) error {
 		n, _ := p.table.Number(rec.Name)
 		return p.needed[n].chunks == 0
 	})
-	if _, err := p.describe(ctx, needed); err != nil || p.stuck {
+	if _, err := p.writeIndex(ctx, needed); err != nil || p.stuck {
 		return err
 	}
 	if err := p.mergeTombstones(ctx); err != nil {
@@ -44,13 +44,13 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 	if len(merged) < p.many {
 		return nil
 	}
-	return p.m.cat.WriteTombstone(ctx, names, merged)
+	return p.repo.catalog.WriteTombstone(ctx, names, merged)
 }
 
 // isDeleted reports whether a tombstone names a pack, and the pack does not exist any more.
 func (p *pruner) isDeleted(name pack.Name) bool {
 	_, exists := p.packs[name]
-	return !exists && p.m.st.Removed(name)
+	return !exists && p.repo.storage.Removed(name)
 }
 
 // isOutdated reports whether more than a quarter of the chunks in an index object belong to deleted packs.
@@ -98,14 +98,14 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 			chosen = chosen[1:]
 		}
 
-		err := p.m.st.EachIndex(ctx, next.Replaces, p.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+		err := p.repo.storage.EachIndex(ctx, next.Replaces, p.repo.storage.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
 			if err != nil {
 				return err
 			}
-			for _, rec := range x.Records {
+			for _, rec := range x.Manifests {
 				if !seen[rec.Name] && !p.isDeleted(rec.Name) {
 					seen[rec.Name] = true
-					next.Records = append(next.Records, rec)
+					next.Manifests = append(next.Manifests, rec)
 				}
 			}
 			return nil
@@ -113,24 +113,24 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, _, err := p.m.st.PutIndex(ctx, &next); err != nil {
+		if _, _, err := p.repo.storage.PutIndex(ctx, &next); err != nil {
 			return err
 		}
-		p.rep.Indexes += len(next.Replaces)
+		p.result.Indexes += len(next.Replaces)
 	}
 	return nil
 }
 
-// describe writes index objects with these records, which replace all damaged index objects. It returns their names.
-func (v *survey) describe(ctx context.Context, records []*pack.Manifest) (replaced []string, err error) {
-	x := pack.Index{Records: records}
+// writeIndex writes index objects with these records, which replace all damaged index objects. It returns their names.
+func (v *survey) writeIndex(ctx context.Context, records []*pack.Manifest) (replaced []string, err error) {
+	x := pack.Index{Manifests: records}
 	for n, i := range v.indexes {
 		if i.err != nil && !i.replaced {
 			x.Replaces, replaced = append(x.Replaces, n), append(replaced, i.Name)
 		}
 	}
-	if len(x.Records)+len(x.Replaces) > 0 {
-		_, _, err = v.m.st.PutIndex(ctx, &x)
+	if len(x.Manifests)+len(x.Replaces) > 0 {
+		_, _, err = v.repo.storage.PutIndex(ctx, &x)
 	}
 	return replaced, err
 }

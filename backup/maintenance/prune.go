@@ -57,7 +57,7 @@ type PruneReport struct {
 func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (rep PruneReport, err error) {
 	wait, passes := snapshot.Waiting, 1
 	if o.Now {
-		if m.st.Backend().ListsLate() {
+		if m.storage.Backend().ListsLate() {
 			return rep, ErrListsLate
 		}
 		wait, passes = 0, 2
@@ -88,15 +88,15 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (rep PruneReport
 // pruner is one pass of a prune. Data is safe only if the steps keep their order; see FORMAT.md.
 type pruner struct {
 	*survey
-	wait  time.Duration
-	clock func() time.Time
-	now   time.Time // when the tombstones had been read
-	many  int       // merge small packs, index objects or tombstones only if there are this many
-	rep   *PruneReport
+	wait   time.Duration
+	clock  func() time.Time
+	now    time.Time // when the tombstones had been read
+	many   int       // merge small packs, index objects or tombstones only if there are this many
+	result *PruneReport
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
-	snaps      *snapshot.Listing
+	snapshots  *snapshot.Listing
 	used       slots              // the best place of each needed chunk
 	needed     []usage            // by number of the pack
 	stuck      bool               // a needed chunk is lost, or could not be copied
@@ -107,9 +107,9 @@ type pruner struct {
 
 // usage says how much of a pack is needed.
 type usage struct {
-	chunks int
-	bytes  int64 // as they are stored
-	of     int64 // bytes of all chunks in the pack
+	chunks     int
+	bytes      int64 // as they are stored
+	totalBytes int64 // bytes of all chunks in the pack
 }
 
 // slots is a set of places in a table.
@@ -120,18 +120,18 @@ func (s slots) has(l table.Loc) bool { return s[l.Slot/64]>>(l.Slot%64)&1 != 0 }
 func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
 
 func (m *Maintainer) newPass(wait time.Duration, rep *PruneReport) *pruner {
-	return &pruner{survey: m.newSurvey(m.st.ReadIndex), wait: wait, clock: time.Now, many: smallMany, rep: rep, held: make(map[pack.Name]bool)}
+	return &pruner{survey: m.newSurvey(m.storage.ReadIndex), wait: wait, clock: time.Now, many: smallMany, result: rep, held: make(map[pack.Name]bool)}
 }
 
 // repairTorn makes sure that the target has the documents that the prune has read from the cache.
 func (p *pruner) repairTorn(ctx context.Context) error {
-	_, err := p.m.st.RepairTorn(ctx)
+	_, err := p.repo.storage.RepairTorn(ctx)
 	return err
 }
 
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.repairTorn, p.use, p.rescue, p.delete} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.repairTorn, p.markUsed, p.rescue, p.delete} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -145,12 +145,12 @@ func (p *pruner) run(ctx context.Context) error {
 }
 
 func (p *pruner) close() {
-	p.rep.Problems = p.report(p.rep.Problems)
+	p.result.Problems = p.report(p.result.Problems)
 }
 
 // readTombstones reads the tombstones that this pass may carry out.
 func (p *pruner) readTombstones(ctx context.Context) error {
-	all, err := p.m.cat.ReadTombstones(ctx)
+	all, err := p.repo.catalog.ReadTombstones(ctx)
 	if err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (p *pruner) readTombstones(ctx context.Context) error {
 	p.tombstones = make(map[pack.Name]*snapshot.Tombstone, len(all))
 	for _, x := range all {
 		p.tombstones[x.Name] = x
-		if p.old(x.Written) {
+		if p.isOld(x.Written) {
 			p.due = append(p.due, x.Names...)
 		}
 	}
@@ -172,23 +172,23 @@ func (p *pruner) readTombstones(ctx context.Context) error {
 // readSnapshots reads all tombstones again, and then the snapshots. The first list may lack a tombstone that was written
 // during the listing, although it contains a newer tombstone. The second list contains both.
 func (p *pruner) readSnapshots(ctx context.Context) (err error) {
-	if p.snaps, err = p.m.cat.Listing(ctx); err != nil {
+	if p.snapshots, err = p.repo.catalog.Listing(ctx); err != nil {
 		return err
 	}
-	return p.snaps.Err()
+	return p.snapshots.Err()
 }
 
 // readIndex builds the table of all packs.
 func (p *pruner) readIndex(ctx context.Context) error {
-	if err := p.take(ctx); err != nil {
+	if err := p.build(ctx); err != nil {
 		return err
 	}
 	return p.readFooters(ctx)
 }
 
-// old reports whether the waiting period of a tombstone is over. A time in the future comes from a wrong clock. It counts
+// isOld reports whether the waiting period of a tombstone is over. A time in the future comes from a wrong clock. It counts
 // as old, because the tombstone could otherwise wait for years. Without a waiting period, the clock does not matter.
-func (p *pruner) old(t time.Time) bool {
+func (p *pruner) isOld(t time.Time) bool {
 	age := p.now.Sub(t)
 	return p.wait == 0 || age >= p.wait || age < -time.Hour
 }
@@ -199,10 +199,10 @@ func (p *pruner) isDue(n pack.Name) bool {
 	return ok
 }
 
-// use marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which chunks
+// markUsed marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which chunks
 // it needs.
-func (p *pruner) use(ctx context.Context) error {
-	defer p.m.st.DropSegments()
+func (p *pruner) markUsed(ctx context.Context) error {
+	defer p.repo.storage.DropSegments()
 	p.used = make(slots, p.table.Len()/64+1)
 	walked, lost := slices.Clone(p.used), 0
 	note := func(id chunk.ID) (l table.Loc, exists bool) {
@@ -211,11 +211,11 @@ func (p *pruner) use(ctx context.Context) error {
 		}
 		return l, exists && p.table.State(l.Pack) != table.Lost
 	}
-	u := &snapshot.Needs{Read: p.m.st.NodeData}
+	u := &snapshot.Needs{Read: p.repo.storage.NodeData}
 	u.Dir = func(id chunk.ID) (fresh bool, err error) {
 		l, exists := note(id)
 		if !exists {
-			return false, fmt.Errorf("a repair is needed: %w", p.m.st.Missing(id))
+			return false, fmt.Errorf("a repair is needed: %w", p.repo.storage.Missing(id))
 		}
 		defer walked.add(l)
 		return !walked.has(l), nil
@@ -225,7 +225,7 @@ func (p *pruner) use(ctx context.Context) error {
 			lost++
 		}
 	}
-	err := u.Walk(ctx, p.snaps.Counted...)
+	err := u.Walk(ctx, p.snapshots.Counted...)
 	if p.table.Broken() {
 		return table.ErrDamaged
 	}
@@ -241,7 +241,7 @@ func (p *pruner) use(ctx context.Context) error {
 	p.needed = make([]usage, p.table.Packs())
 	return p.table.Visit(func(_ chunk.ID, l table.Loc) {
 		x := &p.needed[l.Pack]
-		if x.of += int64(l.Stored); p.used.has(l) {
+		if x.totalBytes += int64(l.Stored); p.used.has(l) {
 			x.chunks++
 			x.bytes += int64(l.Stored)
 		}
@@ -269,11 +269,11 @@ func (p *pruner) delete(ctx context.Context) error {
 		if _, known := p.table.Number(n); p.isDue(n) && !p.held[n] && (known || !p.stuck) {
 			names = append(names, store.PackName(n))
 			delete(p.packs, n)
-			p.rep.Removed++
-			p.rep.RemovedBytes += i.Size
+			p.result.Removed++
+			p.result.RemovedBytes += i.Size
 		}
 	}
-	for _, n := range p.snaps.Removed {
+	for _, n := range p.snapshots.Removed {
 		if p.isDue(n) {
 			names = append(names, store.SnapshotDir+n.String())
 		}
@@ -281,14 +281,14 @@ func (p *pruner) delete(ctx context.Context) error {
 	if !p.stuck {
 		names = append(names, p.merged()...)
 	}
-	return upstream.DeleteAll(ctx, p.m.st.Backend(), names)
+	return upstream.DeleteAll(ctx, p.repo.storage.Backend(), names)
 }
 
 // merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
 func (p *pruner) merged() (names []string) {
 	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {
-			if p.tombstones[n] != nil && p.old(x.Written) {
+			if p.tombstones[n] != nil && p.isOld(x.Written) {
 				names = append(names, store.TombstoneDir+n.String())
 				delete(p.tombstones, n)
 			}
@@ -298,7 +298,7 @@ func (p *pruner) merged() (names []string) {
 	// An index object that is deleted here may replace others, too.
 	for _, x := range maps.Clone(p.indexes) {
 		for _, n := range x.replaces {
-			if old := p.indexes[n]; old != nil && p.old(x.ModTime) {
+			if old := p.indexes[n]; old != nil && p.isOld(x.ModTime) {
 				names = append(names, old.Name)
 				delete(p.indexes, n)
 			}
@@ -315,24 +315,24 @@ func (p *pruner) replace(ctx context.Context) error {
 		return err
 	}
 	var names []pack.Name
-	p.rep.Kept = 0
+	p.result.Kept = 0
 	for n, i := range p.packs {
 		number, known := p.table.Number(n)
 		switch {
 		case chosen[n] && !p.held[n]:
 			names = append(names, n)
-			p.rep.Marked++
-			p.rep.MarkedBytes += i.Size
-			p.rep.Rewritten += min(p.needed[number].chunks, 1)
+			p.result.Marked++
+			p.result.MarkedBytes += i.Size
+			p.result.Rewritten += min(p.needed[number].chunks, 1)
 		case known && p.table.State(number) == table.Valid:
-			p.rep.Kept++
+			p.result.Kept++
 		}
 	}
 	counted := make(map[pack.Name]*snapshot.Snapshot)
-	for _, s := range p.snaps.Counted {
+	for _, s := range p.snapshots.Counted {
 		counted[s.Name] = s
 	}
-	for _, s := range p.snaps.Counted {
+	for _, s := range p.snapshots.Counted {
 		for _, n := range s.Replaces {
 			if c := counted[n]; c != nil && c.Incomplete { // remove only checkpoints, even if a snapshot lists others
 				names = append(names, n)
@@ -342,8 +342,8 @@ func (p *pruner) replace(ctx context.Context) error {
 	if len(names) == 0 {
 		return nil
 	}
-	p.m.cat.Log.Info("packs and snapshots were removed", zap.Int("names", len(names)))
-	return p.m.cat.WriteTombstone(ctx, names, nil)
+	p.repo.catalog.Log.Info("packs and snapshots were removed", zap.Int("names", len(names)))
+	return p.repo.catalog.WriteTombstone(ctx, names, nil)
 }
 
 // choose returns the packs of which too little is needed, and the small packs if there are many.
@@ -352,10 +352,10 @@ func (p *pruner) choose() map[pack.Name]bool {
 	for n, x := range p.needed {
 		name := p.table.Name(n)
 		switch i := p.packs[name]; {
-		case p.table.State(n) != table.Valid || !p.old(i.ModTime):
-		case x.chunks == 0 || float64(x.of-x.bytes) > maxUnused*float64(x.of):
+		case p.table.State(n) != table.Valid || !p.isOld(i.ModTime):
+		case x.chunks == 0 || float64(x.totalBytes-x.bytes) > maxUnused*float64(x.totalBytes):
 			chosen[name] = true
-		case p.m.st.Small(i.Size, x.chunks):
+		case p.repo.storage.Small(i.Size, x.chunks):
 			small[name] = true
 		}
 	}
@@ -368,7 +368,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 // dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So data
 // may be lost if another prune is running, or is paused on a sleeping machine.
 func (m *Maintainer) dropTombstone(ctx context.Context, n pack.Name) error {
-	if err := m.st.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
+	if err := m.storage.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
 		return fmt.Errorf("dropping a tombstone: %w", err)
 	}
 	return nil

@@ -18,17 +18,17 @@ const relockers = 8
 // [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as well:
 // without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {
-	l := m.st.Backend().Locker()
+	l := m.storage.Backend().Locker()
 	if l == nil {
 		return nil
 	}
-	if err := m.cat.NoteTombstones(ctx); err != nil {
+	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(relockers)
-	err := m.st.Backend().List(ctx, "", "", func(i upstream.Info) error {
-		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && m.st.Removed(n) {
+	err := m.storage.Backend().List(ctx, "", "", func(i upstream.Info) error {
+		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && m.storage.Removed(n) {
 			return nil
 		}
 		g.Go(func() error {

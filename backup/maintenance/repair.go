@@ -51,7 +51,7 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 
 // repairDocuments replaces damaged tombstones and snapshots by the copies in the cache.
 func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	if err := m.cat.NoteTombstones(ctx); err != nil {
+	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
 	return m.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
@@ -59,35 +59,35 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 			return err
 		}
 		name := dir + n.String()
-		switch sealed := m.st.IntactCopy(dir, n); {
+		switch sealed := m.storage.IntactCopy(dir, n); {
 		case sealed != nil:
 			rep.Cached = append(rep.Cached, name)
-			return m.st.PutSealed(ctx, name, sealed)
+			return m.storage.PutSealed(ctx, name, sealed)
 		case !o.GiveUp || !errors.Is(err, report.ErrCorrupt) || errors.Is(err, store.ErrBroken):
 			rep.Lost = append(rep.Lost, ObjectProblem{Object: name, Err: err.Error()})
 			return nil
 		case dir == store.TombstoneDir:
 			return m.dropTombstone(ctx, n)
 		}
-		return m.cat.Drop(ctx, &snapshot.Snapshot{Name: n}) // a prune stops at an unreadable snapshot
+		return m.catalog.Drop(ctx, &snapshot.Snapshot{Name: n}) // a prune stops at an unreadable snapshot
 	})
 }
 
 // repairPacks describes the packs that no readable index object describes. It removes packs that are damaged or
 // missing, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
-	c := m.newChecker(&reading{o: CheckOptions{ReadData: o.ReadData, Part: o.Part}, started: time.Now()})
+	c := m.newChecker(&checkProgress{options: CheckOptions{ReadData: o.ReadData, Part: o.Part}, started: time.Now()})
 	defer report.Every(o.Progress, c.progress)()
-	if err := m.cat.NoteTombstones(ctx); err != nil {
+	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{c.take, c.readFooters, c.readPacks} {
+	for _, step := range []func(context.Context) error{c.build, c.readFooters, c.readPacks} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	rep.Packs = len(c.unindexed)
-	if rep.Indexes, err = c.describe(ctx, c.unindexed); err != nil || len(c.damaged) == 0 {
+	if rep.Indexes, err = c.writeIndex(ctx, c.unindexed); err != nil || len(c.damaged) == 0 {
 		return err
 	}
 	damaged := slices.SortedFunc(maps.Keys(c.damaged), pack.Name.Compare)
@@ -97,12 +97,12 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 			rep.Lost = append(rep.Lost, *c.problems[store.PackName(n)])
 		}
 	}
-	return m.cat.WriteTombstone(ctx, damaged, nil)
+	return m.catalog.WriteTombstone(ctx, damaged, nil)
 }
 
 // repairChunks finds the chunks that snapshots need and that no valid pack contains, and stores them again.
 func (m *Maintainer) repairChunks(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	l, err := m.cat.Listing(ctx)
+	l, err := m.catalog.Listing(ctx)
 	if err != nil {
 		return err
 	}

@@ -146,7 +146,7 @@ func copyBeforeDelete(s *scene, rule bool) bool {
 func keepStuck(s *scene, rule bool) bool {
 	saved, y := overtaken(s), s.machine()
 	p := y.pass()
-	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed)
 	y.port.broken = make(map[string]bool) // for a while, packs cannot be read
 	for n := range s.packs() {
 		y.port.broken[store.PackName(n)] = true
@@ -171,11 +171,11 @@ func keepTombstones(s *scene, rule bool) bool {
 	x.prunes() // names the pack
 	snap := w.store(1, 2)
 	early, late := y.pass(), z.pass()
-	y.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	y.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 	w.before("get "+store.TombstoneDir, func() {
 		early.many = 1
 		y.steps(early, (*pruner).delete, (*pruner).mergeTombstones)
-		z.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		z.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 		late.stuck = late.stuck && rule
 		z.steps(late, (*pruner).delete)
 	})
@@ -200,7 +200,7 @@ func tombstonesFirst(s *scene, rule bool) bool {
 	p := y.pass()
 	y.steps(p, (*pruner).readSnapshots)
 	others()
-	y.steps(p, (*pruner).readTombstones, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	y.steps(p, (*pruner).readTombstones, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)
 }
 
@@ -210,7 +210,7 @@ func twoPasses(s *scene, rule bool) bool {
 	var saved *snapshot.Snapshot
 	x.before("put tombstones/", func() { saved = w.save(1) })
 	p := x.pass()
-	x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).replace)
+	x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).replace)
 	if !rule {
 		for n := range p.packs {
 			if x.Store.Removed(n) {
@@ -235,7 +235,7 @@ func readTwice(s *scene, rule bool) bool {
 	interrupt := func() {
 		s.named(0x00, a)
 		early = x.pass()
-		x.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+		x.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 		s.named(0xff, b)
 	}
 	late := y.pass()
@@ -248,7 +248,7 @@ func readTwice(s *scene, rule bool) bool {
 		y.before("listed tombstones/", interrupt)
 		y.steps(late, (*pruner).readTombstones)
 	}
-	y.steps(late, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	y.steps(late, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete)
 	x.steps(early, (*pruner).delete)
 	return s.intact(saved)
 }
@@ -292,7 +292,7 @@ func damagedSnapshot(s *scene, rule bool) bool {
 			s.t.Fatal(err)
 		}
 		if !rule {
-			x.steps(p, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete, (*pruner).replace)
+			x.steps(p, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete, (*pruner).replace)
 		}
 	}
 	return s.intact(saved)
@@ -332,7 +332,7 @@ func otherTarget(s *scene, rule bool) bool {
 		must(s.t, err)
 		p.add(rec)
 	}
-	y.steps(p, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	y.steps(p, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)
 }
 
@@ -342,7 +342,7 @@ func neverRevoked(s *scene, rule bool) bool {
 	w.orphan(1)
 	x.prunes() // names the pack
 	p := z.pass()
-	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 	if !rule {
 		s.deleteTombstones()
 	}
@@ -381,7 +381,7 @@ func dropped(s *scene, rule bool) bool {
 	w.orphan(1)
 	x.prunes()
 	p := z.pass()
-	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use, (*pruner).rescue)
+	z.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 	found, err := x.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
 	for _, n := range found { // damage each tombstone; no machine has it in its cache
@@ -417,7 +417,7 @@ func lateLists(s *scene, rule bool) bool {
 	y.port.stale = old // a late list, which does not contain the snapshot yet
 	y.steps(p, (*pruner).readSnapshots)
 	y.port.stale = nil
-	y.steps(p, (*pruner).readIndex, (*pruner).use, (*pruner).rescue, (*pruner).delete)
+	y.steps(p, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)
 }
 

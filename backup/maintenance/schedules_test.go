@@ -166,7 +166,7 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 			s.backend.Objects[store.PackName(slices.MaxFunc([]pack.Name{first, second}, pack.Name.Compare))][100] ^= 1
 			x := s.machine()
 			p := x.pass()
-			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).use)
+			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed)
 			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
 			must(t, x.WriteTombstone(t.Context(), []pack.Name{preferred}, nil))
 		default: // as after a killed backup
@@ -194,7 +194,7 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 	format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
 	st, err := store.Open(store.Config{Backend: s.backend, Keys: s.keys, Format: format})
 	must(t, err)
-	m.Store, m.st = st, st
+	m.Store, m.storage = st, st
 	snap, in := m.store(), scan.NewIntake(t.Context(), st)
 	file := tree.Entry{Name: "file", Type: tree.File, Size: 6 << 20}
 	in.Fail(in.File(&file, io.LimitReader(rand.Reader, file.Size)))
@@ -206,7 +206,7 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 		p.many = 2
 		must(t, p.run(t.Context()))
 	}
-	if p.rep.Marked > 0 || p.rep.Kept < 2 {
-		t.Errorf("the second prune removes %d packs and keeps %d", p.rep.Marked, p.rep.Kept)
+	if p.result.Marked > 0 || p.result.Kept < 2 {
+		t.Errorf("the second prune removes %d packs and keeps %d", p.result.Marked, p.result.Kept)
 	}
 }

@@ -20,7 +20,7 @@ import (
 // survey compares the index objects of a target with the packs that exist. Prune, check and repair begin with a survey.
 // Its table does not change afterwards, whatever other runs do. It only shares its memory with the table of the Store.
 type survey struct {
-	m    *Maintainer
+	repo *Maintainer
 	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the backend
 
 	indexes   map[pack.Name]*indexObject
@@ -49,29 +49,29 @@ type indexObject struct {
 }
 
 func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) *survey {
-	return &survey{m: m, read: read, table: m.st.EmptyTable(),
+	return &survey{repo: m, read: read, table: m.storage.EmptyTable(),
 		problems: make(map[string]*ObjectProblem), damaged: make(map[pack.Name]bool)}
 }
 
-// take builds the table. The caller has read the tombstones. take lists index objects before packs, because a backup
+// build builds the table. The caller has read the tombstones. take lists index objects before packs, because a backup
 // writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
 // deleted.
-func (v *survey) take(ctx context.Context) error {
-	if err := v.m.st.Refresh(ctx); err != nil {
+func (v *survey) build(ctx context.Context) error {
+	if err := v.repo.storage.Refresh(ctx); err != nil {
 		return err
 	}
-	err := v.m.st.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
-		v.table = v.m.st.EmptyTable()
+	err := v.repo.storage.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
+		v.table = v.repo.storage.EmptyTable()
 		v.indexes = make(map[pack.Name]*indexObject)
 		v.packs = make(map[pack.Name]listedPack)
-		if err := v.m.st.List(ctx, store.PackDir, v.notePack); err != nil {
+		if err := v.repo.storage.List(ctx, store.PackDir, v.notePack); err != nil {
 			return err
 		}
-		return v.m.st.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
+		return v.repo.storage.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
 			v.indexes[n] = &indexObject{Info: listed[n], err: err}
 			if err == nil {
 				v.indexes[n].replaces = x.Replaces
-				for _, rec := range x.Records {
+				for _, rec := range x.Manifests {
 					v.indexes[n].packs = append(v.indexes[n].packs, v.add(rec))
 				}
 			}
@@ -109,7 +109,7 @@ func (v *survey) notePack(n pack.Name, i upstream.Info) {
 // add adds a pack to the table, and returns its number.
 func (v *survey) add(rec *pack.Manifest) int {
 	state := table.Valid
-	if v.m.st.Removed(rec.Name) {
+	if v.repo.storage.Removed(rec.Name) {
 		state = table.Removed
 	}
 	return v.table.Add(rec, state)
@@ -123,7 +123,7 @@ func (v *survey) examine(ctx context.Context, n int) error {
 		return nil
 	}
 	if v.table.State(n) == table.Valid {
-		i, err := v.m.st.Backend().Head(ctx, store.PackName(name))
+		i, err := v.repo.storage.Backend().Head(ctx, store.PackName(name))
 		switch {
 		case errors.Is(err, upstream.ErrNotExist):
 			err = report.ErrNotExist
@@ -158,17 +158,17 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
-		rec, err := v.m.st.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
+		rec, err := v.repo.storage.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
 			v.unindexed = append(v.unindexed, rec)
 			v.add(rec)
-			v.m.st.AddUnindexed(rec)
+			v.repo.storage.AddUnindexed(rec)
 		case errors.Is(err, report.ErrNotExist):
 			delete(v.packs, n)
 		case !errors.Is(err, report.ErrCorrupt):
 			return err
-		case !v.m.st.Removed(n):
+		case !v.repo.storage.Removed(n):
 			v.packProblem(n, err)
 		}
 	}
@@ -193,11 +193,11 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 		return err
 	}
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(v.indexes)), func(n pack.Name) bool { return v.indexes[n].err != nil })
-	return v.m.st.EachIndex(ctx, names, v.m.st.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+	return v.repo.storage.EachIndex(ctx, names, v.repo.storage.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
 		if err != nil {
 			return err
 		}
-		return each(x.Records)
+		return each(x.Manifests)
 	})
 }
 
@@ -215,7 +215,7 @@ func (v *survey) problem(object string, err error) *ObjectProblem {
 func (v *survey) packProblem(n pack.Name, err error) {
 	v.problem(store.PackName(n), err)
 	if report.IsLost(err) {
-		v.m.st.MarkLost(n)
+		v.repo.storage.MarkLost(n)
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		v.damaged[n] = true

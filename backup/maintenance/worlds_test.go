@@ -350,7 +350,7 @@ func (m *worldMachine) prune(ctx context.Context) {
 		return
 	}
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.use, p.delete, p.replace} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed, p.delete, p.replace} {
 		if step(ctx) != nil {
 			return
 		}

@@ -222,19 +222,19 @@ func (r *Manifest) appendBody(b []byte) []byte {
 // Index is the content of an index object: the packs it describes, and the older index objects it
 // replaces.
 type Index struct {
-	Replaces []Name
-	Records  []*Manifest
+	Replaces  []Name
+	Manifests []*Manifest
 }
 
 // Split returns parts of about size bytes, at least one. The last part has the list Replaces.
 func (x *Index) Split(size int) []*Index {
 	parts, filled := []*Index{{}}, 0
-	for _, r := range x.Records {
+	for _, r := range x.Manifests {
 		if filled >= size {
 			parts, filled = append(parts, &Index{}), 0
 		}
 		last := parts[len(parts)-1]
-		last.Records = append(last.Records, r)
+		last.Manifests = append(last.Manifests, r)
 		filled += r.atMost()
 	}
 	parts[len(parts)-1].Replaces = x.Replaces
@@ -244,7 +244,7 @@ func (x *Index) Split(size int) []*Index {
 // Append appends the encoded index: uvarint count, name*; uvarint count, record*.
 func (x *Index) Append(b []byte) []byte {
 	size := 10 + 16*len(x.Replaces)
-	for _, r := range x.Records {
+	for _, r := range x.Manifests {
 		size += r.atMost()
 	}
 	b = slices.Grow(b, size)
@@ -252,8 +252,8 @@ func (x *Index) Append(b []byte) []byte {
 	for _, n := range x.Replaces {
 		b = append(b, n[:]...)
 	}
-	b = binary.AppendUvarint(b, uint64(len(x.Records)))
-	for _, r := range x.Records {
+	b = binary.AppendUvarint(b, uint64(len(x.Manifests)))
+	for _, r := range x.Manifests {
 		b = r.Append(b)
 	}
 	return b
@@ -270,7 +270,7 @@ func ParseIndex(b []byte) (*Index, error) {
 		if d.Err() != nil {
 			break
 		}
-		x.Records = append(x.Records, d.manifest())
+		x.Manifests = append(x.Manifests, d.manifest())
 	}
 	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("index: %w", err)

@@ -51,7 +51,7 @@ func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return shown(l.Counted), l.Err()
+	return newestVersions(l.Counted), l.Err()
 }
 
 // Rewind is like [Catalog.Snapshots], but ignores snapshots that the backend received after t. It includes forgotten
@@ -65,7 +65,7 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 		return nil, err
 	}
 	forgotten = slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return s.Incomplete })
-	return shown(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Err()
+	return newestVersions(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Err()
 }
 
 // Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
@@ -85,18 +85,18 @@ func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
 			all = append(all, s)
 		}
 	}
-	return shown(all)
+	return newestVersions(all)
 }
 
 // Listing contains the snapshots of a target, by their state.
 type Listing struct {
-	Counted   []*Snapshot             // no tombstone names them
-	Removed   []pack.Name             // still there, but a tombstone names them
-	Damaged   []BadObject             // snapshots that cannot be decrypted or parsed
-	Missing   []SeenObject            // snapshots that this machine has seen, and that are gone
-	stored    map[pack.Name]time.Time // when the backend received each listed snapshot
-	unread    []unread                // describes Damaged and Missing
-	unchecked error                   // not nil: a tombstone cannot be read, so it is unknown which snapshots count
+	Counted      []*Snapshot             // no tombstone names them
+	Removed      []pack.Name             // still there, but a tombstone names them
+	Damaged      []BadObject             // snapshots that cannot be decrypted or parsed
+	Missing      []SeenObject            // snapshots that this machine has seen, and that are gone
+	stored       map[pack.Name]time.Time // when the backend received each listed snapshot
+	unread       []unread                // describes Damaged and Missing
+	tombstoneErr error                   // not nil: a tombstone cannot be read, so it is unknown which snapshots count
 }
 
 // BadObject is an object that does not open, and why.
@@ -107,22 +107,22 @@ type BadObject struct {
 
 // Err returns an error if the listing is not complete.
 func (l *Listing) Err() error {
-	err := l.unchecked
+	err := l.tombstoneErr
 	if len(l.Missing) > 0 {
 		oldest := slices.MinFunc(l.Missing, func(a, b SeenObject) int { return cmp.Compare(a.Time, b.Time) })
-		err = also(fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, human.Count(len(l.Missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
+		err = joinErrors(fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, human.Count(len(l.Missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
 	}
 	if len(l.Damaged) > 0 {
-		err = also(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
+		err = joinErrors(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
 	}
-	if err == nil || l.unchecked != nil {
+	if err == nil || l.tombstoneErr != nil {
 		return err
 	}
 	return &listingError{error: err, unread: l.unread}
 }
 
-// also joins two errors. The second may be nil.
-func also(err, second error) error {
+// joinErrors joins two errors. The second may be nil.
+func joinErrors(err, second error) error {
 	if second == nil {
 		return err
 	}
@@ -132,8 +132,8 @@ func also(err, second error) error {
 // Listing reads all snapshots, and finds those that this machine has seen and that are missing now.
 func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	l := &Listing{stored: make(map[pack.Name]time.Time)}
-	if _, l.unchecked = c.ReadTombstones(ctx); l.unchecked != nil && !errors.Is(l.unchecked, ErrBadTombstone) {
-		return nil, l.unchecked
+	if _, l.tombstoneErr = c.ReadTombstones(ctx); l.tombstoneErr != nil && !errors.Is(l.tombstoneErr, ErrBadTombstone) {
+		return nil, l.tombstoneErr
 	}
 	var counting []pack.Name
 	if err := c.Store.List(ctx, store.SnapshotDir, func(n pack.Name, i upstream.Info) {
@@ -160,7 +160,7 @@ func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 			l.unread = append(l.unread, m.describe(o.Name, l.Counted))
 		}
 	})
-	c.saw(l.Counted, l.Missing, c.Store.Removed)
+	c.noteListing(l.Counted, l.Missing, c.Store.Removed)
 	return l, nil
 }
 
@@ -281,8 +281,8 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 		l.Counted = append(l.Counted, gone...)
 	}
 	c.view(func(m *machineState) {
-		for _, s := range shown(l.Counted) {
-			if s.Incomplete || !m.owns(s) && s.in(m.History, m.Earlier, true) { // the copy of a thief's snapshot would count as this machine's
+		for _, s := range newestVersions(l.Counted) {
+			if s.Incomplete || !m.owns(s) && s.belongsTo(m.History, m.Earlier, true) { // the copy of a thief's snapshot would count as this machine's
 				continue
 			}
 			x := *s

@@ -21,28 +21,28 @@ type ancestor struct {
 	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the backend received later
 }
 
-// join chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
+// chooseHistory chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
 // a clone or a thief, or this machine was restored from an old image. Then join begins a new history that continues the
 // old one.
-func (p *Publisher) join(ctx context.Context) error {
+func (p *Publisher) chooseHistory(ctx context.Context) error {
 	var strangers []*Snapshot
-	p.c.view(func(m *machineState) {
+	p.catalog.view(func(m *machineState) {
 		strangers = slices.DeleteFunc(slices.Clone(p.All), func(s *Snapshot) bool {
 			return s.history != m.History || s.Unrecorded || s.Origin != "" || m.wrote(s)
 		})
 	})
 	if len(strangers) > 0 { // another process of this machine may have forgotten them just now
-		if err := p.c.awaitChanges(ctx); err != nil {
+		if err := p.catalog.awaitChanges(ctx); err != nil {
 			return err
 		}
-		if err := p.c.NoteTombstones(ctx); err != nil {
+		if err := p.catalog.NoteTombstones(ctx); err != nil {
 			return err
 		}
 	}
-	_ = p.c.with(func(m *machineState) {
-		m.Replaced = slices.DeleteFunc(m.Replaced, func(n pack.Name) bool { return p.c.Store.Removed(n) })
-		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.c.Store.Removed(s.Name) }) {
-			p.c.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
+	_ = p.catalog.update(func(m *machineState) {
+		m.Replaced = slices.DeleteFunc(m.Replaced, func(n pack.Name) bool { return p.catalog.Store.Removed(n) })
+		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.catalog.Store.Removed(s.Name) }) {
+			p.catalog.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
 			m.tick(calendar.Now())
 			m.Earlier, m.History = append(m.Earlier, ancestor{ID: m.History, Until: m.Last}), pack.Name{}
 		}
@@ -61,7 +61,7 @@ func (m *machineState) id() pack.Name {
 // Start returns the time of a backup: t, or now if t is zero. It sorts the backup after all others of this machine,
 // whatever the clock says.
 func (p *Publisher) Start(t time.Time) time.Time {
-	err := p.c.with(func(m *machineState) {
+	err := p.catalog.update(func(m *machineState) {
 		for _, s := range p.All {
 			if s.Order().After(m.Last) && m.owns(s) {
 				m.Last = s.Order()
@@ -95,7 +95,7 @@ func (x *Memory) Own(all []*Snapshot) (own []*Snapshot) {
 
 // owns reports whether s belongs to this machine. A snapshot that it has stored again after a theft does.
 func (m *machineState) owns(s *Snapshot) bool {
-	return s.in(m.History, m.Earlier, false) || s.in(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
+	return s.belongsTo(m.History, m.Earlier, false) || s.belongsTo(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
 }
 
 // wrote reports whether this machine wrote s into its present history.
@@ -109,7 +109,7 @@ func (m *machineState) guards(s *Snapshot) bool {
 }
 
 // Continues reports whether old also belongs to the machine that wrote s.
-func (s *Snapshot) Continues(old *Snapshot) bool { return old.in(s.history, s.earlier, false) }
+func (s *Snapshot) Continues(old *Snapshot) bool { return old.belongsTo(s.history, s.earlier, false) }
 
 // Related reports whether one of the machines that wrote s and other has replaced the other one, or whether both have
 // replaced the same machine. This stays so after their common snapshots are deleted.
@@ -140,8 +140,8 @@ func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
 	})
 }
 
-// in reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
-func (s *Snapshot) in(history pack.Name, earlier []ancestor, trusted bool) bool {
+// belongsTo reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
+func (s *Snapshot) belongsTo(history pack.Name, earlier []ancestor, trusted bool) bool {
 	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p ancestor) bool {
 		return s.history == p.ID && !s.Order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
 	})
@@ -162,5 +162,5 @@ func Continue(dir string, last *Snapshot, stolen time.Time) error {
 			earlier[i].Stolen = stolen.UTC()
 		}
 	}
-	return (&Memory{Dir: dir, Log: zap.NewNop()}).with(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
+	return (&Memory{Dir: dir, Log: zap.NewNop()}).update(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
 }

@@ -36,10 +36,10 @@ type Publisher struct {
 	ListErr   error       // [Listing.Err] at the beginning: All may lack snapshots
 	LostPacks int         // number of packs of the index that were found missing or torn at the beginning
 
-	c *Catalog
-	// complete and drafts are [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
+	catalog *Catalog
+	// completeLosses and drafts are [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
 	// checkpoints, were last known to be stored; -1: unknown.
-	complete, drafts int
+	completeLosses, checkpointLosses int
 
 	history    pack.Name
 	earlier    []ancestor
@@ -51,7 +51,7 @@ type Publisher struct {
 // Begin reads the tombstones, the snapshots and the index, and mends torn objects. It also calls
 // [store.Store.ComparePacks].
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
-	p := &Publisher{c: c, drafts: -1} // a checkpoint may contain directories that the run has not read
+	p := &Publisher{catalog: c, checkpointLosses: -1} // a checkpoint may contain directories that the run has not read
 	l, err := p.readAll(ctx)
 	if err != nil {
 		return nil, err
@@ -72,13 +72,13 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	if p.ListErr != nil {
 		c.Log.Warn("some snapshots cannot be read", zap.Error(p.ListErr))
 	}
-	p.complete, p.All = c.Store.Losses(), l.Counted
-	return p, p.join(ctx)
+	p.completeLosses, p.All = c.Store.Losses(), l.Counted
+	return p, p.chooseHistory(ctx)
 }
 
 // readAll reads the tombstones first, because they decide which snapshots and packs count.
 func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
-	c := p.c
+	c := p.catalog
 	l, err := c.Listing(ctx)
 	if err != nil {
 		return nil, err
@@ -106,11 +106,11 @@ func (p *Publisher) Stamp(s *Snapshot) {
 func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	p.Stamp(s)
 	p.later++ // so that the next snapshot of this run is newer
-	p.c.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
+	p.catalog.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
 	if err := p.Publish(ctx, s); err != nil {
 		return err
 	}
-	_ = p.c.with(func(m *machineState) {
+	_ = p.catalog.update(func(m *machineState) {
 		for _, c := range p.All {
 			if c != s && c.Incomplete && c.Of(s.Source, s.Path) && slices.Contains(m.Wrote, c.version()) && !slices.Contains(m.Replaced, c.Name) {
 				m.Replaced = append(m.Replaced, c.Name)
@@ -146,12 +146,12 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 			return err
 		}
 		if err == nil && whole {
-			p.c.saw([]*Snapshot{s}, nil, p.c.Store.Removed)
+			p.catalog.noteListing([]*Snapshot{s}, nil, p.catalog.Store.Removed)
 			p.All = append(p.All, s)
 			return nil
 		}
 		if err == nil {
-			err = p.c.storeAgain(ctx, missing)
+			err = p.catalog.storeAgain(ctx, missing)
 		}
 		if err != nil {
 			return err
@@ -162,7 +162,7 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 
 // Write stores s under a new name. If s already has a name, the new object is the next version of s.
 func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
-	c := p.c
+	c := p.catalog
 	if s.Name != (pack.Name{}) {
 		s.Generation++
 	}
@@ -178,7 +178,7 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	if s.Generation == 0 {
 		s.First = n
 	}
-	_ = c.with(func(m *machineState) { // first, because even a failed request may store the snapshot
+	_ = c.update(func(m *machineState) { // first, because even a failed request may store the snapshot
 		if v := s.version(); !p.foreign && !slices.Contains(m.Wrote, v) {
 			m.Wrote = append(m.Wrote, v)
 		}
@@ -193,7 +193,7 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 // confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks. Otherwise, it
 // also returns the missing chunks, if there are any.
 func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
-	c := p.c
+	c := p.catalog
 	if _, err := c.ReadTombstones(ctx); err != nil {
 		return false, nil, err
 	}
@@ -208,9 +208,9 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missi
 	if err != nil && !gone {
 		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)
 	}
-	known := &p.complete
+	known := &p.completeLosses
 	if s.Incomplete {
-		known = &p.drafts
+		known = &p.checkpointLosses
 	}
 	if losses := c.Store.Losses(); losses != *known {
 		if missing, err = c.missing(ctx, s); err != nil {

@@ -22,9 +22,9 @@ func (s *Snapshot) version() version {
 	return version(sum[:])
 }
 
-// shown returns the newest version of each snapshot, oldest first. It adds the names of the other versions to its field
+// newestVersions returns the newest version of each snapshot, oldest first. It adds the names of the other versions to its field
 // replaced. If two machines write a version at the same time, all machines choose the same one.
-func shown(all []*Snapshot) []*Snapshot {
+func newestVersions(all []*Snapshot) []*Snapshot {
 	newest := make(map[version]*Snapshot, len(all))
 	for _, s := range slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
 		return cmp.Or(cmp.Compare(b.Generation, a.Generation), b.Name.Compare(a.Name))
@@ -42,7 +42,7 @@ func shown(all []*Snapshot) []*Snapshot {
 // Rewrite publishes another version of a snapshot. This run has not read the source, so it must check
 // that all chunks are still there.
 func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
-	p.complete, p.drafts = -1, -1
+	p.completeLosses, p.checkpointLosses = -1, -1
 	err := p.Publish(ctx, s)
 	if errors.Is(err, ErrOvertaken) {
 		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
@@ -54,9 +54,9 @@ func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
 // written by this machine.
 func (p *Publisher) Replace(ctx context.Context, s, next *Snapshot) error {
 	next.replaced = nil
-	p.c.view(func(m *machineState) { p.foreign = !m.guards(s) })
+	p.catalog.view(func(m *machineState) { p.foreign = !m.guards(s) })
 	if err := p.Rewrite(ctx, next); err != nil {
 		return err
 	}
-	return p.c.Drop(ctx, s)
+	return p.catalog.Drop(ctx, s)
 }

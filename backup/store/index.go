@@ -225,8 +225,8 @@ func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(cont
 
 // cover adds the packs of an index object to the table. The caller holds s.mu.
 func (s *Store) cover(object pack.Name, x *pack.Index) {
-	packs := make([]int, len(x.Records))
-	for i, rec := range x.Records {
+	packs := make([]int, len(x.Manifests))
+	for i, rec := range x.Manifests {
 		packs[i] = s.add(rec)
 	}
 	s.covered[object] = packs
@@ -322,7 +322,7 @@ func (s *Store) publish(ctx context.Context, packs, chunks int) (sent int64, err
 	if len(records) == 0 || len(records) < packs && n < chunks {
 		return 0, nil
 	}
-	_, sent, err = s.PutIndex(ctx, &pack.Index{Records: records})
+	_, sent, err = s.PutIndex(ctx, &pack.Index{Manifests: records})
 	if err == nil {
 		s.mu.Lock()
 		s.pending = slices.Clone(s.pending[len(records):])

@@ -34,9 +34,9 @@ func summarize(x *pack.Index, chunks int) []summary {
 	var all []summary
 	var prefixes []uint32
 	from := 0
-	for i, rec := range x.Records {
+	for i, rec := range x.Manifests {
 		rec.Each(func(_ int, _ uint32, c pack.Chunk) { prefixes = append(prefixes, prefix(c.ID)) })
-		if len(prefixes) < chunks && i+1 < len(x.Records) {
+		if len(prefixes) < chunks && i+1 < len(x.Manifests) {
 			continue
 		}
 
@@ -139,7 +139,7 @@ func (s *Store) expandObject(object pack.Name, x *pack.Index, id chunk.ID) {
 			rest = append(rest, m)
 			continue
 		}
-		for _, rec := range x.Records[m.from:m.end] {
+		for _, rec := range x.Manifests[m.from:m.end] {
 			s.covered[object] = append(s.covered[object], s.add(rec))
 		}
 	}

@@ -112,7 +112,7 @@ func (f filler) photos() []tree.Entry {
 			rec.Segments = append(rec.Segments, pack.Segment{Stored: c.Len, Chunks: []pack.Chunk{c}})
 			file.Content = append(file.Content, c.ID)
 		}
-		index.Records = append(index.Records, rec)
+		index.Manifests = append(index.Manifests, rec)
 		files = append(files, file)
 
 		path := filepath.Join(f.dir, layout.Path(store.PackName(rec.Name)))
