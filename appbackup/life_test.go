@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/store"
+	"coffer/backup/backuptest"
 	"coffer/test/testuser"
 )
 
@@ -72,7 +72,7 @@ type watchedDrive struct {
 }
 
 func (d watchedDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
-	for _, o := range d.named(store.PackDir) {
+	for _, o := range d.named(backuptest.PackDir) {
 		if o.ID == id {
 			d.reading()
 		}
@@ -137,7 +137,7 @@ func TestPartOfExportIsNeverImported(t *testing.T) {
 			return os.WriteFile(filepath.Join(dir, "contacts"), randomBytes(200_000), 0o600)
 		}
 		must(t, p.Run(t.Context()))
-		drive.lose(drive.named(store.PackDir)[0])
+		drive.lose(drive.named(backuptest.PackDir)[0])
 
 		time.Sleep(day)
 		before := time.Now()

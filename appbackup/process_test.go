@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/store"
+	"coffer/backup/backuptest"
 )
 
 // appVariable makes the test program an app that makes one call. It contains an appProcess.
@@ -166,7 +166,7 @@ func (a *appProcess) Put(_ context.Context, name string, data []byte) (string, e
 			time.Sleep(100 * time.Millisecond)
 			a.sentPack = true
 		}
-		if a.sentPack && strings.Contains(name, store.SnapshotDir) {
+		if a.sentPack && strings.Contains(name, backuptest.SnapshotDir) {
 			defer killSelf()
 		}
 	}

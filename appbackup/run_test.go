@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/backuptest"
 	"coffer/backup/osfs"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 
@@ -46,7 +46,7 @@ func TestBadExportMakesNoBackup(t *testing.T) {
 	must(t, os.Symlink(p.config.StateDir, p.config.Files))
 	wantCode(t, p.Run(t.Context()), ErrInput, "Files")
 
-	if p.status() != before || len(drive.named(store.SnapshotDir)) != 1 {
+	if p.status() != before || len(drive.named(backuptest.SnapshotDir)) != 1 {
 		t.Error("there is a new backup")
 	}
 }
@@ -70,7 +70,7 @@ func TestUnreadableExportMakesNoBackup(t *testing.T) {
 		return nil
 	}
 	wantCode(t, p.Run(t.Context()), ErrFailed, "export")
-	if len(drive.named(store.SnapshotDir)) != 1 {
+	if len(drive.named(backuptest.SnapshotDir)) != 1 {
 		t.Error("there is a new backup")
 	}
 	nextPhone(t, drive, nil, key, "monday")
@@ -299,11 +299,11 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 		spoil  func(*cloud, cloudObject)
 		days   int
 	}{
-		"damaged pack":     {store.PackDir, (*cloud).damage, 26},
-		"lost pack":        {store.PackDir, (*cloud).lose, 1},
-		"damaged index":    {store.IndexDir, (*cloud).damage, 1},
-		"damaged snapshot": {store.SnapshotDir, (*cloud).damage, 1},
-		"lost snapshot":    {store.SnapshotDir, (*cloud).lose, 1},
+		"damaged pack":     {backuptest.PackDir, (*cloud).damage, 26},
+		"lost pack":        {backuptest.PackDir, (*cloud).lose, 1},
+		"damaged index":    {backuptest.IndexDir, (*cloud).damage, 1},
+		"damaged snapshot": {backuptest.SnapshotDir, (*cloud).damage, 1},
+		"lost snapshot":    {backuptest.SnapshotDir, (*cloud).lose, 1},
 		"damaged profile":  {"key.json", (*cloud).damage, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -379,7 +379,7 @@ func TestRollback(t *testing.T) {
 	must(t, old.say("tuesday"))
 
 	// A drive that hides all backups must not look like one that never had any.
-	for _, o := range drive.named(store.SnapshotDir) {
+	for _, o := range drive.named(backuptest.SnapshotDir) {
 		drive.lose(o)
 	}
 	wantCode(t, unlockedPhone(t, drive, account, key).Restore(ctx, RestoreOptions{}), ErrDamaged)
@@ -434,7 +434,7 @@ func TestAcceptDamage(t *testing.T) {
 	}
 
 	t.Run("file", func(t *testing.T) {
-		p := damaged(sound.named(store.PackDir)[1])
+		p := damaged(sound.named(backuptest.PackDir)[1])
 		wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged, "video")
 		must(t, p.Restore(ctx, accept))
 		if p.chat != old.chat || !maps.Equal(p.files(), map[string]string{"photo": "beach"}) {
@@ -442,7 +442,7 @@ func TestAcceptDamage(t *testing.T) {
 		}
 	})
 	t.Run("export", func(t *testing.T) {
-		p := damaged(sound.named(store.PackDir)[0])
+		p := damaged(sound.named(backuptest.PackDir)[0])
 		wantCode(t, p.Restore(ctx, accept), ErrDamaged, "export")
 		must(t, p.Restore(ctx, RestoreOptions{Before: newest.Time}))
 	})

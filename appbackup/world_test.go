@@ -18,7 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/backup/pack"
+	"coffer/backup/backuptest"
 )
 
 // cloud is a Drive in memory that keeps several objects of one name, like Google Drive.
@@ -407,8 +407,7 @@ const day = 24 * time.Hour
 
 // withFakeClock runs a test in which waiting takes no time.
 func withFakeClock(t *testing.T, test func(t *testing.T)) {
-	// The decompressor is shared, so its channels must not belong to a bubble.
-	_, _ = pack.Decompress(nil, nil, 0)
+	backuptest.StartDecompressor(t)
 
 	// The pool of compressors has channels, too. Two collections empty it.
 	emptyPools := func() {

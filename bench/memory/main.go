@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/backuptest"
 	"coffer/daemon"
 	"coffer/service"
 	"coffer/test/bench"
@@ -61,7 +62,7 @@ func measureRestore(m *testuser.Machine) {
 	fmt.Printf("restore: %.1f s of the processor\n", cost.CPU)
 	bench.Want("restore-MB", cost.Peak*megabytesPerMiB, "<=", 150)
 
-	if got := m.Read("out/letter"); got != letter {
+	if got := m.Read("out/letter"); got != backuptest.Letter {
 		m.T.Errorf("restored %q", got)
 	}
 }
@@ -71,7 +72,7 @@ func measurePage(m *testuser.Machine) {
 	built := testuser.Build(m.T, "test/page", `cp "$(go env GOROOT)/lib/wasm/wasm_exec.js" "$OUT/"; chmod u+w "$OUT"/*
 		GOOS=js GOARCH=wasm go build -trimpath -buildvcs=false -o "$OUT/page.wasm" ./cmd/coffer-restore`)
 	m.Write("page.js", pageScript)
-	out := strings.Fields(m.Must("node", "page.js", built, "one", "key", letter))
+	out := strings.Fields(m.Must("node", "page.js", built, "one", "key", backuptest.Letter))
 
 	bytes, err := strconv.ParseFloat(out[0], 64)
 	must(m.T, err)

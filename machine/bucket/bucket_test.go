@@ -21,11 +21,9 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/backup"
-	"coffer/backup/chunk"
+	"coffer/backup/backuptest"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
-	"coffer/backup/tree"
 	"coffer/internal/config"
 	"coffer/proxy"
 	"coffer/proxy/objects"
@@ -166,10 +164,7 @@ func TestRestoreContinues(t *testing.T) {
 	ctx := t.Context()
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
 	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID())}))
-	s, in := &snapshot.Snapshot{Path: "/photos", Root: tree.Entry{Type: tree.Dir}}, scan.NewIntake(ctx, repo.Store)
-	in.Fail(in.Dir(&s.Root, []tree.Entry{{Name: "lost", Type: tree.File, Size: 1, Content: []chunk.ID{{1}}},
-		{Name: "never", Type: tree.File, Flags: tree.Missing}, {Name: "sound", Type: tree.File}}))
-	must(0, in.Finish())
+	s := backuptest.DamagedSnapshot(t, repo, "/photos")
 	if n, failed, err := Restore(ctx, g, "photos", repo, s); err != nil || n != 1 || len(failed) != 2 || failed[0].Path != "/photos/lost" {
 		t.Errorf("restored %d objects, and not %v; %v", n, failed, err)
 	}

@@ -1,0 +1,57 @@
+// Package backuptest helps tests outside the folder backup with what only the inner parts of the engine can do.
+package backuptest
+
+import (
+	"testing"
+
+	"coffer/backup"
+	"coffer/backup/chunk"
+	"coffer/backup/pack"
+	"coffer/backup/scan"
+	"coffer/backup/snapshot"
+	"coffer/backup/store"
+	"coffer/backup/tree"
+	"coffer/test/testfiles"
+)
+
+// The folders of a repository.
+const (
+	PackDir     = store.PackDir
+	IndexDir    = store.IndexDir
+	SnapshotDir = store.SnapshotDir
+)
+
+// UseSmallFormat makes all backups of this process write small chunks and packs, until the test ends.
+func UseSmallFormat(t testing.TB) {
+	usual := store.DefaultFormat
+	t.Cleanup(func() { store.DefaultFormat = usual })
+
+	store.DefaultFormat.Chunk.Min = 4 << 10
+	store.DefaultFormat.Chunk.Normal = 8 << 10
+	store.DefaultFormat.Chunk.Max = 32 << 10
+	store.DefaultFormat.Segment = 16 << 10
+	store.DefaultFormat.PackSize = 128 << 10
+}
+
+// StartDecompressor creates the one decompressor of this process. Call it outside a bubble of [testing/synctest].
+// Otherwise, its channel belongs to the bubble that happens to use it first.
+func StartDecompressor(t testing.TB) {
+	_, err := pack.Decompress(nil, nil, 0)
+	testfiles.Must(t, err)
+}
+
+// DamagedSnapshot returns a snapshot of path with three files, and does not publish it. The repository lacks the
+// content of "lost", no backup could read "never", and "sound" is empty.
+func DamagedSnapshot(t testing.TB, repo *backup.Repo, path string) *snapshot.Snapshot {
+	damaged := &snapshot.Snapshot{Path: path, Root: tree.Entry{Type: tree.Dir}}
+	files := []tree.Entry{
+		{Name: "lost", Type: tree.File, Size: 1, Content: []chunk.ID{{1}}},
+		{Name: "never", Type: tree.File, Flags: tree.Missing},
+		{Name: "sound", Type: tree.File},
+	}
+
+	intake := scan.NewIntake(t.Context(), repo.Store)
+	testfiles.Must(t, intake.Dir(&damaged.Root, files))
+	testfiles.Must(t, intake.Finish())
+	return damaged
+}
