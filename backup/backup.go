@@ -23,13 +23,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/loss"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/internal/metric"
 	"coffer/seal"
 	"coffer/upstream"

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/test/testbucket"
 	"coffer/test/testfiles"

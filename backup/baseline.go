@@ -12,11 +12,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 )
 
 // Baseline remembers the last backup of one source to one target, so that the next backup can scan only

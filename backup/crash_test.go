@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/test/exhaustive"
 	"coffer/test/testbucket"
 	"coffer/upstream"

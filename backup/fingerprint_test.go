@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 )
 
 // storedSizes returns the sizes of the packs that the backend sees for a file.

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/transfer"
 	"coffer/seal"
 	"coffer/test/testbucket"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/backup/restic"
 	"coffer/backup/transfer"
+	"coffer/internal/restic"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/internal/config"
 	"coffer/upstream"
 	"coffer/upstream/open"

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/test/testbucket"
 	"coffer/test/testfiles"
 	"coffer/upstream"

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

@@ -8,10 +8,10 @@ import (
 	"runtime"
 	"testing"
 
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
-	"coffer/backup/pack"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/test/testbucket"
 	"coffer/upstream"
 )

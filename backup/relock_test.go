@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/reread"
+	"coffer/backup/internal/reread"
 )
 
 // RereadRound says how long the backups take to read all unchanged files of one file system again.

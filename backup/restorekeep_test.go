@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/test/testbucket"
 	"coffer/upstream"
 )

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/pack"
-	"coffer/backup/store"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/seal"
 	"coffer/upstream/folder"
 )

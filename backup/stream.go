@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/internal/scan"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/human"

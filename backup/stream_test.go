@@ -9,8 +9,8 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

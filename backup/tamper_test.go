@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"coffer/backup"
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
-	"coffer/backup/scan"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/test/testfiles"
 )

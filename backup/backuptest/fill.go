@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/backup/pack"
-	"coffer/backup/scan"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/seal"
 	"coffer/test/testfiles"

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )

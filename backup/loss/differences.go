@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )

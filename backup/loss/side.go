@@ -14,9 +14,9 @@ import (
 	"path"
 	"strings"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 

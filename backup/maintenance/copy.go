@@ -9,11 +9,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/internal/table"
-	"coffer/backup/pack"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

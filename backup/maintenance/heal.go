@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/scan"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 )

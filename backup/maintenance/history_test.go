@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 )
 
 const day = 24 * time.Hour

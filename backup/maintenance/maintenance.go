@@ -5,8 +5,8 @@
 package maintenance
 
 import (
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/internal/metric"
 )
 

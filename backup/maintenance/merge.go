@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"coffer/backup/pack"
-	"coffer/backup/store"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 )
 
 // merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass

@@ -11,12 +11,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/internal/table"
-	"coffer/backup/pack"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream"
 	"coffer/upstream/retry"
 )

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
 	"coffer/upstream"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/upstream/retry"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/test/testbucket"
 )
 

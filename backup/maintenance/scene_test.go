@@ -14,11 +14,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
-	"coffer/backup/scan"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/internal/metric"
 	"coffer/seal"

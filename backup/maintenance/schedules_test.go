@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/upstream"
 )

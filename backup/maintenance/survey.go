@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/internal/table"
-	"coffer/backup/pack"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/upstream"
 )

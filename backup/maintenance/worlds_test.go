@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/seal"
 	"coffer/test/exhaustive"
 	"coffer/test/testbucket"

@@ -21,11 +21,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/internal/table"
 	"coffer/backup/osfs"
-	"coffer/backup/pack"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/internal/ignore"
 )

@@ -17,9 +17,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/scan"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 	"coffer/seal"
 	"coffer/test/testfiles"

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/backup/store"
+	"coffer/backup/internal/store"
 	"coffer/test/testsqlite"
 	"coffer/test/testuser"
 )

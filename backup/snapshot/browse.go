@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/internal/human"
 	"coffer/upstream"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 // Cost is the space that only some consecutive snapshots of one source need.

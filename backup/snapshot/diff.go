@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 	"coffer/backup/tree"
 )
 

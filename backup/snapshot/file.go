@@ -8,8 +8,8 @@ import (
 	"sort"
 	"sync"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
 	"coffer/internal/calendar"
 )
 

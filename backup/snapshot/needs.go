@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"coffer/backup/chunk"
-	"coffer/backup/store"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/tree"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

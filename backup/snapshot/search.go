@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/backup/chunk"
-	"coffer/backup/store"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/tree"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
 	"coffer/backup/report"
 	"coffer/backup/tree"
 )

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"coffer/backup/internal/field"
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
-	"coffer/backup/store"
 	"coffer/upstream"
 )
 

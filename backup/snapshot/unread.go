@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
 )
 
 // unread is what is known about a snapshot that is damaged, missing or out of reach.

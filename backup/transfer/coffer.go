@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"io"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/store"
 	"coffer/backup/tree"
 )
 

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"coffer/backup/report"
-	"coffer/backup/restic"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/internal/restic"
 	"coffer/upstream"
 )
 

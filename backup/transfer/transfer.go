@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/scan"
 	"coffer/backup/report"
-	"coffer/backup/scan"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/upstream/retry"

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/field"
 )
 

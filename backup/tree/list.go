@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 // In a database of 10 GB, the ids for a changed piece cost no more than the piece.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 	"coffer/test/testvector"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/report"
-	"coffer/backup/restic"
 	"coffer/backup/snapshot"
 	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/restic"
 	"coffer/machine"
 	"coffer/machine/setup"
 )

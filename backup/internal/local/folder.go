@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 // Folder finds nodes in all caches of a folder: the directories of the last backups, and those that [Keep] has added.

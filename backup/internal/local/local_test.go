@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 func sum(b []byte) chunk.ID { return chunk.NewHasher([32]byte{}).Sum(b) }

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"coffer/backup/chunk"
+	"coffer/backup/internal/chunk"
 )
 
 const (

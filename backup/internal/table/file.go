@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"coffer/backup/pack"
+	"coffer/backup/internal/pack"
 )
 
 // A block in the file begins with the name of its pack, the length of the block, and a checksum of both.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 	"coffer/test/testfiles"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 )
 
 // The block of a pack has a record for each chunk, and then one for each segment. Each record ends with a checksum.

@@ -9,8 +9,8 @@ import (
 	"cmp"
 	"slices"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 )
 
 // Loc says where a chunk is.

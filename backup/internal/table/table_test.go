@@ -6,8 +6,8 @@ import (
 	"runtime"
 	"testing"
 
-	"coffer/backup/chunk"
-	"coffer/backup/pack"
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 )
 
 // id returns the nth of a series of ids that look random.

@@ -1,0 +1,58 @@
+package pack
+
+import (
+	"encoding/binary"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/field"
+)
+
+// decoder reads the fields of a record.
+type decoder struct{ field.Reader }
+
+func (d *decoder) manifest() *Manifest {
+	r := &Manifest{Name: Name(d.Bytes(16))}
+	d.body(r)
+	return r
+}
+
+// body reads a record without its name.
+func (d *decoder) body(r *Manifest) {
+	r.Size = binary.LittleEndian.Uint32(d.Bytes(4))
+	r.Segments = make([]Segment, d.Length(3))
+	for i := range r.Segments {
+		if d.Err() != nil {
+			break
+		}
+		d.segment(&r.Segments[i])
+	}
+	if d.Err() == nil && (r.Size > MaxPlain || r.stored() > int64(r.Size)) {
+		d.Fail("segments are larger than the pack")
+	}
+}
+
+func (d *decoder) segment(s *Segment) {
+	flags := d.Bytes(1)[0]
+	if flags&^(flagTree|flagCompressed) != 0 {
+		d.Fail("flags of segment")
+	}
+	s.Tree, s.Compressed = flags&flagTree != 0, flags&flagCompressed != 0
+	s.Stored = d.Uint32()
+	n := d.Length(len(chunk.ID{}) + 1)
+	if n > MaxChunks {
+		d.Fail("count of chunks")
+		return
+	}
+	s.Chunks = make([]Chunk, n)
+	plain := 0
+	for i := range s.Chunks {
+		s.Chunks[i] = Chunk{ID: chunk.ID(d.Bytes(32)), Len: d.Uint32()}
+		if plain += int(s.Chunks[i].Len); plain > chunk.MaxLen {
+			d.Fail("length of segment")
+			return
+		}
+	}
+	if !s.Compressed && d.Err() == nil && int(s.Stored) != plain {
+		d.Fail("stored length of segment")
+	}
+}

@@ -1,0 +1,279 @@
+// Package pack defines the formats of packs and index objects: the layout of a pack, the compression
+// of its segments, and the records that describe a pack. It does no I/O.
+//
+//	pack    = segment* zero* footer tail
+//	footer  = record, without the name
+//	tail    = length of footer 4, magic "cpk1" 4      (integers little-endian)
+//
+// A segment contains one or more chunks, compressed together. Zeros hide the exact size of the pack.
+package pack
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"github.com/zeebo/blake3"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/field"
+)
+
+// ErrFormat means that the data does not have the expected format.
+var ErrFormat = errors.New("format is wrong")
+
+// Name is the name of an object of a repository.
+type Name [16]byte
+
+// NewName returns the name of a new object. It depends on random bytes and on the content, because random bytes may
+// repeat: two virtual machines that start from the same memory image draw the same bytes.
+func NewName(plain []byte) (n Name) {
+	var random [32]byte
+	rand.Read(random[:])
+	h := blake3.New()
+	h.Write(random[:])
+	h.Write(plain)
+	h.Sum(random[:0])
+	copy(n[:], random[:])
+	return n
+}
+
+// Compare orders names by their bytes.
+func (n Name) Compare(other Name) int { return bytes.Compare(n[:], other[:]) }
+
+// String returns 32 hex digits.
+func (n Name) String() string { return hex.EncodeToString(n[:]) }
+
+// ParseName is the inverse of [Name.String].
+func ParseName(s string) (n Name, err error) {
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(n) || hex.EncodeToString(b) != s {
+		return n, fmt.Errorf("%q is not 32 hex digits", s)
+	}
+	return Name(b), nil
+}
+
+// Limits for untrusted input.
+const (
+	MaxPlain  = 128 << 20 // size of a pack before encryption, in bytes
+	MaxChunks = 1 << 20   // in one segment
+	TailSize  = 8
+)
+
+const magic = "cpk1"
+
+// Padded rounds a size up, so that it reveals little (Padmé, Nikitin et al., 2019). It adds at most 12%, and 2% at 24
+// MiB.
+func Padded(n int) int {
+	if n < 2 {
+		return n
+	}
+	exp := bits.Len(uint(n)) - 1
+	mask := 1<<(exp-bits.Len(uint(exp))) - 1
+	return (n + mask) &^ mask
+}
+
+// AppendEnd returns the padding, the footer and the tail of a pack. segments is the size of all
+// segments. AppendEnd sets r.Size to the size of the pack.
+func AppendEnd(segments int, r *Manifest) []byte {
+	r.Size = 0
+	total := Padded(segments + len(r.End()))
+	r.Size = uint32(total) // does not change the length of the footer, because it has a fixed width
+	footer := r.End()
+	return append(make([]byte, total-segments-len(footer), total-segments), footer...)
+}
+
+// End returns the footer and the tail of the pack.
+func (r *Manifest) End() []byte {
+	b := r.appendBody(nil)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
+	return append(b, magic...)
+}
+
+// ParseTail returns the length of the footer, which is in front of the tail.
+func ParseTail(tail []byte) (int, error) {
+	if len(tail) != TailSize || string(tail[4:]) != magic {
+		return 0, fmt.Errorf("tail of pack: %w", ErrFormat)
+	}
+	n := binary.LittleEndian.Uint32(tail)
+	if n > MaxPlain {
+		return 0, fmt.Errorf("footer of %d bytes: %w", n, ErrFormat)
+	}
+	return int(n), nil
+}
+
+// ParseFooter parses the footer of pack n. size is the length of the pack.
+func ParseFooter(n Name, footer []byte, size int64) (*Manifest, error) {
+	d := decoder{field.NewReader(footer, ErrFormat)}
+	r := &Manifest{Name: n}
+	d.body(r)
+	if err := d.End(); err != nil {
+		return nil, fmt.Errorf("footer of pack: %w", err)
+	}
+	if int64(r.Size) != size || r.stored() > size-int64(len(footer))-TailSize {
+		return nil, fmt.Errorf("footer of pack: sizes do not fit: %w", ErrFormat)
+	}
+	return r, nil
+}
+
+// Manifest describes a pack: its segments in order, and their chunks.
+type Manifest struct {
+	Name     Name
+	Size     uint32 // of the pack before encryption, in bytes
+	Segments []Segment
+}
+
+// Segment describes chunks that are compressed together.
+type Segment struct {
+	Tree       bool   // contains directories, not file contents
+	Compressed bool   // with zstd
+	Stored     uint32 // bytes in the pack
+	Chunks     []Chunk
+}
+
+// Chunk describes a chunk of a segment. Its offset is the sum of the lengths before it.
+type Chunk struct {
+	ID  chunk.ID
+	Len uint32
+}
+
+// Plain returns the decompressed size of the segment.
+func (s *Segment) Plain() (n int) {
+	for i := range s.Chunks {
+		n += int(s.Chunks[i].Len)
+	}
+	return n
+}
+
+// Each calls fn for each chunk, with the number of its segment and its offset there.
+func (r *Manifest) Each(fn func(segment int, off uint32, c Chunk)) {
+	for i := range r.Segments {
+		off := uint32(0)
+		for _, c := range r.Segments[i].Chunks {
+			fn(i, off, c)
+			off += c.Len
+		}
+	}
+}
+
+// Len returns the number of chunks.
+func (r *Manifest) Len() (n int) {
+	for i := range r.Segments {
+		n += len(r.Segments[i].Chunks)
+	}
+	return n
+}
+
+// atMost returns an upper limit for the length of the encoded record. Numbers have at most five bytes.
+func (r *Manifest) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
+
+func (r *Manifest) stored() (n int64) {
+	for i := range r.Segments {
+		n += int64(r.Segments[i].Stored)
+	}
+	return n
+}
+
+// Flags of a segment.
+const (
+	flagTree       = 1
+	flagCompressed = 2
+)
+
+// Append appends the encoded record:
+//
+//	record  = name 16, size 4, uvarint count, segment*
+//	segment = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
+//	chunk   = id 32, uvarint length
+func (r *Manifest) Append(b []byte) []byte {
+	b = slices.Grow(b, r.atMost())
+	return r.appendBody(append(b, r.Name[:]...))
+}
+
+// appendBody appends the record without its name.
+func (r *Manifest) appendBody(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, r.Size)
+	b = binary.AppendUvarint(b, uint64(len(r.Segments)))
+	for i := range r.Segments {
+		s := &r.Segments[i]
+		var flags byte
+		if s.Tree {
+			flags |= flagTree
+		}
+		if s.Compressed {
+			flags |= flagCompressed
+		}
+		b = append(b, flags)
+		b = binary.AppendUvarint(b, uint64(s.Stored))
+		b = binary.AppendUvarint(b, uint64(len(s.Chunks)))
+		for j := range s.Chunks {
+			b = append(b, s.Chunks[j].ID[:]...)
+			b = binary.AppendUvarint(b, uint64(s.Chunks[j].Len))
+		}
+	}
+	return b
+}
+
+// Index is the content of an index object: the packs it describes, and the older index objects it
+// replaces.
+type Index struct {
+	Replaces  []Name
+	Manifests []*Manifest
+}
+
+// Split returns parts of about size bytes, at least one. The last part has the list Replaces.
+func (x *Index) Split(size int) []*Index {
+	parts, filled := []*Index{{}}, 0
+	for _, r := range x.Manifests {
+		if filled >= size {
+			parts, filled = append(parts, &Index{}), 0
+		}
+		last := parts[len(parts)-1]
+		last.Manifests = append(last.Manifests, r)
+		filled += r.atMost()
+	}
+	parts[len(parts)-1].Replaces = x.Replaces
+	return parts
+}
+
+// Append appends the encoded index: uvarint count, name*; uvarint count, record*.
+func (x *Index) Append(b []byte) []byte {
+	size := 10 + 16*len(x.Replaces)
+	for _, r := range x.Manifests {
+		size += r.atMost()
+	}
+	b = slices.Grow(b, size)
+	b = binary.AppendUvarint(b, uint64(len(x.Replaces)))
+	for _, n := range x.Replaces {
+		b = append(b, n[:]...)
+	}
+	b = binary.AppendUvarint(b, uint64(len(x.Manifests)))
+	for _, r := range x.Manifests {
+		b = r.Append(b)
+	}
+	return b
+}
+
+// ParseIndex is the inverse of [Index.Append].
+func ParseIndex(b []byte) (*Index, error) {
+	d := decoder{field.NewReader(b, ErrFormat)}
+	x := &Index{}
+	for range d.Length(16) {
+		x.Replaces = append(x.Replaces, Name(d.Bytes(16)))
+	}
+	for range d.Length(21) {
+		if d.Err() != nil {
+			break
+		}
+		x.Manifests = append(x.Manifests, d.manifest())
+	}
+	if err := d.End(); err != nil {
+		return nil, fmt.Errorf("index: %w", err)
+	}
+	return x, nil
+}

@@ -1,0 +1,146 @@
+package scan
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
+	"coffer/backup/osfs"
+)
+
+// filesPerSegment limits the number of files in a segment. Otherwise, tiny files would wait long until their segment is
+// full.
+const filesPerSegment = 512
+
+// pieceSize is the usual size of the chunks of an SQLite database, in bytes. It is a multiple of each page size.
+// SQLite changes pages in place, so borders that follow the content would gain nothing.
+const pieceSize = 64 << 10
+
+// chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is
+// not safe for concurrent use.
+type chunker struct {
+	w      *store.Writer
+	cut    *chunk.Cutter
+	window []byte
+	full   int           // size of a full segment, in bytes
+	piece  int           // size of the chunks of a database, in bytes
+	small  [2]*store.Job // segments of small files: compressible and not compressible
+}
+
+func newChunker(st *store.Store, w *store.Writer) *chunker {
+	cut := st.Cutter()
+	piece := min(cmp.Or(st.Piece(), pieceSize), cut.Params().Max)
+	return &chunker{w: w, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment(), piece: piece}
+}
+
+// chunkIDs collects the ids of a file's chunks in their order.
+type chunkIDs interface {
+	// next returns where to store the id of the next chunk, or nil if nobody needs the id. A worker stores the id, and
+	// then calls ChunkDone.
+	next(data []byte) *chunk.ID
+	store.Done
+}
+
+// cursor is the position of a chunker in a file. The caller moves it over holes.
+type cursor struct {
+	offset int64
+	paged  bool // the file is cut at multiples of chunker.piece
+}
+
+// isPaged reports whether a file that begins with head is an SQLite database or its write-ahead log. Only the content
+// decides, so equal files have equal chunks, whatever their source is.
+func isPaged(head []byte) bool {
+	return bytes.HasPrefix(head, osfs.Magic[""]) || bytes.HasPrefix(head, osfs.Magic[osfs.WAL])
+}
+
+// add reads src to its end, and moves the cursor there. src is the part of a file that begins at the cursor. After an
+// error of src, some chunks may have been stored.
+func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
+	var size int64  // number of bytes read
+	var rest []byte // the part of the window that is not cut yet
+	for ended := false; ; {
+		if !ended && len(rest) < c.cut.Params().Max {
+			at := copy(c.window, rest)
+			n, err := fill(src, c.window[at:])
+			rest, size = c.window[:at+n], size+int64(n)
+			if ended = err == io.EOF; err != nil && !ended { // an error that only wraps io.EOF is a failure
+				return err
+			}
+		}
+		if len(rest) == 0 {
+			return nil
+		}
+
+		if file.offset == 0 {
+			file.paged = isPaged(rest)
+		}
+		n := c.nextBorder(rest, file)
+		small := file.paged || size <= int64(c.cut.Params().Min)
+		if err := c.keep(rest[:n], small, ids); err != nil {
+			return err
+		}
+		rest = rest[n:]
+		file.offset += int64(n)
+	}
+}
+
+// nextBorder returns the length of the first chunk of data, which begins at the cursor.
+func (c *chunker) nextBorder(data []byte, file *cursor) int {
+	if !file.paged {
+		return c.cut.Cut(data)
+	}
+	piece := int64(c.piece)
+	return min(len(data), int(piece-file.offset%piece))
+}
+
+// fill reads until b is full or src returns an error. Unlike [io.ReadFull], it never replaces the error: otherwise, a
+// connection that breaks with [io.ErrUnexpectedEOF] would look like the end of a file.
+func fill(src io.Reader, b []byte) (n int, err error) {
+	const atOnce = 1 << 20 // Linux refuses to read files in /proc/sys with a buffer of 4 MiB
+	for n < len(b) && err == nil {
+		var k int
+		k, err = src.Read(b[n:min(n+atOnce, len(b))])
+		n += k
+	}
+	return n, err
+}
+
+// keep gives a chunk to the workers. If small is true, the chunk shares its segment with others.
+func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
+	flat := chunk.Flat(data)
+	if !small {
+		j := store.NewJob(flat)
+		j.Add(data, ids.next(data), ids)
+		return c.w.Submit(j)
+	}
+	j := &c.small[0]
+	if flat {
+		j = &c.small[1]
+	}
+	if *j != nil && ((*j).Size()+len(data) > c.full || (*j).Len() >= filesPerSegment) {
+		if err := c.submit(j); err != nil {
+			return err
+		}
+	}
+	if *j == nil {
+		*j = store.NewJob(flat)
+	}
+	(*j).Add(data, ids.next(data), ids)
+	return nil
+}
+
+// flush submits the segments of small files, although they are not full.
+func (c *chunker) flush() error {
+	return errors.Join(c.submit(&c.small[0]), c.submit(&c.small[1]))
+}
+
+func (c *chunker) submit(j **store.Job) error {
+	full := *j
+	if *j = nil; full == nil {
+		return nil
+	}
+	return c.w.Submit(full)
+}

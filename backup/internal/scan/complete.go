@@ -1,0 +1,165 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/tree"
+)
+
+// complete stores a directory whose entries are all known, and informs its parent.
+func (n *run) complete(d *dirNode) error {
+	if err := context.Cause(n.ctx); err != nil {
+		return err
+	}
+	self := d.self()
+	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
+	if err := n.encode(d, self, d.entries); err != nil {
+		return err
+	}
+	n.closed(d)
+	d.names, d.entries, d.busy, d.previous = nil, nil, nil, nil
+	if d.parent == nil {
+		return nil
+	}
+	return d.parent.done(d.slot)
+}
+
+// encode stores the entries of a directory and sets the fields of self that depend on them.
+func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
+	entries = d.withLogs(entries)
+	n.aclOwners(entries)
+	self.Subtree, err = tree.Encode(entries, n.storeNode)
+	if errors.Is(err, tree.ErrFormat) { // a file system has reported something impossible
+		entries = slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
+			err := e.Check()
+			if err != nil {
+				n.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
+			}
+			return err != nil
+		})
+		self.Subtree, err = tree.Encode(entries, n.storeNode)
+	}
+	self.Size, self.Count = Totals(entries)
+	if err != nil {
+		return fmt.Errorf("directory %q: %w", d.path, err)
+	}
+
+	// The list is also empty if the previous directory could not be read.
+	if n.o.Differs != nil && len(d.previous) > 0 && self.Subtree != d.before {
+		n.o.Differs(tree.Listing{ID: d.before, Entries: d.previous}, tree.Listing{ID: self.Subtree, Entries: entries})
+	}
+	return nil
+}
+
+// Totals returns the size of all files in and below a directory, and the number of entries. If sparse files are so
+// large that the sum overflows, the size is math.MaxInt64.
+func Totals(entries []tree.Entry) (size int64, count uint64) {
+	count = uint64(len(entries))
+	for i := range entries {
+		switch e := &entries[i]; e.Type {
+		case tree.Dir:
+			count += e.Count
+			fallthrough
+		case tree.File:
+			if size += e.Size; size < 0 {
+				size = math.MaxInt64
+			}
+		}
+	}
+	return size, count
+}
+
+// content collects the ids of a file's chunks during one attempt to read the file. Workers write the ids through
+// pointers, so a block of ids must never move in memory.
+type content struct {
+	task
+	link   *link       // if not nil, other names of the file wait for this content
+	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
+	blocks [][]chunk.ID
+	holes  []tree.Hole
+	noise  bool         // see [tree.IsNoise]
+	left   atomic.Int32 // chunks without id, plus one until the reader is done
+	valid  bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
+}
+
+func newContent(t task) *content {
+	c := &content{task: t}
+	c.left.Store(1)
+	return c
+}
+
+// maxBlock limits a block of ids. The first block has one id, because most files have one chunk.
+const maxBlock = 4096
+
+// next implements [chunkIDs].
+func (c *content) next(data []byte) *chunk.ID {
+	if len(c.blocks) == 0 {
+		c.noise = tree.IsNoise(data)
+	}
+
+	c.left.Add(1)
+	last := len(c.blocks) - 1
+	if last < 0 || len(c.blocks[last]) == cap(c.blocks[last]) {
+		size := 1
+		if last >= 0 {
+			size = min(8*cap(c.blocks[last]), maxBlock)
+		}
+		c.blocks = append(c.blocks, make([]chunk.ID, 0, size))
+		last++
+	}
+	b := c.blocks[last]
+	c.blocks[last] = b[:len(b)+1]
+	return &c.blocks[last][len(b)]
+}
+
+func (c *content) ids() []chunk.ID {
+	if len(c.blocks) == 1 {
+		return c.blocks[0]
+	}
+	return slices.Concat(c.blocks...)
+}
+
+// ChunkDone is called once for each chunk, and once when the reader is done.
+func (c *content) ChunkDone() error {
+	if c.left.Add(-1) > 0 || !c.valid {
+		return nil
+	}
+	return c.n.run.fileDone(c)
+}
+
+// fileDone completes a file whose ids are all known.
+func (n *run) fileDone(c *content) error {
+	e := cmp.Or(c.log, &c.n.entries[c.slot])
+	e.Holes = c.holes
+	markNoise(e, c.noise)
+	if err := e.SetContent(c.ids(), n.storeNode); err != nil {
+		return fmt.Errorf("file %q: %w", tree.Join(c.n.path, e.Name), err)
+	}
+	if c.log != nil {
+		return c.n.childDone()
+	}
+
+	if c.link != nil {
+		for _, follower := range c.link.complete(e) {
+			if err := n.copyLink(c.link, follower); err != nil {
+				return err
+			}
+		}
+	}
+	n.compareReread(c.task)
+	return n.finish(c.n, c.slot)
+}
+
+// finish counts a complete file, and informs its directory.
+func (n *run) finish(d *dirNode, slot int) error {
+	n.doneFiles.Add(1)
+	n.doneBytes.Add(d.entries[slot].Size)
+	return d.done(slot)
+}

@@ -1,0 +1,219 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// Files that cannot be read stay as in the previous snapshot. Otherwise, a damaged disk, a missing
+// permission or a missing mount would look like deleted files, and retention would delete their last
+// copies.
+
+var (
+	errUnmounted   = errors.New("is not a mount point any more; it stays as in the last backup")
+	errUnreachable = errors.New("cannot be mounted: its server or disk may be offline; it stays as in the last backup")
+	errMountGone   = errors.New("was a mount point, and is gone; it stays as in the last backup. If it is gone for good: coffer backup --accept")
+)
+
+// KeepsMounts reports whether the result has the old files of a mount that is out of reach.
+func (r *Result) KeepsMounts() bool {
+	reasons := []string{errUnmounted.Error(), errUnreachable.Error(), errMountGone.Error()}
+	return slices.ContainsFunc(r.Report.Failed, func(f report.FileError) bool { return slices.Contains(reasons, f.Err) })
+}
+
+// asBefore gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
+func (n *run) asBefore(e, old *tree.Entry) {
+	if old == nil || old.Flags&tree.Missing != 0 || !n.stored(old) {
+		e.Flags |= tree.Missing
+		e.Size, e.Content, e.Holes = 0, nil, nil
+		return
+	}
+	*e = *old
+	e.Flags |= tree.Changed
+}
+
+// unmounted reports whether e was a mount point and is not one any more.
+func (s *scanner) unmounted(e, old *tree.Entry) bool {
+	return s.mustStay(old) && e.Flags&tree.Mounted == 0
+}
+
+// mustStay reports whether old is a mount point whose files stay in the backup while they are out of reach. For such a
+// directory, [fs.ErrNotExist] does not mean that it was deleted: autofs returns this error if its server is off.
+func (s *scanner) mustStay(old *tree.Entry) bool {
+	wasMounted := old != nil && old.Type == tree.Dir && old.Flags&tree.Mounted != 0
+	return wasMounted && !s.o.AllowUnmounted && !s.o.OneFileSystem
+}
+
+// withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs
+// delete a mount point when its disk has gone.
+func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
+	// An empty source must stay empty, so that the backup refuses it: its own disk may be missing.
+	if n.parent == nil && len(names) == 0 {
+		return names
+	}
+
+	for i := range n.previous {
+		old := &n.previous[i]
+		if !s.mustStay(old) {
+			continue
+		}
+		if at, listed := slices.BinarySearch(names, old.Name); !listed {
+			names = slices.Insert(names, at, old.Name)
+		}
+	}
+	return names
+}
+
+// vanished handles a name that does not exist any more. This is an error only for a mount point with content.
+func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
+	if !s.mustStay(old) || old.Count == 0 {
+		return nil
+	}
+	if s.o.DropGoneMounts || n.rules.Match(tree.Join(n.rel, name), true) {
+		s.log.LeftOut(tree.Join(n.path, name))
+		return nil
+	}
+	return s.keep(n, slot, name, old, errMountGone)
+}
+
+// automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened.
+// If autofs has mounted something there since, automounted describes e again.
+func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint64 {
+	disk, ok := diskOf(dir)
+	if !ok || disk.Device() == dev {
+		return dev
+	}
+
+	var now tree.Entry
+	if n.dir.Stat(e.Name, &now) == nil && now.Type == tree.Dir {
+		now.Device = e.Device
+		*e = now
+	}
+	return disk.Device()
+}
+
+// mounted returns an error for a path that was a mount point and is not one any more.
+func (s *scanner) mounted(top *dirNode, prev *tree.Entry) error {
+	if prev != nil && prev.Flags&tree.Mounted != 0 && top.top.Flags&tree.Mounted == 0 && !s.o.AllowUnmounted {
+		return fmt.Errorf("is not a mount point any more: %w", report.ErrUnmounted)
+	}
+	return nil
+}
+
+// stored reports whether the repository has all data of a file of the previous snapshot.
+func (n *run) stored(old *tree.Entry) bool {
+	if all := n.st.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
+		return all
+	}
+
+	// The scan does not store the lists of an unchanged file again, so it must cache them here.
+	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) {
+		list, err := n.prevChunk(id)
+		if err == nil {
+			n.cacheNode(id, list)
+		}
+		return list, err
+	})
+	return err == nil && n.st.HasAll(ids)
+}
+
+// lostDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. dir is the
+// directory that is there now, such as an empty mount point.
+func (s *scanner) lostDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
+	if old == nil || old.Flags&tree.Missing != 0 {
+		e.Flags |= tree.Missing
+		return errors.Join(dir.Close(), s.empty(n, e))
+	}
+	*e = *old
+	if !n.lost {
+		e.Flags |= tree.Changed
+	}
+	child.lost = true
+	return s.enter(n, child, dir, old)
+}
+
+// noDir is a directory that cannot be opened.
+type noDir struct{ err error }
+
+func (d noDir) Names() ([]string, error) { return nil, d.err }
+
+func (d noDir) Stat(string, *tree.Entry) error { return d.err }
+
+func (d noDir) Details(string, *tree.Entry) error { return d.err }
+
+func (d noDir) Dir(string) (tree.SourceDir, error) { return nil, d.err }
+
+func (d noDir) File(string) (tree.SourceFile, error) { return nil, d.err }
+
+func (d noDir) Close() error { return nil }
+
+// namesBefore adds the names in the previous snapshot to names, because the directory is not mounted or cannot be read
+// completely. err says why it could not be listed, or is nil.
+func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err error) []string {
+	self := n.self()
+	if !n.lost {
+		n.lost = true
+		self.Flags |= tree.Changed
+		s.log.Failed(n.path, err)
+	}
+	if err != nil && len(n.previous) == 0 && (prev == nil || prev.Count > 0) {
+		self.Flags = self.Flags&^tree.Changed | tree.Missing
+	}
+	for i := range n.previous {
+		names = append(names, n.previous[i].Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// keep takes an entry from the previous snapshot, because the name could not be examined. err says why.
+func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
+	child := n.child(slot, name)
+	if !n.lost {
+		s.log.Failed(child.path, err)
+	}
+	if old == nil || n.rules.Match(child.rel, old.Type == tree.Dir) {
+		return nil
+	}
+	e := &n.entries[slot]
+	*e = *old
+	s.owner(e)
+	switch e.Type {
+	case tree.Dir:
+		return s.lostDir(n, child, e, old, noDir{err})
+	case tree.File:
+		if s.asBefore(e, old); e.Flags&tree.Missing != 0 {
+			break
+		}
+		if n.lost {
+			e.Flags = old.Flags // the lost directory has the flag Changed already
+		}
+		s.files.Add(1)
+		s.allFiles.Add(1)
+		s.doneFiles.Add(1)
+		s.allBytes.Add(e.Size)
+		s.doneBytes.Add(e.Size)
+	default:
+		s.others.Add(1)
+	}
+	return nil
+}
+
+// device returns a number for a file system: a hash of the path where the walk first meets it. Unlike the kernel's
+// number, it stays the same after a restart of the machine.
+func (s *scanner) device(dev uint64, path string) uint64 {
+	n, ok := s.ids[dev]
+	if !ok {
+		h := fnv.New32a()
+		h.Write([]byte(path))
+		n = uint64(h.Sum32())
+		s.ids[dev] = n
+	}
+	return n
+}

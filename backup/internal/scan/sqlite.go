@@ -1,0 +1,363 @@
+package scan
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// An SQLite database X is incomplete without X-wal and X-journal. So one reader reads X and these logs, again and
+// again, until [dbState.sound] proves that they fit together. The logs have no slots in their directory. They are
+// kept in dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of
+// another time. X-shm is never saved.
+
+const databaseAttempts = 10
+
+// dbFiles are the suffixes of the files to save, in the order in which they must be read.
+var dbFiles = [3]string{"", osfs.WAL, osfs.Journal}
+
+// logHolder is a [tree.SourceDir] of the file system. Other sources contain no databases that are in use.
+type logHolder interface {
+	HoldLog(database string) (release func())
+}
+
+func (n *dirNode) onDisk() bool {
+	d, _ := n.dir.(gatedDir)
+	_, ok := d.source.(logHolder)
+	return ok
+}
+
+// statFile describes a regular file. For anything else, and for a name that does not exist, e has no Type.
+func (n *dirNode) statFile(name string) (e tree.Entry, err error) {
+	err = n.dir.Stat(name, &e)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, osfs.ErrNameTooLong) || err == nil && e.Type != tree.File {
+		return tree.Entry{}, nil
+	}
+	return e, err
+}
+
+// head returns the first 32 bytes of a regular file. In X-wal, they change whenever SQLite begins to overwrite it.
+func (n *dirNode) head(name string) ([]byte, error) {
+	if e, err := n.statFile(name); err != nil || e.Size == 0 || e.InCloud {
+		return nil, err
+	}
+	return readSmall(n.dir, name, 32)
+}
+
+// logsOf returns the logs that belong to the current entry of a database. ok is false for other files.
+func (n *dirNode) logsOf(name string) (logs []tree.Entry, ok bool) {
+	all, ok := n.logs.Load(name)
+	logs, _ = all.([]tree.Entry)
+	return logs, ok
+}
+
+// isLog reports whether e is a log of a database that the run has recognised.
+func (n *dirNode) isLog(e *tree.Entry) bool {
+	name, ok := osfs.DatabaseOf(e.Name)
+	if ok {
+		_, ok = n.logsOf(name)
+	}
+	return ok && e.Type == tree.File
+}
+
+// withLogs adds the logs of the databases to the entries of a directory.
+func (n *dirNode) withLogs(entries []tree.Entry) []tree.Entry {
+	entries = slices.DeleteFunc(entries, func(e tree.Entry) bool { return n.isLog(&e) })
+	var all []tree.Entry
+	n.logs.Range(func(name, logs any) bool {
+		if e := find(entries, name.(string)); e != nil && e.Type == tree.File && e.Flags&tree.Missing == 0 {
+			all = append(all, slices.DeleteFunc(slices.Clone(logs.([]tree.Entry)), func(l tree.Entry) bool { return find(entries, l.Name) != nil })...)
+		}
+		return true
+	})
+	if entries = append(entries, all...); len(all) > 0 {
+		slices.SortFunc(entries, func(a, b tree.Entry) int { return strings.Compare(a.Name, b.Name) })
+	}
+	return entries
+}
+
+// findDatabases recognises the databases that have logs now, or had logs in the last backup. They begin with the logs
+// of the last backup. The readers recognise other databases.
+func (s *scanner) findDatabases(n *dirNode, names []string) {
+	lostLog := make(map[string]bool) // by the name of each possible database
+	for _, name := range names {
+		if db, ok := osfs.DatabaseOf(name); ok {
+			lostLog[db] = false
+		} else if n.only != "" { // names does not contain the logs
+			lostLog[name] = false
+		}
+	}
+	for i := range n.previous {
+		if db, ok := osfs.DatabaseOf(n.previous[i].Name); ok {
+			_, listed := slices.BinarySearch(names, n.previous[i].Name)
+			lostLog[db] = lostLog[db] || !listed
+		}
+	}
+	for db, lost := range lostLog {
+		if _, listed := slices.BinarySearch(names, db); !listed {
+			continue // its logs are ordinary files
+		}
+		if n.touches(db) {
+			if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
+				continue
+			}
+		} else if !mayBeDatabase(n.previous, db) {
+			continue
+		}
+		var logs []tree.Entry
+		for _, suffix := range dbFiles[1:] {
+			if old := find(n.previous, db+suffix); old != nil && old.Type == tree.File {
+				logs = append(logs, *old)
+			}
+		}
+		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
+			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
+			n.before = chunk.ID{}
+		}
+		n.logs.Store(db, logs)
+	}
+}
+
+// mayBeDatabase reports whether a saved entry may be a database. If it is untouched, it must keep its saved logs, even
+// if they are gone from the disk.
+func mayBeDatabase(saved []tree.Entry, name string) bool {
+	isFile := func(e *tree.Entry) bool { return e != nil && e.Type == tree.File }
+	e := find(saved, name)
+	return isFile(e) && e.Flags&tree.Missing == 0 && !isFile(find(saved, name+osfs.Shm))
+}
+
+// sameLogs reports whether the logs of a file are as in the last backup. It is true if the file is no database.
+func (s *scanner) sameLogs(n *dirNode, name string) bool {
+	logs, ok := n.logsOf(name)
+	return !ok || !slices.ContainsFunc(dbFiles[1:], func(suffix string) bool {
+		now, err := n.statFile(name + suffix)
+		if i := slices.IndexFunc(logs, func(l tree.Entry) bool { return l.Name == name+suffix }); i >= 0 {
+			return err != nil || !s.unchanged(&now, &logs[i])
+		}
+		return err != nil || now.Type != 0
+	})
+}
+
+// isDatabase reports whether a file must be read as a database.
+func isDatabase(t task) bool {
+	e := &t.n.entries[t.slot]
+	_, is := t.n.logsOf(e.Name)
+	if !is && e.Size > 0 && e.Size%512 == 0 && t.n.onDisk() { // a database consists of whole pages
+		is, _ = osfs.IsDatabase(e.Name, t.n.head) // reading the file reports the error
+	}
+	return is
+}
+
+// dbState describes the files of a database at a moment.
+type dbState struct {
+	header []byte        // of X-wal
+	files  [3]tree.Entry // see dbFiles and statFile
+}
+
+// look reads the header of the log before it looks at X. Otherwise, SQLite may overwrite the log in between, and the
+// content of X in the last backup would not fit the log.
+func (n *dirNode) look(name string) (s dbState, err error) {
+	if s.header, err = n.head(name + osfs.WAL); errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	for i := 0; i < len(dbFiles) && err == nil; i++ {
+		s.files[i], err = n.statFile(name + dbFiles[i])
+	}
+	return s, err
+}
+
+func (s *dbState) hasWAL() bool { return bytes.HasPrefix(s.header, osfs.Magic[osfs.WAL]) }
+
+// sound reports whether files that were read between two states form a sound database.
+//
+// Without a log, nothing may change. With a log, X may change. Until SQLite overwrites the log from its start, it only
+// copies pages from the log to X. The log was read after X, so it contains these pages, and SQLite takes them from
+// there.
+func (s *dbState) sound(after *dbState) bool {
+	for i, suffix := range dbFiles {
+		a, b := &s.files[i], &after.files[i]
+		mayChange := s.hasWAL() && suffix != osfs.Journal
+		if a.Inode != b.Inode || !mayChange && (a.Size != b.Size || a.Mtime != b.Mtime || a.Ctime != b.Ctime) {
+			return false
+		}
+	}
+	return bytes.Equal(s.header, after.header)
+}
+
+// database reads a database with its logs. If no attempt gives a sound copy, the last sound version stays. If there is
+// none, database saves the last attempt.
+func (r *reader) database(t task) error {
+	e := &t.n.entries[t.slot]
+	path := tree.Join(t.n.path, e.Name)
+	hasSound := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
+	for attempt := 1; attempt <= databaseAttempts; attempt++ {
+		force := attempt == databaseAttempts && !hasSound
+		c, err := r.copyDatabase(t, attempt > 1, force)
+		if stop := context.Cause(r.ctx); stop != nil {
+			return stop
+		}
+		if err != nil {
+			return r.unreadable(t, err)
+		}
+		if !c.sound && force {
+			c.files[0].Flags |= tree.Changed
+			r.unstable.Store(true)
+			r.log.Busy(report.Busy{Path: path})
+		}
+		if c.sound || force {
+			return r.accept(t, c)
+		}
+		r.sleep(time.Duration(attempt) * racy)
+	}
+	logs, _ := t.n.logsOf(e.Name)
+	busy := report.Busy{Path: path}
+	for _, old := range append([]tree.Entry{*t.old}, logs...) {
+		if at := time.Unix(old.Mtime.Sec, 0); at.After(busy.Version) {
+			busy.Version = at
+		}
+	}
+	r.log.Busy(busy)
+	t.n.logs.Store(e.Name, logs)
+	r.allBytes.Add(t.old.Size - e.Size)
+	*e = *t.old
+	return r.finish(t.n, t.slot)
+}
+
+// sleep waits without the gate.
+func (r *reader) sleep(d time.Duration) {
+	r.gate.RUnlock()
+	defer r.gate.RLock()
+	select {
+	case <-time.After(d):
+	case <-r.ctx.Done():
+	}
+}
+
+// dbCopy is the result of one attempt to read a database.
+type dbCopy struct {
+	dbState             // before reading, so that the next backup notices changes during the attempt
+	content [3]*content // nil: the file does not exist, or X is as in the last backup
+	sound   bool
+}
+
+// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be sound any
+// more. The lock is no part of the proof. It only makes success likely.
+func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
+	name, dir := t.n.entries[t.slot].Name, t.n.dir.(gatedDir)
+	if lock {
+		var release func()
+		dir.ask(name, func() { release = dir.source.(logHolder).HoldLog(name) })
+		defer dir.ask(name, release)
+	}
+	before, err := t.n.look(name)
+	if err != nil {
+		return nil, err
+	}
+	if before.files[0].Type == 0 {
+		return nil, fs.ErrNotExist
+	}
+	c = &dbCopy{before, [3]*content{}, true}
+	check := func() {
+		now, err := t.n.look(name)
+		c.sound = c.sound && err == nil && before.sound(&now)
+	}
+	if wait := max(unsettled(&before.files[0], time.Now()), unsettled(&before.files[2], time.Now())); wait > 0 && !before.hasWAL() {
+		r.sleep(wait) // until then, a write might not change the times
+		check()
+	}
+	began := time.Now()
+	for i := 0; i < len(dbFiles) && (c.sound || force); i++ {
+		e := &c.files[i]
+		mayReuse := i == 0 && t.old != nil && !t.reread
+		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
+			continue
+		}
+		e.Name, c.content[i] = name+dbFiles[i], newContent(t)
+		r.at = c.content[i]
+		if err := r.readPart(e, dbFiles[i]); i > 0 && errors.Is(err, fs.ErrNotExist) {
+			c.sound, c.content[i] = false, nil
+		} else if err == errAttached {
+			c.sound = false
+		} else if err != nil {
+			return nil, err
+		}
+		r.distrust(e, began)
+		check()
+	}
+	check()
+	return c, nil
+}
+
+// errAttached means that a journal belongs to a change of several databases (ATTACH). It ends with the path of another
+// journal. Where this path does not exist, SQLite takes the half-written database as it is.
+var errAttached = errors.New("several databases change together")
+
+// readPart reads one file of a database into r.at, and sets the size and the attributes of e.
+func (r *reader) readPart(e *tree.Entry, suffix string) error {
+	c := r.at
+	f, err := c.n.dir.File(e.Name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := f.Details(e); err != nil {
+		r.log.Warn(tree.Join(c.n.path, e.Name), err)
+	}
+	if suffix == "" {
+		e.Size, err = r.content(c, f, e.Size, math.MaxInt64)
+		return err
+	}
+	var now tree.Entry // a log may grow faster than it is read
+	if err := f.Stat(&now); err != nil {
+		return err
+	}
+	e.Size, err = r.content(c, f, now.Size, now.Size)
+	if magic := osfs.Magic[suffix]; err == nil && suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
+		return errAttached
+	}
+	return err
+}
+
+func hasAt(f tree.SourceFile, off int64, want []byte) bool {
+	got := make([]byte, len(want))
+	_, err := f.(sparse).Seek(off, io.SeekStart)
+	if err == nil {
+		_, err = io.ReadFull(f, got)
+	}
+	return err == nil && bytes.Equal(got, want)
+}
+
+// accept replaces the entries of a database. It holds the gate all the time, so a checkpoint sees all of them or none.
+func (r *reader) accept(t task, c *dbCopy) (err error) {
+	e := &t.n.entries[t.slot]
+	logs := make([]tree.Entry, 0, len(dbFiles)) // never moves in memory
+	for i, log := range c.content[1:] {
+		if log != nil {
+			logs = append(logs, c.files[1+i])
+			log.log, log.valid = &logs[len(logs)-1], true
+			log.log.Flags, log.log.Device = 0, 0
+			t.n.left.Add(1)
+			err = errors.Join(err, log.ChunkDone())
+		}
+	}
+	t.n.logs.Store(e.Name, logs)
+	r.describe(e, &c.files[0], c.files[0].Size)
+	t.n.volume.forgetInode(e)
+	if c.content[0] == nil {
+		reuse(e, t.old)
+		return errors.Join(err, r.finish(t.n, t.slot))
+	}
+	c.content[0].valid = true
+	return errors.Join(err, c.content[0].ChunkDone())
+}

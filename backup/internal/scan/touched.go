@@ -1,0 +1,233 @@
+package scan
+
+import (
+	"cmp"
+	"path"
+	"reflect"
+	"strings"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// branch is a tree of names that leads to a set of paths. Where a path ends, the child is nil, and the scan visits
+// everything below it.
+type branch struct{ children map[string]*branch }
+
+// touched returns a branch with those paths that are below top, or nil if top is one of the paths.
+func touched(top string, paths []string) *branch {
+	var below []string
+	for _, p := range paths {
+		// Such a file decides whether its neighbors are backed up.
+		if name := path.Base(p); name == osfs.CacheTag || osfs.IsTargetFile(name) {
+			p = path.Dir(p)
+		}
+		if p == top {
+			return nil
+		}
+		if rest, ok := strings.CutPrefix(p, strings.TrimSuffix(top, "/")+"/"); ok {
+			below = append(below, withDatabaseFiles(rest)...)
+		}
+	}
+	return branches(below)
+}
+
+// withDatabaseFiles returns file, and the paths that would form an SQLite database together with it.
+func withDatabaseFiles(file string) []string {
+	all := []string{file}
+	if database, ok := osfs.DatabaseOf(file); ok && !strings.HasSuffix(database, "/") {
+		all = append(all, database)
+		file = database
+	}
+	for _, suffix := range osfs.Logs {
+		all = append(all, file+suffix)
+	}
+	return all
+}
+
+func branches(paths []string) *branch {
+	top := &branch{children: make(map[string]*branch)}
+next:
+	for _, p := range paths {
+		at := top
+		names := tree.Split(p)
+		for i, name := range names {
+			child, ok := at.children[name]
+			switch {
+			case ok && child == nil: // the tree contains a path above this one
+				continue next
+			case i == len(names)-1:
+				at.children[name] = nil
+			case !ok:
+				child = &branch{children: make(map[string]*branch)}
+				at.children[name] = child
+			}
+			at = child
+		}
+	}
+	return top
+}
+
+// Examined returns a function that reports whether a scan of top with these [Options.Touched] examines a path.
+func Examined(top string, paths []string) func(path string) bool {
+	root := touched(top, paths)
+	return func(path string) bool {
+		at := root
+		for _, name := range tree.Split(strings.TrimPrefix(path, top)) {
+			if at == nil {
+				break
+			}
+			child, ok := at.children[name]
+			if !ok {
+				return false
+			}
+			at = child
+		}
+		return true
+	}
+}
+
+// continues reports whether the untouched entries of a directory can be taken from prev, which may be nil.
+func (n *dirNode) continues(prev *tree.Entry) bool {
+	if prev != nil && prev.Count > 0 && len(n.previous) == 0 {
+		return false
+	}
+
+	// A refresh must be quick, and the run around it scans the rest.
+	if n.run.o.outer != nil {
+		return true
+	}
+
+	self := n.self()
+	return prev != nil && !n.lost && self.Inode == prev.Inode && self.Flags == prev.Flags
+}
+
+// Difference describes how the result of a scan differs from an earlier tree.
+type Difference struct {
+	// Paths are the absolute paths of the entries that differ. A directory that both trees have is not listed. If there
+	// are more than maxDifferent paths, Paths contains only the source.
+	Paths []string
+
+	// Only a counting comparison sets these fields.
+	Totals report.Statistics // Files, Dirs, Others and Bytes of the result, minus those of the earlier tree
+	Linked bool              // one of the files that differ has or had several names
+}
+
+const maxDifferent = 10_000
+
+// Since compares the result with the earlier tree old. With count, it also reads the directories that only one of
+// them has. Call it before Commit or Abort.
+func (r *Result) Since(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
+	c := &comparison{result: r, read: read, counts: count}
+	err := c.dirs(r.run.o.Path, old.Subtree, r.Root.Subtree)
+	if len(c.Paths) > maxDifferent {
+		c.Paths = []string{r.run.o.Path}
+	}
+	return c.Difference, err
+}
+
+// comparison computes a [Difference].
+type comparison struct {
+	Difference
+	result *Result
+	read   func(chunk.ID) ([]byte, error) // returns a node that the caches lack
+	counts bool
+}
+
+// entries returns the entries of a directory.
+func (c *comparison) entries(dir chunk.ID) ([]tree.Entry, error) {
+	return store.ReadDir(dir, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		if node := c.result.Node(id); node != nil {
+			return tree.Decode(node)
+		}
+		node, err := c.read(id)
+		if err != nil {
+			return nil, nil, err
+		}
+		return tree.Decode(node)
+	})
+}
+
+// dirs compares two states of a directory.
+func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
+	knowsEnough := !c.counts && len(c.Paths) > maxDifferent
+	if old == fresh || knowsEnough {
+		return nil
+	}
+	olds, err := c.entries(old)
+	if err != nil {
+		return err
+	}
+	news, err := c.entries(fresh)
+	if err != nil {
+		return err
+	}
+
+	for before, now := range tree.Pairs(olds, news) {
+		switch {
+		case isListed(before) && isListed(now):
+			err = c.dirs(tree.Join(path, now.Name), before.Subtree, now.Subtree)
+		case !reflect.DeepEqual(before, now):
+			err = c.replaced(path, before, now, olds, news)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isListed reports whether e is a directory whose entries are known.
+func isListed(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
+
+// replaced records two different entries of a name in dir. One of them may be nil.
+func (c *comparison) replaced(dir string, before, now *tree.Entry, olds, news []tree.Entry) error {
+	if len(c.Paths) <= maxDifferent {
+		c.Paths = append(c.Paths, tree.Join(dir, cmp.Or(before, now).Name))
+	}
+	if !c.counts {
+		return nil
+	}
+
+	if err := c.count(before, olds, -1); err != nil {
+		return err
+	}
+	return c.count(now, news, 1)
+}
+
+// count adds sign times e and its content to the totals. Like a scan, it does not count the logs of databases.
+func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) error {
+	if e == nil || e.Flags&tree.Missing != 0 {
+		return nil
+	}
+	c.Linked = c.Linked || isLinked(e)
+
+	switch e.Type {
+	case tree.Dir:
+		c.Totals.Dirs += sign
+		entries, err := c.entries(e.Subtree)
+		for i := 0; i < len(entries) && err == nil; i++ {
+			err = c.count(&entries[i], entries, sign)
+		}
+		return err
+	case tree.File:
+		if !mayBeLog(e, neighbors) {
+			c.Totals.Files += sign
+			c.Totals.Bytes += sign * e.Size
+		}
+	default:
+		c.Totals.Others += sign
+	}
+	return nil
+}
+
+// mayBeLog reports whether e has the name of a log of one of the neighboring files. A snapshot never has the
+// shared memory of a database, so a file with such a name is an ordinary one.
+func mayBeLog(e *tree.Entry, neighbors []tree.Entry) bool {
+	name, isLog := osfs.DatabaseOf(e.Name)
+	database := find(neighbors, name)
+	return isLog && e.Name != name+osfs.Shm && database != nil && database.Type == tree.File
+}

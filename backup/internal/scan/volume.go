@@ -1,0 +1,82 @@
+package scan
+
+import (
+	"slices"
+	"strconv"
+
+	"coffer/backup/internal/reread"
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
+)
+
+// volume is the file system that contains a directory.
+type volume struct {
+	kind  osfs.Kind
+	round *reread.Volume // nil: no unchanged file is read again
+}
+
+// diskDir is a [tree.SourceDir] of the file system.
+type diskDir interface {
+	Kind() osfs.Kind
+	Device() uint64
+}
+
+func diskOf(dir tree.SourceDir) (disk diskDir, ok bool) {
+	gated, _ := dir.(gatedDir)
+	disk, ok = gated.source.(diskDir)
+	return disk, ok
+}
+
+// volumeOf describes the file system whose highest directory in the source is dir.
+func (s *scanner) volumeOf(path string, dir tree.SourceDir) (v volume) {
+	if disk, ok := diskOf(dir); ok {
+		v.kind = disk.Kind()
+	}
+	v.round = s.o.Reread.Volume(path, !v.kind.HasChangeTime())
+	return v
+}
+
+// forgetInode clears an inode number that changes with each mount. Hard links keep the number that connects them.
+func (v volume) forgetInode(e *tree.Entry) {
+	if !v.kind.KeepsInodes() && !isLinked(e) {
+		e.Inode = 0
+	}
+}
+
+// due reports whether the scan must read a file in n, although it looks unchanged.
+func (n *dirNode) due(e *tree.Entry) bool {
+	if n.volume.round == nil || e.Size == 0 {
+		return false
+	}
+
+	// All names of a file are due in the same scan, which reads the file once.
+	id := tree.Join(n.rel, e.Name)
+	if isLinked(e) {
+		id = strconv.FormatUint(e.Inode, 10)
+	}
+	return n.volume.round.Due(tree.Join(n.path, e.Name), id)
+}
+
+// compareReread compares a complete file with the last backup, if it was read although it looked unchanged.
+func (n *run) compareReread(t task) {
+	if !t.reread {
+		return
+	}
+
+	// The file may have changed in the ordinary way since the scanner saw it. With other holes, the same content has
+	// other chunks.
+	e := &t.n.entries[t.slot]
+	if !sameMeta(e, t.old) || e.Size != t.old.Size || !slices.Equal(e.Holes, t.old.Holes) {
+		return
+	}
+
+	if slices.Equal(e.Content, t.old.Content) {
+		n.changedFiles.Add(-1)
+		n.unchangedFiles.Add(1)
+		return
+	}
+
+	path := tree.Join(t.n.path, e.Name)
+	n.log.Differed(path)
+	n.o.Reread.Differs(path)
+}

@@ -1,0 +1,115 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/upstream"
+)
+
+// nameSet is a sorted list of names. After some years, it contains millions of names, for which a map would need too
+// much memory.
+type nameSet []pack.Name
+
+func (s nameSet) has(n pack.Name) bool {
+	_, ok := slices.BinarySearchFunc(s, n, pack.Name.Compare)
+	return ok
+}
+
+// MarkRemoved notes the names in a tombstone. Packs with these names are not valid from now on.
+func (s *Store) MarkRemoved(names []pack.Name) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	fresh := slices.DeleteFunc(slices.Clone(names), s.removed.has)
+	if len(fresh) == 0 {
+		return
+	}
+	all := slices.Concat(s.removed, fresh)
+	slices.SortFunc(all, pack.Name.Compare)
+	s.removed = slices.Compact(all)
+	for _, name := range fresh {
+		if n, ok := s.table.Number(name); ok {
+			s.setState(n, s.table.State(n) != table.Lost)
+		}
+	}
+}
+
+// MarkLost notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it last.
+func (s *Store) MarkLost(name pack.Name) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lost[name] = true
+	if n, ok := s.table.Number(name); ok {
+		s.setState(n, false)
+	}
+}
+
+// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of these
+// chunks, it stores the chunk again.
+func (s *Store) AddUnindexed(rec *pack.Manifest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.table.Add(rec, table.Lost)
+}
+
+// Removed reports whether a tombstone names this pack or snapshot.
+func (s *Store) Removed(n pack.Name) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.removed.has(n)
+}
+
+// written is an object that this process has written.
+type written struct {
+	object string
+	size   int64
+	name   pack.Name
+}
+
+// Confirm asks the backend for each pack and index object that was written since the last call. If the backend has lost
+// an object, the packs that depend on it are not valid afterwards.
+func (s *Store) Confirm(ctx context.Context) error {
+	s.confirming.Lock()
+	defer s.confirming.Unlock()
+	s.mu.RLock()
+	todo := s.written
+	s.mu.RUnlock()
+	lost := make([]bool, len(todo))
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(Fetchers)
+	for i, w := range todo {
+		g.Go(func() error {
+			info, err := s.backend.Head(gctx, w.object)
+			lost[i] = errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) || (err == nil && info.Size != w.size)
+			if err != nil && !lost[i] {
+				return fmt.Errorf("confirming %s: %w", w.object, err)
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.written = slices.Clone(s.written[len(todo):])
+	if !slices.Contains(lost, true) {
+		return nil
+	}
+	for i, w := range todo {
+		switch {
+		case lost[i] && w.object == PackName(w.name):
+			s.lost[w.name] = true
+		case lost[i]:
+			delete(s.covered, w.name)
+		}
+	}
+	s.judge()
+	return nil
+}

@@ -1,0 +1,192 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/report"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// A document is a small object that is read whole: an index object, a snapshot or a
+// tombstone. Before sealing it is
+//
+//	0   1   version, 1
+//	1   1   compression of the payload: 0 none, 1 zstd
+//	2   4   length of the payload as stored here, little-endian
+//	6   4   length of the payload after decompression
+//	10      payload, then zeros up to a padded size
+const (
+	docVersion = 1
+	docHead    = 10
+	docMin     = 256       // smallest padded size
+	docMax     = 256 << 20 // largest sealed document that a reader accepts
+)
+
+// encodeDoc adds the header and pads the payload.
+func encodeDoc(payload []byte) []byte {
+	z := pack.GetCompressor()
+	defer z.Put()
+	stored, compressed := z.Compress(payload)
+	b := make([]byte, docHead, pack.Padded(max(docMin, docHead+len(stored))))
+	b[0] = docVersion
+	if compressed {
+		b[1] = 1
+	}
+	binary.LittleEndian.PutUint32(b[2:], uint32(len(stored)))
+	binary.LittleEndian.PutUint32(b[6:], uint32(len(payload)))
+	return append(b, stored...)[:cap(b)]
+}
+
+func decodeDoc(b []byte) ([]byte, error) {
+	if len(b) < docHead {
+		return nil, fmt.Errorf("document of %d bytes: %w", len(b), report.ErrCorrupt)
+	}
+	if b[0] != docVersion {
+		return nil, fmt.Errorf("document version %d: %w", b[0], report.ErrVersion)
+	}
+	stored, plain := int(binary.LittleEndian.Uint32(b[2:])), int(binary.LittleEndian.Uint32(b[6:]))
+	if stored > len(b)-docHead || plain > pack.MaxPlain || b[1] > 1 || b[1] == 0 && plain != stored {
+		return nil, fmt.Errorf("document lengths: %w", report.ErrCorrupt)
+	}
+	body, rest := b[docHead:docHead+stored], b[docHead+stored:]
+	for _, x := range rest {
+		if x != 0 {
+			return nil, fmt.Errorf("document padding: %w", report.ErrCorrupt)
+		}
+	}
+	if b[1] == 0 {
+		return body, nil
+	}
+	out, err := pack.Decompress(nil, body, plain)
+	if err != nil {
+		return nil, fmt.Errorf("document: %w: %w", report.ErrCorrupt, err)
+	}
+	return out, nil
+}
+
+// SealDoc makes a sealed document for folder dir, and chooses its name.
+func (s *Store) SealDoc(dir string, payload []byte) (n pack.Name, sealed []byte) {
+	plain := encodeDoc(payload)
+	n = pack.NewName(plain)
+	return n, s.keys.Seal(dir+n.String(), plain)
+}
+
+// PutDoc seals a document and writes it to a folder under a new name.
+func (s *Store) PutDoc(ctx context.Context, dir string, payload []byte) (n pack.Name, sealed []byte, err error) {
+	n, sealed = s.SealDoc(dir, payload)
+	return n, sealed, s.PutSealed(ctx, dir+n.String(), sealed)
+}
+
+// PutSealed writes a sealed document, unless a reader would refuse it. On a full disk, only a tombstone may use the
+// reserved space: a prune must write a tombstone before it can delete packs.
+func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error {
+	if _, err := s.OpenDoc(name, sealed); err != nil {
+		return fmt.Errorf("writing %d bytes that a reader would refuse: %v", len(sealed), err)
+	}
+	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
+	done := s.noteWriting(name, sealed)
+	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
+		return fmt.Errorf("writing %s: %w", name, err)
+	}
+	done()
+	return nil
+}
+
+// GetDoc fetches and opens a document. If the document is damaged, GetDoc fetches it once more.
+func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte, err error) {
+	for range 2 {
+		if sealed, err = s.Fetch(ctx, name); err == nil {
+			payload, err = s.OpenDoc(name, sealed)
+		}
+		if !errors.Is(err, report.ErrCorrupt) {
+			break
+		}
+	}
+	if s.isBroken(name, err) {
+		return nil, nil, fmt.Errorf("%v: %w", err, ErrBroken)
+	}
+	return payload, sealed, err
+}
+
+// CachedDoc is like GetDoc, but uses the cache if possible, and adds the document to it.
+func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte, error) {
+	name, kind := dir+n.String(), path.Base(dir)
+	if sealed, ok := s.Kept(kind, n); ok {
+		if payload, err := s.OpenDoc(name, sealed); err == nil {
+			return payload, nil
+		}
+	}
+	payload, sealed, err := s.GetDoc(ctx, name)
+	if err == nil {
+		s.Keep(kind, n, sealed)
+	}
+
+	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.
+	if errors.Is(err, report.ErrCorrupt) && dir != IndexDir {
+		if own := s.IntactCopy(dir, n); own != nil {
+			return s.OpenDoc(name, own)
+		}
+	}
+	return payload, err
+}
+
+// OpenDoc opens a sealed document.
+func (s *Store) OpenDoc(name string, sealed []byte) ([]byte, error) {
+	plain, err := s.keys.Open(name, sealed)
+	if err == nil {
+		plain, err = decodeDoc(plain)
+	}
+	if err != nil {
+		return nil, Damaged(name, err)
+	}
+	return plain, nil
+}
+
+// Fetch reads a whole small object.
+func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
+	body, info, err := s.backend.Get(ctx, name, 0, -1)
+	if err != nil {
+		return nil, Damaged(name, err)
+	}
+	defer body.Close()
+	if info.Size > docMax {
+		return nil, fmt.Errorf("reading %s: %d bytes: %w", name, info.Size, report.ErrCorrupt)
+	}
+	var b bytes.Buffer
+	b.Grow(int(min(max(info.Size, 0), 1<<20)) + bytes.MinRead)
+	if _, err := io.Copy(&b, io.LimitReader(body, docMax+1)); err != nil {
+		return nil, Damaged(name, err)
+	}
+	if b.Len() > docMax {
+		return nil, fmt.Errorf("reading %s: too long: %w", name, report.ErrCorrupt)
+	}
+	return b.Bytes(), nil
+}
+
+// Damaged adds the name of the unreadable object to err. If err comes from package seal, upstream or pack, it also
+// wraps the matching error of this package, such as ErrCorrupt.
+func Damaged(name string, err error) error {
+	switch {
+	case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion), errors.Is(err, report.ErrNotExist):
+		return fmt.Errorf("reading %s: %w", name, err)
+	case errors.Is(err, seal.ErrCorrupt), errors.Is(err, seal.ErrKey), errors.Is(err, upstream.ErrDamaged), errors.Is(err, pack.ErrFormat):
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
+	case errors.Is(err, seal.ErrVersion):
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrVersion, err)
+	case errors.Is(err, upstream.ErrNotExist):
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrNotExist, err)
+	case errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, upstream.ErrUnavailable): // the object is truncated
+		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
+	default:
+		return fmt.Errorf("reading %s: %w", name, err)
+	}
+}

@@ -1,0 +1,53 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/report"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// Footer reads the record in the footer of a pack.
+func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
+	size, err := seal.PlainSize(i.Size)
+	if err != nil || size < pack.TailSize {
+		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, report.ErrCorrupt)
+	}
+	o, err := seal.OpenObject(ctx, s.source(i.Name, i.Size), i.Size, s.keys, i.Name)
+	if err != nil {
+		return nil, Damaged(i.Name, err)
+	}
+	tail, err := readRange(ctx, o, size-pack.TailSize, pack.TailSize)
+	if err != nil {
+		return nil, Damaged(i.Name, err)
+	}
+	length, err := pack.ParseTail(tail)
+	if err != nil || int64(length) > size-pack.TailSize {
+		return nil, Damaged(i.Name, errors.Join(pack.ErrFormat, err))
+	}
+	b, err := readRange(ctx, o, size-pack.TailSize-int64(length), int64(length))
+	if err != nil {
+		return nil, Damaged(i.Name, err)
+	}
+	rec, err := pack.ParseFooter(n, b, size)
+	if err != nil {
+		return nil, Damaged(i.Name, err)
+	}
+	return rec, nil
+}
+
+func readRange(ctx context.Context, o *seal.Object, off, n int64) ([]byte, error) {
+	body, err := o.NewReader(ctx, off, n)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	b := make([]byte, n)
+	_, err = io.ReadFull(body, b)
+	return b, err
+}

@@ -1,0 +1,357 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"sync"
+
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// Fetchers is how many small objects are fetched at the same time. Tests that need a fixed order of requests set
+// it to 1.
+var Fetchers = 32
+
+// indexFetchers is how many index objects are fetched at the same time. Each may take several MiB of memory.
+const indexFetchers = 8
+
+// List calls fn for each object of a folder of the repository. It logs and skips objects
+// whose names are not well formed.
+func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
+	last, count := "", 0
+	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
+		if count++; i.Name < last || count > maxListed { // otherwise, a hostile backend could send an endless list
+			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, report.ErrCorrupt)
+		}
+		last = i.Name
+		n, err := pack.ParseName(path.Base(i.Name))
+		if err != nil || i.Name != objectName(dir, n) {
+			s.log.Warn("a foreign object is in the repository", zap.String("object", i.Name))
+			return nil
+		}
+		s.noteListed(dir, n, i)
+		fn(n, i)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("listing %s: %w", dir, err)
+	}
+	return nil
+}
+
+// objectName returns the name in the backend of an object in one of the folders of the repository.
+func objectName(dir string, n pack.Name) string {
+	if dir == PackDir {
+		return PackName(n)
+	}
+	return dir + n.String()
+}
+
+// maxListed is the number of objects in a folder that a reader accepts. This many packs contain 400
+// TB.
+const maxListed = 1 << 24
+
+// ListNames returns the names of the objects in a folder.
+func (s *Store) ListNames(ctx context.Context, dir string) (names []pack.Name, err error) {
+	err = s.List(ctx, dir, func(n pack.Name, _ upstream.Info) { names = append(names, n) })
+	return names, err
+}
+
+// refreshes is how often ListIndex lists the index objects before it gives up.
+const refreshes = 5
+
+// Refresh updates the table from the index objects in the backend. A pack that no index object describes any more
+// counts as lost. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the
+// next backup stores the chunk again.
+func (s *Store) Refresh(ctx context.Context) error {
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	s.whole = true
+	if err := s.refresh(ctx); err != nil {
+		return err
+	}
+	s.table.Trim()
+	return nil
+}
+
+// refresh implements Refresh and Skim. The caller holds s.refreshing.
+func (s *Store) refresh(ctx context.Context) error {
+	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
+	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
+		names := slices.Collect(maps.Keys(listed))
+		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.mustExpand(n) })
+		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if err != nil {
+				s.noteBroken(n, err)
+				return nil
+			}
+			delete(s.broken, n)
+			known[n] = true
+			s.admit(n, x)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		s.KeepOnly("index", names)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for n := range known {
+			_, ok := listed[n]
+			if !ok && !slices.ContainsFunc(s.written, func(w written) bool { return w.name == n }) { // Confirm looks for these
+				delete(s.covered, n)
+				delete(s.skimmed, n)
+			}
+		}
+		s.judge()
+		return nil
+	})
+}
+
+// mustExpand reports whether the table needs the skimmed records of an index object. The caller holds s.refreshing.
+func (s *Store) mustExpand(object pack.Name) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.whole && len(s.skimmed[object]) > 0
+}
+
+// noteBroken records that an index object does not open. The next refresh reads it again. The caller holds s.mu.
+func (s *Store) noteBroken(object pack.Name, err error) {
+	s.log.Warn("an index object cannot be used", zap.String("object", object.String()), zap.Error(err))
+	s.broken[object] = err
+	delete(s.covered, object)
+	delete(s.skimmed, object)
+}
+
+var errRestless = fmt.Errorf("reading %s: it changes faster than it can be read: %w", IndexDir, upstream.ErrUnavailable)
+
+// ListIndex calls fn with the index objects in the backend. If fn returns ErrNotExist, because an index object was
+// deleted before fn could read it, ListIndex lists again and repeats the call.
+func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.Info) error) error {
+	for try := 1; ; try++ {
+		listed := make(map[pack.Name]upstream.Info)
+		err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i })
+		if err == nil && try == refreshes { // the backend still lists deleted objects
+			err = s.dropDeleted(ctx, listed)
+		}
+		if err != nil {
+			return err
+		}
+		if err = fn(listed); !errors.Is(err, report.ErrNotExist) {
+			return err
+		}
+		if try == refreshes {
+			return errRestless
+		}
+	}
+}
+
+// dropDeleted removes the objects that do not exist from a list. If the table then lacks some chunks, a writer stores
+// these chunks again, which is harmless.
+func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.Info) error {
+	for n, i := range listed {
+		if _, err := s.backend.Head(ctx, i.Name); errors.Is(err, upstream.ErrNotExist) {
+			delete(listed, n)
+		} else if err != nil {
+			return fmt.Errorf("looking for %s: %w", i.Name, err)
+		}
+	}
+	return nil
+}
+
+// renew returns the index objects that the table contains. It first empties the table if it is damaged, or if at least
+// half of its packs (and at least 1000) are in no index object any more.
+func (s *Store) renew() map[pack.Name]bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if gone := s.judge(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
+		s.losses++
+		s.table = s.newTable()
+		clear(s.covered)
+		clear(s.skimmed)
+
+		// A running reader relies on the packs that it has located.
+		s.whole = true
+		for _, rec := range s.pending {
+			s.add(rec)
+		}
+	}
+	known := make(map[pack.Name]bool)
+	for n := range s.covered {
+		known[n] = true
+	}
+	return known
+}
+
+// EachIndex reads index objects with read, and calls fn with each, but never concurrently. If an object does not open,
+// fn gets the error instead. Only a few index objects are in memory at a time.
+func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(context.Context, pack.Name) ([]byte, error),
+	fn func(pack.Name, *pack.Index, error) error) error {
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(min(Fetchers, indexFetchers))
+	var mu sync.Mutex
+	for _, n := range names {
+		g.Go(func() error {
+			raw, err := read(gctx, n)
+			mu.Lock()
+			defer mu.Unlock()
+			var x *pack.Index
+			if err == nil {
+				if x, err = pack.ParseIndex(raw); err != nil {
+					err = Damaged(IndexDir+n.String(), err)
+				}
+			}
+			if err == nil || gctx.Err() == nil && (errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrVersion)) {
+				return fn(n, x, err)
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// cover adds the packs of an index object to the table. The caller holds s.mu.
+func (s *Store) cover(object pack.Name, x *pack.Index) {
+	packs := make([]int, len(x.Manifests))
+	for i, rec := range x.Manifests {
+		packs[i] = s.add(rec)
+	}
+	s.covered[object] = packs
+	delete(s.skimmed, object)
+}
+
+// add adds a pack that is described or pending to the table. The caller holds s.mu.
+func (s *Store) add(rec *pack.Manifest) int {
+	n := s.table.Add(rec, table.Lost)
+	s.setState(n, true)
+	return n
+}
+
+// judge updates the states of all packs. It returns the number of packs that are neither in an index object nor
+// pending. The caller holds s.mu.
+func (s *Store) judge() (undescribed int) {
+	described := make([]bool, s.table.Packs())
+	for _, packs := range s.covered {
+		for _, n := range packs {
+			described[n] = true
+		}
+	}
+	for _, rec := range s.pending {
+		if n, ok := s.table.Number(rec.Name); ok {
+			described[n] = true
+		}
+	}
+	for n, ok := range described {
+		if s.setState(n, ok); !ok {
+			undescribed++
+		}
+	}
+	return undescribed
+}
+
+// setState decides whether the chunks of a pack count as stored. The caller holds s.mu.
+func (s *Store) setState(n int, described bool) {
+	state := table.Valid
+	name := s.table.Name(n)
+	_, absent := s.absent[name]
+	switch {
+	case !described || absent || s.lost[name]:
+		state = table.Lost
+	case s.removed.has(name):
+		state = table.Removed
+	}
+	if state != table.Valid && s.table.State(n) == table.Valid {
+		s.losses++
+	}
+	s.table.SetState(n, state)
+}
+
+// Losses returns how often a pack has stopped being valid. While this number stays the same, each chunk that was in a
+// valid pack still is.
+func (s *Store) Losses() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.losses
+}
+
+// ReadIndex returns the payload of an index object, from the cache if possible.
+func (s *Store) ReadIndex(ctx context.Context, n pack.Name) ([]byte, error) {
+	return s.CachedDoc(ctx, IndexDir, n)
+}
+
+// FetchIndex is like ReadIndex, but never uses the cache.
+func (s *Store) FetchIndex(ctx context.Context, n pack.Name) ([]byte, error) {
+	payload, _, err := s.GetDoc(ctx, IndexDir+n.String())
+	return payload, err
+}
+
+// landed notes that a pack is durable. The next index object will describe it.
+func (s *Store) landed(rec *pack.Manifest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = append(s.pending, rec)
+	s.written = append(s.written, written{PackName(rec.Name), seal.SealedSize(int64(rec.Size)), rec.Name})
+	s.add(rec)
+}
+
+// publish writes an index object for the packs in s.pending, if the number of packs is at least packs, or the number of
+// their chunks at least chunks. After an error, the packs stay in s.pending for the next call.
+func (s *Store) publish(ctx context.Context, packs, chunks int) (sent int64, err error) {
+	s.publishing.Lock()
+	defer s.publishing.Unlock()
+	s.mu.RLock()
+	records := slices.Clone(s.pending)
+	s.mu.RUnlock()
+	n := 0
+	for _, rec := range records {
+		n += rec.Len()
+	}
+	if len(records) == 0 || len(records) < packs && n < chunks {
+		return 0, nil
+	}
+	_, sent, err = s.PutIndex(ctx, &pack.Index{Manifests: records})
+	if err == nil {
+		s.mu.Lock()
+		s.pending = slices.Clone(s.pending[len(records):])
+		s.mu.Unlock()
+	}
+	return sent, err
+}
+
+// IndexSize is the size of a full index object, in bytes.
+const IndexSize = 2 << 20
+
+// PutIndex writes index objects that describe durable packs, and returns the name of the last one. Only the last object
+// lists x.Replaces. So all new objects are durable before the old ones count as replaced.
+func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, sent int64, err error) {
+	for _, part := range x.Split(IndexSize) {
+		payload := part.Append(nil)
+		var sealed []byte
+		if _, err = pack.ParseIndex(payload); err == nil {
+			last, sealed, err = s.PutDoc(ctx, IndexDir, payload)
+		}
+		if err != nil {
+			return last, sent, fmt.Errorf("publishing an index: %w", err)
+		}
+		s.mu.Lock()
+		s.cover(last, part)
+		s.written = append(s.written, written{IndexDir + last.String(), int64(len(sealed)), last})
+		s.mu.Unlock()
+		s.Keep("index", last, sealed)
+		sent += int64(len(sealed))
+	}
+	return last, sent, nil
+}

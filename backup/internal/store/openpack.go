@@ -1,0 +1,83 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"coffer/backup/internal/pack"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// packChunks is the maximum number of chunks in a pack. It limits the memory for packs of very small chunks, because
+// each chunk needs memory until an index object describes it.
+const packChunks = 1 << 15
+
+// sealRoom is the free space in front of the segments of a pack. Sealing makes data longer. Thanks to this space, a
+// pack can be sealed in place: the sealed data never overwrites plain data that is not sealed yet.
+var sealRoom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
+
+// openPack is a pack to which segments are added. The pack can only be sealed when it is
+// complete, because its name depends on its content.
+type openPack struct {
+	record *pack.Manifest
+	size   int // bytes in the segments
+	chunks int // number of chunks in the segments
+	footer int // approximate size of the footer
+	out    *bytes.Buffer
+}
+
+// newPack begins a pack in a buffer, which may have contained another pack.
+func (s *Store) newPack(out *bytes.Buffer) *openPack {
+	out.Reset()
+	out.Grow(sealRoom + pack.Padded(s.format.PackSize+1<<10))
+	out.Write(out.AvailableBuffer()[:sealRoom])
+	return &openPack{record: &pack.Manifest{}, out: out, footer: 64}
+}
+
+// room reports whether a segment fits. It always fits into an empty pack.
+func (p *openPack) room(most int, seg *pack.Segment, body int) bool {
+	return p.size == 0 || p.chunks+len(seg.Chunks) <= packChunks && p.size+p.footer+body+footerSize(seg) <= most
+}
+
+// footerSize returns approximately how much a segment adds to the footer.
+func footerSize(seg *pack.Segment) int { return 8 + 36*len(seg.Chunks) }
+
+func (p *openPack) add(seg pack.Segment, body []byte) {
+	p.out.Write(body)
+	p.size += len(body)
+	p.chunks += len(seg.Chunks)
+	p.footer += footerSize(&seg)
+	p.record.Segments = append(p.record.Segments, seg)
+}
+
+// seal completes and names the pack. Afterwards, its buffer contains the sealed object.
+func (p *openPack) seal(keys *seal.Keys) error {
+	p.out.Write(pack.AppendEnd(p.size, p.record))
+	plain := p.out.Bytes()[sealRoom:]
+	p.record.Name = pack.NewName(plain)
+	p.out.Reset()
+	w, err := seal.NewWriter(p.out, keys, seal.Options{Name: PackName(p.record.Name)})
+	if err == nil {
+		_, err = w.Write(plain)
+	}
+	if err == nil {
+		err = w.Close()
+	}
+	if err != nil {
+		return fmt.Errorf("sealing a pack: %w", err)
+	}
+	return nil
+}
+
+func (s *Store) putPack(ctx context.Context, n pack.Name, sealed []byte) error {
+	name := PackName(n)
+
+	// Nothing relies on a pack before an index object describes it.
+	o := upstream.PutOptions{Deferred: true}
+	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
+		return fmt.Errorf("writing %s: %w", name, err)
+	}
+	return nil
+}

@@ -1,0 +1,115 @@
+package store
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// SmallRead is the size below which the time of a read is mostly waiting, in bytes. Up to [Fetchers] such reads run at
+// the same time.
+const SmallRead = 256 << 10
+
+// Prefetch is like [Store.PrefetchStored], but leaves out the nodes that the cache folder has.
+func (s *Store) Prefetch(ctx context.Context, nodes []chunk.ID) {
+	if len(nodes) < 2 {
+		return
+	}
+	s.PrefetchStored(ctx, s.nodes.Lacking(nodes))
+}
+
+// PrefetchStored fetches nodes of directories into memory, with many requests at once. Each small backup leaves its
+// directories in another pack, so a walk would otherwise wait for one request after the other.
+//
+// It fetches only small segments, and only as many as stay in memory. It reports no error, because the caller reads the
+// nodes afterwards, and gets the error then.
+func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
+	if len(nodes) < 2 {
+		return
+	}
+	places := s.smallSegments(ctx, nodes)
+	if len(places) < 2 {
+		return
+	}
+
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(Fetchers)
+	for _, at := range places {
+		if ctx.Err() != nil {
+			break
+		}
+		g.Go(func() error {
+			if _, err := s.segment(ctx, at, false); !report.IsLost(err) {
+				return err
+			}
+			return nil
+		})
+	}
+	_ = g.Wait()
+}
+
+// smallSegments returns one place in each small segment that contains some of the nodes, and is not in memory.
+func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []Location) {
+	seen := make(map[segmentKey]bool)
+	room := cacheBytes / 2
+	for _, id := range nodes {
+		at, err := s.Locate(ctx, id)
+		if err != nil {
+			break
+		}
+		key := segmentKey{at.Name, at.Segment}
+		if seen[key] || s.reads.has(key) {
+			continue
+		}
+		seen[key] = true
+
+		info, err := s.Pack(at.Name)
+		if err != nil {
+			break
+		}
+		size := int(info.Segments[at.Segment].Plain)
+		if size <= min(SmallRead, room) {
+			room -= size
+			places = append(places, at)
+		}
+	}
+	return places
+}
+
+// Subtrees returns the nodes of the directories among entries.
+func Subtrees(entries []tree.Entry) (nodes []chunk.ID) {
+	for i := range entries {
+		if e := &entries[i]; e.Type == tree.Dir && e.Flags&tree.Missing == 0 {
+			nodes = append(nodes, e.Subtree)
+		}
+	}
+	return nodes
+}
+
+// Leaves returns the nodes that a branch lists.
+func Leaves(branch []tree.Branch) (nodes []chunk.ID) {
+	for _, leaf := range branch {
+		nodes = append(nodes, leaf.ID)
+	}
+	return nodes
+}
+
+// PrefetchSpans prepares the read of span i of a file that is read in order. After many small changes, the pieces of a
+// database are in many packs.
+func (s *Store) PrefetchSpans(ctx context.Context, spans []Span, i int) {
+	if i%Fetchers != 0 {
+		return
+	}
+
+	var ids []chunk.ID
+	for _, span := range spans[i:min(i+Fetchers, len(spans))] {
+		if !span.Hole && span.Len <= SmallRead {
+			ids = append(ids, span.ID)
+		}
+	}
+	s.PrefetchStored(ctx, ids)
+}

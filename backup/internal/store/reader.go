@@ -1,0 +1,410 @@
+package store
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/seal"
+)
+
+const (
+	cacheBytes = 48 << 20 // size of the cache of segments
+	aheadBytes = 4 << 20  // how much to fetch in one request when the caller will need the next segments, too
+)
+
+// segmentKey names a segment of a pack.
+type segmentKey struct {
+	pack pack.Name
+	seg  int
+}
+
+// segmentCache keeps recently used segments and open packs.
+type segmentCache struct {
+	mu      sync.Mutex
+	order   *list.List // of *cachedSegment, latest first
+	items   map[segmentKey]*list.Element
+	bytes   int
+	objects map[pack.Name]*seal.Object
+}
+
+// forget removes an open pack from the cache, because its cached header may be damaged.
+func (c *segmentCache) forget(n pack.Name) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.objects, n)
+}
+
+type cachedSegment struct {
+	key  segmentKey
+	data []byte
+}
+
+func newSegmentCache() *segmentCache {
+	return &segmentCache{order: list.New(), items: make(map[segmentKey]*list.Element), objects: make(map[pack.Name]*seal.Object)}
+}
+
+func (c *segmentCache) get(k segmentKey) ([]byte, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e, ok := c.items[k]
+	if !ok {
+		return nil, false
+	}
+	c.order.MoveToFront(e)
+	return e.Value.(*cachedSegment).data, true
+}
+
+func (c *segmentCache) has(k segmentKey) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.items[k] != nil
+}
+
+func (c *segmentCache) put(k segmentKey, data []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.items[k]; ok {
+		return
+	}
+	c.items[k] = c.order.PushFront(&cachedSegment{k, data})
+	c.bytes += len(data)
+	for c.bytes > cacheBytes && c.order.Len() > 1 {
+		old := c.order.Remove(c.order.Back()).(*cachedSegment)
+		delete(c.items, old.key)
+		c.bytes -= len(old.data)
+	}
+}
+
+// DropSegments frees the memory of recently read segments. A walk through all directories fills it with segments that
+// nobody needs again.
+func (s *Store) DropSegments() {
+	c := s.reads
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.order.Init()
+	clear(c.items)
+	c.bytes = 0
+}
+
+// Pack returns information about a pack in the table.
+func (s *Store) Pack(n pack.Name) (table.Info, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	number, ok := s.table.Number(n)
+	if !ok {
+		return table.Info{}, fmt.Errorf("reading %s: no index describes it: %w", PackName(n), report.ErrNotExist)
+	}
+	return s.table.Pack(number)
+}
+
+// Used returns the sealed size of all valid packs. It makes no request.
+func (s *Store) Used() (bytes int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for n := range s.table.Packs() {
+		if s.table.State(n) == table.Valid {
+			bytes += seal.SealedSize(int64(s.table.Size(n)))
+		}
+	}
+	return bytes
+}
+
+// Location says where a chunk is stored.
+type Location struct {
+	table.Loc
+	Name pack.Name
+}
+
+// Lookup finds a chunk in the table.
+func (s *Store) Lookup(id chunk.ID) (Location, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.lookup(id)
+}
+
+// lookup implements Lookup. The caller holds s.mu.
+func (s *Store) lookup(id chunk.ID) (Location, bool) {
+	l, ok := s.table.Lookup(id)
+	if !ok {
+		return Location{}, false
+	}
+	return Location{l, s.table.Name(l.Pack)}, true
+}
+
+// source returns a function that reads ranges of a sealed pack. The function returns an error if the pack has
+// another size than sealedSize.
+func (s *Store) source(name string, sealedSize int64) seal.Source {
+	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
+		body, info, err := s.backend.Get(ctx, name, off, n)
+		if err != nil {
+			return nil, err
+		}
+		if info.Size != sealedSize {
+			body.Close()
+			return nil, fmt.Errorf("%d bytes, want %d: %w", info.Size, sealedSize, report.ErrCorrupt)
+		}
+		return body, nil
+	}
+}
+
+// object opens a pack for reading, and keeps it open for a while. size is its length before sealing.
+func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
+	c := s.reads
+	c.mu.Lock()
+	o := c.objects[n]
+	c.mu.Unlock()
+	if o != nil {
+		return o, nil
+	}
+	name, sealed := PackName(n), seal.SealedSize(int64(size))
+	o, err := seal.OpenObject(ctx, s.source(name, sealed), sealed, s.keys, name)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	if len(c.objects) > 256 { // they are small, so forgetting all of them costs little
+		clear(c.objects)
+	}
+	c.objects[n] = o
+	c.mu.Unlock()
+	return o, nil
+}
+
+// opened reports whether the cache contains this pack, already open.
+func (s *Store) opened(n pack.Name) bool {
+	s.reads.mu.Lock()
+	defer s.reads.mu.Unlock()
+	return s.reads.objects[n] != nil
+}
+
+// segment returns a segment, decompressed. If ahead is set, the same request also fetches the next segments of the
+// same kind (directories or file data) into the cache.
+func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, error) {
+	seg := l.Segment
+	if data, ok := s.reads.get(segmentKey{l.Name, seg}); ok {
+		return data, nil
+	}
+	p, err := s.Pack(l.Name)
+	if err != nil {
+		return nil, err
+	}
+	from, end := p.Segments[seg].Off, seg+1
+	for plain := 0; ahead && end < len(p.Segments); end++ {
+		next := p.Segments[end]
+		plain += int(next.Plain) // the segments must stay in the cache until they are used
+		if next.Tree != p.Segments[seg].Tree || next.Off+next.Stored-from > aheadBytes || plain > cacheBytes/3 || s.reads.has(segmentKey{l.Name, end}) {
+			break
+		}
+	}
+	raw := make([]byte, p.Segments[end-1].Off+p.Segments[end-1].Stored-from)
+	if err := s.readPack(ctx, p, int64(from), raw); err != nil {
+		return nil, err
+	}
+	var first []byte
+	for i := seg; i < end; i++ {
+		data, err := plainSegment(p.Segments[i], raw[p.Segments[i].Off-from:][:p.Segments[i].Stored])
+		if err != nil {
+			return nil, fmt.Errorf("segment %d: %w", i, Damaged(PackName(p.Name), err))
+		}
+		if i == seg {
+			first = data
+		}
+		s.reads.put(segmentKey{p.Name, i}, data)
+	}
+	return first, nil
+}
+
+// readPack fills b with the content of a pack from off on. If the pack seems damaged, readPack tries
+// once more.
+func (s *Store) readPack(ctx context.Context, p table.Info, off int64, b []byte) error {
+	err := s.readPackOnce(ctx, p, off, b)
+	if errors.Is(err, report.ErrCorrupt) {
+		s.reads.forget(p.Name)
+		err = s.readPackOnce(ctx, p, off, b)
+	}
+	return err
+}
+
+func (s *Store) readPackOnce(ctx context.Context, p table.Info, off int64, b []byte) error {
+	body, err := s.OpenRange(ctx, p.Name, p.Size, off, off+int64(len(b)))
+	if err != nil {
+		return Damaged(PackName(p.Name), err)
+	}
+	defer body.Close()
+	if _, err := io.ReadFull(body, b); err != nil {
+		return Damaged(PackName(p.Name), NoEOF(err))
+	}
+	return nil
+}
+
+func plainSegment(s table.SegmentInfo, stored []byte) ([]byte, error) {
+	if !s.Compressed {
+		return stored, nil
+	}
+	return pack.Decompress(nil, stored, int(s.Plain))
+}
+
+// ErrNoChunk means that no index object describes the chunk. If the pack of a chunk is damaged, the error names the
+// pack instead.
+var ErrNoChunk = errors.New("no index knows the chunk")
+
+// Locate is like Lookup, but reads the index if the chunk is unknown. Afterwards, Lookup finds the chunk, too.
+func (s *Store) Locate(ctx context.Context, id chunk.ID) (Location, error) {
+	if at, found, err := s.search(ctx, id); found || err != nil {
+		return at, err
+	}
+	if err := s.Skim(ctx); err != nil {
+		return Location{}, err
+	}
+	if at, found, err := s.search(ctx, id); found || err != nil {
+		return at, err
+	}
+	return Location{}, s.Missing(id)
+}
+
+// Chunk returns a chunk and verifies it. The caller must not change the data. If a pack is damaged or
+// missing, Chunk tries every other pack that contains the chunk.
+func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
+	at, err := s.Locate(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	data, err := s.chunkAt(ctx, at, id, ahead)
+	if ahead && errors.Is(err, report.ErrCorrupt) { // the damage may be in a later segment
+		data, err = s.chunkAt(ctx, at, id, false)
+	}
+	if report.IsLost(err) {
+		return s.elsewhere(ctx, id, at.Name, err)
+	}
+	return data, err
+}
+
+// elsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
+// the chunk. If the chunk is lost there, too, it returns err.
+func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
+	for tried := []pack.Name{damaged}; ; {
+		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
+			return nil, rerr
+		}
+		if err := s.expand(ctx, id); err != nil {
+			return nil, err
+		}
+		at, ok := s.best(id, func(at Location) bool { return !slices.Contains(tried, at.Name) })
+		if !ok && s.isTableBroken() {
+			return nil, table.ErrDamaged
+		}
+		if !ok {
+			return nil, err
+		}
+		if data, err := s.chunkAt(ctx, at, id, false); !report.IsLost(err) {
+			return data, err
+		}
+		tried = append(tried, at.Name)
+	}
+}
+
+// isTableBroken reports whether lookups may miss chunks until the next refresh.
+func (s *Store) isTableBroken() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.table.Broken()
+}
+
+// noteLoss calls Lose. For each pack, it reads the index again once, because a prune may have moved the chunks. Other
+// readers of the pack wait until then.
+func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
+	s.searching.Lock()
+	defer s.searching.Unlock()
+	s.mu.RLock()
+	known := s.lost[n]
+	s.mu.RUnlock()
+	if known {
+		return nil
+	}
+	if err := s.Skim(ctx); err != nil {
+		return err
+	}
+	s.MarkLost(n)
+	return nil
+}
+
+// best returns the best of those places of a chunk that ok accepts. It calls ok with s.mu held.
+func (s *Store) best(id chunk.ID, ok func(Location) bool) (Location, bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, l := range s.table.All(id) {
+		if at := (Location{l, s.table.Name(l.Pack)}); ok(at) {
+			return at, true
+		}
+	}
+	return Location{}, false
+}
+
+// chunkAt reads the chunk at loc and verifies it.
+func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bool) ([]byte, error) {
+	data, err := s.segment(ctx, loc, ahead)
+	if err != nil {
+		return nil, err
+	}
+	part := data[loc.Off : loc.Off+loc.Len]
+	if s.Sum(part) != id {
+		return nil, fmt.Errorf("reading %s: chunk %s: %w", PackName(loc.Name), id, report.ErrCorrupt)
+	}
+	return part, nil
+}
+
+// Missing returns the error for a chunk that is not in the index. The error names the index objects that could not be
+// read, because one of them may describe the chunk.
+func (s *Store) Missing(id chunk.ID) error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	err := fmt.Errorf("chunk %s: %w: %w", id, report.ErrCorrupt, ErrNoChunk)
+	for _, b := range s.broken {
+		err = fmt.Errorf("%w; %w", err, b)
+	}
+	return err
+}
+
+// Has reports whether a valid pack contains a chunk. The packs in except do not count.
+func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.table.Has(id, except)
+}
+
+// Verify reads a chunk from the packs that count for Has, until one has it undamaged. It calls Lose for the others.
+func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
+	for {
+		at, ok := s.best(id, func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] })
+		if !ok {
+			return nil
+		}
+		if _, err := s.chunkAt(ctx, at, id, true); !report.IsLost(err) {
+			return err
+		}
+		s.MarkLost(at.Name)
+	}
+}
+
+// HasAll reports whether valid packs contain all these chunks.
+func (s *Store) HasAll(ids []chunk.ID) bool {
+	return !slices.ContainsFunc(ids, func(id chunk.ID) bool { return !s.Has(id, nil) })
+}
+
+// NoEOF replaces io.EOF by io.ErrUnexpectedEOF. Otherwise, a caller could mistake the end of a truncated pack for the
+// end of the data.
+func NoEOF(err error) error {
+	if err == io.EOF {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}

@@ -1,0 +1,138 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// OpenRange reads the content of a pack from off up to end. To read only this range takes two requests, one of them
+// for the header of the pack. So if the part before off is small, OpenRange reads the pack from the beginning, in one
+// request. If the part before off is damaged, OpenRange reads only the range.
+func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
+	if off > max(end/4, aheadBytes/4) || off > 0 && s.opened(n) {
+		return s.openAlone(ctx, n, size, off, end)
+	}
+	name, sealed := PackName(n), seal.SealedSize(int64(size))
+	body, err := seal.ReadStart(ctx, s.source(name, sealed), sealed, end, s.keys, name)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := io.CopyN(io.Discard, body, off); err != nil {
+		body.Close()
+		return s.openAlone(ctx, n, size, off, end)
+	}
+	return body, nil
+}
+
+func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
+	o, err := s.object(ctx, n, size)
+	if err != nil {
+		return nil, err
+	}
+	body, err := o.NewReader(ctx, off, end-off)
+	if err != nil {
+		return nil, err // not a nil pointer in an interface
+	}
+	return body, nil
+}
+
+// SegmentReader reads segments of packs, and uses the same memory for each. It is not safe for concurrent use.
+type SegmentReader struct{ stored, plain []byte }
+
+// Read skips some bytes of body, and then reads a segment. It returns the segment, decompressed. The data is only valid
+// until the next call, and its chunks are not verified.
+func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.SegmentInfo) (data []byte, err error) {
+	if _, err := io.CopyN(io.Discard, body, skip); err != nil {
+		return nil, NoEOF(err)
+	}
+	r.stored = slices.Grow(r.stored[:0], int(seg.Stored))[:seg.Stored]
+	if _, err := io.ReadFull(body, r.stored); err != nil {
+		return nil, NoEOF(err)
+	}
+	if !seg.Compressed {
+		return r.stored, nil
+	}
+	r.plain, err = pack.Decompress(r.plain[:0], r.stored, int(seg.Plain))
+	return r.plain, err
+}
+
+// Want is a chunk that [SegmentReader.ReadPack] reads.
+type Want struct {
+	ID                chunk.ID
+	Segment, Off, Len uint32 // see [table.Loc]
+}
+
+// packAttempts is the number of attempts to read a pack if the connection breaks.
+const packAttempts = 3
+
+// ReadPack reads chunks of a pack, usually with one request. wants are sorted by segment. It calls fn with the number
+// of each want, and with its verified data or the reason why no pack has it. The data is valid until fn returns. An
+// error of fn stops ReadPack.
+func (r *SegmentReader) ReadPack(ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error) error {
+	var stop error
+	done := 0
+	give := func(data []byte, err error) bool {
+		stop = cmp.Or(fn(done, data, err), context.Cause(ctx))
+		done++
+		return stop == nil
+	}
+	for attempt := 1; done < len(wants) && stop == nil; attempt++ {
+		before := done
+		err := r.stream(ctx, s, p, wants[done:], give)
+		if err == nil || ctx.Err() != nil {
+			return cmp.Or(stop, context.Cause(ctx))
+		}
+		if err = Damaged(PackName(p.Name), err); done > before {
+			attempt = 1
+		}
+		if errors.Is(err, upstream.ErrUnavailable) {
+			if attempt == packAttempts {
+				return err
+			}
+			continue
+		}
+		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, report.ErrNotExist)); {
+			give(s.elsewhere(ctx, wants[done].ID, p.Name, err))
+		}
+		attempt = 0
+	}
+	return stop
+}
+
+// stream reads wants with one request, until give returns false.
+func (r *SegmentReader) stream(ctx context.Context, s *Store, p table.Info, wants []Want, give func([]byte, error) bool) error {
+	at, last := int64(p.Segments[wants[0].Segment].Off), p.Segments[wants[len(wants)-1].Segment]
+	body, err := s.OpenRange(ctx, p.Name, p.Size, at, int64(last.Off)+int64(last.Stored))
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var data []byte
+	for i, w := range wants {
+		if seg := p.Segments[w.Segment]; i == 0 || w.Segment != wants[i-1].Segment {
+			if data, err = r.Read(body, int64(seg.Off)-at, seg); err != nil {
+				return err
+			}
+			at = int64(seg.Off) + int64(seg.Stored)
+		}
+		part := data[w.Off : w.Off+w.Len]
+		if s.Sum(part) != w.ID {
+			return fmt.Errorf("chunk %s: %w", w.ID, report.ErrCorrupt)
+		}
+		if !give(part, nil) {
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+)
+
+// A reader needs few of the chunks in a large repository. So it only skims most index objects: it keeps four bytes of
+// each id. They tell which index object to read again when the reader needs a chunk.
+
+// summary stands for consecutive records of an index object that are not in the table.
+type summary struct {
+	from, end int      // positions of the records in the index object
+	prefixes  []uint32 // of the ids of their chunks, sorted
+}
+
+func prefix(id chunk.ID) uint32 { return binary.LittleEndian.Uint32(id[:]) }
+
+// mayContain reports whether one of the records may contain the chunk. If it returns false, none does.
+func (m summary) mayContain(id chunk.ID) bool {
+	_, found := slices.BinarySearch(m.prefixes, prefix(id))
+	return found
+}
+
+// summarize divides the records of an index object into summaries of about this many chunks.
+func summarize(x *pack.Index, chunks int) []summary {
+	var all []summary
+	var prefixes []uint32
+	from := 0
+	for i, rec := range x.Manifests {
+		rec.Each(func(_ int, _ uint32, c pack.Chunk) { prefixes = append(prefixes, prefix(c.ID)) })
+		if len(prefixes) < chunks && i+1 < len(x.Manifests) {
+			continue
+		}
+
+		slices.Sort(prefixes)
+		all = append(all, summary{from: from, end: i + 1, prefixes: slices.Clone(prefixes)})
+		from = i + 1
+		prefixes = prefixes[:0]
+	}
+	return all
+}
+
+// Skim is like [Store.Refresh], but needs much less memory in a large repository. It is enough for [Store.Locate], and
+// for the methods that read chunks, directories and files. All others, such as [Store.Lookup], [Store.Has] and
+// [Store.Verify], may miss chunks until Refresh is called. From then on, Skim does the same as Refresh.
+func (s *Store) Skim(ctx context.Context) error {
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	return s.refresh(ctx)
+}
+
+// admit adds a new index object to the table, or skims it. The caller holds s.refreshing and s.mu.
+func (s *Store) admit(object pack.Name, x *pack.Index) {
+	// The other half of the table's memory is for the records that expand adds.
+	if s.whole || s.table.Len() < s.format.InMemory/2 {
+		s.cover(object, x)
+		return
+	}
+	s.covered[object] = nil
+	s.skimmed[object] = summarize(x, s.format.InMemory/32)
+}
+
+// expand adds all skimmed records that may contain a chunk to the table.
+func (s *Store) expand(ctx context.Context, id chunk.ID) error {
+	if len(s.skimmedWith(id)) == 0 {
+		return nil
+	}
+
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	for try := 1; ; try++ {
+		err := s.expandOnce(ctx, id)
+		if !errors.Is(err, report.ErrNotExist) {
+			return err
+		}
+		if try == refreshes {
+			return errRestless
+		}
+
+		// A prune has merged the index object into a newer one.
+		if err := s.refresh(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// expandOnce is one attempt of expand. The caller holds s.refreshing.
+func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
+	read := func(ctx context.Context, n pack.Name) ([]byte, error) {
+		payload, err := s.ReadIndex(ctx, n)
+
+		// The backend may still list the deleted object, so a refresh must not take it for known.
+		if errors.Is(err, report.ErrNotExist) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			delete(s.skimmed, n)
+			delete(s.covered, n)
+		}
+		return payload, err
+	}
+
+	return s.EachIndex(ctx, s.skimmedWith(id), read, func(n pack.Name, x *pack.Index, err error) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err != nil {
+			s.noteBroken(n, err)
+			return nil
+		}
+		s.expandObject(n, x, id)
+		return nil
+	})
+}
+
+// skimmedWith returns the index objects whose skimmed records may contain a chunk.
+func (s *Store) skimmedWith(id chunk.ID) (objects []pack.Name) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for object, summaries := range s.skimmed {
+		if slices.ContainsFunc(summaries, func(m summary) bool { return m.mayContain(id) }) {
+			objects = append(objects, object)
+		}
+	}
+	return objects
+}
+
+// expandObject is like expand, for one index object. The caller holds s.mu.
+func (s *Store) expandObject(object pack.Name, x *pack.Index, id chunk.ID) {
+	var rest []summary
+	for _, m := range s.skimmed[object] {
+		if !m.mayContain(id) {
+			rest = append(rest, m)
+			continue
+		}
+		for _, rec := range x.Manifests[m.from:m.end] {
+			s.covered[object] = append(s.covered[object], s.add(rec))
+		}
+	}
+	s.skimmed[object] = rest
+}
+
+// search is like [Store.Lookup], but also searches the skimmed records, unless the table has the chunk in a valid pack.
+func (s *Store) search(ctx context.Context, id chunk.ID) (at Location, found bool, err error) {
+	s.mu.RLock()
+	at, found = s.lookup(id)
+	valid := found && s.table.State(at.Pack) == table.Valid
+	s.mu.RUnlock()
+	if valid {
+		return at, true, nil
+	}
+
+	if err := s.expand(ctx, id); err != nil {
+		return Location{}, false, err
+	}
+	at, found = s.Lookup(id)
+	return at, found, nil
+}

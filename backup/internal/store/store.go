@@ -1,0 +1,299 @@
+// Package store keeps chunks and documents in a backend that is not trusted. A document is an index object, a snapshot
+// or a tombstone. A [Store] reads and verifies chunks. A [Writer] collects chunks in segments, and segments in packs. It
+// encrypts the packs and uploads them. Other packages decide what the chunks mean.
+//
+// The index says in which pack a chunk is stored. A process that writes reads all of it into a [table.Table]. A process
+// that only reads adds the parts that it needs; see [Store.Skim].
+package store
+
+import (
+	"cmp"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"go.uber.org/zap"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/local"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// The folders of a repository.
+const (
+	PackDir      = "packs/"
+	IndexDir     = "index/"
+	SnapshotDir  = "snapshots/"
+	TombstoneDir = "tombstones/"
+)
+
+// Format says how a writer cuts chunks and fills packs. Readers do not need it. All writers of a
+// backup key must use the same chunk parameters. Otherwise, equal files share no chunks.
+type Format struct {
+	Chunk    chunk.Params
+	PackSize int // size of a full pack
+	Segment  int // size of a full segment of small files
+	InMemory int // number of chunks that the index keeps in memory
+	Piece    int // size of the chunks of an SQLite database; 0: 64 KiB
+	Cores    int // most cores that a run uses, because each needs buffers; 0: all
+}
+
+// DefaultFormat is the format of all releases for computers. Tests use smaller sizes.
+var DefaultFormat = Format{Chunk: chunk.DefaultParams, PackSize: 24 << 20, Segment: 1 << 20, InMemory: 1 << 17}
+
+// Config describes a Store.
+type Config struct {
+	Backend  upstream.Backend // required
+	Keys     *seal.Keys       // required
+	CacheDir string           // empty: nothing is cached
+	Format   Format           // zero: DefaultFormat
+	Log      *zap.Logger
+}
+
+// Store is an open repository of chunks. It is safe for concurrent use.
+type Store struct {
+	backend upstream.Backend
+	keys    *seal.Keys
+	cache   string
+	log     *zap.Logger
+
+	format  Format
+	secret  [32]byte // for the chunker and for ids of chunks
+	cutter  *chunk.Cutter
+	hashers sync.Pool
+
+	mu      sync.RWMutex // protects the fields up to the empty line
+	table   *table.Table
+	covered map[pack.Name][]int  // index objects in the table, with the numbers of their packs
+	broken  map[pack.Name]error  // index objects that did not open
+	removed nameSet              // packs and snapshots that tombstones name
+	lost    map[pack.Name]bool   // see Lose
+	absent  map[pack.Name]int64  // packs that ComparePacks has not found with this size
+	pending []*pack.Manifest     // durable packs that no index object describes yet
+	written []written            // objects written since the last Confirm
+	losses  int                  // see Losses
+	torn    map[string]pack.Name // listed documents that may be torn; see MendTorn
+
+	whole   bool                    // Refresh was called, so nothing is skimmed any more. Protected by refreshing
+	skimmed map[pack.Name][]summary // the records of covered index objects that the table lacks. Protected by mu
+
+	doubted    time.Time     // the latest time given to Doubt; protected by refreshing
+	compared   bool          // ComparePacks has run since then; protected by refreshing
+	refreshing sync.Mutex    // one Refresh at a time
+	publishing sync.Mutex    // one index object at a time
+	confirming sync.Mutex    // one Confirm at a time
+	searching  sync.Mutex    // see noteLoss
+	reads      *segmentCache // recently read segments, with its own lock
+	nodes      local.Folder  // with its own lock
+}
+
+// Encoding is deterministic: equal values have equal encodings.
+var Encoding = func() cbor.EncMode {
+	o := cbor.CoreDetEncOptions()
+	o.Time = cbor.TimeRFC3339Nano
+	m, err := o.EncMode()
+	if err != nil {
+		panic(err) // only for options that contradict each other
+	}
+	return m
+}()
+
+// Decoding limits how much memory the decoder uses for damaged data.
+var Decoding = func() cbor.DecMode {
+	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, IndefLength: cbor.IndefLengthForbidden,
+		MaxNestedLevels: 8, MaxArrayElements: 1 << 24, MaxMapPairs: 1 << 20}.DecMode()
+	if err != nil {
+		panic(err) // only for options that contradict each other
+	}
+	return m
+}()
+
+// Open returns the repository of a backend. It makes no request: an empty backend is an
+// empty repository. If the cache folder cannot be used, the Store works without it.
+func Open(c Config) (_ *Store, err error) {
+	if c.Backend == nil || c.Keys == nil {
+		return nil, errors.New("backup: Config lacks Bucket or Keys")
+	}
+	s := &Store{backend: c.Backend, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), format: cmp.Or(c.Format, DefaultFormat),
+		secret: c.Keys.DeriveShared("backup chunks v1"), reads: newSegmentCache(),
+		covered: make(map[pack.Name][]int), broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
+	s.torn = make(map[string]pack.Name)
+	s.skimmed = make(map[pack.Name][]summary)
+	if s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret); err != nil {
+		return nil, fmt.Errorf("opening a repository: %w", err)
+	}
+	for _, kind := range []string{"index", "snapshots", "tombstones", "waited", "trees", writing} {
+		if s.cache == "" {
+			break
+		}
+		if err := os.MkdirAll(s.CacheFile(kind), 0o700); err != nil {
+			s.log.Warn("the cache folder cannot be used; everything is read from the storage", zap.Error(err))
+			s.cache = ""
+		}
+	}
+	s.table = s.newTable()
+	s.nodes.Dir = s.CacheFile("trees")
+	s.nodes.Sum = s.Sum
+	return s, nil
+}
+
+func (s *Store) newTable() *table.Table {
+	return table.New(table.Config{File: s.CacheFile("table"), Spill: s.format.InMemory})
+}
+
+// EmptyTable returns an empty table that only the caller changes. It needs almost no memory for the packs that the
+// Store knows, too.
+func (s *Store) EmptyTable() *table.Table {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.table.Sibling()
+}
+
+// Workers returns the number of goroutines that compress and seal: one for each core.
+func (s *Store) Workers() int {
+	cores := runtime.GOMAXPROCS(0)
+	return min(cores, cmp.Or(s.format.Cores, cores))
+}
+
+// Cutter returns a chunker for the calling goroutine.
+func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
+
+// Hasher returns a hasher for the calling goroutine.
+func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
+
+// Small reports whether content of this size, with this number of chunks, fills less than a quarter of a pack.
+func (s *Store) Small(size int64, chunks int) bool {
+	return size < int64(s.format.PackSize/4) && chunks < packChunks/4
+}
+
+// Segment returns the size of a full segment of small files.
+func (s *Store) Segment() int { return s.format.Segment }
+
+// Piece returns [Format.Piece].
+func (s *Store) Piece() int { return s.format.Piece }
+
+// Batch returns for how many chunks a reader may plan its requests at once.
+func (s *Store) Batch() int { return max(1, s.format.InMemory/2) }
+
+// Sum returns the id of a chunk.
+func (s *Store) Sum(data []byte) chunk.ID {
+	h, ok := s.hashers.Get().(*chunk.Hasher)
+	if !ok {
+		h = s.Hasher()
+	}
+	defer s.hashers.Put(h)
+	return h.Sum(data)
+}
+
+// PackName returns the name of a pack in the backend. There are 256 folders, so that none has too many
+// files.
+func PackName(n pack.Name) string {
+	return PackDir + hex.EncodeToString(n[:1]) + "/" + n.String()
+}
+
+// CacheFile returns the path of a file in the cache, or "" if there is no cache.
+func (s *Store) CacheFile(elem ...string) string {
+	if s.cache == "" {
+		return ""
+	}
+	return filepath.Join(append([]string{s.cache}, elem...)...)
+}
+
+// Keep adds a sealed object to the cache. It ignores errors, such as a full disk: the next run then
+// fetches the object again.
+func (s *Store) Keep(kind string, n pack.Name, sealed []byte) {
+	if s.cache == "" {
+		return
+	}
+	// The file is not synced. If a power cut damages it, it does not open, and is fetched again.
+	path := s.CacheFile(kind, n.String())
+	err := os.WriteFile(path+".new", sealed, 0o600)
+	if err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	if err != nil {
+		s.log.Warn("an object could not be cached", zap.String("kind", kind), zap.Error(err))
+	}
+}
+
+// Kept returns a cached object.
+func (s *Store) Kept(kind string, n pack.Name) ([]byte, bool) {
+	if s.cache == "" {
+		return nil, false
+	}
+	sealed, err := os.ReadFile(s.CacheFile(kind, n.String()))
+	return sealed, err == nil
+}
+
+// KeptFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was set
+// back.
+func (s *Store) KeptFor(kind string, n pack.Name) time.Duration {
+	info, err := os.Stat(s.CacheFile(kind, n.String()))
+	if err != nil {
+		return 0
+	}
+	return max(time.Since(info.ModTime()), 0)
+}
+
+// KeptNames lists the cached objects of a kind.
+func (s *Store) KeptNames(kind string) (all []pack.Name) {
+	if s.cache == "" {
+		return nil
+	}
+	files, _ := os.ReadDir(s.CacheFile(kind))
+	for _, f := range files {
+		if n, err := pack.ParseName(f.Name()); err == nil { // skips files that are still being written
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// KeepOnly removes all objects of a kind from the cache, except those in names.
+func (s *Store) KeepOnly(kind string, names []pack.Name) {
+	if s.cache == "" {
+		return
+	}
+	keep := make(map[string]bool, len(names))
+	for _, n := range names {
+		keep[n.String()] = true
+	}
+	files, err := os.ReadDir(s.CacheFile(kind))
+	if err != nil {
+		return
+	}
+	for _, f := range files {
+		if !keep[strings.TrimSuffix(f.Name(), ".new")] {
+			os.Remove(s.CacheFile(kind, f.Name()))
+		}
+	}
+}
+
+// Target returns the id of the target. coffer.json contains it, so that coffer recognises a target wherever it is
+// mounted.
+func (s *Store) Target() string { return s.keys.Target().String() }
+
+// ID returns the id of the repository.
+func (s *Store) ID() string { return s.keys.RepositoryID().String() }
+
+// NotExist is an ErrNotExist with a text that says what does not exist.
+type NotExist string
+
+func (e NotExist) Error() string { return string(e) }
+
+// Is makes [errors.Is] report ErrNotExist.
+func (NotExist) Is(target error) bool { return target == report.ErrNotExist }
+
+// Backend returns the backend.
+func (s *Store) Backend() upstream.Backend { return s.backend }

@@ -1,0 +1,288 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/internal/durable"
+	"coffer/internal/errhint"
+	"coffer/seal"
+	"coffer/upstream"
+)
+
+// A name does not prove an object. A stick that is pulled, or a NAS that loses power, can leave a file that is empty or
+// too short. Such an object is torn. Readers may use its copy in the cache, but a writer must not build on it.
+
+const (
+	// writing is the folder of the cache with the documents whose writes have not succeeded yet.
+	writing = "writing"
+
+	// longestWrite is the time after which a write has certainly ended.
+	longestWrite = 24 * time.Hour
+
+	checkDisk = "The file system of the disk may be damaged. Check it with fsck, or with chkdsk on Windows."
+)
+
+// noteWriting keeps a document until done is called, so that [Store.RepairTorn] can complete an interrupted write.
+func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
+	if s.cache == "" {
+		return func() {}
+	}
+
+	file := s.CacheFile(writing, path.Base(object))
+	if err := durable.WriteFile(file, sealed, 0o600); err != nil {
+		s.log.Warn("if this write is interrupted, the target may need a repair", zap.String("object", object), zap.Error(err))
+	}
+	return func() { _ = os.Remove(file) } // MendTorn removes it otherwise
+}
+
+// noteListed records whether a listed document may be torn: it is empty, or the cache has it with another size.
+func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
+	if dir == PackDir {
+		return
+	}
+
+	// Both copies have the same bytes, so one is enough.
+	kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
+	if err != nil {
+		kept, err = os.Stat(s.CacheFile(writing, n.String()))
+	}
+	torn := listed.Size == 0 || (err == nil && kept.Size() != listed.Size)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if torn {
+		s.torn[listed.Name] = n
+	} else {
+		delete(s.torn, listed.Name)
+	}
+}
+
+// ErrBroken is an [report.ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
+// of an outage, it may be sound again.
+var ErrBroken = fmt.Errorf("the disk cannot open it: %w", report.ErrCorrupt)
+
+// isBroken reports whether err comes from a torn document that the disk cannot even open.
+func (s *Store) isBroken(object string, err error) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	_, torn := s.torn[object]
+	return torn && isMediaError(err)
+}
+
+// RepairTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
+// written any. Other torn documents stay, because another machine may have a copy.
+func (s *Store) RepairTorn(ctx context.Context) (written bool, err error) {
+	return s.repairTorn(ctx, func(string, pack.Name) bool { return false })
+}
+
+// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
+// cached index object, because the backup would build on it. A tombstone only makes a writer store more.
+func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
+	return s.repairTorn(ctx, func(object string, n pack.Name) bool {
+		if object != IndexDir+n.String() {
+			return true
+		}
+		_, cached := s.Kept(path.Base(IndexDir), n)
+		return !cached
+	})
+}
+
+// repairTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
+func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
+	s.mu.Lock()
+	torn := maps.Clone(s.torn)
+	s.mu.Unlock()
+
+	for object, n := range torn {
+		mended, err := s.writeAgain(ctx, object, n)
+		switch {
+		case err == nil:
+			written = written || mended
+		case concernsObject(ctx, err) && mayBreak(object, n):
+			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
+		case isMediaError(err):
+			return written, errhint.With(fmt.Errorf("mending %s: %w", object, err), checkDisk)
+		default:
+			return written, fmt.Errorf("mending %s: %w", object, err)
+		}
+	}
+
+	for _, n := range s.KeptNames(writing) {
+		if s.KeptFor(writing, n) > longestWrite {
+			_ = os.Remove(s.CacheFile(writing, n.String())) // the next call tries again
+		}
+	}
+	return written, nil
+}
+
+// IntactCopy returns this machine's copy of a document, or nil if it has none that opens.
+func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
+	for _, kind := range []string{path.Base(dir), writing} {
+		sealed, _ := s.Kept(kind, n)
+		if _, err := s.OpenDoc(dir+n.String(), sealed); err == nil {
+			return sealed
+		}
+	}
+	return nil
+}
+
+// writeAgain replaces a document by this machine's copy, if the backend has it with another size.
+func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
+	sealed := s.IntactCopy(path.Dir(object)+"/", n)
+	if sealed == nil {
+		return false, nil
+	}
+
+	info, err := s.backend.Head(ctx, object)
+	switch {
+	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
+		return false, nil
+	case err != nil && !concernsObject(ctx, err):
+		return false, err
+	}
+
+	s.log.Warn("a torn object is written again", zap.String("object", object))
+	err = s.PutSealed(ctx, object, sealed)
+	if err != nil {
+		return false, err
+	}
+
+	// The same accident may have torn packs.
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	s.compared = false
+	return true, nil
+}
+
+// SuspectLoss notes that the backend may have lost data until t. It does nothing if it knows this already.
+func (s *Store) SuspectLoss(t time.Time) {
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	if t.After(s.doubted) {
+		s.doubted = t
+		s.compared = false
+	}
+}
+
+// ComparePacks lists the packs, unless it has done so since the last [Store.SuspectLoss]. A pack that is missing or has
+// another size is lost until the next comparison, so writers store its chunks again. It returns how many of these packs
+// are in the index. Call [Store.Refresh] first.
+//
+// It does nothing on a cloud drive, whose list may lack new packs, and takes a request for each of 256 folders.
+func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
+	s.refreshing.Lock()
+	defer s.refreshing.Unlock()
+	if s.backend.ListsLate() || s.compared {
+		return 0, nil
+	}
+
+	unseen := s.expectedPacks()
+	anyEmpty := false
+	see := func(name pack.Name, found upstream.Info) {
+		size, expected := unseen[name]
+		anyEmpty = anyEmpty || (expected && found.Size == 0)
+		if expected && size == found.Size {
+			delete(unseen, name)
+		}
+	}
+
+	// A file that cannot be described is listed as empty. The second round of requests tells a short outage from lasting
+	// damage.
+	err = s.List(ctx, PackDir, see)
+	if (err == nil && anyEmpty) || (err != nil && concernsObject(ctx, err)) {
+		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
+		if err == nil {
+			err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
+		}
+	}
+	if err != nil {
+		return 0, fmt.Errorf("comparing the packs with the index: %w", err)
+	}
+
+	s.compared = true
+	return s.setAbsent(unseen), nil
+}
+
+// expectedPacks returns the size that each pack must have in the backend. It includes the packs that only the last
+// comparison has found lost, because they may be back.
+func (s *Store) expectedPacks() map[pack.Name]int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	sizes := make(map[pack.Name]int64)
+	for n := range s.table.Packs() {
+		name := s.table.Name(n)
+		_, absent := s.absent[name]
+		if s.table.State(n) == table.Valid || (absent && !s.removed.has(name)) {
+			sizes[name] = seal.SealedSize(int64(s.table.Size(n)))
+		}
+	}
+	return sizes
+}
+
+// concernsObject reports whether err may be about one file or folder, so that the rest of the backend works.
+func concernsObject(ctx context.Context, err error) bool {
+	general := errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)
+	return ctx.Err() == nil && (!general || isMediaError(err))
+}
+
+// isMediaError reports whether a disk could not read or write a sector.
+func isMediaError(err error) bool {
+	const crc, ioDevice = syscall.Errno(23), syscall.Errno(1117) // ERROR_CRC and ERROR_IO_DEVICE
+	if runtime.GOOS == "windows" {
+		return errors.Is(err, crc) || errors.Is(err, ioDevice)
+	}
+	return errors.Is(err, syscall.EIO)
+}
+
+// headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
+func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.Name, upstream.Info)) error {
+	for _, name := range packs {
+		info, err := s.backend.Head(ctx, PackName(name))
+		if err == nil {
+			see(name, info)
+		} else if !concernsObject(ctx, err) {
+			return err
+		}
+	}
+
+	// If the whole disk fails, its packs are not lost.
+	_, err := s.ListNames(ctx, IndexDir)
+	return err
+}
+
+// setAbsent records the result of a comparison, and returns how many of the absent packs are in the index.
+func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
+	s.publishing.Lock()
+	defer s.publishing.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
+	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Manifest) bool {
+		_, lost := absent[rec.Name]
+		if lost {
+			s.lost[rec.Name] = true
+			delete(absent, rec.Name)
+		}
+		return lost
+	})
+
+	// The map has contained all packs, and a map never shrinks.
+	s.absent = maps.Collect(maps.All(absent))
+	s.judge()
+	return len(absent)
+}

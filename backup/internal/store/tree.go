@@ -1,0 +1,158 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/local"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// node reads one node of a directory: a leaf with entries, or a branch that lists leaves. See [tree.Select] for keep.
+func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+	data, err := s.NodeData(ctx, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	return Decode(id, data, keep)
+}
+
+// NodeData returns an encoded node, or a list of ids. It uses the cache folder if possible.
+func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
+	if data := s.CachedNode(id); data != nil {
+		return data, nil
+	}
+	data, err := s.Chunk(ctx, id, true)
+	if err == nil {
+		local.Keep(s.nodes.Dir, id, data)
+	}
+	return data, err
+}
+
+// CachedNode returns an encoded node from the cache folder; nil if it is not there.
+func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
+
+// CacheNode adds an encoded node to the cache folder, unless it is there.
+func (s *Store) CacheNode(id chunk.ID, node []byte) {
+	if s.CachedNode(id) == nil {
+		local.Keep(s.nodes.Dir, id, node)
+	}
+}
+
+// Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
+func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+	entries, leaves, err := tree.Select(node, keep)
+	if errors.Is(err, tree.ErrVersion) {
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrVersion, err)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrCorrupt, err)
+	}
+	return entries, leaves, nil
+}
+
+// Dir reads a whole directory.
+func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
+	return s.Select(ctx, id, nil)
+}
+
+// Select reads the entries of a directory that keep accepts. This is faster than Dir if they are few.
+func (s *Store) Select(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, error) {
+	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		entries, branch, err := s.node(ctx, id, keep)
+		s.Prefetch(ctx, Leaves(branch))
+		return entries, branch, err
+	})
+}
+
+// ReadDir reads a whole directory with a function that reads one node.
+func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, error)) ([]tree.Entry, error) {
+	entries, leaves, err := node(id)
+	for _, l := range leaves {
+		more, deeper, err := node(l.ID)
+		if err != nil {
+			return nil, err
+		}
+		if deeper != nil {
+			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrCorrupt)
+		}
+		entries = append(entries, more...)
+	}
+	return entries, err
+}
+
+// FileIDs returns the ids of the chunks of a file.
+func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) {
+	if e.Flags&tree.Indirect != 0 {
+		s.PrefetchStored(ctx, e.Content)
+	}
+	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, true) })
+	if errors.Is(err, tree.ErrFormat) {
+		err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
+	}
+	return ids, err
+}
+
+// Child finds a name in a directory. It reads only the leaf that can contain the name.
+func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entry, error) {
+	entries, leaves, err := s.node(ctx, dir, nil)
+	if err != nil {
+		return tree.Entry{}, err
+	}
+	if leaves != nil {
+		n := 0
+		for n+1 < len(leaves) && leaves[n+1].First <= name {
+			n++
+		}
+		if entries, _, err = s.node(ctx, leaves[n].ID, nil); err != nil {
+			return tree.Entry{}, err
+		}
+	}
+	for i := range entries {
+		if entries[i].Name == name {
+			return entries[i], nil
+		}
+	}
+	return tree.Entry{}, report.ErrNotExist
+}
+
+// Span is a part of a file: a chunk of data, or a hole.
+type Span struct {
+	Off, Len int64
+	ID       chunk.ID
+	Hole     bool
+}
+
+// Spans lists the parts of a file in their order.
+func (s *Store) Spans(ctx context.Context, e *tree.Entry) ([]Span, error) {
+	ids, err := s.FileIDs(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]Span, 0, len(ids)+len(e.Holes))
+	holes := e.Holes
+	var at int64
+	for _, id := range ids {
+		for len(holes) > 0 && holes[0].Off == at {
+			out = append(out, Span{Off: at, Len: holes[0].Len, Hole: true})
+			at, holes = at+holes[0].Len, holes[1:]
+		}
+		loc, err := s.Locate(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, Span{Off: at, Len: int64(loc.Len), ID: id})
+		at += int64(loc.Len)
+	}
+	for len(holes) > 0 && holes[0].Off == at {
+		out = append(out, Span{Off: at, Len: holes[0].Len, Hole: true})
+		at, holes = at+holes[0].Len, holes[1:]
+	}
+	if at != e.Size || len(holes) > 0 {
+		return nil, fmt.Errorf("content of %d bytes, want %d: %w", at, e.Size, report.ErrCorrupt)
+	}
+	return out, nil
+}

@@ -1,0 +1,99 @@
+package store
+
+import (
+	"sync"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+)
+
+// treePackSize is the size of a pack of directories, after compression. Packs of directories contain no file data, so
+// that reading all directories takes few requests.
+const treePackSize = 8 << 20
+
+// treeBuffer collects directories for a segment. The goroutine that fills a segment also compresses it. It does not
+// give the segment to a worker as a [Job], because it may be a worker itself. If all workers waited for a free worker,
+// none would ever be free.
+type treeBuffer struct {
+	mu    sync.Mutex
+	z     *pack.Compressor
+	seg   pack.Segment // the segment that is being filled
+	raw   []byte
+	ready []treeSegment // compressed
+	bytes int           // in ready
+}
+
+type treeSegment struct {
+	seg  pack.Segment
+	body []byte
+}
+
+// Tree stores an encoded directory, or a list of ids, unless it is already stored.
+func (w *Writer) Tree(id chunk.ID, node []byte) error {
+	if !w.claim(id) {
+		return nil
+	}
+	w.added.Add(int64(len(node)))
+	t := &w.trees
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.raw) > 0 && len(t.raw)+len(node) > w.s.format.Segment {
+		t.compress()
+		if t.bytes >= treePackSize {
+			if err := t.ship(w); err != nil {
+				return err
+			}
+		}
+	}
+	t.raw = append(t.raw, node...)
+	t.seg.Chunks = append(t.seg.Chunks, pack.Chunk{ID: id, Len: uint32(len(node))})
+	return nil
+}
+
+// compress compresses the current segment and begins a new one.
+func (t *treeBuffer) compress() {
+	if len(t.seg.Chunks) == 0 {
+		return
+	}
+	seg := t.seg
+	seg.Tree = true
+	body, compressed := t.z.Compress(t.raw)
+	seg.Compressed, seg.Stored = compressed, uint32(len(body))
+	t.ready = append(t.ready, treeSegment{seg, append([]byte(nil), body...)})
+	t.bytes += len(body)
+	t.seg, t.raw = pack.Segment{}, t.raw[:0]
+}
+
+// ship puts the compressed segments into a new pack, and gives the pack to a sender.
+func (t *treeBuffer) ship(w *Writer) error {
+	ready := t.ready
+	t.ready, t.bytes = nil, 0
+	p, err := w.take()
+	if err != nil {
+		return err
+	}
+	for _, x := range ready {
+		p.add(x.seg, x.body)
+	}
+	return w.ship(p)
+}
+
+// flush adds the remaining segments to the open pack of file data. If they do not fit, they get a new pack.
+func (t *treeBuffer) flush(w *Writer) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.compress()
+	w.mu.Lock()
+	room := w.cur == nil || w.cur.size+t.bytes <= w.s.format.PackSize
+	w.mu.Unlock()
+	if !room {
+		return t.ship(w)
+	}
+	for _, x := range t.ready {
+		if err := w.append(x.seg, x.body); err != nil {
+			return err
+		}
+	}
+	t.ready, t.bytes = nil, 0
+	return nil
+}

@@ -1,0 +1,378 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+)
+
+// A Writer publishes an index object after this many packs, or after packs with this many chunks. This
+// limits the memory for packs that no index object describes yet.
+const (
+	indexPacks  = 32
+	indexChunks = 1 << 16
+)
+
+// uploads is the number of packs that a Writer has in memory, and sends at the same time.
+const uploads = 3
+
+// Job is the data for a segment: several small files, or one chunk of a large file.
+type Job struct {
+	flat   bool // not worth compressing
+	raw    []byte
+	chunks []piece
+}
+
+var jobs = sync.Pool{New: func() any { return new(Job) }}
+
+// NewJob returns an empty Job. flat means that its data is not worth compressing. After Submit, the Job belongs to the
+// Writer.
+func NewJob(flat bool) *Job {
+	j := jobs.Get().(*Job)
+	j.flat = flat
+	return j
+}
+
+// piece is one chunk of a Job.
+type piece struct {
+	off, len int
+	id       *chunk.ID
+	done     Done // may be nil
+}
+
+// Done is informed when a chunk has its id and will be stored. An error of ChunkDone stops the Writer.
+type Done interface{ ChunkDone() error }
+
+// Add copies a chunk to the Job. A worker stores its id in out, then calls done. Both may be nil.
+func (j *Job) Add(data []byte, out *chunk.ID, done Done) {
+	if out == nil {
+		out = new(chunk.ID)
+	}
+	j.chunks = append(j.chunks, piece{len(j.raw), len(data), out, done})
+	j.raw = append(j.raw, data...)
+}
+
+// Len returns the number of chunks.
+func (j *Job) Len() int { return len(j.chunks) }
+
+// Size returns the bytes of all chunks.
+func (j *Job) Size() int { return len(j.raw) }
+
+// Writer puts chunks into packs, and packs into the backend. Submit gives data to workers, one for each
+// core. They add segments to the open pack. Senders upload full packs. Submit blocks when too many jobs or packs are
+// in memory.
+type Writer struct {
+	s      *Store
+	except map[pack.Name]bool // packs whose chunks do not count as stored
+
+	jobs    chan *Job
+	full    chan *openPack
+	free    chan *bytes.Buffer // buffers for packs; their number limits the memory
+	workers sync.WaitGroup
+	senders sync.WaitGroup
+	ctx     context.Context // ends with the first error of a worker or sender
+	cancel  context.CancelCauseFunc
+
+	mu     sync.Mutex
+	claims map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
+	cur    *openPack
+	trees  treeBuffer // has its own lock, which is taken before mu
+
+	working   idle // unfinished jobs
+	traveling idle // packs that are not durable yet
+
+	added    atomic.Int64
+	uploaded atomic.Int64
+	packs    atomic.Int64
+}
+
+// NewWriter starts the workers and senders. Finish stops them.
+func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ctx, nil) }
+
+// NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
+func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
+	w := &Writer{s: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
+		jobs: make(chan *Job, s.Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
+	w.trees.z = pack.NewCompressor()
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	for range uploads {
+		w.free <- new(bytes.Buffer)
+		w.senders.Go(func() { w.Fail(w.send()) })
+	}
+	for range s.Workers() {
+		w.workers.Go(func() { w.Fail(w.work()) })
+	}
+	return w
+}
+
+// Context returns a context that ends at the first error.
+func (w *Writer) Context() context.Context { return w.ctx }
+
+// Added returns the size of all new chunks, before compression.
+func (w *Writer) Added() int64 { return w.added.Load() }
+
+// Uploaded counts bytes sent.
+func (w *Writer) Uploaded() int64 { return w.uploaded.Load() }
+
+// Packs counts packs sent.
+func (w *Writer) Packs() int64 { return w.packs.Load() }
+
+// Fail stops the Writer, unless err is nil. Finish returns the first error.
+func (w *Writer) Fail(err error) {
+	if err != nil {
+		w.cancel(err)
+	}
+}
+
+// Submit hands a job to the workers.
+func (w *Writer) Submit(j *Job) error {
+	w.working.add(1)
+	select {
+	case w.jobs <- j:
+		return nil
+	case <-w.ctx.Done():
+		return context.Cause(w.ctx)
+	}
+}
+
+// Drain waits until all submitted jobs have called Done. Do not call Submit at the same time.
+func (w *Writer) Drain() error { return w.working.wait(w.ctx) }
+
+// Flush waits until all submitted data is durable and an index object describes it. The Writer can be
+// used afterwards. Do not call Submit at the same time.
+func (w *Writer) Flush() error {
+	if err := w.Drain(); err != nil {
+		return err
+	}
+	if err := w.flush(); err != nil {
+		return err
+	}
+	if err := w.traveling.wait(w.ctx); err != nil {
+		return err
+	}
+	return w.publish(1, 0)
+}
+
+// Finish is like Flush, and then ends the workers and senders. It must be called exactly once, even
+// after an error. It returns the first error.
+func (w *Writer) Finish() error {
+	close(w.jobs)
+	w.workers.Wait()
+	if w.ctx.Err() == nil {
+		w.Fail(w.flush())
+	}
+	close(w.full)
+	w.senders.Wait()
+	if w.ctx.Err() == nil {
+		w.Fail(w.publish(1, 0))
+	}
+	err := context.Cause(w.ctx)
+	w.cancel(nil)
+	return err
+}
+
+func (w *Writer) work() error {
+	h := w.s.Hasher()
+	z := pack.NewCompressor()
+	for j := range w.jobs {
+		for _, p := range j.chunks {
+			*p.id = h.Sum(j.raw[p.off : p.off+p.len])
+		}
+		if err := w.keep(j, z); err != nil {
+			return err
+		}
+		for _, p := range j.chunks {
+			if p.done == nil {
+				continue
+			}
+			if err := p.done.ChunkDone(); err != nil {
+				return err
+			}
+		}
+		*j = Job{raw: j.raw[:0]}
+		jobs.Put(j)
+		w.working.add(-1)
+	}
+	return nil
+}
+
+// keep stores the new chunks of a job as one segment.
+func (w *Writer) keep(j *Job, z *pack.Compressor) error {
+	seg := pack.Segment{}
+	at := 0
+	for _, p := range j.chunks {
+		if !w.claim(*p.id) {
+			continue
+		}
+		if at != p.off {
+			copy(j.raw[at:], j.raw[p.off:p.off+p.len])
+		}
+		at += p.len
+		seg.Chunks = append(seg.Chunks, pack.Chunk{ID: *p.id, Len: uint32(p.len)})
+	}
+	if at == 0 && len(seg.Chunks) == 0 {
+		return nil
+	}
+	w.added.Add(int64(at))
+	body := j.raw[:at]
+	if !j.flat {
+		body, seg.Compressed = z.Compress(body)
+	}
+	return w.append(seg, body)
+}
+
+// claim reports whether the caller must store the chunk.
+func (w *Writer) claim(id chunk.ID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, claimed := w.claims[id]; claimed || w.s.Has(id, w.except) {
+		return false
+	}
+	w.claims[id] = struct{}{}
+	return true
+}
+
+// append adds a segment to the open pack. If the pack is full, append gives it to a sender.
+func (w *Writer) append(seg pack.Segment, body []byte) error {
+	seg.Stored = uint32(len(body))
+	for {
+		w.mu.Lock()
+		p := w.cur
+		if p != nil && p.room(w.s.format.PackSize, &seg, len(body)) {
+			p.add(seg, body)
+			w.mu.Unlock()
+			return nil
+		}
+		w.cur = nil
+		w.mu.Unlock()
+		if p != nil {
+			if err := w.ship(p); err != nil {
+				return err
+			}
+		}
+		if err := w.open(); err != nil {
+			return err
+		}
+	}
+}
+
+// open begins a new pack, unless another worker has done so.
+func (w *Writer) open() error {
+	p, err := w.take()
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.cur != nil {
+		w.free <- p.out
+		return nil
+	}
+	w.cur = p
+	return nil
+}
+
+// take waits for a free buffer and begins a pack with it.
+func (w *Writer) take() (*openPack, error) {
+	select {
+	case buf := <-w.free:
+		return w.s.newPack(buf), nil
+	case <-w.ctx.Done():
+		return nil, context.Cause(w.ctx)
+	}
+}
+
+func (w *Writer) ship(p *openPack) error {
+	w.traveling.add(1)
+	select {
+	case w.full <- p:
+		return nil
+	case <-w.ctx.Done():
+		return context.Cause(w.ctx)
+	}
+}
+
+// flush gives the last pack to a sender. If the remaining directories fit, they go into this pack, too.
+func (w *Writer) flush() error {
+	if err := w.trees.flush(w); err != nil {
+		return err
+	}
+	w.mu.Lock()
+	p := w.cur
+	w.cur = nil
+	w.mu.Unlock()
+	if p == nil || p.size == 0 && len(p.record.Segments) == 0 {
+		return nil
+	}
+	return w.ship(p)
+}
+
+func (w *Writer) send() error {
+	for p := range w.full {
+		if err := p.seal(w.s.keys); err != nil {
+			return err
+		}
+		if err := w.s.putPack(w.ctx, p.record.Name, p.out.Bytes()); err != nil {
+			return err
+		}
+		w.uploaded.Add(int64(p.out.Len()))
+		w.packs.Add(1)
+		w.landed(p.record)
+		w.free <- p.out
+		if err := w.publish(indexPacks, indexChunks); err != nil {
+			return err
+		}
+		w.traveling.add(-1)
+	}
+	return nil
+}
+
+func (w *Writer) landed(r *pack.Manifest) {
+	w.s.landed(r)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range r.Segments {
+		for j := range r.Segments[i].Chunks {
+			delete(w.claims, r.Segments[i].Chunks[j].ID)
+		}
+	}
+}
+
+// publish writes an index object if at least this many packs or chunks are in no index object yet.
+func (w *Writer) publish(packs, chunks int) error {
+	n, err := w.s.publish(w.ctx, packs, chunks)
+	w.uploaded.Add(n)
+	return err
+}
+
+// idle counts unfinished jobs or packs. Its method wait blocks until the count is 0.
+type idle struct {
+	n    *atomic.Int64
+	none chan struct{}
+}
+
+func newIdle() idle { return idle{new(atomic.Int64), make(chan struct{}, 1)} }
+
+func (i idle) add(n int64) {
+	if i.n.Add(n) == 0 {
+		select {
+		case i.none <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (i idle) wait(ctx context.Context) error {
+	for i.n.Load() > 0 {
+		select {
+		case <-i.none:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return context.Cause(ctx)
+}
