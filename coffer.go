@@ -6,11 +6,19 @@
 // backup/FORMAT.md (the repository) and vault/PROTOCOL.md (the vault).
 package coffer
 
-import "runtime/debug"
+import (
+	_ "embed" // for ExampleSettings
+	"runtime/debug"
+)
 
 // Address is the home page of the project, with the releases below it. Only README.md repeats
 // it; packages take it from here.
 const Address = "https://coffer.example.org"
+
+// ExampleSettings is a settings file that explains every setting. The manual page coffer.toml(5) has the same text.
+//
+//go:embed configs/coffer.toml
+var ExampleSettings string
 
 // version is set by the build: -ldflags "-X coffer.version=1.2.3".
 var version string

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/configs"
+	"coffer"
 )
 
 var (
@@ -44,7 +44,7 @@ func TestNamedCommands(t *testing.T) {
 			return err
 		}
 		for _, m := range advised.FindAllStringSubmatch(string(b), -1) {
-			if !strings.Contains(configs.Example, m[1]+" = ") {
+			if !strings.Contains(coffer.ExampleSettings, m[1]+" = ") {
 				t.Errorf("%s: there is no setting %s", path, m[1])
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
-	"coffer/configs"
+	"coffer"
 )
 
 // manDate is the date on the manual pages. It is constant, so builds are reproducible.
@@ -55,7 +55,7 @@ func writeManual(root *cobra.Command, dir string) error {
 		statuses = append(statuses, fmt.Sprintf("%d: %s", e.code, e.text))
 	}
 	root.Long += manTail + strings.Join(statuses, "; ") + "."
-	settings := fmt.Sprintf(settingsPage, manDate.Format("Jan 2006"), configs.Example)
+	settings := fmt.Sprintf(settingsPage, manDate.Format("Jan 2006"), coffer.ExampleSettings)
 	if err := os.WriteFile(filepath.Join(dir, "coffer.toml.5"), md2man.Render([]byte(settings)), 0o644); err != nil {
 		return err
 	}

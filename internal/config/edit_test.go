@@ -11,7 +11,6 @@ import (
 	"sync"
 	"testing"
 
-	"coffer/configs"
 	"coffer/internal/durable"
 )
 
@@ -31,9 +30,14 @@ func content(file string) string {
 
 // Rewriting a file changes no setting, in whatever form the user wrote it, and adds no default.
 func TestEditKeepsValues(t *testing.T) {
+	example, err := os.ReadFile("../../configs/coffer.toml")
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	for _, text := range []string{
-		configs.Example,
-		regexp.MustCompile(`(?m)^#([a-z_]+ = )`).ReplaceAllString(configs.Example, "$1"),
+		string(example),
+		regexp.MustCompile(`(?m)^#([a-z_]+ = )`).ReplaceAllString(string(example), "$1"),
 		"\ufeffhost = 'x'\r\n[[target]]\r\nname = 'd'\r\npath = '~/b'\r\n",
 		"schedule = ['12:00']\nfolder = [{path = '/a', schedule = [], exclude_larger = '1234567'}]\nkeep.within = '9999w'" + minimal,
 		minimal + "[[folder]]\npath = \"/m u\\\"s'ic\"\nbefore = '''\n[ -d /x ]\n'''\n[power]\nbattery = 0\nmetered = false\n" +
