@@ -27,8 +27,8 @@ import (
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
-	"coffer/vault/friends"
 	"coffer/vault/protocol"
+	"coffer/vault/vaulttest"
 )
 
 func main() {
@@ -58,7 +58,7 @@ func main() {
 // vault is a vault of three processes.
 type vault struct {
 	laptops   []*client.Client
-	servers   []*friends.Peer
+	servers   []*vaulttest.Peer
 	processes []*testuser.Process
 }
 
@@ -97,7 +97,7 @@ func (v *vault) join(ctx context.Context, home string) error {
 	}
 	line, err := client.ParseCard(string(text))
 	if err == nil {
-		v.servers = append(v.servers, &friends.Peer{Address: line.Address})
+		v.servers = append(v.servers, &vaulttest.Peer{Address: line.Address})
 		_, err = c.Join(ctx, line, name, false)
 	}
 	return err

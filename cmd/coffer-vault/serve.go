@@ -14,7 +14,6 @@ import (
 	"coffer/hsm"
 	"coffer/internal/flock"
 	"coffer/internal/telemetry"
-	"coffer/vault/friends"
 	"coffer/vault/node"
 )
 
@@ -75,7 +74,7 @@ func serve(ctx context.Context, dir string) (err error) {
 	wg.Go(func() { cancel(serveControl(ctx, dir, n, keys.Location, func() { cancel(nil) })) })
 	if conn, err := net.ListenPacket("udp4", s.Listen); err == nil { // laptops in the home network also find the server by its address
 		context.AfterFunc(ctx, func() { conn.Close() })
-		wg.Go(func() { friends.AnswerDiscovery(conn) })
+		wg.Go(func() { node.AnswerDiscovery(conn) })
 	}
 	if s.Metrics != "" {
 		wg.Go(func() { cancel(serveMetrics(ctx, s.Metrics, registry)) })

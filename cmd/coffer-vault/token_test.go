@@ -13,8 +13,8 @@ import (
 	"coffer/test/testtoken"
 	"coffer/test/testuser"
 	"coffer/vault/client"
-	"coffer/vault/friends"
 	"coffer/vault/protocol"
+	"coffer/vault/vaulttest"
 )
 
 // machineWith starts a server with a new token.
@@ -151,7 +151,7 @@ func TestKilledWhileDestroying(t *testing.T) {
 
 	token.KillAfterDestroy()
 	key := protocol.CardKey(anna.card.Code)
-	server := &friends.Peer{Address: m.address}
+	server := &vaulttest.Peer{Address: m.address}
 	var box protocol.Contents
 	must(t, server.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box))
 	_, element := ppss.GenerateKey()

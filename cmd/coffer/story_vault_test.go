@@ -32,8 +32,8 @@ import (
 	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
-	"coffer/vault/friends"
 	"coffer/vault/protocol"
+	"coffer/vault/vaulttest"
 )
 
 // vaultVerbs are like verbs, but only some stories use them, because they need a server.
@@ -101,7 +101,7 @@ type homeServer struct {
 	ahead time.Duration // of the user's clock
 }
 
-var _ friends.Env = (*homeServer)(nil)
+var _ vaulttest.Env = (*homeServer)(nil)
 
 // startServer starts a server if the story needs one. The caller must not be in a bubble.
 func (w *world) startServer(t *testing.T, s story) (stop func()) {
@@ -134,7 +134,7 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 	w.vault = vaultRecord{home: h, joined: make(map[*pc]bool)}
 	env.Set(struct {
 		*simulation
-		friends.Env
+		vaulttest.Env
 	}{w.sim, h})
 
 	return func() {

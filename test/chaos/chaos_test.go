@@ -21,9 +21,9 @@ import (
 	"coffer/ppss"
 	"coffer/test/testuser"
 	"coffer/vault/client"
-	"coffer/vault/friends"
 	"coffer/vault/node"
 	"coffer/vault/protocol"
+	"coffer/vault/vaulttest"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestFaults causes each fault")
@@ -59,8 +59,8 @@ type vault struct {
 	dir     string
 	servers []*Server
 	laptops []*client.Client
-	peers   []*friends.Peer // of the servers
-	client  *client.Client  // of the first friend
+	peers   []*vaulttest.Peer // of the servers
+	client  *client.Client    // of the first friend
 	card    protocol.Access
 }
 
@@ -90,7 +90,7 @@ func newVault(t *testing.T, names ...string) *vault {
 		v.must("", err)
 		line.Address = s.Address // the server has no default route
 		_, err = c.Join(t.Context(), line, "", false)
-		p := &friends.Peer{Address: s.Address}
+		p := &vaulttest.Peer{Address: s.Address}
 		v.must("", errors.Join(err, ask(t.Context(), p, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer))))
 		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
@@ -146,7 +146,7 @@ func (v *vault) recovers(after string) {
 // thief guesses with a copied card. It asks each server directly, and counts the guesses that servers answer.
 type thief struct {
 	v        *vault
-	servers  []*friends.Peer
+	servers  []*vaulttest.Peer
 	card     protocol.Access
 	account  protocol.AccountID
 	at       protocol.At
@@ -172,7 +172,7 @@ func (v *vault) steal() *thief {
 	return th
 }
 
-func ask(ctx context.Context, s *friends.Peer, path string, request, answer any) error {
+func ask(ctx context.Context, s *vaulttest.Peer, path string, request, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	return s.Call(ctx, path, request, answer)
@@ -202,14 +202,14 @@ func (th *thief) useUp(during string) {
 	th.guess(th.v.t.Context(), len(th.guesses))
 }
 
-func (th *thief) send(ctx context.Context, s *friends.Peer, g *protocol.Guess) {
+func (th *thief) send(ctx context.Context, s *vaulttest.Peer, g *protocol.Guess) {
 	if ask(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil {
 		th.note(s, g)
 	}
 }
 
 // note records that a server has answered a guess.
-func (th *thief) note(s *friends.Peer, g *protocol.Guess) {
+func (th *thief) note(s *vaulttest.Peer, g *protocol.Guess) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
 	if th.answered[g.Element] == nil {

@@ -22,9 +22,9 @@ import (
 	"coffer/ppss"
 	"coffer/raftstore"
 	"coffer/test/testuser"
-	"coffer/vault/friends"
 	"coffer/vault/node"
 	"coffer/vault/protocol"
+	"coffer/vault/vaulttest"
 )
 
 // hostileEnv makes this program a hostile server. It has the disk and the keys of a real one, and takes part in Raft.
@@ -42,13 +42,13 @@ func hostileServer(ctx context.Context, dir string) error {
 	defer keys.Close()
 	certificate := *keys.Certificate
 
-	v := new(friends.Vault)
+	v := new(vaulttest.Vault)
 	b, err := os.ReadFile(filepath.Join(dir, "gossip"))
 	if err = errors.Join(err, v.UnmarshalBinary(b)); err != nil {
 		return err
 	}
 	own := protocol.KeyHash(certificate.Leaf.RawSubjectPublicKeyInfo)
-	v.Pull(ctx, friends.Caller{Self: own})
+	v.Pull(ctx, vaulttest.Caller{Self: own})
 	addresses := make(map[protocol.ServerID]string)
 	for _, m := range v.Members() {
 		addresses[m.Server], _ = protocol.HostPort(m.Address)

@@ -97,24 +97,9 @@ func FormatAddress(ip netip.Addr, port uint16) string {
 	return netip.AddrPortFrom(ip, port).String()
 }
 
-// discoveryRequest is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
+// DiscoveryRequest is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
 // server to amplify traffic.
-const discoveryRequest = "coffer vault?"
-
-// AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the same
-// port as the server.
-func AnswerDiscovery(conn net.PacketConn) {
-	b := make([]byte, len(discoveryRequest)+1)
-	for {
-		n, from, err := conn.ReadFrom(b)
-		if err != nil {
-			return
-		}
-		if string(b[:n]) == discoveryRequest {
-			conn.WriteTo(b[:1], from)
-		}
-	}
-}
+const DiscoveryRequest = "coffer vault?"
 
 // discover returns the addresses of the servers in the home network.
 func discover(ctx context.Context) (found []string) {
@@ -124,7 +109,7 @@ func discover(ctx context.Context) (found []string) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.WriteToUDPAddrPort([]byte(discoveryRequest), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
+	conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
 	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
 	for len(found) < protocol.MaxAddresses {
 		_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 1))

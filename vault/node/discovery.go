@@ -1,0 +1,22 @@
+package node
+
+import (
+	"net"
+
+	"coffer/vault/friends"
+)
+
+// AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the same
+// port as the server.
+func AnswerDiscovery(conn net.PacketConn) {
+	b := make([]byte, len(friends.DiscoveryRequest)+1)
+	for {
+		n, from, err := conn.ReadFrom(b)
+		if err != nil {
+			return
+		}
+		if string(b[:n]) == friends.DiscoveryRequest {
+			conn.WriteTo(b[:1], from)
+		}
+	}
+}
