@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/report"
+	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
@@ -337,4 +338,14 @@ func (t TargetStatus) Presence() string {
 		return "keep it plugged in"
 	}
 	return ""
+}
+
+// CheckRound says in words how long the checks take to read all data of the target: its backups, and objectBytes of the
+// S3 endpoint. There is no plan if the target has no backups, or if one of its tasks fails.
+func (s TargetStatus) CheckRound(settings config.Maintenance, t config.Target, objectBytes int64) (string, bool) {
+	failing := slices.ContainsFunc(s.Tasks, func(task TaskStatus) bool { return task.Error != "" })
+	if s.Used == 0 || failing {
+		return "", false
+	}
+	return upkeep.RoundLength(settings, t, s.Used+objectBytes), true
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"coffer/backup/maintenance"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/daemontest"
 	"coffer/internal/config"
 	"coffer/machine"
 )
@@ -60,10 +60,10 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	// Only a target with an address has a budget.
 	m.Targets()[0].URL = "https://example.com/bucket"
 	m.Settings.Maintenance = config.Maintenance{Check: config.Interval(7 * 24 * time.Hour), Download: objects * size / 50}
-	var result upkeep.Result
+	var result daemontest.Result
 	var checks int
 	for covered := uint64(0); covered < maintenance.WholeWidth; covered += uint64(result.Part.Width) {
-		result, err = upkeep.Tasks(m)[0].Run(t.Context(), "disk", upkeep.Part{From: result.Part.End()})
+		result, err = daemontest.RunTask(t.Context(), m, "check", "disk", maintenance.Part{From: result.Part.End()})
 		must(t, err)
 		checks++
 	}

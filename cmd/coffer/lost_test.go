@@ -9,8 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/tree"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/daemontest"
 	"coffer/internal/config"
 	"coffer/test/testuser"
 )
@@ -321,8 +322,7 @@ func TestKeepSparesRecentlyGoneFiles(t *testing.T) {
 	p.run(exitOK, "backup")
 
 	p.run(exitOK, "forget", "--now")
-	clean := upkeep.Tasks(p.open())[0]
-	_, err := clean.Run(t.Context(), "target", upkeep.Part{})
+	_, err := daemontest.RunTask(t.Context(), p.open(), "clean", "target", maintenance.Part{})
 	p.check(err)
 	p.run(exitOK, "restore", p.path(photoName(0)))
 }

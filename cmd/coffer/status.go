@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/daemon"
-	"coffer/daemon/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -184,17 +183,17 @@ func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
 	}
 	for _, state := range s.Service.Targets {
 		t, err := m.Target(state.Name)
-		failing := slices.ContainsFunc(state.Tasks, func(x daemon.TaskStatus) bool { return x.Error != "" })
-		if err != nil || state.Used == 0 || failing {
+		if err != nil {
 			continue
 		}
 
-		stored := state.Used
+		var objectBytes int64
 		if endpoint := s.Service.EndpointHealth; endpoint != nil && m.Settings.S3.Target == t.Name {
-			stored += endpoint.Bytes
+			objectBytes = endpoint.Bytes
 		}
-		length := upkeep.RoundLength(m.Settings.Maintenance, t.Target, stored)
-		all.OK("check", "the checks of %q are planned to read all its data in %s", t.Name, length)
+		if length, planned := state.CheckRound(m.Settings.Maintenance, t.Target, objectBytes); planned {
+			all.OK("check", "the checks of %q are planned to read all its data in %s", t.Name, length)
+		}
 	}
 	return all
 }

@@ -1,13 +1,13 @@
 package e2e
 
 import (
-	"errors"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
-	"coffer/daemon/upkeep"
+	"coffer/backup/maintenance"
+	"coffer/daemon/daemontest"
 	computer "coffer/machine"
 	"coffer/test/exhaustive"
 	"coffer/test/testuser"
@@ -47,7 +47,7 @@ func (m *machine) rehearse() (string, error) {
 	}
 	c, err := computer.Open(m.Path("coffer.toml"), computer.Options{})
 	must(m.T, err)
-	result, err := upkeep.Tasks(c)[2].Run(m.T.Context(), c.Targets()[0].Name, upkeep.Part{})
+	result, err := daemontest.RunTask(m.T.Context(), c, "rehearse", c.Targets()[0].Name, maintenance.Part{})
 	return result.Text, err
 }
 
@@ -115,7 +115,7 @@ func TestDatabaseServers(t *testing.T) {
 			m.outputs("echo 'select count(*) from a' | "+c.sql+" shop", "20000")
 
 			m.Sh(bad(`sed "s/^CREATE TABLE/CREATE FABLE/"`))
-			if _, err := m.rehearse(); !errors.As(err, new(upkeep.Damage)) {
+			if _, err := m.rehearse(); !daemontest.IsDamage(err) {
 				t.Errorf("rehearsal of a bad dump: %v", err)
 			}
 		})

@@ -1,0 +1,30 @@
+// Package daemontest lets tests outside the folder daemon run a regular task at once, without its schedule.
+package daemontest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"coffer/backup/maintenance"
+	"coffer/daemon/upkeep"
+	"coffer/machine"
+)
+
+// RunTask runs the task "clean", "check" or "rehearse" at a target. If part has no Width, the task chooses one.
+func RunTask(ctx context.Context, m *machine.Machine, name, target string, part maintenance.Part) (Result, error) {
+	for _, task := range upkeep.Tasks(m) {
+		if task.Name == name {
+			return task.Run(ctx, target, part)
+		}
+	}
+	return Result{}, fmt.Errorf("the settings turn the task %q off", name)
+}
+
+// Result describes one run of a task.
+type Result = upkeep.Result
+
+// IsDamage reports whether err comes from a task that worked, and found damaged backups.
+func IsDamage(err error) bool {
+	return errors.As(err, new(upkeep.Damage))
+}
