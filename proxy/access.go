@@ -15,6 +15,11 @@ type AccessKey struct {
 	Rights  string   // "read", or "write" (default): reads and writes
 }
 
+// NewAccessKey returns the access key with this id and secret. buckets and rights are the fields of [AccessKey].
+func NewAccessKey(id, secret string, buckets []string, rights string) AccessKey {
+	return AccessKey{Key: sign.NewKey(id, secret), Buckets: buckets, Rights: rights}
+}
+
 // SetAccess replaces the access keys. Without any, nobody has access.
 func (p *Endpoint) SetAccess(keys []AccessKey) {
 	access := make(map[string]AccessKey, len(keys))

@@ -28,7 +28,6 @@ import (
 	"coffer/machine"
 	"coffer/proxy"
 	"coffer/proxy/objects"
-	"coffer/proxy/sign"
 )
 
 // endpointDrain is the time for running requests when the service stops.
@@ -234,7 +233,7 @@ func accessKeys(c *config.User) ([]proxy.AccessKey, error) {
 		if err != nil {
 			return nil, fmt.Errorf("secret of access key %s: %w", k.AccessKey, err)
 		}
-		keys = append(keys, proxy.AccessKey{Key: sign.NewKey(k.AccessKey, key), Buckets: k.Buckets, Rights: k.Rights})
+		keys = append(keys, proxy.NewAccessKey(k.AccessKey, key, k.Buckets, k.Rights))
 	}
 	return keys, nil
 }

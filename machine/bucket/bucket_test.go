@@ -27,7 +27,6 @@ import (
 	"coffer/internal/config"
 	"coffer/proxy"
 	"coffer/proxy/objects"
-	"coffer/proxy/sign"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -45,7 +44,10 @@ func endpoint(t *testing.T, target *folder.Backend) (*proxy.Endpoint, config.S3)
 	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewID())
 	p := must(proxy.New(proxy.Config{
 		Backend: target, Keys: fixed{keys}, StateDir: dir,
-		Access: []proxy.AccessKey{{Key: sign.NewKey("notes", "password"), Buckets: []string{"notes"}}, {Key: sign.NewKey("all", "password")}},
+		Access: []proxy.AccessKey{
+			proxy.NewAccessKey("notes", "password", []string{"notes"}, ""),
+			proxy.NewAccessKey("all", "password", nil, ""),
+		},
 	}))
 	server := httptest.NewTLSServer(p)
 	t.Cleanup(server.Close)
