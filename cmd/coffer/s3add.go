@@ -12,7 +12,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/bucket"
 	"coffer/service"
 )
 
@@ -111,9 +110,7 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 	}
 
 	// The program's own key creates the bucket, which shows that the printed settings work.
-	g := m.Settings.S3
-	g.Keys = slices.DeleteFunc(slices.Clone(g.Keys), func(k config.S3Key) bool { return k.AccessKey != name })
-	if err := bucket.Create(ctx, g, name); err != nil {
+	if err := m.CreateBucket(ctx, name); err != nil {
 		return nil, err
 	}
 
@@ -133,7 +130,7 @@ func bucketKey(name string) config.S3Key {
 // hasBucketKey reports whether the access key of a bucket exists. It returns an error if the name is not valid, or if a
 // key of this name has other rights.
 func hasBucketKey(g *config.S3, name string) (bool, error) {
-	if err := bucket.CheckName(name); err != nil {
+	if err := machine.CheckBucketName(name); err != nil {
 		return false, usageError{err}
 	}
 

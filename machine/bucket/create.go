@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"coffer/internal/config"
 )
@@ -26,14 +25,6 @@ func (c *client) create(ctx context.Context) error {
 	}
 	if err := c.MakeBucket(ctx, c.bucket, minio.MakeBucketOptions{}); err != nil {
 		return fmt.Errorf("creating bucket %q: %w", c.bucket, err)
-	}
-	return nil
-}
-
-// CheckName returns an error unless name is valid for a new bucket.
-func CheckName(name string) error {
-	if s3utils.CheckValidBucketNameStrict(name) != nil {
-		return fmt.Errorf(`%q is not a name for a bucket: use 3 to 63 lower-case letters, digits, "-" and "."`, name)
 	}
 	return nil
 }

@@ -1,0 +1,29 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"coffer/internal/config"
+	"coffer/machine/bucket"
+)
+
+// CreateBucket creates a bucket in the S3 endpoint, unless it exists. It uses the access key with the name of the
+// bucket, which shows that this key works.
+func (m *Machine) CreateBucket(ctx context.Context, name string) error {
+	endpoint := m.Settings.S3
+	isOther := func(key config.S3Key) bool { return key.AccessKey != name }
+	endpoint.Keys = slices.DeleteFunc(slices.Clone(endpoint.Keys), isOther)
+	return bucket.Create(ctx, endpoint, name)
+}
+
+// CheckBucketName returns an error unless name is valid for a new bucket.
+func CheckBucketName(name string) error {
+	if s3utils.CheckValidBucketNameStrict(name) != nil {
+		return fmt.Errorf(`%q is not a name for a bucket: use 3 to 63 lower-case letters, digits, "-" and "."`, name)
+	}
+	return nil
+}
