@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"coffer/upstream"
-	"coffer/upstream/staging"
 )
 
 // oldProbe is the age from which a test object belongs to no running test.
@@ -39,7 +38,7 @@ func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) erro
 	}
 
 	err := readBack(ctx, backend, name, content, meta)
-	if err != nil && !errors.Is(err, staging.ErrHidden) {
+	if err != nil && !errors.Is(err, upstream.ErrHidden) {
 		_ = backend.Delete(ctx, name) // its error would say less than err
 		return t.Explain(fmt.Errorf("reading a test object at %q: %w", t.Name, err))
 	}
@@ -52,7 +51,7 @@ func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) erro
 // deleteProbes deletes the test object with a name, unless the backend hides it. It also deletes the test objects that
 // were hidden in earlier tests.
 func deleteProbes(ctx context.Context, b upstream.Backend, name string) error {
-	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, staging.ErrHidden) {
+	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, upstream.ErrHidden) {
 		return err
 	}
 	if !b.ListsLate() {

@@ -8,7 +8,7 @@ import (
 
 	"coffer/test/testfiles"
 	"coffer/upstream"
-	"coffer/upstream/staging"
+	"coffer/upstream/open"
 )
 
 // slowDrive denies that objects exist until the test declares them old.
@@ -47,7 +47,7 @@ func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upst
 func TestProbeOnSlowDrive(t *testing.T) {
 	target := newTestTarget(t)
 	drive := &slowDrive{Backend: target.Backend(), old: make(map[string]bool)}
-	backend := staging.New(drive, t.TempDir())
+	backend := open.Staged(drive, t.TempDir())
 	defer backend.Close()
 
 	for range 2 {

@@ -30,7 +30,6 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/share"
-	"coffer/upstream/staging"
 )
 
 // Target is a disk, folder, bucket or server with backups. Its backups do not depend on other targets. It is safe for
@@ -46,7 +45,7 @@ type Target struct {
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
 	repos   map[seal.ID]*backup.Repo
-	staging *staging.Backend // nil until ObjectStore needs it
+	staging upstream.ObjectBackend // nil until ObjectStore needs it
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
@@ -79,7 +78,7 @@ func (t *Target) ObjectBackend() upstream.ObjectBackend {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.staging == nil {
-		t.staging = staging.New(t.backend, filepath.Join(t.StateDir(), "staging"))
+		t.staging = open.Staged(t.backend, filepath.Join(t.StateDir(), "staging"))
 	}
 	return t.staging
 }

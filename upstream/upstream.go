@@ -15,6 +15,8 @@ import (
 	"io"
 	"maps"
 	"time"
+
+	"coffer/internal/errhint"
 )
 
 // CacheAge is how long a bucket that lists late may answer any request as if the changes of other processes had not
@@ -274,3 +276,6 @@ func Describe(err *error, format string, args ...any) {
 		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
 	}
 }
+
+// ErrHidden means that a backend has accepted an object, but still denies that it exists. It is an [ErrUnavailable].
+var ErrHidden = errhint.Reword(ErrUnavailable, "does not show it yet")

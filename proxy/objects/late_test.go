@@ -13,7 +13,7 @@ import (
 	"coffer/proxy/internal/index"
 	"coffer/test/faulty"
 	"coffer/upstream"
-	"coffer/upstream/staging"
+	"coffer/upstream/open"
 )
 
 // tardy is a backend that can refuse changes and execute them later, and that can list late.
@@ -200,7 +200,7 @@ func TestLateDeletionAndSettings(t *testing.T) {
 func TestLateCompletion(t *testing.T) {
 	s, backend := newTardyStore(t)
 	ctx := t.Context()
-	s.config.Backend = staging.New(backend, t.TempDir())
+	s.config.Backend = open.Staged(backend, t.TempDir())
 	s.reopen(false)
 
 	w := &Write{Bucket: "bucket", Key: "key"}

@@ -12,21 +12,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coffer/internal/errhint"
 	"coffer/upstream"
 )
 
 // lateness is how long a bucket that lists late may hide a new object. See [upstream.Backend].
 const lateness = time.Hour
 
-// ErrHidden means that a bucket has accepted an object, but still denies that it exists. It is an
-// [upstream.ErrUnavailable].
-var ErrHidden = errhint.Reword(upstream.ErrUnavailable, "does not show it yet")
-
 // lateBackend wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
 // also deny that a new object exists. A caller would then take the object for lost, or for deleted.
 //
-// lateBucket remembers its recent writes, and returns [ErrHidden] for those that the bucket hides.
+// lateBucket remembers its recent writes, and returns [upstream.ErrHidden] for those that the bucket hides.
 type lateBackend struct {
 	upstream.Backend
 
@@ -79,7 +74,7 @@ func (b *lateBackend) Delete(ctx context.Context, name string) error {
 // doubtAbsence returns err, unless it claims that a recently written object does not exist.
 func (b *lateBackend) doubtAbsence(name string, err error) error {
 	if errors.Is(err, upstream.ErrNotExist) && b.isRecent(name) {
-		return fmt.Errorf("the cloud drive has accepted %q, but %w", name, ErrHidden)
+		return fmt.Errorf("the cloud drive has accepted %q, but %w", name, upstream.ErrHidden)
 	}
 	return err
 }
