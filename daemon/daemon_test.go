@@ -20,7 +20,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"coffer/backup"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/errhint"
 	"coffer/machine/apps"
 	"coffer/upstream"

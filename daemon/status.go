@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/report"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"

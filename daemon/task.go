@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/disk"
 	"coffer/upstream/retry"
 )

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/errhint"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"coffer/internal/config"
-	"coffer/machine/bucket"
+	"coffer/machine/internal/bucket"
 )
 
 // CreateBucket creates a bucket in the S3 endpoint, unless it exists. It uses the access key with the name of the

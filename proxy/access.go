@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"coffer/proxy/internal/s3"
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 )
 
 // AccessKey gives a program access to the objects in the endpoint, and to nothing else.

@@ -30,7 +30,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"coffer/proxy/internal/s3"
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 	"coffer/seal"
 	"coffer/upstream"
 )

@@ -13,8 +13,8 @@ import (
 	"strconv"
 
 	"coffer/proxy/internal/s3"
+	"coffer/proxy/internal/sign"
 	"coffer/proxy/objects"
-	"coffer/proxy/sign"
 	"coffer/seal"
 	"coffer/upstream"
 )

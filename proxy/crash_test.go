@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"

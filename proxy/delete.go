@@ -7,8 +7,8 @@ import (
 
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
+	"coffer/proxy/internal/sign"
 	"coffer/proxy/objects"
-	"coffer/proxy/sign"
 )
 
 const (

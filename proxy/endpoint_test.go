@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/folder"

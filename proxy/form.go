@@ -14,7 +14,7 @@ import (
 
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 )
 
 const (

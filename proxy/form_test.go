@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 )
 
 // testForm describes an upload form to the bucket "bucket". Its policy allows keys below "up/".

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 )
 
 // at sends a request with another host name.

@@ -15,8 +15,8 @@ import (
 	"coffer/internal/serve"
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
+	"coffer/proxy/internal/sign"
 	"coffer/proxy/objects"
-	"coffer/proxy/sign"
 )
 
 var errReopening = s3.ErrServiceUnavailable.WithMessage("The endpoint waits for running requests, and then opens its index again. Try again later.")

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/proxy/sign"
+	"coffer/proxy/internal/sign"
 )
 
 // vector is a request with the expected result.

@@ -16,7 +16,7 @@ import (
 	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

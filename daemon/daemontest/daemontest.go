@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"coffer/backup/maintenance"
-	"coffer/daemon/upkeep"
+	"coffer/daemon/internal/upkeep"
 	"coffer/machine"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

@@ -16,7 +16,7 @@ import (
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/internal/ledger"
 	"coffer/vault/protocol"
 )

@@ -14,7 +14,7 @@ import (
 	"coffer/test/testuser"
 	"coffer/test/testvault"
 	"coffer/vault/client"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

@@ -3,7 +3,7 @@ package node
 import (
 	"net"
 
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 )
 
 // AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the same

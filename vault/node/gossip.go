@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/durable"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

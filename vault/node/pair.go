@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

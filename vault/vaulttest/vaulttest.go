@@ -1,7 +1,7 @@
 // Package vaulttest lets tests outside the folder vault talk to a server without the client, as an attacker would.
 package vaulttest
 
-import "coffer/vault/friends"
+import "coffer/vault/internal/friends"
 
 // The package friends describes these types.
 type (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"coffer/ppss"
-	"coffer/vault/friends"
+	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
 

@@ -24,8 +24,8 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/folder"
 	"coffer/upstream/internal/sftp"
+	"coffer/upstream/internal/staging"
 	"coffer/upstream/layout"
-	"coffer/upstream/staging"
 )
 
 func must(t *testing.T, err error) {

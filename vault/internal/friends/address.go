@@ -97,8 +97,8 @@ func FormatAddress(ip netip.Addr, port uint16) string {
 	return netip.AddrPortFrom(ip, port).String()
 }
 
-// DiscoveryRequest is the UDP message that asks for servers in the home network. The answer is its first byte, so nobody can use a
-// server to amplify traffic.
+// DiscoveryRequest is the UDP message that asks for servers in the home network. The answer is its first byte, so
+// nobody can use a server to amplify traffic.
 const DiscoveryRequest = "coffer vault?"
 
 // discover returns the addresses of the servers in the home network.
