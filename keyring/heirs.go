@@ -40,10 +40,11 @@ type HeirSheet [SheetNumbers]uint16
 func NewKit(key seal.Key) *Kit {
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // never fails
-	return newKit(key, id)
+	return NewKitWithID(key, id)
 }
 
-func newKit(key seal.Key, id []byte) *Kit {
+// NewKitWithID is like [NewKit], but the same id gives the same sheets. It is for tests.
+func NewKitWithID(key seal.Key, id []byte) *Kit {
 	k, raw := &Kit{ID: id}, key.Bytes()
 	for _, p := range [][2]int{{1, 2}, {1, 3}, {2, 3}} {
 		i, c := k.pair(k.Sheet(key, p[0]), k.Sheet(key, p[1]))

@@ -25,7 +25,7 @@ func numbersOf(s HeirSheet) (all []string) {
 // The example of FORMAT.md. It was computed independently, with Python.
 func TestKitVector(t *testing.T) {
 	key, err := seal.KeyFromBytes(bytes.Repeat([]byte{1}, 32))
-	k := newKit(key, bytes.Repeat([]byte{2}, 16))
+	k := NewKitWithID(key, bytes.Repeat([]byte{2}, 16))
 	if got := strings.Join(numbersOf(k.Sheet(key, 2)), ", "); err != nil || got != "619 555, 316 097, 538 801, 582 924, 029 151, 819 331, 434 038, 555 134, 370 990" {
 		t.Errorf("sheet 2: %s, %v", got, err)
 	}

@@ -1,4 +1,5 @@
-// Package keyring creates the backup key, keeps it on this machine ([Ring]) and gets it back ([Dialog]).
+// Package keyring creates the backup key, keeps it on this machine ([Ring]) and finds the backups that it opens
+// ([Open]).
 //
 // The key is 256 random bits. Its owner keeps it on paper ([Paper]), behind a password in a vault ([Vault]), or both.
 // Two sheets for heirs open it, too ([Kit]).

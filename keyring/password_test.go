@@ -36,5 +36,3 @@ func TestCheckPasswordIsQuick(t *testing.T) {
 		t.Errorf("took %v", took)
 	}
 }
-
-const goodPassword = "correct-horse-and-a-stapler"

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"coffer/test/testvault"
-	"coffer/vault/protocol"
 )
 
 // TestMetadata lets an old machine add a target. It keeps the better access keys of another machine.
@@ -26,24 +25,5 @@ func TestMetadata(t *testing.T) {
 	}))
 	if err != nil {
 		t.Error(err)
-	}
-}
-
-// TestAskPasswordDuringOutage loses the answers to a try. The user types the password again, and it counts once.
-func TestAskPasswordDuringOutage(t *testing.T) {
-	v, card := vaultWithPassword(t, 1)
-	k := typing(goodPassword, goodPassword)
-	refused := false
-	k.ShowError = func(error) {
-		refused = true
-		v.Servers[0].Fault.Store(nil)
-	}
-
-	d := Dialog{Face: k}
-	must(t, d.UseCard(t.Context(), card))
-	v.Servers[0].Mute(protocol.PathGuess, 1000)
-	got, err := d.AskPassword(t.Context())
-	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || !refused {
-		t.Errorf("got %+v, %v after\n%s", d.Got, err, &k.screen)
 	}
 }

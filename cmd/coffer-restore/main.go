@@ -24,6 +24,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
+	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/collector"
 	"coffer/internal/errhint"
@@ -106,7 +107,7 @@ func (r *restorer) keys(ctx context.Context, b upstream.Backend, public keyring.
 
 // askKeys asks for a key of the backups in b.
 func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyring.Public) (keys []seal.Key, err error) {
-	d := &keyring.Dialog{Public: public}
+	d := &getkey.Dialog{Public: public}
 	d.Face = &ask.Terminal{
 		Out:        os.Stdout,
 		ReadLine:   func(_ context.Context, prompt string) (string, error) { return r.ask(prompt) },

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -27,7 +28,7 @@ type diskAnswer struct {
 	asked     bool
 	elsewhere bool           // the disks that are plugged in may not have the backups
 	place     *config.Target // a typed path or address
-	typed     string         // see [keyring.Dialog.Typed]
+	typed     string         // see [getkey.Dialog.Typed]
 }
 
 // The answers to the question for the disk. A prefix is followed by a name, a UUID, a folder or a typed line.
@@ -98,7 +99,7 @@ func typedAtDisks(line string) (value string, ok bool) {
 	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
 		return typedPrefix + line, true
 	}
-	return keyPrefix + line, keyring.MayBeginKey(line)
+	return keyPrefix + line, getkey.MayBeginKey(line)
 }
 
 // listBackupDisks returns the disks that are plugged in now, and that may have backups.

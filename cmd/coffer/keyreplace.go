@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/backup/report"
+	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -280,7 +281,7 @@ func (a *app) askOtherKey(ctx context.Context, f *recoverFlags, m *machine.Machi
 	// A target that fails is no error, because there are other ways to the key.
 	public, _ := setup.Look(ctx, m.Settings.Targets[0])
 	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		keys, err := a.getKeys(ctx, f, &keyring.Dialog{Public: public, Opens: enter})
+		keys, err := a.getKeys(ctx, f, &getkey.Dialog{Public: public, Opens: enter})
 		if err != nil || entered {
 			return err
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer"
+	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/keyring"
 )
 
 // app is one run of coffer.
@@ -24,7 +24,7 @@ type app struct {
 	visiting   bool   // this machine is not set up, and the command must change neither it nor a target
 
 	// vaults outlasts Back to the welcome screen, so that the same password costs only one try.
-	vaults keyring.Vaults
+	vaults getkey.Vaults
 
 	// page is the face of a flow that runs without a terminal. Flows use [app.question], and never look at it.
 	page ask.Face

@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -250,7 +251,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 		return found, err
 	}
 
-	d := &keyring.Dialog{Typed: onDisk.typed}
+	d := &getkey.Dialog{Typed: onDisk.typed}
 	onlyDisk := len(places) == 1 && f.password.card == "" && !onDisk.elsewhere
 	placeFirst := f.target != "" || named != nil || onlyDisk
 	var first config.Target
@@ -419,7 +420,7 @@ func explainClosed(folder string, err error) error {
 	return hint(err, "If these are your backups: "+takeOver(folder))
 }
 
-// waitForTry implements [keyring.Dialog.Wait].
+// waitForTry implements [getkey.Dialog.Wait].
 func (a *app) waitForTry(ctx context.Context, until time.Time) error {
 	a.note("! The servers cannot reach each other, so they allow one try an hour. coffer tries again at %s.\n"+
 		"  Leave it running, because a new start can cost a try.", until.Format("15:04"))
@@ -432,14 +433,14 @@ func (a *app) waitForTry(ctx context.Context, until time.Time) error {
 }
 
 // getKeys reads a key from the files that f names, or asks for it. The caller sets Public, Typed and Opens of d.
-func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *keyring.Dialog) (keys []seal.Key, err error) {
+func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (keys []seal.Key, err error) {
 	if f.paperKey != "" && (f.paperKey != "-" || !a.interactive()) {
 		key, err := a.readPaperKey(f.paperKey)
 		return []seal.Key{key}, err
 	}
 
 	if a.vaults == nil {
-		a.vaults = make(keyring.Vaults)
+		a.vaults = make(getkey.Vaults)
 	}
 	d.Vaults = a.vaults
 	d.Face = a.face()
@@ -484,7 +485,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *keyring.Dialog) (
 }
 
 // findVault lets d use the card that f names. If f names only a password, d uses the card on the disk.
-func (a *app) findVault(ctx context.Context, f *recoverFlags, d *keyring.Dialog) error {
+func (a *app) findVault(ctx context.Context, f *recoverFlags, d *getkey.Dialog) error {
 	if f.password.card != "" {
 		line, err := a.readSecret(f.password.card)
 		card, mistake := client.ParseCard(line)

@@ -1,4 +1,5 @@
-package keyring
+// Package getkey asks a person for the backup key. coffer and coffer-restore share this [Dialog].
+package getkey
 
 import (
 	"context"
@@ -10,6 +11,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
+	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -17,7 +19,7 @@ import (
 // Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password. Call its
 // methods inside [ask.Steps], so that the person can go back and choose another way.
 type Dialog struct {
-	Public // of the backups, as far as they are found; if there is a card, the password is enough
+	keyring.Public // of the backups, as far as they are found; if there is a card, the password is enough
 
 	Face ask.Face
 
@@ -140,12 +142,12 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 			return errhint.With(err, "Use your own card, or your recovery sheet.")
 		}
 		return nil
-	case way == byHeirs.Value, typed && BeginsSheet(line):
+	case way == byHeirs.Value, typed && keyring.BeginsSheet(line):
 		return d.checkKits()
 	case !typed, beginsPaper(line):
 		return nil
 	case likeNumber(line):
-		return errhint.With(new(HeirSheet).Set(1, line), compare)
+		return errhint.With(new(keyring.HeirSheet).Set(1, line), compare)
 	}
 
 	card, noCard := client.ParseCard(line)
@@ -156,7 +158,7 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 	case likeCard:
 		return errhint.With(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card.")
 	default:
-		_, noPaper := ParsePaperLine(1, line)
+		_, noPaper := keyring.ParsePaperLine(1, line)
 		return errhint.With(fmt.Errorf("this looks like a key: %w", noPaper), compare)
 	}
 }
@@ -172,8 +174,8 @@ func (d *Dialog) checkKits() error {
 
 // beginsPaper reports whether line is line 1 of a paper key, or number 1 of a sheet.
 func beginsPaper(line string) bool {
-	_, err := ParsePaperLine(1, line)
-	return err == nil || BeginsSheet(line)
+	_, err := keyring.ParsePaperLine(1, line)
+	return err == nil || keyring.BeginsSheet(line)
 }
 
 // likeNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
@@ -183,7 +185,7 @@ func likeNumber(text string) bool {
 
 // askPaper asks for the rest of the paper key or the sheets. first is the line that the person has typed already.
 func (d *Dialog) askPaper(ctx context.Context, first string) ([]seal.Key, error) {
-	if BeginsSheet(first) {
+	if keyring.BeginsSheet(first) {
 		return d.askHeirs(ctx, first)
 	}
 	return d.askKey(ctx, first)
@@ -192,9 +194,9 @@ func (d *Dialog) askPaper(ctx context.Context, first string) ([]seal.Key, error)
 // askKey asks for the lines of the paper key, until it opens the backups. first is line 1, or "".
 func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
 	q := ask.Question{Title: "Type the key from your recovery sheet", Text: "Capital letters and dashes do not matter."}
-	for n := 1; n <= PaperLines; n++ {
+	for n := 1; n <= keyring.PaperLines; n++ {
 		check := func(text string) error {
-			_, err := ParsePaperLine(n, text)
+			_, err := keyring.ParsePaperLine(n, text)
 			return toCompare(err)
 		}
 		q.Fields = append(q.Fields, ask.Field{Label: fmt.Sprintf("Line %d", n), Kind: ask.Code, Check: check})
@@ -202,7 +204,7 @@ func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
 
 	var key seal.Key
 	q.Check = func(lines ask.Answer) (err error) {
-		key, err = ParsePaper(strings.Join(lines, "\n"))
+		key, err = keyring.ParsePaper(strings.Join(lines, "\n"))
 		if err != nil || d.Opens == nil {
 			return err
 		}
@@ -252,8 +254,8 @@ func (d *Dialog) askHeirs(ctx context.Context, first string) ([]seal.Key, error)
 
 	var mistake error
 	for {
-		var one, two HeirSheet
-		q := d.sheetQuestion("Type the numbers of the first sheet", &one, HeirSheet{})
+		var one, two keyring.HeirSheet
+		q := d.sheetQuestion("Type the numbers of the first sheet", &one, keyring.HeirSheet{})
 		q.Text = "It does not matter which sheet comes first."
 		q.Mistake = mistake
 		if err := d.askFields(ctx, q, first); err != nil {
@@ -278,16 +280,16 @@ func (d *Dialog) askHeirs(ctx context.Context, first string) ([]seal.Key, error)
 
 // sheetQuestion returns a question whose check stores the answer in sheet. other is the sheet that the person has typed
 // before, or zero.
-func (d *Dialog) sheetQuestion(title string, sheet *HeirSheet, other HeirSheet) ask.Question {
+func (d *Dialog) sheetQuestion(title string, sheet *keyring.HeirSheet, other keyring.HeirSheet) ask.Question {
 	q := ask.Question{Title: title}
-	for n := 1; n <= SheetNumbers; n++ {
+	for n := 1; n <= keyring.SheetNumbers; n++ {
 		check := func(text string) error {
-			var s HeirSheet
+			var s keyring.HeirSheet
 			if err := s.Set(n, text); err != nil {
 				return toCompare(err)
 			}
 			if n == 1 && s[0] == other[0] {
-				return ErrSameSheet
+				return keyring.ErrSameSheet
 			}
 			return nil
 		}

@@ -1,4 +1,4 @@
-package keyring
+package getkey
 
 import (
 	"context"
@@ -11,12 +11,15 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
+	"coffer/keyring"
 	"coffer/ppss"
 	"coffer/seal"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
+
+const goodPassword = "correct-horse-and-a-stapler"
 
 // keyboard is a terminal at which a person types some lines, and then ends the input.
 type keyboard struct {
@@ -91,7 +94,7 @@ func hasLeft(t *testing.T, card client.Card, want int) {
 // A person pastes an old key at the first question, mistypes a line of the right one, and then succeeds.
 func TestAskKeyAgain(t *testing.T) {
 	key := seal.NewKey()
-	old, right := Paper(seal.NewKey()), Paper(key)
+	old, right := keyring.Paper(seal.NewKey()), keyring.Paper(key)
 	k := typing(slices.Concat(old[:], right[:1], right[2:3], right[1:])...)
 	opens := func(typed seal.Key) error {
 		if !typed.Equal(key) {
@@ -110,13 +113,15 @@ func TestAskKeyAgain(t *testing.T) {
 // A person types the first number of a sheet, and makes each kind of mistake.
 func TestAskSheets(t *testing.T) {
 	key, _ := seal.KeyFromBytes(make([]byte, 32))
-	kit := newKit(key, []byte("new"))
+
+	// The checksum of a sheet has only 14 bits, so a random kit would sometimes accept the replaced sheet.
+	kit := keyring.NewKitWithID(key, []byte("new"))
 	one, three := numbersOf(kit.Sheet(key, 1)), numbersOf(kit.Sheet(key, 3))
-	replaced := numbersOf(newKit(key, []byte("old")).Sheet(key, 2))
+	replaced := numbersOf(keyring.NewKitWithID(key, []byte("old")).Sheet(key, 2))
 	k := typing(slices.Concat(one[:5], one[6:7], one[5:], one[:1], replaced, three)...)
 
-	kits := Kits{{Kit: kit, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}
-	d := &Dialog{Face: k, Public: Public{Kits: kits}}
+	kits := keyring.Kits{{Kit: kit, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}
+	d := &Dialog{Face: k, Public: keyring.Public{Kits: kits}}
 	got, err := askInSteps(t.Context(), d)
 	if err != nil || !got[0].Equal(key) || !d.UsedHeirs {
 		t.Errorf("the key is wrong: %v", err)
@@ -128,15 +133,15 @@ func TestAskSheets(t *testing.T) {
 func TestOnlyNewPasswordsCount(t *testing.T) {
 	_, card := vaultWithPassword(t, 1)
 	address, code, _ := strings.Cut(card.String(), " ")
-	paper := Paper(seal.NewKey())
+	paper := keyring.Paper(seal.NewKey())
 
 	// An empty hidden line goes back, like "b" elsewhere.
 	k := typing(
-		"3", "a mistake", "   ", "\a", HeirSheet{1 << 14}.Number(1), "",
+		"3", "a mistake", "   ", "\a", keyring.HeirSheet{1 << 14}.Number(1), "",
 		card.String(), "a mistake", "",
 		"4", code, address+", 127.0.0.1:1", "a mistake", paper[0], "b",
 		"3", paper[2], "b")
-	_, err := askInSteps(t.Context(), &Dialog{Face: k, Public: Public{Card: &card}})
+	_, err := askInSteps(t.Context(), &Dialog{Face: k, Public: keyring.Public{Card: &card}})
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
@@ -204,5 +209,38 @@ func TestDialogOutlastsSlowVault(t *testing.T) {
 		must(t, dialog.UseCard(t.Context(), card))
 		_, err := dialog.AskPassword(t.Context())
 		must(t, err)
+	}
+}
+
+// TestAskPasswordDuringOutage loses the answers to a try. The user types the password again, and it counts once.
+func TestAskPasswordDuringOutage(t *testing.T) {
+	v, card := vaultWithPassword(t, 1)
+	k := typing(goodPassword, goodPassword)
+	refused := false
+	k.ShowError = func(error) {
+		refused = true
+		v.Servers[0].Fault.Store(nil)
+	}
+
+	d := Dialog{Face: k}
+	must(t, d.UseCard(t.Context(), card))
+	v.Servers[0].Mute(protocol.PathGuess, 1000)
+	got, err := d.AskPassword(t.Context())
+	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || !refused {
+		t.Errorf("got %+v, %v after\n%s", d.Got, err, &k.screen)
+	}
+}
+
+func numbersOf(s keyring.HeirSheet) (all []string) {
+	for n := range keyring.SheetNumbers {
+		all = append(all, s.Number(n+1))
+	}
+	return all
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

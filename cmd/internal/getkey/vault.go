@@ -1,4 +1,4 @@
-package keyring
+package getkey
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -92,7 +93,7 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 		if err != nil {
 			return nil, err
 		}
-		if IsPaperLine(answer[0]) {
+		if keyring.IsPaperLine(answer[0]) {
 			return d.askPaper(ctx, answer[0])
 		}
 
@@ -109,9 +110,9 @@ func (d *Dialog) checkPassword(text string) error {
 	switch {
 	case strings.TrimSpace(text) == "":
 		return errors.New("the password is empty. No try was counted")
-	case BeginsSheet(text):
+	case keyring.BeginsSheet(text):
 		return d.checkKits()
-	case IsPaperLine(text):
+	case keyring.IsPaperLine(text):
 		return nil
 	}
 
@@ -136,7 +137,7 @@ func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
 
 	ask.Settle(ctx)
 	d.Got = got
-	return Recovered(got), nil
+	return keyring.Recovered(got), nil
 }
 
 // tryAndWait tries d.Password. If the vault allows the next try only later, it waits and repeats the guess. A new start
