@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,22 +99,5 @@ func TestKitOnDisk(t *testing.T) {
 	must(t, removeKit(t.Context(), b, keys))
 	if public, err := Look(t.Context(), b); err != nil || len(public.Kits) > 0 {
 		t.Errorf("a kit remains: %v", err)
-	}
-}
-
-// The longest answers fit on one page. Letters that the font lacks become a line.
-func TestHeirPage(t *testing.T) {
-	long := func(n int) string { return strings.Repeat("Hanne ", n)[:n] }
-	h := HeirPage{Owner: long(20), People: []string{"Ju\u0308rgen, 030", "Łucja, 040", long(60)}, Place: long(200), Folders: []string{"coffer"}}
-	pdf, err := h.PDF(HeirSheet{3 << 14})
-	cmd := exec.Command("pdftotext", "-", "-")
-	cmd.Stdin = bytes.NewReader(pdf)
-	text, e := cmd.Output()
-	if err != nil || e != nil || !strings.Contains(string(text), "Jürgen, 030\n"+blank+" 040") || !slices.Equal(h.Handwritten(), []string{"Łucja,"}) {
-		t.Errorf("%v, %v, %q\n%s", err, e, h.Handwritten(), text)
-	}
-	h.Place = long(2000)
-	if _, err := h.PDF(HeirSheet{3 << 14}); err == nil {
-		t.Error("a sheet has two pages")
 	}
 }

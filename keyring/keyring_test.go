@@ -122,3 +122,23 @@ func testKey(t testing.TB) seal.Key {
 	}
 	return k
 }
+
+func TestForget(t *testing.T) {
+	dir, key := t.TempDir(), seal.NewKey()
+	p := testProfile(t, key)
+	if err := At(dir).Begin(p, key); err != nil {
+		t.Fatal(err)
+	}
+	// A killed write leaves a part of the key in a temporary file.
+	if err := os.WriteFile(filepath.Join(dir, "."+keyFile+".tmp123"), []byte(PaperText(key)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		if err := At(dir).Forget(); err != nil {
+			t.Error(err)
+		}
+		if all, err := os.ReadDir(dir); err != nil || len(all) != 1 || all[0].Name() != "keys.lock" {
+			t.Errorf("left: %v, %v", all, err)
+		}
+	}
+}

@@ -49,6 +49,12 @@ func PaperText(k seal.Key) string {
 	return strings.Join(lines[:], "\n") + "\n"
 }
 
+// QRText returns the paper key as the text of a QR code, for [ParsePaper].
+func QRText(key seal.Key) string {
+	lines := Paper(key)
+	return paperMark + strings.ReplaceAll(strings.Join(lines[:], ""), "-", "")
+}
+
 // checksum includes the number of the line, so that swapped lines are found.
 func checksum(line int, part []byte) []byte {
 	sum := sha256.Sum256(append([]byte{'p', 'a', 'p', 'e', 'r', byte(line)}, part...))

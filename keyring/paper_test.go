@@ -20,7 +20,7 @@ func TestPaper(t *testing.T) {
 	text := PaperText(key)
 	for name, typed := range map[string]string{
 		"as printed": text, "lower case": strings.ToLower(text), "one line": strings.ReplaceAll(text, "\n", " "),
-		"letters for digits": strings.NewReplacer("0", "o", "1", "l").Replace(text), "commented": "# laptop\n" + text, "QR code": qrText(key),
+		"letters for digits": strings.NewReplacer("0", "o", "1", "l").Replace(text), "commented": "# laptop\n" + text, "QR code": QRText(key),
 	} {
 		if got, err := ParsePaper(typed); err != nil || !got.Equal(key) {
 			t.Errorf("%s: %v", name, err)

@@ -160,3 +160,16 @@ func TestHostileProfile(t *testing.T) {
 		}
 	}
 }
+
+// A profile that was changed without the key is replaced, and none of its methods counts.
+func TestSyncProfile(t *testing.T) {
+	ctx, b, p := t.Context(), newTarget(t), testProfile(t, testKey(t))
+	keys := testKey(t).Keys(p.Repository)
+	forged := p.With(Method{Kind: MethodPassword})
+	must(t, put(ctx, Repository(b, p.Repository), profileNames[0], encode(forged), upstream.PutOptions{}))
+	got, err := SyncProfile(ctx, b, keys, p)
+	there, e := list(ctx, b)
+	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {
+		t.Errorf("got %+v, %v; there is %+v, %v", got, err, there, e)
+	}
+}

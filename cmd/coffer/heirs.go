@@ -23,6 +23,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/heirs"
+	"coffer/machine/sheet"
 )
 
 func (a *app) heirsCommand() *cobra.Command {
@@ -260,7 +261,7 @@ func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.H
 	case output == "" && !a.interactive():
 		return usagef("missing --output DIR")
 	}
-	page := keyring.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: way.Since}
+	page := sheet.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: way.Since}
 	for _, t := range m.Targets() {
 		if t.Disk != "" && t.Path != "." && t.Path != "" && !slices.Contains(page.Folders, t.Path) {
 			page.Folders = append(page.Folders, t.Path)

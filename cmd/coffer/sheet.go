@@ -31,7 +31,7 @@ var choiceLater = ask.Choice{Value: "later", Name: "Not now", Rare: true}
 // sheetPage contains the screens of one page of the recovery sheet.
 type sheetPage struct {
 	facts sheet.Page
-	words keyring.Sheet
+	words sheet.Text
 	pdf   func() ([]byte, error)
 
 	title, why string // of the first screen
@@ -118,13 +118,13 @@ func numberField(facts sheet.Page) ask.Field {
 }
 
 // handwriting says what else belongs on a handwritten page.
-func handwriting(words keyring.Sheet) string {
+func handwriting(words sheet.Text) string {
 	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
 	lines = append(lines, "Below them, write where your backups are:")
 	for _, place := range words.Targets {
 		lines = append(lines, human.Line(place.Text))
 	}
-	if slices.ContainsFunc(words.Targets, func(p keyring.SheetTarget) bool { return p.Online }) {
+	if slices.ContainsFunc(words.Targets, func(p sheet.TargetText) bool { return p.Online }) {
 		lines = append(lines, "Also note where you keep your login for the online storage.")
 	}
 	return strings.Join(lines, "\n")

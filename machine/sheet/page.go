@@ -13,7 +13,6 @@ import (
 
 	"coffer"
 	"coffer/internal/config"
-	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -43,6 +42,14 @@ type Server struct {
 // same reports whether s and other are one server. Its address may have changed.
 func (s Server) same(other Server) bool {
 	return s.Address == other.Address || (s.Owner != "" && s.Owner == other.Owner)
+}
+
+// Label returns, for example, "Anna's server".
+func (s Server) Label() string {
+	if s.Owner == "" {
+		return "Server"
+	}
+	return s.Owner + "'s server"
 }
 
 func (p Page) hasAddress(address string) bool {
@@ -100,8 +107,8 @@ func (p Page) Number() string {
 }
 
 // Text returns the words on the page p of the machine with these settings.
-func (p Page) Text(settings *config.User) keyring.Sheet {
-	s := keyring.Sheet{Host: settings.Host, Made: time.Now(), Number: p.Number()}
+func (p Page) Text(settings *config.User) Text {
+	s := Text{Host: settings.Host, Made: time.Now(), Number: p.Number()}
 
 	// Until the first release, the project has only an example for its address.
 	if !strings.HasSuffix(coffer.Address, ".example.org") {
@@ -109,16 +116,14 @@ func (p Page) Text(settings *config.User) keyring.Sheet {
 	}
 
 	for _, t := range settings.Targets {
-		s.Targets = append(s.Targets, keyring.SheetTarget{
+		s.Targets = append(s.Targets, TargetText{
 			Text:    Describe(t),
 			OnDisk:  t.Disk != "",
 			Online:  t.URL != "",
 			InVault: t.AccessKeyFile != "",
 		})
 	}
-	for _, server := range p.Servers {
-		s.Servers = append(s.Servers, keyring.SheetServer(server))
-	}
+	s.Servers = slices.Clone(p.Servers)
 	return s
 }
 

@@ -1,4 +1,4 @@
-package keyring
+package sheet
 
 import (
 	"bytes"
@@ -10,39 +10,26 @@ import (
 	"codeberg.org/go-pdf/fpdf"
 	"rsc.io/qr"
 
+	"coffer/keyring"
 	"coffer/seal"
 )
 
-// Sheet is the text on a page of the recovery sheet, next to the key or the card's code.
-type Sheet struct {
+// Text is the text on a page of the recovery sheet, next to the key or the card's code.
+type Text struct {
 	Host     string // the machine that printed it
 	Made     time.Time
-	Targets  []SheetTarget
-	Servers  []SheetServer // only for the card
-	Download string        // the address of coffer; may be empty
-	Number   string        // six digits
+	Targets  []TargetText
+	Servers  []Server // only for the card
+	Download string   // the address of coffer; may be empty
+	Number   string   // six digits
 }
 
-// SheetTarget is a place with backups.
-type SheetTarget struct {
+// TargetText is a place with backups.
+type TargetText struct {
 	Text    string // such as `The disk "Backup", folder coffer`, or an address
 	OnDisk  bool
 	Online  bool // it needs a login
 	InVault bool // the vault returns this login together with the key
-}
-
-// SheetServer is a server of the vault.
-type SheetServer struct {
-	Owner   string // may be empty
-	Address string
-}
-
-// Label returns, for example, "Anna's server".
-func (s SheetServer) Label() string {
-	if s.Owner == "" {
-		return "Server"
-	}
-	return s.Owner + "'s server"
 }
 
 const (
@@ -68,8 +55,8 @@ func newPage(title string, made time.Time) *fpdf.Fpdf {
 }
 
 // KeyPDF returns the page with the backup key.
-func (s Sheet) KeyPDF(key seal.Key) ([]byte, error) {
-	code, err := qr.Encode(qrText(key), qr.M)
+func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
+	code, err := qr.Encode(keyring.QRText(key), qr.M)
 	if err != nil {
 		return nil, fmt.Errorf("drawing the QR code: %w", err)
 	}
@@ -80,16 +67,16 @@ func (s Sheet) KeyPDF(key seal.Key) ([]byte, error) {
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		s.drawTargets(p, "The key alone", func(place SheetTarget) bool { return place.Online })
+		s.drawTargets(p, "The key alone", func(place TargetText) bool { return place.Online })
 		s.drawSteps(p, "Then choose “My recovery sheet”, and type the four lines.")
-		if slices.ContainsFunc(s.Targets, func(place SheetTarget) bool { return place.OnDisk }) {
+		if slices.ContainsFunc(s.Targets, func(place TargetText) bool { return place.OnDisk }) {
 			p.text("If the disk has a file named “Open the photos”, you can also double-click that file.")
 		}
 	})
 }
 
 // CardPDF returns the page with the card, whose code is given.
-func (s Sheet) CardPDF(code string) ([]byte, error) {
+func (s Text) CardPDF(code string) ([]byte, error) {
 	return s.pdf(func(p sheetWriter) {
 		p.head("Your card")
 		p.secret("Code", code)
@@ -104,13 +91,13 @@ func (s Sheet) CardPDF(code string) ([]byte, error) {
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 
-		s.drawTargets(p, "Card and password", func(place SheetTarget) bool { return place.Online && !place.InVault })
+		s.drawTargets(p, "Card and password", func(place TargetText) bool { return place.Online && !place.InVault })
 		s.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
 
 // Handwritten returns the words that the font cannot print. The page has an empty line for each of them.
-func (s Sheet) Handwritten() []string {
+func (s Text) Handwritten() []string {
 	texts := []string{s.Host}
 	for _, server := range s.Servers {
 		texts = append(texts, server.Label(), server.Address)
@@ -130,7 +117,7 @@ const (
 )
 
 // pdf draws a page with body, in the largest type that fits. If the smallest does not fit, there are more pages.
-func (s Sheet) pdf(body func(sheetWriter)) ([]byte, error) {
+func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
 	p := s.draw(body, largestText)
 	for p.PageNo() > 1 && p.size > smallestText {
 		p = s.draw(body, p.size-0.5)
@@ -143,7 +130,7 @@ func (s Sheet) pdf(body func(sheetWriter)) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-func (s Sheet) draw(body func(sheetWriter), size float64) sheetWriter {
+func (s Text) draw(body func(sheetWriter), size float64) sheetWriter {
 	const title = "coffer recovery sheet"
 	p := sheetWriter{Fpdf: newPage(title, s.Made), size: size}
 	p.SetY(15)
@@ -157,7 +144,7 @@ func (s Sheet) draw(body func(sheetWriter), size float64) sheetWriter {
 }
 
 // drawTargets lists the targets. Below each one that needs a login, it says that secret is not enough.
-func (s Sheet) drawTargets(p sheetWriter, secret string, needsLogin func(SheetTarget) bool) {
+func (s Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetText) bool) {
 	p.head("Your backups")
 	for _, place := range s.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
@@ -174,7 +161,7 @@ func (s Sheet) drawTargets(p sheetWriter, secret string, needsLogin func(SheetTa
 }
 
 // drawSteps says how to begin a recovery. last is its last sentence.
-func (s Sheet) drawSteps(p sheetWriter, last string) {
+func (s Text) drawSteps(p sheetWriter, last string) {
 	from := ""
 	if s.Download != "" {
 		from = " from " + s.Download
@@ -247,7 +234,7 @@ func (p sheetWriter) labelled(label, text string) {
 func (p sheetWriter) key(key seal.Key, code *qr.Code) {
 	p.Ln(2)
 	top := p.GetY()
-	for i, line := range Paper(key) {
+	for i, line := range keyring.Paper(key) {
 		p.secret(fmt.Sprint("Line ", i+1), line)
 	}
 
@@ -272,10 +259,4 @@ func (p sheetWriter) number(digits string) {
 	p.CellFormat(55, height, "The number of this sheet", "T", 0, "", false, 0, "")
 	p.SetFont(sheetMono, "B", 22)
 	p.CellFormat(0, height, digits[:half]+" "+digits[half:], "T", 1, "", false, 0, "")
-}
-
-// qrText returns the text of the QR code, for [ParsePaper].
-func qrText(key seal.Key) string {
-	lines := Paper(key)
-	return paperMark + strings.ReplaceAll(strings.Join(lines[:], ""), "-", "")
 }

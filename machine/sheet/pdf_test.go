@@ -1,4 +1,4 @@
-package keyring
+package sheet
 
 import (
 	"bytes"
@@ -6,24 +6,25 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"coffer/keyring"
 	"coffer/seal"
-	"coffer/upstream"
 )
 
 // usualSheet returns a sheet with a disk, a bucket, a server and three friends.
-func usualSheet() Sheet {
-	return Sheet{
+func usualSheet() Text {
+	return Text{
 		Host: "Jürgens-laptop", Made: time.Date(2026, 11, 25, 4, 0, 0, 0, time.UTC), Number: "042917",
-		Targets: []SheetTarget{
+		Targets: []TargetText{
 			{Text: `The disk "Backup", folder coffer`, OnDisk: true},
 			{Text: "https://s3.example.org/anna-backups", Online: true, InVault: true},
 			{Text: "sftp://anna@nas.example.org/backups", Online: true},
 		},
-		Servers: []SheetServer{{"Anna", "anna.example.org"}, {"Ben", "203.0.113.7:7443"}, {"", "cleo.example.org"}},
+		Servers: []Server{{"Anna", "anna.example.org"}, {"Ben", "203.0.113.7:7443"}, {"", "cleo.example.org"}},
 	}
 }
 
@@ -56,7 +57,7 @@ func TestSheet(t *testing.T) {
 	pdf, err := s.KeyPDF(key)
 	file, text := readPDF(t, pdf, err)
 
-	lines := Paper(key)
+	lines := keyring.Paper(key)
 	hasAll(t, text, lines[:]...)
 	hasAll(t, text, "coffer recovery sheet", s.Host, "25 November 2026", "042 917", "install coffer, open it",
 		"Get my files back", "Open the photos", s.Targets[0].Text+s.Targets[1].Text+"The key alone cannot reach this place")
@@ -66,7 +67,7 @@ func TestSheet(t *testing.T) {
 
 	output(t, "pdftoppm", "-r", "150", "-png", "-singlefile", file, file)
 	code := output(t, "zbarimg", "-q", "--raw", file+".png")
-	if got, err := ParsePaper(code); err != nil || !got.Equal(key) {
+	if got, err := keyring.ParsePaper(code); err != nil || !got.Equal(key) {
 		t.Errorf("the QR code contains another key: %v", err)
 	}
 }
@@ -85,11 +86,11 @@ func TestCardPage(t *testing.T) {
 // Long names, many targets and seven servers fit on one page. More targets get more pages, and none is left out.
 func TestFullSheet(t *testing.T) {
 	for places, onePage := range map[int]bool{8: true, 60: false} {
-		s := Sheet{Host: strings.Repeat("workstation-", 5), Number: "123456"}
+		s := Text{Host: strings.Repeat("workstation-", 5), Number: "123456"}
 		var texts []string
 		for i := range places {
 			address := fmt.Sprintf("sftp://%s.example.org/%d", strings.Repeat("archive", 12), i)
-			s.Targets = append(s.Targets, SheetTarget{Text: address, Online: true})
+			s.Targets = append(s.Targets, TargetText{Text: address, Online: true})
 			texts = append(texts, address)
 		}
 
@@ -98,7 +99,7 @@ func TestFullSheet(t *testing.T) {
 		hasAll(t, keyText, append(texts, "123 456")...)
 
 		for i := range 7 {
-			server := SheetServer{"Maximiliane-Wilhelmine von Hohenberg", fmt.Sprintf("[2001:db8:aaaa:bbbb:cccc::%d]:7443", i)}
+			server := Server{"Maximiliane-Wilhelmine von Hohenberg", fmt.Sprintf("[2001:db8:aaaa:bbbb:cccc::%d]:7443", i)}
 			s.Servers = append(s.Servers, server)
 			texts = append(texts, server.Label()+server.Address)
 		}
@@ -113,7 +114,7 @@ func TestFullSheet(t *testing.T) {
 }
 
 func TestSheetNamesItsGaps(t *testing.T) {
-	s := Sheet{Host: "Café", Targets: []SheetTarget{{Text: `The disk "Копия", folder coffer`}}}
+	s := Text{Host: "Café", Targets: []TargetText{{Text: `The disk "Копия", folder coffer`}}}
 	if got := s.Handwritten(); len(got) != 1 || !strings.Contains(got[0], "Копия") {
 		t.Errorf("got %q", got)
 	}
@@ -128,39 +129,6 @@ func output(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// A profile that was changed without the key is replaced, and none of its methods counts.
-func TestSyncProfile(t *testing.T) {
-	ctx, b, p := t.Context(), newTarget(t), testProfile(t, testKey(t))
-	keys := testKey(t).Keys(p.Repository)
-	forged := p.With(Method{Kind: MethodPassword})
-	must(t, put(ctx, Repository(b, p.Repository), profileNames[0], encode(forged), upstream.PutOptions{}))
-	got, err := SyncProfile(ctx, b, keys, p)
-	there, e := list(ctx, b)
-	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {
-		t.Errorf("got %+v, %v; there is %+v, %v", got, err, there, e)
-	}
-}
-
-func TestForget(t *testing.T) {
-	dir, key := t.TempDir(), seal.NewKey()
-	p := testProfile(t, key)
-	if err := At(dir).Begin(p, key); err != nil {
-		t.Fatal(err)
-	}
-	// A killed write leaves a part of the key in a temporary file.
-	if err := os.WriteFile(filepath.Join(dir, "."+keyFile+".tmp123"), []byte(PaperText(key)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		if err := At(dir).Forget(); err != nil {
-			t.Error(err)
-		}
-		if all, err := os.ReadDir(dir); err != nil || len(all) != 1 || all[0].Name() != "keys.lock" {
-			t.Errorf("left: %v, %v", all, err)
-		}
-	}
-}
-
 // Each sheet fits A4 and US Letter without scaling.
 func TestSheetsFitBothPapers(t *testing.T) {
 	const widthOfA4, heightOfLetter = 595.28, 792 // points
@@ -169,7 +137,7 @@ func TestSheetsFitBothPapers(t *testing.T) {
 	must(t, err)
 	card, err := usualSheet().CardPDF(testCode)
 	must(t, err)
-	heir, err := HeirPage{Owner: "Anna", People: []string{"Ben", "Clara", "Emma"}}.PDF(HeirSheet{3 << 14})
+	heir, err := HeirPage{Owner: "Anna", People: []string{"Ben", "Clara", "Emma"}}.PDF(keyring.HeirSheet{3 << 14})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,5 +156,29 @@ func TestSheetsFitBothPapers(t *testing.T) {
 		if width > widthOfA4 || height > heightOfLetter {
 			t.Errorf("%s: %v x %v points", name, width, height)
 		}
+	}
+}
+
+// The longest answers fit on one page. Letters that the font lacks become a line.
+func TestHeirPage(t *testing.T) {
+	long := func(n int) string { return strings.Repeat("Hanne ", n)[:n] }
+	h := HeirPage{Owner: long(20), People: []string{"Ju\u0308rgen, 030", "Łucja, 040", long(60)}, Place: long(200), Folders: []string{"coffer"}}
+	pdf, err := h.PDF(keyring.HeirSheet{3 << 14})
+	cmd := exec.Command("pdftotext", "-", "-")
+	cmd.Stdin = bytes.NewReader(pdf)
+	text, e := cmd.Output()
+	if err != nil || e != nil || !strings.Contains(string(text), "Jürgen, 030\n"+blank+" 040") || !slices.Equal(h.Handwritten(), []string{"Łucja,"}) {
+		t.Errorf("%v, %v, %q\n%s", err, e, h.Handwritten(), text)
+	}
+	h.Place = long(2000)
+	if _, err := h.PDF(keyring.HeirSheet{3 << 14}); err == nil {
+		t.Error("a sheet has two pages")
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

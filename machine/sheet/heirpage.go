@@ -1,4 +1,4 @@
-package keyring
+package sheet
 
 import (
 	"bytes"
@@ -11,12 +11,14 @@ import (
 	"codeberg.org/go-pdf/fpdf"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
+
+	"coffer/keyring"
 )
 
 // HeirPage is the text on the printed sheets of the heirs.
 type HeirPage struct {
 	Owner   string   // such as "Anna"
-	People  []string // name and telephone number of each of the [Heirs]
+	People  []string // name and telephone number of each of the [keyring.Heirs]
 	Place   string   // where the disk is, in the owner's words
 	Folders []string // of the disks that contain "Open the photos.html"; none if it is at the top
 	Made    time.Time
@@ -43,7 +45,7 @@ func latin(text string) string {
 }
 
 // PDF returns one page with the numbers of s, in the largest type that fits.
-func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
+func (h HeirPage) PDF(s keyring.HeirSheet) ([]byte, error) {
 	for size := 13.5; size >= 12; size -= 0.5 {
 		if f := h.draw(s, size); f.PageNo() == 1 {
 			var b bytes.Buffer
@@ -55,7 +57,7 @@ func (h HeirPage) PDF(s HeirSheet) ([]byte, error) {
 }
 
 // draw draws a sheet with text of size points.
-func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
+func (h HeirPage) draw(s keyring.HeirSheet, size float64) *fpdf.Fpdf {
 	f := newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Made)
 	f.SetMargins(16, 14, 16)
 	f.SetY(12)
@@ -78,7 +80,7 @@ func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
 	}
 
 	write("B", 22, 0, "%s’s photos and papers", h.Owner)
-	text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1], SheetDate(h.Made))
+	text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1], keyring.SheetDate(h.Made))
 	f.Ln(3)
 	text("%s keeps copies of photos, letters and papers on a disk. The disk is locked. This sheet is half of its key. "+
 		"Each of these two people has another half:", h.Owner)
@@ -100,7 +102,7 @@ func (h HeirPage) draw(s HeirSheet, size float64) *fpdf.Fpdf {
 	step(4, "Open the disk%s. Double-click the file “Open the photos”. A page appears, and guides you. "+
 		"If not, open “READ ME”. You cannot break anything, and someone you trust may help you.", folder)
 	step(5, "The page asks for the nine numbers of two sheets. These are yours:")
-	for i := range SheetNumbers {
+	for i := range keyring.SheetNumbers {
 		if i%3 == 0 {
 			f.Ln(2.5)
 		}
