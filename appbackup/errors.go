@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -63,7 +64,7 @@ var causes = []struct {
 	code Code
 }{
 	{keyring.ErrPaper, ErrInput},
-	{keyring.ErrWeak, ErrWeakPassword},
+	{strength.ErrWeak, ErrWeakPassword},
 	{keyring.ErrNotSetUp, ErrNoBackup},
 	{client.ErrSpent, ErrNoTries},
 	{client.ErrLost, ErrNoTries},

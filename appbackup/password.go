@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
@@ -120,7 +121,7 @@ func (c *call) checkNewPassword(password string) error {
 	if err := c.checkInput(password); err != nil {
 		return err
 	}
-	return keyring.CheckPassword(password)
+	return strength.Check(password, client.NormalizePassword)
 }
 
 func (c *call) hasPassword() bool { return c.Profile.Has(keyring.MethodPassword) }

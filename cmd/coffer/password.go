@@ -13,6 +13,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/sheet"
@@ -181,7 +182,7 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
 			return hint(errors.New("this is the password of your old key"), "Choose another one. A thief of your machine can find out the old one, so change it wherever else you use it.")
 		}
-		return keyring.CheckPassword(password, settings.Host, userName())
+		return strength.Check(password, client.NormalizePassword, settings.Host, userName())
 	})
 	if err != nil {
 		return way, err

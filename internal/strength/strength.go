@@ -1,12 +1,13 @@
-package keyring
+// Package strength refuses passwords that are easy to guess.
+//
+// Its library builds tables of words when a program starts. So only programs that set passwords should import it.
+package strength
 
 import (
 	"errors"
 	"fmt"
-	"unicode/utf8"
 
-	"coffer/internal/zxcvbn"
-	"coffer/vault/client"
+	"github.com/trustelem/zxcvbn"
 )
 
 // Requirements for a password. They exclude passwords that can be guessed in ten tries. The vault does not limit the
@@ -14,8 +15,10 @@ import (
 const (
 	minLength = 10 // characters
 	minScore  = 3  // on zxcvbn's scale from 0 to 4: at least 10^8 guesses
+
 	// zxcvbn overrates a few characters that are repeated in random order.
 	minDistinct = 5
+
 	// zxcvbn takes 0.2 s for 100 random characters, and 30 s for 500.
 	maxScored = 100
 )
@@ -23,30 +26,33 @@ const (
 // ErrWeak means that a password is too easy to guess.
 var ErrWeak = errors.New("the password is too easy to guess")
 
-// CheckPassword returns [ErrWeak] if the password is easy to guess: short, common, or made of
-// common words, patterns or the words in personal, such as the names of the user and the machine. It
-// normalises the password as the vault does.
-func CheckPassword(password string, personal ...string) error {
+// Check returns [ErrWeak] if the password is easy to guess: short, common, or made of common words, patterns or the
+// words in personal, such as the names of the user and the machine. It rates the result of normalize, which must be the
+// function that the vault applies to passwords.
+func Check(password string, normalize func(string) (string, error), personal ...string) error {
 	if password == "" {
 		return ErrWeak
 	}
-	password, err := client.NormalizePassword(password)
+	password, err := normalize(password)
 	if err != nil {
 		return err
 	}
-	if utf8.RuneCountInString(password) < minLength {
+
+	characters := []rune(password)
+	if len(characters) < minLength {
 		return fmt.Errorf("%w: it is shorter than %d characters", ErrWeak, minLength)
 	}
-	r := []rune(password)
+
 	distinct := make(map[rune]bool)
-	for _, c := range r {
+	for _, c := range characters {
 		distinct[c] = true
 	}
 	if len(distinct) < minDistinct {
 		return ErrWeak
 	}
-	password = string(r[:min(len(r), maxScored)])
-	if score := zxcvbn.Score(password, personal); score < minScore {
+
+	scored := string(characters[:min(len(characters), maxScored)])
+	if score := zxcvbn.PasswordStrength(scored, personal).Score; score < minScore {
 		return fmt.Errorf("%w: its strength is %d of 4, and must be %d", ErrWeak, score, minScore)
 	}
 	return nil

@@ -1,11 +1,12 @@
-package keyring
+package strength
 
 import (
 	"errors"
 	"strings"
 	"testing"
-
 	"time"
+
+	"coffer/vault/client"
 )
 
 // Common passwords are refused, whatever their length.
@@ -15,12 +16,12 @@ func TestCheckPassword(t *testing.T) {
 		"iloveyou12", "letmeinletmein", "abcdefghij", "aaaaaaaaaaaaaaaaaaaa", "qwerty1234", "monkeymonkey", "19700101", "superman123",
 		"basketball", "administrator", "anna@example.org", "annalaptop", "ｐａｓｓｗｏｒｄ１２３", "ｑｗｅｒｔｙｕｉｏｐ", strings.Repeat("ab", 200),
 	} {
-		if err := CheckPassword(p, "anna", "laptop", "anna@example.org"); !errors.Is(err, ErrWeak) || strings.Contains(err.Error(), "qwerty") {
+		if err := Check(p, client.NormalizePassword, "anna", "laptop", "anna@example.org"); !errors.Is(err, ErrWeak) || strings.Contains(err.Error(), "qwerty") {
 			t.Errorf("%.30q: got %v", p, err)
 		}
 	}
 	for _, p := range []string{"correct-horse-and-a-stapler", "violet-umbrella-forty-two", "x7#Kq9!mZ2pL", "Straße über dem Fluß 7", "日本語のとても長いパスワード"} {
-		if err := CheckPassword(p, "anna"); err != nil {
+		if err := Check(p, client.NormalizePassword, "anna"); err != nil {
 			t.Errorf("%q: %v", p, err)
 		}
 	}
@@ -29,7 +30,7 @@ func TestCheckPassword(t *testing.T) {
 // zxcvbn is slow for long passwords, so only a part of them is scored.
 func TestCheckPasswordIsQuick(t *testing.T) {
 	began := time.Now()
-	if err := CheckPassword(strings.Repeat("correct horse battery ", 45)); err != nil {
+	if err := Check(strings.Repeat("correct horse battery ", 45), client.NormalizePassword); err != nil {
 		t.Error(err)
 	}
 	if took := time.Since(began); took > 5*time.Second {
