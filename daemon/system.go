@@ -9,6 +9,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/notify"
 	"coffer/internal/power"
+	"coffer/internal/udisks"
 	"coffer/machine"
 	"coffer/machine/apps"
 )
@@ -51,7 +52,7 @@ type Env interface {
 
 var realSystem = system{
 	plan: planFor, clocks: readClocks, hold: power.Hold, shell: apps.RunShell, tell: (*notify.Notifier).Tell,
-	disks: disk.List, watchDisks: disk.Watch, flush: disk.Flush, device: disk.Device, mount: disk.Mount, missing: missing,
+	disks: disk.List, watchDisks: disk.Watch, flush: disk.Flush, device: disk.Device, mount: udisks.Mount, missing: missing,
 	ping: (*notify.Notifier).Ping,
 }
 

@@ -17,8 +17,8 @@ import (
 	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/human"
+	"coffer/internal/udisks"
 	"coffer/keyring"
 	"coffer/machine/setup"
 )
@@ -117,7 +117,7 @@ func listBackupDisks(ctx context.Context) (all []ask.Choice) {
 	}
 
 	// Without udisks, coffer finds only mounted disks.
-	unmounted, _ := disk.Unmounted(ctx)
+	unmounted, _ := udisks.Unmounted(ctx)
 	for _, d := range unmounted {
 		add(unmountedPrefix+d.UUID, d.Label, "coffer has not looked at it yet.")
 	}

@@ -14,6 +14,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/udisks"
 	"coffer/machine"
 	"coffer/upstream/share"
 )
@@ -148,7 +149,7 @@ func Disks(ctx context.Context) ([]disk.Disk, error) {
 	all = slices.DeleteFunc(all, func(d disk.Disk) bool {
 		return !d.External || d.ReadOnly || writable(d.Path) != nil
 	})
-	unmounted, _ := disk.Unmounted(ctx) // without udisks, coffer finds only mounted disks
+	unmounted, _ := udisks.Unmounted(ctx) // without udisks, coffer finds only mounted disks
 	return append(all, unmounted...), err
 }
 
@@ -157,7 +158,7 @@ func Mount(ctx context.Context, uuid string) (disk.Disk, error) {
 	if d, err := disk.Find(uuid); !errors.Is(err, disk.ErrAway) {
 		return d, err
 	}
-	if err := disk.Mount(ctx, uuid); err != nil {
+	if err := udisks.Mount(ctx, uuid); err != nil {
 		advice := "Mount it yourself: sudo mount UUID=" + human.ShellWord(uuid) + " /mnt"
 		if strings.Contains(err.Error(), "uthoriz") { // "Not authorized", or "Error checking authorization"
 			advice = "coffer needs polkit to mount disks, and a login at this machine. " + advice

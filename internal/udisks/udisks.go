@@ -1,4 +1,5 @@
-package disk
+// Package udisks mounts and ejects disks through udisks2. It is apart from package disk, because it needs D-Bus.
+package udisks
 
 import (
 	"cmp"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/godbus/dbus/v5"
+
+	"coffer/internal/disk"
 )
 
 const udisksName = "org.freedesktop.UDisks2"
@@ -19,7 +22,7 @@ var ErrBusy = errors.New("the disk is in use")
 // Eject unmounts the disk with the UUID and, if possible, switches it off. It returns [ErrBusy] if a program uses the
 // disk.
 func Eject(ctx context.Context, uuid string) error {
-	return withBlock(ctx, uuid, func(u *udisks, block dbus.ObjectPath, about properties) error {
+	return withBlock(ctx, uuid, func(u *client, block dbus.ObjectPath, about properties) error {
 		if err := u.call(block, "Filesystem.Unmount"); err != nil {
 			var answer dbus.Error
 			if errors.As(err, &answer) && answer.Name == udisksName+".Error.DeviceBusy" {
@@ -35,21 +38,9 @@ func Eject(ctx context.Context, uuid string) error {
 	})
 }
 
-// devices is a folder of udev. For each disk that is plugged in, mounted or not, it contains a link with the UUID as
-// name.
-const devices = "/dev/disk/by-uuid/"
-
-// Device returns the path of the disk with the UUID, or "" if the disk is not plugged in.
-func Device(uuid string) string {
-	if _, err := os.Lstat(devices + uuid); err != nil {
-		return ""
-	}
-	return devices + uuid
-}
-
 // Mount mounts the disk with this UUID, at the same place as the desktop does.
 func Mount(ctx context.Context, uuid string) error {
-	return withBlock(ctx, uuid, func(u *udisks, block dbus.ObjectPath, _ properties) error {
+	return withBlock(ctx, uuid, func(u *client, block dbus.ObjectPath, _ properties) error {
 		if err := u.call(block, "Filesystem.Mount"); err != nil {
 			return fmt.Errorf("mounting the disk: %w", err)
 		}
@@ -58,14 +49,14 @@ func Mount(ctx context.Context, uuid string) error {
 }
 
 // Unmounted returns the disks that are plugged in and can be mounted with [Mount].
-func Unmounted(ctx context.Context) ([]Disk, error) {
+func Unmounted(ctx context.Context) ([]disk.Disk, error) {
 	u, err := connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer u.conn.Close()
 	all, err := u.objects()
-	var found []Disk
+	var found []disk.Disk
 	for _, interfaces := range all {
 		about := interfaces[udisksName+".Block"]
 		fs, mountable := interfaces[udisksName+".Filesystem"]
@@ -74,7 +65,7 @@ func Unmounted(ctx context.Context) ([]Disk, error) {
 			continue
 		}
 		size, _ := about["Size"].Value().(uint64)
-		d := Disk{UUID: text(about, "IdUUID"), Label: text(about, "IdLabel"), Free: int64(size), Size: int64(size), External: true}
+		d := disk.Disk{UUID: text(about, "IdUUID"), Label: text(about, "IdLabel"), Free: int64(size), Size: int64(size), External: true}
 		if drive, _ := about["Drive"].Value().(dbus.ObjectPath); d.Label == "" {
 			d.Label = cmp.Or(text(all[drive][udisksName+".Drive"], "Model"), "Disk")
 		}
@@ -97,12 +88,12 @@ func text(p properties, name string) string {
 	return s
 }
 
-type udisks struct {
+type client struct {
 	ctx  context.Context
 	conn *dbus.Conn
 }
 
-func connect(ctx context.Context) (*udisks, error) {
+func connect(ctx context.Context) (*client, error) {
 	address := os.Getenv("DBUS_SYSTEM_BUS_ADDRESS")
 	if address == "" {
 		address = "unix:path=/run/dbus/system_bus_socket"
@@ -111,10 +102,10 @@ func connect(ctx context.Context) (*udisks, error) {
 	if err != nil {
 		return nil, fmt.Errorf("asking udisks: %w", err)
 	}
-	return &udisks{ctx, conn}, nil
+	return &client{ctx, conn}, nil
 }
 
-func (u *udisks) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
+func (u *client) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
 	err = u.conn.Object(udisksName, "/org/freedesktop/UDisks2").CallWithContext(u.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
 	if err != nil {
 		return nil, fmt.Errorf("asking udisks: %w", err)
@@ -124,7 +115,7 @@ func (u *udisks) objects() (all map[dbus.ObjectPath]map[string]properties, err e
 
 // call calls a method that takes only options. It forbids udisks to ask the user for a password, because the service
 // runs unattended.
-func (u *udisks) call(path dbus.ObjectPath, method string) error {
+func (u *client) call(path dbus.ObjectPath, method string) error {
 	if !path.IsValid() || path == "/" {
 		return errors.New("udisks knows no such device")
 	}
@@ -133,7 +124,7 @@ func (u *udisks) call(path dbus.ObjectPath, method string) error {
 }
 
 // withBlock calls fn with the block device that has the UUID.
-func withBlock(ctx context.Context, uuid string, fn func(*udisks, dbus.ObjectPath, properties) error) error {
+func withBlock(ctx context.Context, uuid string, fn func(*client, dbus.ObjectPath, properties) error) error {
 	u, err := connect(ctx)
 	if err != nil {
 		return err
@@ -149,5 +140,5 @@ func withBlock(ctx context.Context, uuid string, fn func(*udisks, dbus.ObjectPat
 			return fn(u, path, about)
 		}
 	}
-	return ErrAway
+	return disk.ErrAway
 }
