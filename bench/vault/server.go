@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"coffer/hsm"
+	"coffer/internal/collector"
 	"coffer/internal/durable"
 	"coffer/test/testvault"
 	"coffer/vault/node"
@@ -37,12 +38,16 @@ func serve(dir, address, keys string) error {
 	if err != nil {
 		return err
 	}
+
+	loaded := collector.LimitVault()
 	n, err := node.New(node.Config{
 		Dir: dir, Listener: l, Certificate: testvault.NewCertificate(), Token: token,
 	})
 	if err != nil {
 		return err
 	}
+	loaded(n.Accounts())
+
 	if err := durable.WriteFile(filepath.Join(dir, codeFile), []byte(n.Pair().String()), 0o600); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"coffer"
 	"coffer/hsm"
+	"coffer/internal/collector"
 	"coffer/internal/flock"
 	"coffer/internal/telemetry"
 	"coffer/vault/node"
@@ -55,6 +56,8 @@ func serve(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
+
+	loaded := collector.LimitVault()
 	n, err := node.New(node.Config{
 		Dir: dir, Name: s.Name, Address: s.Address, Listener: listener, Certificate: *keys.Certificate,
 		Token: keys, ErrLost: hsm.ErrBlob, ErrFull: hsm.ErrFull, Apps: apps, MaxAccounts: s.MaxAccounts,
@@ -64,6 +67,8 @@ func serve(ctx context.Context, dir string) (err error) {
 		listener.Close()
 		return err
 	}
+	loaded(n.Accounts())
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -95,12 +94,6 @@ func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	}
 	l.keyTests = rate.NewLimiter(rate.Every(10*time.Second), 30)
 	l.rules.Verify = new(verified).verify
-	before := debug.SetGCPercent(25) // replaying the file makes a lot of garbage
-	defer func() {
-		if len(l.accounts) < 100_000 { // with more accounts, the usual setting needs too much memory
-			debug.SetGCPercent(before)
-		}
-	}()
 	var err error
 	if l.file, err = openFile(filepath.Join(dir, "ledger"), l.replay); err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
