@@ -94,9 +94,10 @@ var mayImport = map[string][]string{
 	"appbackup/mobile":          {"appbackup"},
 	"appbackup/example":         {"appbackup", "ppss", "vault/client", "vault/node", "vault/protocol"},
 	"configs":                   {},
-	"cmd/coffer":                {".", "backup", "backup/choose", "internal/ignore", "backup/loss", "backup/maintenance", "backup/report", "internal/restic", "backup/transfer", "configs", "daemon", "internal/notify", "daemon/internal/upkeep", "keyring", "machine", "machine/apps", "machine/internal/bucket", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/sheet", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
-	"cmd/coffer-restore":        {"backup", "backup/choose", "backup/loss", "backup/osfs", "backup/report", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
+	"cmd/coffer":                {"cmd/internal/getkey", ".", "backup", "backup/choose", "internal/ignore", "backup/loss", "backup/maintenance", "backup/report", "internal/restic", "backup/transfer", "configs", "daemon", "internal/notify", "daemon/internal/upkeep", "keyring", "machine", "machine/apps", "machine/internal/bucket", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/sheet", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
+	"cmd/coffer-restore":        {"cmd/internal/getkey", "backup", "backup/choose", "backup/loss", "backup/osfs", "backup/report", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
 	"service":                   {".", "backup/loss", "backup/osfs", "daemon", "internal/notify", "internal/power", "service/internal/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/sheet", "machine/vault", "proxy", "proxy/objects", "proxy/internal/sign", "seal", "upstream", "upstream/retry"},
+	"cmd/internal/getkey":       {"keyring", "seal", "vault/client"},
 	"cmd/coffer-vault":          {".", "hsm", "hsm/keystore", "vault/internal/friends", "vault/node", "vault/protocol"},
 }
 
@@ -105,7 +106,7 @@ var mayImport = map[string][]string{
 var homes = map[string][]string{
 	"github.com/minio/minio-go":       {"upstream/s3", "proxy/internal/s3", "machine/internal/bucket"},
 	"github.com/pkg/sftp":             {"upstream/internal/sftp"},
-	"github.com/godbus":               {"internal/notify", "internal/power", "internal/disk"},
+	"github.com/godbus":               {"internal/notify", "internal/power", "internal/udisks"},
 	"github.com/wneessen/go-mail":     {"internal/notify"},
 	"github.com/fsnotify":             {"daemon"},
 	"github.com/hashicorp/":           {"raftstore"},
@@ -119,11 +120,11 @@ var homes = map[string][]string{
 	"filippo.io/nistec":               {"ppss", "hsm", "hsm/internal/tpm"},
 	"github.com/google/go-tpm":        {"hsm/internal/tpm"},
 	"github.com/hanwen/go-fuse":       {"cmd/coffer"},
-	"github.com/trustelem/zxcvbn":     {"internal/zxcvbn"},
+	"github.com/trustelem/zxcvbn":     {"internal/strength"},
 	"github.com/dustin/go-humanize":   {"internal/human", "internal/config"},
-	"codeberg.org/go-pdf/fpdf":        {"keyring"},
+	"codeberg.org/go-pdf/fpdf":        {"machine/sheet"},
 	"github.com/bep/imagemeta":        {"service/internal/web"},
-	"rsc.io/qr":                       {"keyring"},
+	"rsc.io/qr":                       {"machine/sheet"},
 	"github.com/coreos/go-systemd":    {"internal/telemetry"},
 	"github.com/prometheus/":          {"internal/telemetry", "machine", "proxy", "daemon", "vault/node", "service", "cmd/"},
 	"coffer/internal/telemetry":       {"machine", "daemon", "service", "cmd/"}, // it imports Prometheus
