@@ -20,6 +20,7 @@ type Change struct {
 // Change begins a change, which the caller must commit.
 func (ix *Index) Change() *Change { return &Change{ix: ix, b: ix.db.NewBatch()} }
 
+// set adds a row with the sealed value v.
 func (c *Change) set(key []byte, v any) {
 	if c.err != nil {
 		return
@@ -29,10 +30,12 @@ func (c *Change) set(key []byte, v any) {
 		c.err = fmt.Errorf("encoding a row of the index: %w", err)
 		return
 	}
-	n := c.ix.aead.NonceSize()
-	value := make([]byte, n, n+len(plain)+c.ix.aead.Overhead())
-	rand.Read(value)
-	c.err = c.b.Set(key, c.ix.aead.Seal(value, value, plain, key), nil)
+
+	// The nonce has room for the ciphertext, which follows it.
+	aead := c.ix.aead
+	nonce := make([]byte, aead.NonceSize(), aead.NonceSize()+len(plain)+aead.Overhead())
+	rand.Read(nonce)
+	c.err = c.b.Set(key, aead.Seal(nonce, nonce, plain, key), nil)
 }
 
 func (c *Change) delete(key []byte) {
@@ -54,12 +57,15 @@ func (c *Change) ReplaceObject(bucket, key string, old, o *Object, parts []seal.
 
 // MarkObject stores the version o with other values for [Object.Lost] and [Object.Stamp].
 func (c *Change) MarkObject(bucket, key string, o *Object, lost bool, stamp string) {
-	if n := (Name{bucket, key, o.Version}); lost {
-		c.set(n.key(rowLost), n)
+	name := Name{bucket, key, o.Version}
+	if lost {
+		c.set(name.key(rowLost), name)
 	} else if o.Lost {
-		c.delete(n.key(rowLost))
+		c.delete(name.key(rowLost))
 	}
-	o.Lost, o.Stamp = lost, stamp
+
+	o.Lost = lost
+	o.Stamp = stamp
 	c.set(versionKey(rowObject, bucket, key, o.Generation), o)
 }
 
@@ -80,6 +86,7 @@ func (c *Change) PutDeletion(n Name, generation uint64) { c.set(n.key(rowDeletio
 // PutBucket adds or replaces a bucket.
 func (c *Change) PutBucket(name string, b *Bucket) { c.set(bucketKey(name), b) }
 
+// DropBucket removes a bucket.
 func (c *Change) DropBucket(name string) { c.delete(bucketKey(name)) }
 
 // PutUpload adds an unfinished upload.
@@ -109,20 +116,24 @@ func (c *Change) Commit() error { return c.finish(pebble.Sync) }
 // crash.
 func (c *Change) CommitLater() error { return c.finish(pebble.NoSync) }
 
-func (c *Change) finish(o *pebble.WriteOptions) error {
+// finish commits the batch, and then forgets the intents that the change has resolved.
+func (c *Change) finish(options *pebble.WriteOptions) error {
 	defer c.b.Close()
 	if c.err != nil {
 		return c.err
 	}
-	if err := c.b.Commit(o); err != nil {
+	if err := c.b.Commit(options); err != nil {
 		return fmt.Errorf("writing the endpoint's index: %w", err)
 	}
-	if len(c.resolved) > 0 {
-		c.ix.mu.Lock()
-		defer c.ix.mu.Unlock()
-		for _, name := range c.resolved {
-			delete(c.ix.intents, name)
-		}
+
+	// [Index.Next] commits while it holds the lock, so take the lock only if there is an intent.
+	if len(c.resolved) == 0 {
+		return nil
+	}
+	c.ix.mu.Lock()
+	defer c.ix.mu.Unlock()
+	for _, name := range c.resolved {
+		delete(c.ix.intents, name)
 	}
 	return nil
 }

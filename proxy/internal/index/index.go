@@ -58,7 +58,8 @@ type Index struct {
 
 	// generation is the last number that was assigned. reserved is stored on the disk. After a restart, numbers above
 	// reserved are certainly new.
-	generation, reserved uint64
+	generation uint64
+	reserved   uint64
 
 	// intents are writes with an unknown result, by their name in the backend.
 	intents map[string]Intent
@@ -106,33 +107,54 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 	if err := ix.openDB(); err != nil {
 		return nil, false, fmt.Errorf("opening the endpoint's index: %w", err)
 	}
-	defer func(opened *Index) {
-		if err != nil {
-			err = errors.Join(err, opened.Close())
-		}
-	}(ix)
-	raw, err := ix.raw(headKey)
-	if err != nil {
-		return nil, false, err
-	}
-	if decMode.Unmarshal(raw, &ix.head) != nil || ix.head.Store != keys.RepositoryID() { // none, or of another target or key
-		ix.head = head{Format: format, Store: keys.RepositoryID()}
-		rand.Read(ix.head.Salt[:])
-		if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
-			return nil, false, fmt.Errorf("clearing the index: %w", err)
-		}
-	}
-	if ix.head.Format != format {
-		return nil, false, fmt.Errorf("endpoint's index has format %d, want %d", ix.head.Format, format)
-	}
-	if ix.aead, err = rowCipher(keys, ix.head.Salt); err != nil {
-		return nil, false, err
-	}
-	ix.head.Built, ix.head.Epoch = ix.head.Built && ix.head.Epoch == epoch, epoch
-	if err := errors.Join(ix.writeHead(), ix.load()); err != nil {
-		return nil, false, err
+	if err := ix.prepare(keys, epoch); err != nil {
+		return nil, false, errors.Join(err, ix.Close())
 	}
 	return ix, ix.head.Built, nil
+}
+
+// prepare makes the open database ready for use in an epoch.
+func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
+	if err := ix.readHead(keys.RepositoryID()); err != nil {
+		return err
+	}
+	if ix.head.Format != format {
+		return fmt.Errorf("endpoint's index has format %d, want %d", ix.head.Format, format)
+	}
+
+	aead, err := rowCipher(keys, ix.head.Salt)
+	if err != nil {
+		return err
+	}
+	ix.aead = aead
+
+	if ix.head.Epoch != epoch {
+		ix.head.Built = false
+		ix.head.Epoch = epoch
+	}
+
+	// load also runs if the head cannot be written, so that Close deletes a damaged index.
+	writeErr := ix.writeHead()
+	return errors.Join(writeErr, ix.load())
+}
+
+// readHead sets ix.head. If there is no head, or it belongs to another target or key, readHead clears the index.
+func (ix *Index) readHead(store seal.ID) error {
+	raw, err := ix.raw(headKey)
+	if err != nil {
+		return err
+	}
+	err = decMode.Unmarshal(raw, &ix.head)
+	if err == nil && ix.head.Store == store {
+		return nil
+	}
+
+	ix.head = head{Format: format, Store: store}
+	rand.Read(ix.head.Salt[:])
+	if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
+		return fmt.Errorf("clearing the index: %w", err)
+	}
+	return nil
 }
 
 // openDB opens the database. If its files are damaged, openDB deletes them.
@@ -140,30 +162,48 @@ func (ix *Index) openDB() error {
 	if err := os.MkdirAll(ix.path, 0o700); err != nil {
 		return err
 	}
+
+	// The database has its own references to the lock and the cache.
 	lock, err := pebble.LockDirectory(ix.path, vfs.Default)
 	if err != nil {
 		return err
 	}
-	defer lock.Close() // the database has its own reference
+	defer lock.Close()
 	cache := pebble.NewCache(16 << 20)
 	defer cache.Unref()
-	open := func() (err error) {
-		ix.db, err = pebble.Open(ix.path, &pebble.Options{
-			Cache: cache, MemTableSize: 4 << 20, MaxOpenFiles: 256, // memtables count towards the cache
-			FormatMajorVersion: pebble.FormatNewest, Logger: silent{}, Lock: lock,
-			EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) { ix.damaged.Store(true) }},
-		})
+
+	ix.db, err = pebble.Open(ix.path, ix.options(lock, cache))
+	if err == nil || isSystemError(err) {
 		return err
 	}
-	err = open()
-	var system syscall.Errno // such as a full disk; but if a file of the database is missing, the database is damaged
-	if err == nil || errors.As(err, &system) && system != syscall.ENOENT {
-		return err
-	}
+
 	if err := ix.removeFiles(); err != nil {
 		return err
 	}
-	return open()
+	ix.db, err = pebble.Open(ix.path, ix.options(lock, cache))
+	return err
+}
+
+// options returns the options of the database. Its memtables count towards the cache.
+func (ix *Index) options(lock *pebble.Lock, cache *pebble.Cache) *pebble.Options {
+	return &pebble.Options{
+		Cache:              cache,
+		MemTableSize:       4 << 20,
+		MaxOpenFiles:       256,
+		FormatMajorVersion: pebble.FormatNewest,
+		Logger:             silent{},
+		Lock:               lock,
+		EventListener: &pebble.EventListener{
+			DataCorruption: func(pebble.DataCorruptionInfo) { ix.damaged.Store(true) },
+		},
+	}
+}
+
+// isSystemError reports whether err has a cause outside the database, such as a full disk. A missing file is no such
+// cause: it means that the database is damaged.
+func isSystemError(err error) bool {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	return ok && errno != syscall.ENOENT
 }
 
 // removeFiles deletes the files of the database, except for its lock.
@@ -177,10 +217,12 @@ func (ix *Index) removeFiles() error {
 	return err
 }
 
+// rowCipher returns the cipher that seals the values of rows. FORMAT.md describes its key.
 func rowCipher(keys *seal.Keys, salt [32]byte) (cipher.AEAD, error) {
 	root := keys.Derive("s3 index v1")
 	mac := hmac.New(sha256.New, root[:])
 	mac.Write(salt[:])
+
 	block, err := aes.NewCipher(mac.Sum(nil))
 	if err != nil {
 		return nil, err
@@ -198,9 +240,11 @@ func (ix *Index) writeHead() error {
 
 // Complete records that the index was compared with the backend.
 func (ix *Index) Complete() error {
-	if _, err := ix.Next(); err != nil { // stores the highest generation that was seen
+	// Next stores the highest generation that was seen.
+	if _, err := ix.Next(); err != nil {
 		return err
 	}
+
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.head.Built = true
@@ -209,13 +253,14 @@ func (ix *Index) Complete() error {
 
 // load reads the intents and the last generation into memory.
 func (ix *Index) load() error {
-	err := scan(ix, []byte{rowIntent}, nil, func(key []byte, in *Intent) (bool, error) {
-		ix.intents[string(key[1:])] = *in
+	err := scan(ix, []byte{rowIntent}, nil, func(key []byte, intent *Intent) (bool, error) {
+		ix.intents[string(key[1:])] = *intent
 		return true, nil
 	})
 	if err != nil {
 		return err
 	}
+
 	last, err := get[uint64](ix, generationKey)
 	if last != nil {
 		ix.Seen(*last)
@@ -242,9 +287,10 @@ func (ix *Index) Last() uint64 {
 func (ix *Index) Next() (uint64, error) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
-	n := ix.generation + 1
-	if n > ix.reserved {
-		reserved := n + generationBlock
+
+	next := ix.generation + 1
+	if next > ix.reserved {
+		reserved := next + generationBlock
 		c := ix.Change()
 		c.set(generationKey, reserved)
 		if err := c.Commit(); err != nil {
@@ -252,8 +298,9 @@ func (ix *Index) Next() (uint64, error) {
 		}
 		ix.reserved = reserved
 	}
-	ix.generation = n
-	return n, nil
+
+	ix.generation = next
+	return next, nil
 }
 
 // Damaged reports whether reading the index has shown that it is damaged.
@@ -264,7 +311,8 @@ func (ix *Index) Damaged() bool { return ix.damaged.Load() }
 func (ix *Index) Close() error {
 	err := ix.db.Close()
 	if ix.Damaged() {
-		err = ix.removeFiles() // a damaged database cannot always be closed without an error
+		// A damaged database cannot always be closed without an error.
+		return ix.removeFiles()
 	}
 	return err
 }
@@ -292,44 +340,51 @@ func get[T any](ix *Index, key []byte) (*T, error) {
 	return v, ix.open(key, raw, v)
 }
 
-// open opens the sealed value of a row.
+// open decrypts the value of a row, and decodes it into v. If this fails, it marks the index as damaged.
 func (ix *Index) open(key, value []byte, v any) error {
-	n := ix.aead.NonceSize()
-	err := ErrDamaged
-	if len(value) >= n {
-		var plain []byte
-		if plain, err = ix.aead.Open(nil, value[:n], value[n:], key); err == nil {
-			err = decMode.Unmarshal(plain, v)
-		}
-	}
-	if err != nil {
+	if err := ix.decode(key, value, v); err != nil {
 		ix.damaged.Store(true)
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return nil
 }
 
+func (ix *Index) decode(key, value []byte, v any) error {
+	nonceSize := ix.aead.NonceSize()
+	if len(value) < nonceSize {
+		return ErrDamaged
+	}
+	plain, err := ix.aead.Open(nil, value[:nonceSize], value[nonceSize:], key)
+	if err != nil {
+		return err
+	}
+	return decMode.Unmarshal(plain, v)
+}
+
 // scan calls fn for each row whose key begins with prefix, in the order of the keys. It begins at the key from, and
 // stops when fn returns false.
 func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more bool, err error)) error {
-	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)})
+	rows, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)})
 	if err != nil {
 		return fmt.Errorf("reading the endpoint's index: %w", err)
 	}
-	defer it.Close()
+	defer rows.Close()
+
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
-	for ok := it.SeekGE(from); ok; ok = it.Next() {
+	for ok := rows.SeekGE(from); ok; ok = rows.Next() {
 		v := new(T)
-		if err := ix.open(it.Key(), it.Value(), v); err != nil {
+		if err := ix.open(rows.Key(), rows.Value(), v); err != nil {
 			return err
 		}
-		if more, err := fn(it.Key(), v); err != nil || !more {
+		more, err := fn(rows.Key(), v)
+		if err != nil || !more {
 			return err
 		}
 	}
-	if err := it.Error(); err != nil {
+
+	if err := rows.Error(); err != nil {
 		return fmt.Errorf("reading the endpoint's index: %w", err)
 	}
 	return nil

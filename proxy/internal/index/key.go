@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"encoding/binary"
+	"strings"
 )
 
 // The kinds of rows, by the first byte of their keys. FORMAT.md describes them.
@@ -76,19 +77,25 @@ func afterKey(kind byte, bucket, name string) []byte {
 	return append(nameKey(kind, bucket, name), bytes.Repeat([]byte{0xff}, 9)...)
 }
 
-// parseNameKey returns the name in a row key.
+// parseNameKey returns the name in a row key. It is the inverse of [nameKey].
 func parseNameKey(key []byte, bucket string) (name string, err error) {
-	if len(key) < len(bucket)+2 {
+	// The kind, the bucket and a zero byte come before the name.
+	start := len(bucket) + 2
+	if len(key) < start {
 		return "", ErrDamaged
 	}
-	key = key[len(bucket)+2:]
+	key = key[start:]
+
 	out := make([]byte, 0, len(key))
 	for i := 0; i < len(key); i++ {
 		if key[i] != 0 {
 			out = append(out, key[i])
 			continue
 		}
-		if i++; i == len(key) {
+
+		// The next byte says whether the zero ends the name or belongs to it.
+		i++
+		if i == len(key) {
 			break
 		}
 		if key[i] == 1 {
@@ -97,6 +104,13 @@ func parseNameKey(key []byte, bucket string) (name string, err error) {
 		out = append(out, 0)
 	}
 	return "", ErrDamaged
+}
+
+// parseBucketAndName is like parseNameKey, for a row of any bucket.
+func parseBucketAndName(key []byte) (bucket, name string, err error) {
+	bucket, _, _ = strings.Cut(string(key[1:]), "\x00")
+	name, err = parseNameKey(key, bucket)
+	return bucket, name, err
 }
 
 // versionKey is the key of one version. Newer versions sort first.

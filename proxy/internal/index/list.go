@@ -42,29 +42,35 @@ type Page struct {
 
 // List returns a page of the current versions in a bucket.
 func (ix *Index) List(bucket string, q Query) (Page, error) {
+	// The first row of a key is its newest version.
 	previous := ""
-	return walk(ix, rowObject, bucket, q, ix.start(rowObject, bucket, q), func(key string, o *Object) (e Entry, id string, match bool) {
+	current := func(key string, o *Object) (e Entry, id string, match bool) {
 		match = key != previous && !o.Marker
 		previous = key
 		return Entry{Key: key, Object: o}, "", match
-	})
+	}
+	return walk(ix, rowObject, bucket, q, ix.start(rowObject, bucket, q), current)
 }
 
 // Versions returns a page of all versions in a bucket, the newest of a key first. If id is not "", the page begins
 // after the version id of the key q.After.
 func (ix *Index) Versions(bucket string, q Query, id string) (Page, error) {
-	from, previous := ix.start(rowObject, bucket, q), ""
+	from := ix.start(rowObject, bucket, q)
+	previous := ""
 	if q.After != "" && id != "" {
-		// If the client has deleted this version since, the page begins with the remaining versions of the key.
-		from = nameKey(rowObject, bucket, q.After)
 		o, err := ix.Version(bucket, q.After, id)
 		if err != nil {
 			return Page{}, err
 		}
-		if o != nil {
-			from, previous = append(versionKey(rowObject, bucket, q.After, o.Generation), 0), q.After
+		if o == nil {
+			// The client has deleted this version since, so the page begins with the remaining versions of the key.
+			from = nameKey(rowObject, bucket, q.After)
+		} else {
+			from = append(versionKey(rowObject, bucket, q.After, o.Generation), 0)
+			previous = q.After
 		}
 	}
+
 	return walk(ix, rowObject, bucket, q, from, func(key string, o *Object) (Entry, string, bool) {
 		e := Entry{Key: key, Object: o, Latest: key != previous}
 		previous = key
@@ -97,33 +103,48 @@ func (ix *Index) start(kind byte, bucket string, q Query) []byte {
 
 // walk returns a page of rows. It begins at the key from, and skips the rest of each common prefix. entry converts a
 // row, and reports whether the row belongs to the page. It also returns the id for [Page.LastID].
-func walk[T any](ix *Index, kind byte, bucket string, q Query, from []byte, entry func(key string, v *T) (e Entry, id string, match bool)) (page Page, err error) {
-	for from != nil && q.Max > 0 && err == nil {
+func walk[T any](
+	ix *Index, kind byte, bucket string, q Query, from []byte,
+	entry func(key string, v *T) (e Entry, id string, match bool),
+) (Page, error) {
+	var page Page
+	add := func(row []byte, v *T) (more bool, err error) {
+		key, err := parseNameKey(row, bucket)
+		if err != nil {
+			return false, err
+		}
+		e, id, match := entry(key, v)
+		if !match {
+			return true, nil
+		}
+		if len(page.Entries)+len(page.Prefixes) == q.Max {
+			page.Truncated = true
+			return false, nil
+		}
+
+		// A common prefix ends this scan. The next scan begins after all names with that prefix.
+		if common := q.Common(key); common != "" {
+			page.Prefixes = append(page.Prefixes, common)
+			page.Last = common
+			page.LastID = ""
+			from = successor(prefixKey(kind, bucket, common))
+			return false, nil
+		}
+
+		page.Entries = append(page.Entries, e)
+		page.Last = key
+		page.LastID = id
+		return true, nil
+	}
+
+	for from != nil && q.Max > 0 {
 		begin := from
 		from = nil
-		err = scan(ix, prefixKey(kind, bucket, q.Prefix), begin, func(row []byte, v *T) (bool, error) {
-			key, err := parseNameKey(row, bucket)
-			if err != nil {
-				return false, err
-			}
-			e, id, match := entry(key, v)
-			if !match {
-				return true, nil
-			}
-			if len(page.Entries)+len(page.Prefixes) == q.Max {
-				page.Truncated = true
-				return false, nil
-			}
-			if common := q.Common(key); common != "" {
-				page.Prefixes, page.Last, page.LastID = append(page.Prefixes, common), common, ""
-				from = successor(prefixKey(kind, bucket, common))
-				return false, nil
-			}
-			page.Entries, page.Last, page.LastID = append(page.Entries, e), key, id
-			return true, nil
-		})
+		if err := scan(ix, prefixKey(kind, bucket, q.Prefix), begin, add); err != nil {
+			return page, err
+		}
 	}
-	return page, err
+	return page, nil
 }
 
 // Empty reports whether a bucket contains no version of any object.
@@ -138,7 +159,9 @@ func (ix *Index) Empty(bucket string) (bool, error) {
 
 // Buckets calls fn for each bucket, by name, until fn returns false.
 func (ix *Index) Buckets(fn func(name string, b *Bucket) bool) error {
-	return scan(ix, []byte{rowBucket}, nil, func(key []byte, b *Bucket) (bool, error) { return fn(string(key[1:]), b), nil })
+	return scan(ix, []byte{rowBucket}, nil, func(key []byte, b *Bucket) (bool, error) {
+		return fn(string(key[1:]), b), nil
+	})
 }
 
 // EachUpload calls fn for the unfinished uploads of all buckets until fn returns an error.
@@ -151,10 +174,10 @@ func (ix *Index) EachObject(fn func(bucket, key string, o *Object) error) error 
 	return each(ix, rowObject, fn)
 }
 
+// each calls fn for all rows of a kind, until fn returns an error.
 func each[T any](ix *Index, kind byte, fn func(bucket, key string, v *T) error) error {
 	return scan(ix, []byte{kind}, nil, func(row []byte, v *T) (bool, error) {
-		bucket, _, _ := strings.Cut(string(row[1:]), "\x00")
-		key, err := parseNameKey(row, bucket)
+		bucket, key, err := parseBucketAndName(row)
 		if err != nil {
 			return false, err
 		}

@@ -2,7 +2,6 @@ package index
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"coffer/seal"
@@ -25,12 +24,14 @@ type Object struct {
 	Header     []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
 	Salt       [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
 	PartCount  int               `cbor:"11,keyasint,omitempty"` // of a multipart object
-	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope, and in the name of the file
+	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope and in the file name
 	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
 	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
 	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
-	Lost       bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
-	Stamp      string            `cbor:"17,keyasint,omitempty"` // how a listing of the backend showed it when it was last verified
+	Lost       bool              `cbor:"16,keyasint,omitempty"` // the storage does not return this version
+
+	// Stamp is how a listing of the storage showed the file when it was last verified.
+	Stamp string `cbor:"17,keyasint,omitempty"`
 
 	// Deleting means that a deletion has failed. The backend may still execute it, and then the version is not lost.
 	Deleting bool `cbor:"18,keyasint,omitempty"`
@@ -70,7 +71,10 @@ func VersionID(version string) string {
 
 // Newer reports whether o was written or changed after old.
 func (o *Object) Newer(old *Object) bool {
-	return o.Generation > old.Generation || o.Generation == old.Generation && o.Envelope > old.Envelope
+	if o.Generation != old.Generation {
+		return o.Generation > old.Generation
+	}
+	return o.Envelope > old.Envelope
 }
 
 // Same reports whether o and other are the same version in the same state.
@@ -169,8 +173,7 @@ func (ix *Index) Deletion(n Name) (uint64, error) {
 // EachDeletion calls fn for each name that [Change.PutDeletion] has recorded, until fn returns an error.
 func (ix *Index) EachDeletion(fn func(Name) error) error {
 	return scan(ix, []byte{rowDeletion}, nil, func(row []byte, _ *uint64) (bool, error) {
-		bucket, _, _ := strings.Cut(string(row[1:]), "\x00")
-		key, err := parseNameKey(row, bucket)
+		bucket, key, err := parseBucketAndName(row)
 		if err != nil {
 			return false, err
 		}
@@ -179,7 +182,7 @@ func (ix *Index) EachDeletion(fn func(Name) error) error {
 	})
 }
 
-// SetTakeover records when the index had to learn what others have written.
+// SetTakeover records when the index had to import what others have written.
 func (ix *Index) SetTakeover(when time.Time) error {
 	c := ix.Change()
 	c.set(takeoverKey, when.Unix())
