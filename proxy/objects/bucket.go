@@ -96,7 +96,8 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 // putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
 	previous := b.Generation
-	if b.Generation, err = s.ix.Next(); err != nil {
+	b.Generation, err = s.ix.Next()
+	if err != nil {
 		return err
 	}
 	plain, err := b.Marshal()
@@ -106,16 +107,19 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 
 	name := at.file(b.Generation)
 	sealed := s.keys.Seal(name, plain)
-	err = s.write(ctx, at, b.Generation, func(ctx context.Context) error {
+	send := func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
-	}, func(c *index.Change) { c.PutBucket(at.bucket, b) })
-	if err != nil || previous == 0 {
+	}
+	keep := func(c *index.Change) { c.PutBucket(at.bucket, b) }
+	if err := s.write(ctx, at, b.Generation, send, keep); err != nil {
 		return err
 	}
 
 	// The write has succeeded. If the deletion fails, Tidy repeats it.
-	_ = s.sweep(ctx, at, []uint64{previous})
+	if previous != 0 {
+		_ = s.sweep(ctx, at, []uint64{previous})
+	}
 	return nil
 }
 
@@ -130,6 +134,7 @@ func (s *Store) readBucket(ctx context.Context, name string) (*index.Bucket, err
 	if err != nil {
 		return nil, err
 	}
+
 	plain, err := s.keys.Open(name, sealed)
 	if err != nil {
 		return nil, err
@@ -147,34 +152,43 @@ func (s *Store) DeleteBucket(ctx context.Context, name string) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
-		if err := s.checkEmpty(name); err != nil { // refuse early, without waiting for writers
+
+		// Refuse early, without waiting for writers.
+		if err := s.checkEmpty(name); err != nil {
 			return err
 		}
 		if err := s.removeBucket(ctx, at, b); err != nil {
 			return err
 		}
-		// Do this without the lock of removeBucket: a client that completes an upload holds the lock of the upload while it
-		// waits for the lock of the bucket.
-		if err := s.endUploads(ctx, func(bucket string, _ *index.Upload) bool { return bucket == name }); err != nil {
+
+		// Do this without the lock of removeBucket: a client that completes an upload holds the lock of the upload
+		// while it waits for the lock of the bucket.
+		inBucket := func(bucket string, _ *index.Upload) bool { return bucket == name }
+		if err := s.endUploads(ctx, inBucket); err != nil {
 			s.log.Warn("uploads of a deleted bucket will be removed later", zap.Error(err))
 		}
 		return nil
 	})
 }
 
+// checkEmpty returns ErrNotEmpty if a bucket contains a version.
 func (s *Store) checkEmpty(bucket string) error {
 	empty, err := s.ix.Empty(bucket)
-	if err == nil && !empty {
-		err = ErrNotEmpty
+	if err != nil {
+		return err
 	}
-	return err
+	if !empty {
+		return ErrNotEmpty
+	}
+	return nil
 }
 
 // removeBucket waits until nobody writes into the bucket, and removes it if it is empty.
 func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) error {
-	l := s.bucketLock(at.bucket)
-	l.Lock()
-	defer l.Unlock()
+	lock := s.bucketLock(at.bucket)
+	lock.Lock()
+	defer lock.Unlock()
+
 	if err := s.checkEmpty(at.bucket); err != nil {
 		return err
 	}
@@ -182,12 +196,13 @@ func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) 
 	if err != nil {
 		return err
 	}
-	return s.write(ctx, at, 0, func(ctx context.Context) error {
-		return s.sweep(ctx, at, files)
-	}, func(c *index.Change) {
+
+	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
+	keep := func(c *index.Change) {
 		c.DropBucket(at.bucket)
 		s.bury(c, at, b.Generation, true)
-	})
+	}
+	return s.write(ctx, at, 0, remove, keep)
 }
 
 // List returns a page of the objects in a bucket.
@@ -207,6 +222,7 @@ func (s *Store) Versions(ctx context.Context, bucket string, q index.Query, id s
 	return s.ix.Versions(bucket, q, id)
 }
 
+// prepareListing checks that a bucket exists, and resolves its unfinished writes.
 func (s *Store) prepareListing(ctx context.Context, bucket string) error {
 	if _, err := s.ix.Bucket(bucket); err != nil {
 		return err

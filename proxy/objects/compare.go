@@ -92,11 +92,13 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	return nil
 }
 
+// run reconciles the listed files, then the versions that the listing lacks, and then the buckets.
 func (c *comparison) run(ctx context.Context) error {
 	err := c.eachVersion(func(at location, o *index.Object) error {
 		name := at.file(o.Envelope)
 		c.ix.Seen(max(o.Generation, o.Envelope))
-		c.unlisted[c.hash(name, o.Stamp)] = !o.Lost && !c.how.read.has(name)
+		needsRequest := o.Lost || c.how.read.has(name)
+		c.unlisted[c.hash(name, o.Stamp)] = !needsRequest
 		return ctx.Err()
 	})
 	if err != nil {
@@ -119,6 +121,7 @@ func (c *comparison) hash(name, stamp string) uint64 {
 	return maphash.Comparable(c.seed, [2]string{name, stamp})
 }
 
+// bucket returns what the comparison has seen of a bucket. It adds a bucket that is new.
 func (c *comparison) bucket(name string) *listedBucket {
 	if c.buckets[name] == nil {
 		c.buckets[name] = new(listedBucket)
@@ -137,7 +140,7 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	})
 }
 
-// reconcileListing learns the files that the backend lists. Those of one location are neighbours in the listing.
+// reconcileListing reconciles the files that the storage lists. Those of one location are neighbours in the listing.
 func (c *comparison) reconcileListing(ctx context.Context) error {
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
@@ -160,11 +163,13 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 				return err
 			}
 			if at != current {
-				err = flush()
+				if err := flush(); err != nil {
+					return err
+				}
 			}
 			current = at
 			files = append(files, f)
-			return err
+			return nil
 		})
 		if err != nil {
 			return err
@@ -217,20 +222,25 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 }
 
 // parallel calls each, and waits for its calls of reconcile, which run in the background.
-func (s *Store) parallel(ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(16)
+func (s *Store) parallel(
+	ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error,
+) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(16)
+
 	err := each(func(at location, files []file) error {
-		g.Go(func() error { return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, files, how) }) })
+		group.Go(func() error {
+			return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, files, how) })
+		})
 		return context.Cause(ctx)
 	})
-	if failed := g.Wait(); failed != nil {
+	if failed := group.Wait(); failed != nil {
 		return failed
 	}
 	return err
 }
 
-// mendBuckets learns the settings of all buckets, and writes those again that the backend has lost.
+// mendBuckets reconciles the settings of all buckets, and writes those again that the storage has lost.
 func (c *comparison) mendBuckets(ctx context.Context) error {
 	err := c.ix.Buckets(func(name string, _ *index.Bucket) bool {
 		c.bucket(name)
@@ -258,7 +268,8 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 
 	createdByOther := how.takeover && len(found.damaged) > 0
 	if found.known == nil && (!empty || createdByOther) {
-		c.log.Warn("the settings of a bucket are lost, and are derived from its objects", zap.String("bucket", at.bucket))
+		c.log.Warn("the settings of a bucket are lost, and are derived from its objects",
+			zap.String("bucket", at.bucket))
 		found.known = &index.Bucket{Created: time.Now().UnixNano()}
 		found.lost = true
 		if listed.hasVersions {
@@ -316,13 +327,13 @@ func (s *Store) GiveUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range lost {
-		at, err := s.locate(n.Bucket, n.Key, n.Version)
-		if err == nil {
-			err = s.locked(ctx, at, func() error { return s.giveUp(ctx, at) })
-		}
+	for _, name := range lost {
+		at, err := s.locate(name.Bucket, name.Key, name.Version)
 		if err != nil {
-			return fmt.Errorf("%s: %w", n, err)
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if err := s.locked(ctx, at, func() error { return s.giveUp(ctx, at) }); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 
@@ -341,7 +352,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 		return err
 	}
 	at, generation, err := s.parseName(ctx, name)
-	if s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist) {
+	if s.missingOrDamaged(ctx, err) {
 		return s.backend.Delete(ctx, name)
 	}
 	if err != nil {
@@ -357,10 +368,16 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 	})
 }
 
+// giveUp deletes the lost version at a location, or writes its delete marker again. The caller holds its lock.
 func (s *Store) giveUp(ctx context.Context, at location) error {
 	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
-	if err != nil || old == nil || !old.Lost { // a client may just have replaced it
+	if err != nil {
 		return err
+	}
+
+	// A client may just have replaced it.
+	if old == nil || !old.Lost {
+		return nil
 	}
 	if !old.Marker {
 		_, err := s.deleteVersion(ctx, at)
@@ -369,7 +386,8 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 
 	o := *old
 	o.Lost = false
-	if o.Envelope, err = s.ix.Next(); err != nil {
+	o.Envelope, err = s.ix.Next()
+	if err != nil {
 		return err
 	}
 	return s.writeVersion(ctx, at, old, &o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, &o) })

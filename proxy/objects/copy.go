@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"coffer/proxy/internal/index"
@@ -12,17 +13,23 @@ import (
 //
 // Copy locks the source, and then calls update to set the attributes of w. If the attributes are too large for an
 // envelope, Copy changes nothing and returns seal.ErrTooLarge.
-func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(source *index.Object) error) (*index.Object, error) {
+func (s *Store) Copy(
+	ctx context.Context, w *Write, src *Version, update func(source *index.Object) error,
+) (*index.Object, error) {
 	at, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
 	}
-	defer s.keepBucket(w.Bucket)()
+
+	release := s.keepBucket(w.Bucket)
+	defer release()
 	unlock, err := s.lockBoth(ctx, src.at, at)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
+	// The source may have changed before it was locked.
 	source, err := s.ix.Version(src.at.bucket, src.at.key, src.Object.VersionID())
 	if err != nil {
 		return nil, err
@@ -34,25 +41,42 @@ func (s *Store) Copy(ctx context.Context, w *Write, src *Version, update func(so
 		return nil, err
 	}
 	src.Object = source
-	o := w.object()
-	o.Size, o.ETag, o.Checksum = source.Size, source.ETag, source.Checksum
-	o.ID, o.Header, o.Salt, o.Sealed, o.PartCount = source.ID, source.Header, source.Salt, source.Sealed, source.PartCount
-	o.Modified = time.Now().UnixNano()
+
+	o := w.copyOf(source)
 	parts, err := s.ix.Parts(src.at.bucket, src.at.key, source)
 	if err != nil {
 		return nil, err
 	}
-	trial := *o // find out whether the attributes are too large before anything changes
-	trial.Generation, trial.Envelope = ^uint64(0), ^uint64(0)
+
+	// Find out whether the attributes are too large before anything changes.
+	trial := *o
+	trial.Generation = math.MaxUint64
+	trial.Envelope = math.MaxUint64
 	if _, err := s.envelope(at, &trial, true); err != nil {
 		return nil, err
 	}
+
 	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
 		return s.copyFile(ctx, src, at, o)
 	})
 }
 
-// copyFile lets the backend copy the file of src. The envelope of the copy contains the attributes of o.
+// copyOf returns the description of a new version with the attributes of w and the content of source.
+func (w *Write) copyOf(source *index.Object) *index.Object {
+	o := w.object()
+	o.Modified = time.Now().UnixNano()
+	o.Size = source.Size
+	o.ETag = source.ETag
+	o.Checksum = source.Checksum
+	o.ID = source.ID
+	o.Header = source.Header
+	o.Salt = source.Salt
+	o.Sealed = source.Sealed
+	o.PartCount = source.PartCount
+	return o
+}
+
+// copyFile lets the storage copy the file of src. The envelope of the copy contains the attributes of o.
 func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
 	options, err := s.options(at, o, true)
 	if err != nil {

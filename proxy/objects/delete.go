@@ -28,44 +28,58 @@ type Deleted struct {
 // Delete deletes a version. Without an id, it deletes the object, or hides it behind a delete marker
 // if the bucket keeps versions. An object that does not exist is no error.
 func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
-	b, err := s.ix.Bucket(d.Bucket)
+	bucket, err := s.ix.Bucket(d.Bucket)
 	if err != nil {
 		return Deleted{}, err
 	}
-	if d.Check != nil { // Check must see the result of earlier writes
+
+	// Check must see the result of earlier writes.
+	if d.Check != nil {
 		if err := s.resolveKey(ctx, d.Bucket, d.Key); err != nil {
 			return Deleted{}, err
 		}
 	}
-	defer s.keepBucket(d.Bucket)()
+
+	release := s.keepBucket(d.Bucket)
+	defer release()
 	unlock, err := s.lockKey(ctx, d.Bucket, d.Key)
 	if err != nil {
 		return Deleted{}, err
 	}
 	defer unlock()
+
 	if d.Check != nil {
-		var o *index.Object
-		if d.ID != "" {
-			o, err = s.ix.Version(d.Bucket, d.Key, d.ID)
-		} else {
-			o, err = s.ix.Newest(d.Bucket, d.Key)
-		}
-		if err != nil || o == nil || o.Marker && d.ID == "" {
+		o, err := s.lookup(d.Bucket, d.Key, d.ID)
+		if err != nil {
 			return Deleted{}, err
+		}
+		absent := o == nil || (o.Marker && d.ID == "")
+		if absent {
+			return Deleted{}, nil
 		}
 		if err := d.Check(o); err != nil {
 			return Deleted{}, err
 		}
 	}
-	if d.ID == "" && b.Versioning != "" {
-		return s.putMarker(ctx, d, b)
+
+	if d.ID == "" && bucket.Versioning != "" {
+		return s.putMarker(ctx, d, bucket)
 	}
+	return s.deleteByID(ctx, d)
+}
+
+// deleteByID deletes the version with the id in d, or the null version if there is no id. The caller holds the lock
+// of the key.
+func (s *Store) deleteByID(ctx context.Context, d Deletion) (Deleted, error) {
 	version := d.ID
 	if version == index.NullVersion {
 		version = ""
-	} else if version != "" && !IsVersionID(version) {
-		return Deleted{Version: d.ID}, nil // no version can have this id
 	}
+	if version != "" && !IsVersionID(version) {
+		// No version can have this id.
+		return Deleted{Version: d.ID}, nil
+	}
+
 	at, err := s.locate(d.Bucket, d.Key, version)
 	if err != nil {
 		return Deleted{}, err
@@ -105,7 +119,9 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 		keep(c)
 		return nil, c.Commit()
 	}
-	return o, s.write(ctx, at, 0, func(ctx context.Context) error { return s.sweep(ctx, at, files) }, keep)
+
+	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
+	return o, s.write(ctx, at, 0, remove, keep)
 }
 
 // putMarker makes a delete marker the newest version. It also stores an empty object for the marker, so that a rebuild
@@ -119,16 +135,18 @@ func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Del
 	if err != nil {
 		return Deleted{}, err
 	}
+
 	o := &index.Object{Marker: true, Modified: time.Now().UnixNano()}
 	err = s.replaceLocked(ctx, w, at, o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, o) })
 	return Deleted{Version: o.VersionID(), Marker: true}, err
 }
 
+// sendMarker stores the empty object of the delete marker o.
 func (s *Store) sendMarker(ctx context.Context, at location, o *index.Object) error {
 	var sealed bytes.Buffer
-	sw, err := seal.NewWriter(&sealed, s.keys, seal.Options{Footer: true})
+	sealer, err := seal.NewWriter(&sealed, s.keys, seal.Options{Footer: true})
 	if err != nil {
 		return err
 	}
-	return s.putSealed(ctx, at, o, sw, &sealed)
+	return s.putSealed(ctx, at, o, sealer, &sealed)
 }

@@ -19,7 +19,7 @@ import (
 // Attributes of coffer among the headers of a record or an envelope. Clients never see them.
 const (
 	ownPrefix     = "x-coffer-"
-	ownGeneration = "x-coffer-generation" // record, envelope: generation of the version, if it differs from the envelope's
+	ownGeneration = "x-coffer-generation" // record, envelope: generation of the version, if not the envelope's
 	ownVersion    = "x-coffer-version"    // envelope: version id of the object
 	ownModified   = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
 )
@@ -29,16 +29,21 @@ const (
 func (s *Store) envelope(at location, o *index.Object, replaced bool) (map[string]string, error) {
 	e := seal.Envelope{Object: o.ID, Generation: o.Envelope, Deleted: o.Marker, Headers: make(map[string]string)}
 	if replaced {
-		e.Replaced, e.Meta = true, o.Meta
+		e.Replaced = true
+		e.Meta = o.Meta
 		maps.Copy(e.Headers, o.Headers)
 		e.Headers[ownModified] = strconv.FormatInt(o.Modified, 10)
 	}
-	if replaced || o.Generation != 0 && o.Generation != o.Envelope { // 0: the content is still being sent
+
+	// The generation is 0 while the content is still being sent.
+	hasOwnGeneration := o.Generation != 0 && o.Generation != o.Envelope
+	if replaced || hasOwnGeneration {
 		e.Headers[ownGeneration] = strconv.FormatUint(o.Generation, 10)
 	}
 	if at.version != "" {
 		e.Headers[ownVersion] = at.version
 	}
+
 	sealed, err := s.keys.SealEnvelope(at.bucket, at.key, e)
 	if err != nil {
 		return nil, err
@@ -49,11 +54,11 @@ func (s *Store) envelope(at location, o *index.Object, replaced bool) (map[strin
 // openEnvelope opens the envelope in the metadata of a stored object, and checks that it belongs to this location.
 func (s *Store) openEnvelope(at location, info upstream.Info) (seal.Envelope, error) {
 	e, err := s.keys.OpenEnvelope(at.bucket, at.key, info.Meta[envelopeKey])
-	if err == nil && e.Headers[ownVersion] != at.version {
-		err = fmt.Errorf("envelope of version %q: %w", e.Headers[ownVersion], seal.ErrCorrupt)
-	}
 	if err != nil {
 		return e, fmt.Errorf("envelope: %w", err)
+	}
+	if version := e.Headers[ownVersion]; version != at.version {
+		return e, fmt.Errorf("envelope: envelope of version %q: %w", version, seal.ErrCorrupt)
 	}
 	return e, nil
 }
@@ -65,12 +70,15 @@ func footerRecord(at location, o *index.Object) seal.Record {
 		if headers == nil {
 			headers = make(map[string]string, 1)
 		}
-		headers[ownGeneration] = fmt.Sprintf("%020d", o.Generation) // streamSize needs a constant length
+		// streamSize needs a constant length.
+		headers[ownGeneration] = fmt.Sprintf("%020d", o.Generation)
 	}
+
 	var sums []seal.Checksum
 	if !o.Marker {
 		sums = []seal.Checksum{o.Checksum}
 	}
+
 	return seal.Record{
 		ETag: o.ETag, Checksums: sums, Headers: headers, Meta: o.Meta,
 		Created: o.ModTime(), Writer: "coffer s3", Bucket: at.bucket, Key: at.key,
@@ -109,25 +117,36 @@ type bufferedBody struct {
 // checkStored returns ErrOther if the backend does not hold the object of o.
 func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) error {
 	e, err := s.openEnvelope(at, info)
-	if err == nil && (e.Object != o.ID || e.Generation != o.Envelope || e.Deleted != o.Marker || info.Size != o.Sealed) {
-		err = ErrOther
+	if err != nil {
+		return err
 	}
-	return err
+
+	sameEnvelope := e.Object == o.ID && e.Generation == o.Envelope && e.Deleted == o.Marker
+	if !sameEnvelope || info.Size != o.Sealed {
+		return ErrOther
+	}
+	return nil
 }
 
 // unchanged reads the stored object that info describes. It fails if another object has replaced it.
 func (s *Store) unchanged(name string, info upstream.Info) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, again, err := s.backend.Get(ctx, name, off, n)
-		if err == nil && again.ETag != info.ETag {
-			return nil, errors.Join(fmt.Errorf("the object changed while it was read: %w", upstream.ErrUnavailable), body.Close())
+		body, current, err := s.backend.Get(ctx, name, off, n)
+		if err != nil {
+			return nil, err
 		}
-		return body, err
+		if current.ETag != info.ETag {
+			changed := fmt.Errorf("the object changed while it was read: %w", upstream.ErrUnavailable)
+			return nil, errors.Join(changed, body.Close())
+		}
+		return body, nil
 	}
 }
 
 // inspectWith opens the envelope and the footer of a stored object.
-func (s *Store) inspectWith(ctx context.Context, at location, info upstream.Info, src seal.Source) (*index.Object, []seal.Part, error) {
+func (s *Store) inspectWith(
+	ctx context.Context, at location, info upstream.Info, src seal.Source,
+) (*index.Object, []seal.Part, error) {
 	e, err := s.openEnvelope(at, info)
 	if err != nil {
 		return nil, nil, err
@@ -139,6 +158,7 @@ func (s *Store) inspectWith(ctx context.Context, at location, info upstream.Info
 	if stored.Key().ID() != e.Object {
 		return nil, nil, ErrOther
 	}
+
 	o, err := describe(at, info, e, stored)
 	if err != nil {
 		return nil, nil, err
@@ -151,36 +171,42 @@ func (s *Store) inspectWith(ctx context.Context, at location, info upstream.Info
 
 // describe combines the envelope and the footer of a stored object.
 func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Object) (*index.Object, error) {
-	rec := stored.Record()
+	footer := stored.Record()
 	o := &index.Object{
 		Generation: e.Generation, Envelope: e.Generation, Version: at.version, Marker: e.Deleted,
-		Size: stored.Size(), ETag: rec.ETag, Modified: rec.Created.UnixNano(), ID: e.Object, Sealed: info.Size,
-		Header: stored.Key().Header(), Headers: rec.Headers, Meta: rec.Meta,
+		Size: stored.Size(), ETag: footer.ETag, Modified: footer.Created.UnixNano(), ID: e.Object, Sealed: info.Size,
+		Header: stored.Key().Header(), Headers: footer.Headers, Meta: footer.Meta,
 	}
-	if len(rec.Checksums) > 0 {
-		o.Checksum = rec.Checksums[0]
+	if len(footer.Checksums) > 0 {
+		o.Checksum = footer.Checksums[0]
 	}
+
+	// An object that was not uploaded in parts has only part 0.
 	if parts := stored.Parts(); parts[0].Number == 0 {
 		o.Salt = parts[0].Salt
 	} else {
 		o.PartCount = len(parts)
 	}
-	generation := cmp.Or(e.Headers[ownGeneration], rec.Headers[ownGeneration])
+
+	// The attributes in the envelope of a copy replace those in the footer.
 	if e.Replaced {
-		o.Headers, o.Meta = e.Headers, e.Meta
 		modified, err := strconv.ParseInt(e.Headers[ownModified], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("modified %q: %w", e.Headers[ownModified], seal.ErrCorrupt)
 		}
 		o.Modified = modified
+		o.Headers = e.Headers
+		o.Meta = e.Meta
 	}
-	if generation != "" {
-		n, err := strconv.ParseUint(generation, 10, 64)
+
+	if text := cmp.Or(e.Headers[ownGeneration], footer.Headers[ownGeneration]); text != "" {
+		generation, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("generation %q: %w", generation, seal.ErrCorrupt)
+			return nil, fmt.Errorf("generation %q: %w", text, seal.ErrCorrupt)
 		}
-		o.Generation = n
+		o.Generation = generation
 	}
+
 	o.Headers = maps.Clone(o.Headers)
 	maps.DeleteFunc(o.Headers, func(name, _ string) bool { return strings.HasPrefix(name, ownPrefix) })
 	return o, nil

@@ -19,6 +19,7 @@ const epochBits = 40
 // ErrEpoch means that another endpoint has written to the backend. Open the store again.
 var ErrEpoch = errors.New("another endpoint has used the storage meanwhile")
 
+// epochGuard finds out whether the epoch of a store has ended.
 type epochGuard struct {
 	ask    Epoch
 	fresh  time.Duration // termTime; shorter in tests
@@ -34,48 +35,62 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	if s.epoch.ask == nil {
 		return do(ctx)
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() {
-		tick := time.NewTicker(s.epoch.fresh)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-			if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpoch) {
-				cancel(err)
-			}
-		}
-	}()
+	go s.watchEpoch(ctx, cancel)
+
 	err := do(ctx)
-	if lost := context.Cause(ctx); err != nil && errors.Is(lost, ErrEpoch) {
-		err = lost
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrEpoch) {
+		return cause
 	}
 	return err
 }
 
-// CheckEpoch returns an error if another endpoint has written to the backend since the store was opened, or is writing
+// watchEpoch calls cancel when another endpoint takes over the storage. It returns when ctx is done.
+func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) {
+	tick := time.NewTicker(s.epoch.fresh)
+	defer tick.Stop()
+
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpoch) {
+			cancel(err)
+		}
+	}
+}
+
+// CheckEpoch returns an error if another endpoint has written to the storage since the store was opened, or is writing
 // now.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	age := time.Duration(time.Now().UnixNano() - s.epoch.asked.Load())
-	if s.epoch.ask == nil || age >= 0 && age < s.epoch.fresh {
+	askedRecently := age >= 0 && age < s.epoch.fresh
+	if s.epoch.ask == nil || askedRecently {
 		return nil
 	}
-	_, err, _ := s.epoch.asking.Do("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout) // other callers wait, too
-		defer cancel()
-		now := time.Now().UnixNano()
-		first, _, err := s.epoch.ask(ctx)
-		if err == nil && first != s.epoch.first {
-			err = ErrEpoch
-		}
-		if err == nil {
-			s.epoch.asked.Store(now)
-		}
-		return nil, err
-	})
+
+	_, err, _ := s.epoch.asking.Do("", func() (any, error) { return nil, s.epoch.confirm(ctx) })
 	return err
+}
+
+// confirm asks for the current epoch, and returns ErrEpoch if another endpoint has had one since the store was opened.
+func (g *epochGuard) confirm(ctx context.Context) error {
+	// Other callers wait for this answer, too, so the first one must not cancel the request.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
+	defer cancel()
+
+	now := time.Now().UnixNano()
+	first, _, err := g.ask(ctx)
+	if err != nil {
+		return err
+	}
+	if first != g.first {
+		return ErrEpoch
+	}
+	g.asked.Store(now)
+	return nil
 }

@@ -22,7 +22,7 @@ type file struct {
 	stamp      string // see [index.Object.Stamp]; "" outside of a comparison
 }
 
-// withFiles returns generations, after the generations of those files that it lacks.
+// withFiles adds the generations of files to the front of generations, unless generations already contains them.
 func withFiles(generations []uint64, files []file) []uint64 {
 	var others []uint64
 	for _, f := range files {
@@ -64,11 +64,7 @@ func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bo
 // sweep deletes files of a location in their order. After an error, it remembers the remaining ones as strays.
 func (s *Store) sweep(ctx context.Context, at location, generations []uint64) error {
 	for i, generation := range generations {
-		err := s.CheckEpoch(ctx)
-		if err == nil {
-			err = s.backend.Delete(ctx, at.file(generation))
-		}
-		if err != nil {
+		if err := s.deleteFile(ctx, at.file(generation)); err != nil {
 			s.strays.add(at, generations[i:]...)
 			return err
 		}
@@ -76,8 +72,16 @@ func (s *Store) sweep(ctx context.Context, at location, generations []uint64) er
 	return nil
 }
 
-// reconcileStrays learns the strays of each location whose last stray is from before a time, and forgets them. It also
-// looks for younger strays of deleted versions, because a new index would take such a file for the current one.
+// deleteFile deletes a file, unless another endpoint has taken over the storage.
+func (s *Store) deleteFile(ctx context.Context, name string) error {
+	if err := s.CheckEpoch(ctx); err != nil {
+		return err
+	}
+	return s.backend.Delete(ctx, name)
+}
+
+// reconcileStrays reconciles the strays of each location whose last stray is from before a time, and forgets them. It
+// also looks for younger strays of deleted versions, because a new index would take such a file for the current one.
 func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	var failures error
 	for at, of := range s.strays.snapshot() {
@@ -97,7 +101,7 @@ func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	return failures
 }
 
-// finishStrays learns the strays of a location for the last time. The caller holds its lock.
+// finishStrays reconciles the strays of a location for the last time. The caller holds its lock.
 func (s *Store) finishStrays(ctx context.Context, at location) error {
 	files := s.strays.take(at)
 	err := s.reconcile(ctx, at, files, reconcileOptions{})
@@ -110,9 +114,13 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 // reconcileBuried deletes those of the files that have arrived although their version was deleted afterwards.
 func (s *Store) reconcileBuried(ctx context.Context, at location, files []file) error {
 	deleted, err := s.ix.Deletion(at.Name())
-	buried := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
-	if err != nil || len(buried) == 0 {
+	if err != nil {
 		return err
+	}
+
+	buried := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
+	if len(buried) == 0 {
+		return nil
 	}
 	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, buried, reconcileOptions{}) })
 }

@@ -18,7 +18,25 @@ type keyLock struct {
 
 // lock waits until nobody else holds name, or until ctx is done. To lock two keys, use [Store.lockBoth].
 func (l *keyLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
+	k := l.join(name)
+	select {
+	case k.token <- struct{}{}:
+	case <-ctx.Done():
+		l.leave(name, k)
+		return nil, ctx.Err()
+	}
+
+	return func() {
+		<-k.token
+		l.leave(name, k)
+	}, nil
+}
+
+// join returns the lock of a name, and counts the caller as its user.
+func (l *keyLocks) join(name string) *keyLock {
 	l.mu.Lock()
+	defer l.mu.Unlock()
+
 	if l.locks == nil {
 		l.locks = make(map[string]*keyLock)
 	}
@@ -28,20 +46,17 @@ func (l *keyLocks) lock(ctx context.Context, name string) (unlock func(), err er
 		l.locks[name] = k
 	}
 	k.users++
-	l.mu.Unlock()
-	leave := func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if k.users--; k.users == 0 {
-			delete(l.locks, name)
-		}
-	}
-	select {
-	case k.token <- struct{}{}:
-		return func() { <-k.token; leave() }, nil
-	case <-ctx.Done():
-		leave()
-		return nil, ctx.Err()
+	return k
+}
+
+// leave undoes join. It forgets the lock after its last user.
+func (l *keyLocks) leave(name string, k *keyLock) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	k.users--
+	if k.users == 0 {
+		delete(l.locks, name)
 	}
 }
 
@@ -63,16 +78,21 @@ func (s *Store) lockBoth(ctx context.Context, a, b location) (unlock func(), err
 	if a.bucket+"/"+a.key > b.bucket+"/"+b.key {
 		a, b = b, a
 	}
-	first, err := s.lockKey(ctx, a.bucket, a.key)
+
+	unlockFirst, err := s.lockKey(ctx, a.bucket, a.key)
 	if err != nil {
 		return nil, err
 	}
-	second, err := s.lockKey(ctx, b.bucket, b.key)
+	unlockSecond, err := s.lockKey(ctx, b.bucket, b.key)
 	if err != nil {
-		first()
+		unlockFirst()
 		return nil, err
 	}
-	return func() { second(); first() }, nil
+
+	return func() {
+		unlockSecond()
+		unlockFirst()
+	}, nil
 }
 
 func (s *Store) bucketLock(bucket string) *sync.RWMutex {
@@ -80,9 +100,9 @@ func (s *Store) bucketLock(bucket string) *sync.RWMutex {
 	return l.(*sync.RWMutex)
 }
 
-// keepBucket prevents the removal of a bucket until done is called.
-func (s *Store) keepBucket(bucket string) (done func()) {
-	l := s.bucketLock(bucket)
-	l.RLock()
-	return l.RUnlock
+// keepBucket prevents the removal of a bucket until release is called.
+func (s *Store) keepBucket(bucket string) (release func()) {
+	lock := s.bucketLock(bucket)
+	lock.RLock()
+	return lock.RUnlock
 }

@@ -85,7 +85,7 @@ func (s *Store) CheckSound(ctx context.Context) error { return s.checkSound(ctx,
 
 // checkSound is like CheckSound, and also verifies the content of the versions that read selects.
 func (s *Store) checkSound(ctx context.Context, read Selection) error {
-	if err := s.resolveMatching(ctx, func(index.Intent) bool { return true }); err != nil {
+	if err := s.resolveAll(ctx); err != nil {
 		return err
 	}
 	if err := s.Compare(ctx, read); err != nil {
@@ -93,12 +93,13 @@ func (s *Store) checkSound(ctx context.Context, read Selection) error {
 	}
 
 	lost, err := s.Lost()
-	switch foreign := s.Foreign(); {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(lost) > 0:
+	}
+	if len(lost) > 0 {
 		return fmt.Errorf("%q: %w", lost[0], ErrUnsound)
-	case len(foreign) > 0:
+	}
+	if foreign := s.Foreign(); len(foreign) > 0 {
 		return fmt.Errorf("%q: %w", foreign[0], ErrUnsound)
 	}
 	return nil
@@ -147,6 +148,7 @@ func (s *Store) allBuckets() (map[string]*index.Bucket, error) {
 	return all, err
 }
 
+// copyBuckets writes the settings of all buckets to dst, unless dst has the same ones.
 func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 	buckets, err := s.allBuckets()
 	if err != nil {
@@ -258,7 +260,8 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	o := *v.Object
 	o.Stamp = ""
 	o.Deleting = false
-	if o.Envelope, err = dst.ix.Next(); err != nil {
+	o.Envelope, err = dst.ix.Next()
+	if err != nil {
 		return err
 	}
 	content, err := s.Open(ctx, v, 0, o.Size)
@@ -284,7 +287,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 
 // explainRead handles the error of a read of v. If the file is missing or damaged, v is lost from now on.
 func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error {
-	if !s.damaged(ctx, failed) && !errors.Is(failed, upstream.ErrNotExist) {
+	if !s.missingOrDamaged(ctx, failed) {
 		return failed
 	}
 
@@ -396,26 +399,33 @@ func sealCopy(
 // verifyCopy reads all versions of dst, and checks that both stores have the same ones.
 func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 	// A damaged copy is no damage of the objects, and the next attempt replaces it.
-	if err := dst.checkSound(ctx, All); errors.Is(err, ErrUnsound) {
+	err := dst.checkSound(ctx, All)
+	if errors.Is(err, ErrUnsound) {
 		return errhint.Reword(upstream.ErrDamaged, "the new target does not return what it has stored")
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 
 	// Either store may have adopted a failed write that arrived late.
-	for _, pair := range [][2]*Store{{s, dst}, {dst, s}} {
-		err := pair[0].eachVersion(func(at location, o *index.Object) error {
-			has, err := pair[1].has(at, o)
-			if err == nil && !has {
-				return fmt.Errorf("%q has changed meanwhile", at.Name())
-			}
-			return err
-		})
+	if err := s.checkContainedIn(dst); err != nil {
+		return err
+	}
+	return dst.checkContainedIn(s)
+}
+
+// checkContainedIn returns an error if other lacks a version of s.
+func (s *Store) checkContainedIn(other *Store) error {
+	return s.eachVersion(func(at location, o *index.Object) error {
+		has, err := other.has(at, o)
 		if err != nil {
 			return err
 		}
-	}
-	return nil
+		if !has {
+			return fmt.Errorf("%q has changed meanwhile", at.Name())
+		}
+		return nil
+	})
 }
 
 // Erase deletes all files and uploads of the store with an id, and its index and spool in the state folder dir. The

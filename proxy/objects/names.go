@@ -44,6 +44,7 @@ func (at location) file(generation uint64) string {
 	return fmt.Sprintf("%s%0*x", at.name, generationDigits, generation)
 }
 
+// locate returns the location of a version, or of a bucket if key is "".
 func (s *Store) locate(bucket, key, version string) (location, error) {
 	at := location{bucket: bucket, key: key, version: version}
 	folder, err := s.keys.SealBucket(bucket)
@@ -55,6 +56,7 @@ func (s *Store) locate(bucket, key, version string) (location, error) {
 		at.name += bucketObject
 		return at, nil
 	}
+
 	sealed, err := s.keys.SealName(bucket, key)
 	if err != nil {
 		return at, err

@@ -23,59 +23,82 @@ import (
 
 // PutPart stores a part of an upload, and replaces an earlier part with the same number. If two calls send the same
 // number at the same time, the part of the call that ends last remains. The size of the body must be known.
-func (s *Store) PutPart(ctx context.Context, bucket, key string, u *index.Upload, number int, b Body) (*index.Part, error) {
-	object, err := seal.OpenObjectKey(s.keys, u.Object.Header, "")
+func (s *Store) PutPart(
+	ctx context.Context, bucket, key string, u *index.Upload, number int, body Body,
+) (*index.Part, error) {
+	objectKey, err := seal.OpenObjectKey(s.keys, u.Object.Header, "")
 	if err != nil {
 		return nil, err
 	}
 	part := &index.Part{Number: number}
-	// Spool small parts, because the backend accepts a small part only as the last one. Also spool part 10,000: no part
+	in := &incomingPart{bucket: bucket, key: key, upload: u, objectKey: objectKey, body: body, part: part}
+
+	// Spool small parts, because the storage accepts a small part only as the last one. Also spool part 10,000: no part
 	// can follow it, so the footer must be added to it.
-	if b.Size() < upstream.MinPart || number == upstream.MaxParts {
-		return part, s.spoolPart(ctx, bucket, key, u, object, b, part)
+	if body.Size() < upstream.MinPart || number == upstream.MaxParts {
+		return part, s.spoolPart(ctx, in)
 	}
-	return part, s.streamPart(ctx, bucket, key, u, object, b, part)
+	return part, s.streamPart(ctx, in)
+}
+
+// incomingPart is a part of an upload whose content is being received.
+type incomingPart struct {
+	bucket, key string
+	upload      *index.Upload
+	objectKey   *seal.ObjectKey
+	body        Body
+	part        *index.Part // the row for the index
 }
 
 // describePart records size, checksums and time of a part after its body was read.
-func describePart(part *index.Part, d Digests, w *seal.PartWriter) {
-	part.Size, part.Salt, part.MD5, part.Checksum = d.Size, w.Part().Salt, d.MD5, d.Checksum
-	part.ETag, part.Modified = hex.EncodeToString(d.MD5), time.Now().UnixNano()
+func describePart(part *index.Part, d Digests, sealer *seal.PartWriter) {
+	part.Size = d.Size
+	part.Salt = sealer.Part().Salt
+	part.MD5 = d.MD5
+	part.Checksum = d.Checksum
+	part.ETag = hex.EncodeToString(d.MD5)
+	part.Modified = time.Now().UnixNano()
 }
 
-// streamPart sends a part to the backend while it arrives. It sends the last chunk only while it holds the lock of the
-// part. So if two attempts run at the same time, the backend and the index keep the same one.
-func (s *Store) streamPart(ctx context.Context, bucket, key string, u *index.Upload, object *seal.ObjectKey, b Body, part *index.Part) error {
-	at, err := s.locate(bucket, key, u.Object.Version)
+// streamPart sends a part to the storage while it arrives. It sends the last chunk only while it holds the lock of the
+// part. So if two attempts run at the same time, the storage and the index keep the same one.
+func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
+	upload := in.upload
+	part := in.part
+	at, err := s.locate(in.bucket, in.key, upload.Object.Version)
 	if err != nil {
 		return err
 	}
-	name := at.file(u.Object.Envelope)
-	up := startTransfer(func(body io.Reader) error {
-		var err error
-		part.BackendETag, err = s.backend.PutPart(ctx, name, u.BackendID, part.Number, body, seal.SealedSize(b.Size()))
+
+	name := at.file(upload.Object.Envelope)
+	request := startTransfer(func(sealed io.Reader) (err error) {
+		size := seal.SealedSize(in.body.Size())
+		part.BackendETag, err = s.backend.PutPart(ctx, name, upload.BackendID, part.Number, sealed, size)
 		return uploadEnded(err)
 	})
-	pw, err := object.NewPartWriter(up, part.Number)
-	if err == nil {
-		err = b.CopyTo(pw)
-	}
+
+	sealer, err := in.objectKey.NewPartWriter(request, part.Number)
 	if err != nil {
-		return up.abort(err)
+		return request.abort(err)
 	}
-	describePart(part, b.Digests(), pw)
-	unlock, err := s.locks.lock(ctx, fmt.Sprintf("part %s %d", u.ID, part.Number))
+	if err := in.body.CopyTo(sealer); err != nil {
+		return request.abort(err)
+	}
+	describePart(part, in.body.Digests(), sealer)
+
+	unlock, err := s.locks.lock(ctx, fmt.Sprintf("part %s %d", upload.ID, part.Number))
 	if err != nil {
-		return up.abort(err)
+		return request.abort(err)
 	}
 	defer unlock()
-	if err := pw.Close(); err != nil {
-		return up.abort(err)
+
+	if err := sealer.Close(); err != nil {
+		return request.abort(err)
 	}
-	if err := up.close(); err != nil {
+	if err := request.close(); err != nil {
 		return err
 	}
-	return s.keepPart(ctx, bucket, key, u, part)
+	return s.keepPart(ctx, in)
 }
 
 // uploadEnded adds index.ErrNoUpload if the backend no longer knows the upload: it was completed,
@@ -88,69 +111,80 @@ func uploadEnded(err error) error {
 }
 
 // spoolPart seals a part into a local file.
-func (s *Store) spoolPart(ctx context.Context, bucket, key string, u *index.Upload, object *seal.ObjectKey, b Body, part *index.Part) error {
-	part.Spool = fmt.Sprintf("%s-%d-%s", u.ID, part.Number, newVersion())
-	path := filepath.Join(s.spoolDir(), part.Spool)
+func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
+	in.part.Spool = fmt.Sprintf("%s-%d-%s", in.upload.ID, in.part.Number, newVersion())
+	path := filepath.Join(s.spoolDir(), in.part.Spool)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("spooling a part: %w", err)
 	}
-	err = sealPart(f, object, b, part)
-	if err == nil {
-		err = f.Sync()
+	defer func() {
+		if err != nil {
+			// If this fails, cleanSpool removes the file.
+			_ = os.Remove(path)
+		}
+	}()
+
+	if err := sealPart(f, in); err != nil {
+		f.Close()
+		return err
 	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
+	if err := f.Close(); err != nil {
+		return err
 	}
-	if err == nil {
-		err = durable.SyncDir(s.spoolDir())
+	if err := durable.SyncDir(s.spoolDir()); err != nil {
+		return err
 	}
-	if err == nil {
-		err = s.keepPart(ctx, bucket, key, u, part)
-	}
-	if err != nil {
-		_ = os.Remove(path) // if this fails, cleanSpool removes the file
-	}
-	return err
+	return s.keepPart(ctx, in)
 }
 
-func sealPart(w io.Writer, object *seal.ObjectKey, b Body, part *index.Part) error {
-	buffered := bufio.NewWriterSize(w, 256<<10)
-	pw, err := object.NewPartWriter(buffered, part.Number)
+// sealPart encrypts a part to f, and waits for the disk.
+func sealPart(f *os.File, in *incomingPart) error {
+	buffered := bufio.NewWriterSize(f, 256<<10)
+	sealer, err := in.objectKey.NewPartWriter(buffered, in.part.Number)
 	if err != nil {
 		return err
 	}
-	if err := b.CopyTo(pw); err != nil {
+	if err := in.body.CopyTo(sealer); err != nil {
 		return err
 	}
-	describePart(part, b.Digests(), pw)
-	if err := pw.Close(); err != nil {
+	describePart(in.part, in.body.Digests(), sealer)
+
+	if err := sealer.Close(); err != nil {
 		return err
 	}
-	return buffered.Flush()
+	if err := buffered.Flush(); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // keepPart adds a part to the index unless the upload has ended, and removes the file of an earlier attempt.
-func (s *Store) keepPart(ctx context.Context, bucket, key string, u *index.Upload, part *index.Part) error {
-	unlock, err := s.lockUpload(ctx, u.ID)
+func (s *Store) keepPart(ctx context.Context, in *incomingPart) error {
+	id := in.upload.ID
+	unlock, err := s.lockUpload(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if _, err := s.ix.Upload(bucket, key, u.ID); err != nil {
+
+	if _, err := s.ix.Upload(in.bucket, in.key, id); err != nil {
 		return err
 	}
-	old, err := s.ix.UploadedPart(u.ID, part.Number)
+	old, err := s.ix.UploadedPart(id, in.part.Number)
 	if err != nil {
 		return err
 	}
+
 	c := s.ix.Change()
-	c.PutPart(u.ID, part)
+	c.PutPart(id, in.part)
 	if err := c.Commit(); err != nil {
 		return err
 	}
+
 	if old != nil {
-		_ = s.removeSpool([]index.Part{*old}) // if this fails, cleanSpool removes the file
+		// If this fails, cleanSpool removes the file.
+		_ = s.removeSpool([]index.Part{*old})
 	}
 	return nil
 }
@@ -161,6 +195,9 @@ type Choice struct {
 	Checksum seal.Checksum
 }
 
+// Chooser selects the parts of an object from all parts of its upload.
+type Chooser func(*index.Upload, []index.Part) (Choice, error)
+
 // UploadVersion returns the version that an upload creates, or has created.
 func (s *Store) UploadVersion(bucket, key, id string) string {
 	if u, err := s.Upload(bucket, key, id); err == nil {
@@ -169,7 +206,9 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 	if done, err := s.completed(bucket, key, id); err == nil && done != nil {
 		return done.Version
 	}
-	return "" // Complete reports the reason
+
+	// Complete reports the reason.
+	return ""
 }
 
 // completed returns the object that an upload has created, or nil.
@@ -180,21 +219,24 @@ func (s *Store) completed(bucket, key, id string) (*index.Object, error) {
 // Complete creates the object of an upload from the parts that choose selects. It returns the existing
 // object if the upload was already completed, because a client that lost the answer repeats the
 // request.
-func (s *Store) Complete(ctx context.Context, w *Write, id string, choose func(*index.Upload, []index.Part) (Choice, error)) (*index.Object, error) {
+func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Chooser) (*index.Object, error) {
 	unlock, err := s.lockUpload(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
 	u, err := s.Upload(w.Bucket, w.Key, id)
 	if errors.Is(err, index.ErrNoUpload) {
-		if done, derr := s.completed(w.Bucket, w.Key, id); derr != nil || done != nil {
-			return done, derr
+		done, findErr := s.completed(w.Bucket, w.Key, id)
+		if findErr != nil || done != nil {
+			return done, findErr
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := s.ix.UploadedParts(u.ID)
 	if err != nil {
 		return nil, err
@@ -207,6 +249,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose func(*
 	if err != nil {
 		return nil, err
 	}
+
 	c := s.ix.Change()
 	c.DropUpload(w.Bucket, w.Key, u.ID, all)
 	if err := c.Commit(); err != nil {
@@ -226,48 +269,72 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 		return nil, err
 	}
 	o := &u.Object
-	o.PartCount, o.Modified, o.Checksum = len(chosen.Parts), time.Now().UnixNano(), chosen.Checksum
+	table := describeParts(u, chosen)
+
+	// An earlier call may have completed the upload in the storage without receiving the result.
+	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
+		return nil, err
+	}
+	current, err := s.ix.Version(w.Bucket, w.Key, o.VersionID())
+	if err != nil {
+		return nil, err
+	}
+	if current != nil && current.ID == o.ID {
+		return current, nil
+	}
+
+	return o, s.replace(ctx, w, at, o, table, func(ctx context.Context) error {
+		return uploadEnded(s.join(ctx, at, u, key, chosen.Parts, table))
+	})
+}
+
+// describeParts records size, checksums and time in the object of an upload, and returns its table of parts.
+func describeParts(u *index.Upload, chosen Choice) []seal.Part {
+	o := &u.Object
+	o.PartCount = len(chosen.Parts)
+	o.Modified = time.Now().UnixNano()
+	o.Checksum = chosen.Checksum
+
 	sums := md5.New()
 	table := make([]seal.Part, len(chosen.Parts))
 	for i, part := range chosen.Parts {
 		o.Size += part.Size
 		sums.Write(part.MD5)
 		table[i] = seal.Part{Number: part.Number, Size: part.Size, Salt: part.Salt, MD5: part.MD5}
-		if u.Algorithm != "" { // otherwise no response contains it
+
+		// Without an algorithm, no response contains the checksum of a part.
+		if u.Algorithm != "" {
 			table[i].Checksum, _ = base64.StdEncoding.DecodeString(part.Checksum.Value)
 		}
 	}
+
 	o.ETag = fmt.Sprintf("%s-%d", hex.EncodeToString(sums.Sum(nil)), len(chosen.Parts))
-	// An earlier call may have completed the upload in the backend without learning the result.
-	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
-		return nil, err
-	}
-	now, err := s.ix.Version(w.Bucket, w.Key, index.VersionID(u.Object.Version))
-	if err != nil || now != nil && now.ID == o.ID {
-		return now, err
-	}
-	return o, s.replace(ctx, w, at, o, table, func(ctx context.Context) error {
-		return uploadEnded(s.join(ctx, at, u, o, key, chosen.Parts, table))
-	})
+	return table
 }
 
-// join sends the footer and makes the object visible. If the last part is in the spool, join sends it together with the
-// footer.
-func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index.Object, key *seal.ObjectKey, parts []index.Part, table []seal.Part) error {
+// join sends the footer and makes the object of an upload visible. If the last part is in the spool, join sends it
+// together with the footer.
+func (s *Store) join(
+	ctx context.Context, at location, u *index.Upload, key *seal.ObjectKey, parts []index.Part, table []seal.Part,
+) error {
+	o := &u.Object
 	footer, err := key.Footer(table, footerRecord(at, o))
 	if err != nil {
 		return err
 	}
+
 	o.Sealed = int64(len(footer))
-	var pieces []upstream.Part
+	var sent []upstream.Part
 	for i, part := range parts {
 		o.Sealed += table[i].Sealed()
 		if part.Spool == "" {
-			pieces = append(pieces, upstream.Part{Number: part.Number, ETag: part.BackendETag})
+			sent = append(sent, upstream.Part{Number: part.Number, ETag: part.BackendETag})
 		}
 	}
+
 	last := parts[len(parts)-1]
-	number, size := last.Number+1, int64(len(footer))
+	number := last.Number + 1
+	size := int64(len(footer))
 	body := io.Reader(bytes.NewReader(footer))
 	if last.Spool != "" {
 		f, err := os.Open(filepath.Join(s.spoolDir(), last.Spool))
@@ -275,15 +342,17 @@ func (s *Store) join(ctx context.Context, at location, u *index.Upload, o *index
 			return fmt.Errorf("opening the spool: %w", err)
 		}
 		defer f.Close()
-		number, size = last.Number, size+table[len(table)-1].Sealed()
+		number = last.Number
+		size += table[len(table)-1].Sealed()
 		body = io.MultiReader(f, body)
 	}
+
 	name := at.file(o.Envelope)
 	etag, err := s.backend.PutPart(ctx, name, u.BackendID, number, body, size)
 	if err != nil {
 		return err
 	}
-	pieces = append(pieces, upstream.Part{Number: number, ETag: etag})
-	_, err = s.backend.CompleteMultipart(ctx, name, u.BackendID, pieces, upstream.PutOptions{})
+	sent = append(sent, upstream.Part{Number: number, ETag: etag})
+	_, err = s.backend.CompleteMultipart(ctx, name, u.BackendID, sent, upstream.PutOptions{})
 	return err
 }

@@ -66,69 +66,75 @@ func (w *Write) Version() string { return w.version }
 
 // Begin prepares a write. It fails if there is no such bucket.
 func (s *Store) Begin(ctx context.Context, w *Write) error {
-	if err := s.resolveKey(ctx, w.Bucket, ""); err != nil { // an unfinished removal of the bucket may have succeeded
+	// An unfinished removal of the bucket may have succeeded.
+	if err := s.resolveKey(ctx, w.Bucket, ""); err != nil {
 		return err
 	}
-	b, err := s.ix.Bucket(w.Bucket)
-	if err == nil && b.Versioning == "Enabled" {
+
+	bucket, err := s.ix.Bucket(w.Bucket)
+	if err != nil {
+		return err
+	}
+	if bucket.Versioning == "Enabled" {
 		w.version = newVersion()
 	}
-	return err
+	return nil
 }
 
 // object returns the description of the new version, without the fields that depend on its content.
 func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
 
 // Put stores an object. It encrypts the body, and calls [Store.replace] only after it is complete and correct.
-// When Put returns nil, the backend has the object and the index knows it.
-func (s *Store) Put(ctx context.Context, w *Write, b Body) (*index.Object, error) {
+// When Put returns nil, the storage has the object and the index knows it.
+func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
 	if w.Check != nil {
 		if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 			return nil, err
 		}
-		newest, err := s.ix.Newest(w.Bucket, w.Key)
-		if err == nil {
-			err = w.Check(newest)
-		}
-		if err != nil {
+		if _, err := s.checkWrite(w); err != nil {
 			return nil, err
 		}
 	}
-	o := w.object()
+
 	at, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
 	}
-	if size := b.Size(); size >= 0 && size <= smallObject {
-		return o, s.putSmall(ctx, w, at, b, o)
+	o := w.object()
+	if size := body.Size(); size >= 0 && size <= smallObject {
+		return o, s.putSmall(ctx, w, at, body, o)
 	}
-	return o, s.putStream(ctx, w, at, b, o)
+	return o, s.putStream(ctx, w, at, body, o)
 }
 
 // putSmall seals the whole body in memory before it changes anything.
-func (s *Store) putSmall(ctx context.Context, w *Write, at location, b Body, o *index.Object) error {
-	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(b.Size())+1024)) // with room for a usual footer
-	sw, err := seal.NewWriter(sealed, s.keys, seal.Options{Footer: true})
+func (s *Store) putSmall(ctx context.Context, w *Write, at location, body Body, o *index.Object) error {
+	const usualFooter = 1024
+	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(body.Size())+usualFooter))
+	sealer, err := seal.NewWriter(sealed, s.keys, seal.Options{Footer: true})
 	if err != nil {
 		return err
 	}
-	if err := b.CopyTo(sw); err != nil {
+	if err := body.CopyTo(sealer); err != nil {
 		return err
 	}
-	finish(o, b.Digests())
-	return s.replace(ctx, w, at, o, nil, func(ctx context.Context) error { return s.putSealed(ctx, at, o, sw, sealed) })
+	setContent(o, body.Digests())
+
+	send := func(ctx context.Context) error { return s.putSealed(ctx, at, o, sealer, sealed) }
+	return s.replace(ctx, w, at, o, nil, send)
 }
 
 // putSealed adds the footer to an object in memory and sends it.
 func (s *Store) putSealed(
-	ctx context.Context, at location, o *index.Object, sw *seal.Writer, sealed *bytes.Buffer,
+	ctx context.Context, at location, o *index.Object, sealer *seal.Writer, sealed *bytes.Buffer,
 ) error {
-	sw.SetRecord(footerRecord(at, o))
-	if err := sw.Close(); err != nil {
+	sealer.SetRecord(footerRecord(at, o))
+	if err := sealer.Close(); err != nil {
 		return err
 	}
-	sealedBy(o, sw, int64(sealed.Len()))
+	setSealing(o, sealer, int64(sealed.Len()))
+
 	options, err := s.options(at, o, false)
 	if err != nil {
 		return err
@@ -140,9 +146,10 @@ func (s *Store) putSealed(
 // putStream seals the body while it arrives. It withholds the last chunk and the footer until the body is complete and
 // correct, so an incomplete object never becomes visible. It does not lock the key earlier, because a client may take
 // hours to send the body.
-func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o *index.Object) error {
-	var err error
-	if o.Envelope, err = s.ix.Next(); err != nil {
+func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body, o *index.Object) (err error) {
+	// The envelope is sent before the content, so it needs a generation and the id of the object now.
+	o.Envelope, err = s.ix.Next()
+	if err != nil {
 		return err
 	}
 	key, err := seal.NewObjectKey(s.keys, seal.Options{Footer: true})
@@ -154,61 +161,75 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, b Body, o 
 	if err != nil {
 		return err
 	}
-	size, err := streamSize(b, o, at)
+	size, err := streamSize(body, o, at)
 	if err != nil {
 		return err
 	}
+
 	name := at.file(o.Envelope)
-	sending, stop := context.WithCancel(ctx)
-	defer stop()
-	up := startTransfer(func(body io.Reader) error {
-		_, err := s.backend.Put(sending, name, body, size, options)
+	sending, stopSending := context.WithCancel(ctx)
+	defer stopSending()
+	request := startTransfer(func(sealed io.Reader) error {
+		_, err := s.backend.Put(sending, name, sealed, size, options)
 		return err
 	})
-	sw, err := key.NewWriter(up)
-	if err == nil {
-		err = b.CopyTo(sw)
-	}
+
+	sealer, err := key.NewWriter(request)
 	if err != nil {
-		return up.abort(err)
+		return request.abort(err)
 	}
-	finish(o, b.Digests())
-	err = s.replace(ctx, w, at, o, nil, func(ctx context.Context) error {
-		defer context.AfterFunc(ctx, stop)()
-		sw.SetRecord(footerRecord(at, o))
-		if err := sw.Close(); err != nil {
-			return up.abort(err)
+	if err := body.CopyTo(sealer); err != nil {
+		return request.abort(err)
+	}
+	setContent(o, body.Digests())
+
+	sendEnd := func(ctx context.Context) error {
+		// The request began before this context, which is cancelled if the epoch ends.
+		detach := context.AfterFunc(ctx, stopSending)
+		defer detach()
+
+		sealer.SetRecord(footerRecord(at, o))
+		if err := sealer.Close(); err != nil {
+			return request.abort(err)
 		}
-		sealedBy(o, sw, up.size)
-		return up.close()
-	})
-	if err != nil {
-		return up.abort(err)
+		setSealing(o, sealer, request.size)
+		return request.close()
+	}
+	if err := s.replace(ctx, w, at, o, nil, sendEnd); err != nil {
+		return request.abort(err)
 	}
 	return nil
 }
 
 // streamSize returns the size of the sealed object. It returns -1 if the size is unknown or larger than onePut: the
-// backend client then sends parts.
-func streamSize(b Body, o *index.Object, at location) (int64, error) {
-	if b.Size() < 0 || b.Size() > onePut {
+// storage client then sends parts.
+func streamSize(body Body, o *index.Object, at location) (int64, error) {
+	if body.Size() < 0 || body.Size() > onePut {
 		return -1, nil
 	}
-	like := *o // the final footer has the same length as the footer of this copy
-	finish(&like, b.Digests())
-	like.Generation = o.Envelope + 1
-	footer, err := seal.FooterSize(footerRecord(at, &like))
-	return seal.SealedSize(b.Size()) + int64(footer), err
+
+	// The final footer has the same length as the footer of this copy.
+	trial := *o
+	setContent(&trial, body.Digests())
+	trial.Generation = o.Envelope + 1
+	footer, err := seal.FooterSize(footerRecord(at, &trial))
+	return seal.SealedSize(body.Size()) + int64(footer), err
 }
 
-// finish records size, checksums and time of an object after its body was read.
-func finish(o *index.Object, d Digests) {
-	o.Size, o.ETag, o.Checksum, o.Modified = d.Size, hex.EncodeToString(d.MD5), d.Checksum, time.Now().UnixNano()
+// setContent records size, checksums and time of an object after its body was read.
+func setContent(o *index.Object, d Digests) {
+	o.Size = d.Size
+	o.ETag = hex.EncodeToString(d.MD5)
+	o.Checksum = d.Checksum
+	o.Modified = time.Now().UnixNano()
 }
 
-// sealedBy records what the index needs to open the object, and its size in the backend.
-func sealedBy(o *index.Object, w *seal.Writer, size int64) {
-	o.ID, o.Header, o.Salt, o.Sealed = w.ObjectKey().ID(), w.ObjectKey().Header(), w.Part().Salt, size
+// setSealing records what the index needs to open the object, and its size in the storage.
+func setSealing(o *index.Object, sealer *seal.Writer, size int64) {
+	o.ID = sealer.ObjectKey().ID()
+	o.Header = sealer.ObjectKey().Header()
+	o.Salt = sealer.Part().Salt
+	o.Sealed = size
 }
 
 // options returns the options of the request that stores o. Set replaced if the footer contains outdated attributes.

@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// Version is a version of an object, as [Store.AddUnindexed] returns it.
+// Version is a version of an object, as [Store.Find] returns it.
 type Version struct {
 	Bucket *index.Bucket
 	Object *index.Object
@@ -23,32 +23,41 @@ func (v *Version) Key() (bucket, key string) { return v.at.bucket, v.at.key }
 // Find returns a version of a key by its id, or the current one if id is "". If there is none, the error is ErrNoKey or
 // ErrNoVersion. For a delete marker, Find returns the version and ErrMarker.
 func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, error) {
-	b, err := s.ix.Bucket(bucket)
+	settings, err := s.ix.Bucket(bucket)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.resolveKey(ctx, bucket, key); err != nil {
 		return nil, err
 	}
-	var o *index.Object
-	missing := ErrNoVersion
-	if id != "" {
-		o, err = s.ix.Version(bucket, key, id)
-	} else {
-		o, err = s.ix.Newest(bucket, key)
-		missing = ErrNoKey
-	}
-	if err == nil && o == nil {
-		err = missing
-	}
-	if err != nil {
+
+	o, err := s.lookup(bucket, key, id)
+	switch {
+	case err != nil:
 		return nil, err
+	case o == nil && id == "":
+		return nil, ErrNoKey
+	case o == nil:
+		return nil, ErrNoVersion
 	}
+
 	at, err := s.locate(bucket, key, o.Version)
-	if err == nil && o.Marker {
-		err = ErrMarker
+	v := &Version{Bucket: settings, Object: o, at: at}
+	if err != nil {
+		return v, err
 	}
-	return &Version{b, o, at}, err
+	if o.Marker {
+		return v, ErrMarker
+	}
+	return v, nil
+}
+
+// lookup returns the version of a key with an id, or the newest one if id is "". It returns nil if there is none.
+func (s *Store) lookup(bucket, key, id string) (*index.Object, error) {
+	if id == "" {
+		return s.ix.Newest(bucket, key)
+	}
+	return s.ix.Version(bucket, key, id)
 }
 
 // Parts returns the parts of a multipart object. For other objects, it returns nil.
@@ -62,25 +71,48 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 // Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the backend,
 // Refresh returns true: find the version again and repeat the read. Otherwise, it marks a damaged version as lost.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
-	if !s.damaged(ctx, failed) && !errors.Is(failed, upstream.ErrNotExist) || errors.Is(failed, index.ErrNoUpload) {
+	if !s.missingOrDamaged(ctx, failed) || errors.Is(failed, index.ErrNoUpload) {
 		return false, failed
 	}
-	err = s.locked(ctx, v.at, func() error {
-		known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
-		if err == nil && known != nil && known.Same(v.Object) && errors.Is(failed, upstream.ErrNotExist) {
-			if err := s.reconcileListed(ctx, v.at); err != nil {
-				return err
-			}
-			known, err = s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
-		}
 
-		again = err == nil && (known == nil || !known.Same(v.Object))
-		if err != nil || again {
-			return err
-		}
-		return errors.Join(failed, s.mark(ctx, v.at, known, true, ""))
+	err = s.locked(ctx, v.at, func() (err error) {
+		again, err = s.refreshLocked(ctx, v, failed)
+		return err
 	})
 	return again, err
+}
+
+// refreshLocked is like Refresh, for a file that is missing or damaged. The caller holds the lock of the key.
+func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (again bool, err error) {
+	known, err := s.unchangedRow(v)
+	if err != nil {
+		return false, err
+	}
+
+	// The storage may have a newer file instead.
+	if known != nil && errors.Is(failed, upstream.ErrNotExist) {
+		if err := s.reconcileListed(ctx, v.at); err != nil {
+			return false, err
+		}
+		known, err = s.unchangedRow(v)
+		if err != nil {
+			return false, err
+		}
+	}
+
+	if known == nil {
+		return true, nil
+	}
+	return false, errors.Join(failed, s.mark(ctx, v.at, known, true, ""))
+}
+
+// unchangedRow returns v as the index has it now. It returns nil if v was replaced, changed or deleted.
+func (s *Store) unchangedRow(v *Version) (*index.Object, error) {
+	known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+	if err != nil || known == nil || !known.Same(v.Object) {
+		return nil, err
+	}
+	return known, nil
 }
 
 // Open reads n bytes of an object from offset off. It verifies every byte before it returns it. For a range, it fetches
@@ -89,6 +121,7 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 	if !v.Object.Described() {
 		return nil, errUnreadable
 	}
+
 	key, err := seal.OpenObjectKey(s.keys, v.Object.Header, "")
 	if err != nil {
 		return nil, err
@@ -101,6 +134,7 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 	if err != nil {
 		return nil, err
 	}
+
 	if n == v.Object.Size {
 		return object.NewWholeReader(ctx, v.Object.Sealed)
 	}

@@ -38,7 +38,7 @@ type survey struct {
 }
 
 // reconcile compares one version in the index with its file, and with the given files of its location. It is the only way
-// by which the index learns from the backend:
+// by which the index imports facts from the storage:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
 //   - It drops a version without a file only if an endpoint may have deleted it.
@@ -147,7 +147,7 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 	if err != nil {
 		return err
 	}
-	plausible := rival == nil && f.generation>>epochBits <= s.epoch.number
+	plausible := rival == nil && (f.generation>>epochBits) <= s.epoch.number
 	isNewest := f.generation > found.deleted && (found.known == nil || f.generation > found.known.Generation)
 	if !how.takeover || !plausible || !isNewest {
 		s.leaveForeign(at.file(f.generation), how)
@@ -166,6 +166,7 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 	return c.CommitLater()
 }
 
+// leaveForeign reports a file that belongs to no version, and leaves it in the storage.
 func (s *Store) leaveForeign(name string, how reconcileOptions) {
 	s.log.Warn("a file in the storage belongs to no object", zap.String("name", name))
 	if how.foreign != nil {
@@ -174,7 +175,9 @@ func (s *Store) leaveForeign(name string, how reconcileOptions) {
 }
 
 // reconcileKnown checks the file of the version in the index. It marks the version as sound or lost, or drops it.
-func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, files []file, how reconcileOptions) error {
+func (s *Store) reconcileKnown(
+	ctx context.Context, at location, found *survey, files []file, how reconcileOptions,
+) error {
 	o := found.known
 	var stamp string
 	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.Envelope }); i >= 0 {
@@ -209,7 +212,10 @@ func (s *Store) reconcileKnown(ctx context.Context, at location, found *survey, 
 		found.known = nil
 		return c.Commit()
 	}
-	return s.mark(ctx, at, o, err != nil || (o.Lost && !read), stamp)
+
+	// A lost version becomes sound only after its content was verified.
+	lost := err != nil || (o.Lost && !read)
+	return s.mark(ctx, at, o, lost, stamp)
 }
 
 // checkFile compares the envelope and the size of the file of o with o.
@@ -240,10 +246,12 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 // mark records whether a version is lost.
 func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost bool, stamp string) error {
 	if lost {
-		if err := s.CheckEpoch(ctx); err != nil { // another endpoint may have deleted it
+		// Another endpoint may have deleted it.
+		if err := s.CheckEpoch(ctx); err != nil {
 			return err
 		}
 	}
+
 	c := s.ix.Change()
 	c.MarkObject(at.bucket, at.key, o, lost, stamp)
 	return c.CommitLater()
@@ -267,17 +275,49 @@ type bucketSurvey struct {
 }
 
 // reconcileBucket is like reconcile, for the settings of a bucket. It leaves the repair to its caller.
-func (s *Store) reconcileBucket(ctx context.Context, at location, files []file, how reconcileOptions) (found bucketSurvey, err error) {
-	found.known, err = s.ix.Bucket(at.bucket)
-	if err != nil && !errors.Is(err, index.ErrNoBucket) {
-		return found, err
-	}
-	deleted, err := s.ix.Deletion(at.Name())
+func (s *Store) reconcileBucket(
+	ctx context.Context, at location, files []file, how reconcileOptions,
+) (bucketSurvey, error) {
+	found, outdated, err := s.adoptBucket(ctx, at, files)
 	if err != nil {
 		return found, err
 	}
+	if found.known == nil {
+		return found, s.sweepOutdated(ctx, at, outdated, how)
+	}
 
-	var outdated []uint64
+	_, err = s.readBucket(ctx, at.file(found.known.Generation))
+	gone := errors.Is(err, upstream.ErrNotExist)
+	if err != nil && !gone && !s.damaged(ctx, err) {
+		return found, err
+	}
+
+	deletedByOther := how.takeover && len(outdated) == 0
+	if gone && (how.deleted || deletedByOther) {
+		c := s.ix.Change()
+		c.DropBucket(at.bucket)
+		s.bury(c, at, found.known.Generation, how.deleted)
+		found.known = nil
+		return found, c.Commit()
+	}
+
+	found.lost = err != nil
+	return found, s.sweepOutdated(ctx, at, outdated, how)
+}
+
+// adoptBucket is like adopt, for the settings of a bucket. It also returns the files that were replaced or deleted.
+func (s *Store) adoptBucket(
+	ctx context.Context, at location, files []file,
+) (found bucketSurvey, outdated []uint64, err error) {
+	found.known, err = s.ix.Bucket(at.bucket)
+	if err != nil && !errors.Is(err, index.ErrNoBucket) {
+		return found, nil, err
+	}
+	deleted, err := s.ix.Deletion(at.Name())
+	if err != nil {
+		return found, nil, err
+	}
+
 	for _, f := range files {
 		old := found.known
 		if old != nil && old.Generation == f.generation {
@@ -292,7 +332,7 @@ func (s *Store) reconcileBucket(ctx context.Context, at location, files []file, 
 			found.damaged = append(found.damaged, f.generation)
 			continue
 		case err != nil:
-			return found, err
+			return found, nil, err
 		case stored.Generation <= deleted, old != nil && stored.Generation < old.Generation:
 			outdated = append(outdated, f.generation)
 			continue
@@ -302,33 +342,14 @@ func (s *Store) reconcileBucket(ctx context.Context, at location, files []file, 
 		c := s.ix.Change()
 		c.PutBucket(at.bucket, stored)
 		if err := c.CommitLater(); err != nil {
-			return found, err
+			return found, nil, err
 		}
 		if old != nil {
 			outdated = append(outdated, old.Generation)
 		}
 		found.known = stored
 	}
-	if found.known == nil {
-		return found, s.sweepOutdated(ctx, at, outdated, how)
-	}
-
-	_, err = s.readBucket(ctx, at.file(found.known.Generation))
-	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !s.damaged(ctx, err) {
-		return found, err
-	}
-	deletedByOther := how.takeover && len(outdated) == 0
-	if gone && (how.deleted || deletedByOther) {
-		c := s.ix.Change()
-		c.DropBucket(at.bucket)
-		s.bury(c, at, found.known.Generation, how.deleted)
-		found.known = nil
-		return found, c.Commit()
-	}
-
-	found.lost = err != nil
-	return found, s.sweepOutdated(ctx, at, outdated, how)
+	return found, outdated, nil
 }
 
 // inspect reads the description of a stored object. The error is upstream.ErrNotExist if there is no such file.
@@ -361,7 +382,9 @@ func (s *Store) fetch(ctx context.Context, name string, listed int64) (upstream.
 	if err != nil {
 		return info, nil, err
 	}
-	if info.Size != int64(len(data)) { // it has grown since the listing
+
+	// The object may have grown since the listing.
+	if info.Size != int64(len(data)) {
 		return s.fetch(ctx, name, 0)
 	}
 	return info, func(_ context.Context, off, n int64) (io.ReadCloser, error) {

@@ -89,7 +89,8 @@ type Store struct {
 	foreign  atomic.Pointer[[]string] // found by the last comparison
 	lastSize atomic.Int64             // see LastSize
 
-	tidied time.Time // the daily tasks run a day after this time; for Tidy only
+	// The daily tasks run a day after this time. Only Tidy uses it.
+	tidied time.Time
 }
 
 // Open opens the store. If the index is missing, or another endpoint has written to the backend, it first compares the
@@ -98,34 +99,51 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
 	}
+
 	var first, number uint64
 	if c.Epoch != nil {
 		var err error
-		if first, number, err = c.Epoch(ctx); err != nil {
+		first, number, err = c.Epoch(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	ix, complete, err := index.Open(c.Dir, c.Keys, first)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{backend: c.Backend, keys: c.Keys, ix: ix, dir: c.Dir, log: c.Log, opened: time.Now().Round(0)}
-	s.epoch.ask, s.epoch.first, s.epoch.fresh = c.Epoch, first, epochCheckInterval
-	s.epoch.number = number
 	ix.Seen(number << epochBits)
-	if !complete && number > 1 {
-		err = ix.SetTakeover(s.opened)
+
+	s := &Store{
+		backend: c.Backend,
+		keys:    c.Keys,
+		ix:      ix,
+		dir:     c.Dir,
+		log:     c.Log,
+		epoch:   epochGuard{ask: c.Epoch, fresh: epochCheckInterval, first: first, number: number},
+		opened:  time.Now().Round(0),
 	}
-	if !complete && err == nil {
-		err = s.compare(ctx, reconcileOptions{takeover: true})
+	if !complete {
+		if err := s.takeOver(ctx); err != nil {
+			return nil, errors.Join(err, ix.Close())
+		}
 	}
-	if err == nil {
-		err = s.cleanSpool()
-	}
-	if err != nil {
+	if err := s.cleanSpool(); err != nil {
 		return nil, errors.Join(err, ix.Close())
 	}
 	return s, nil
+}
+
+// takeOver completes an index that is new, or that lacks the writes of another endpoint.
+func (s *Store) takeOver(ctx context.Context) error {
+	// In the first epoch, nobody else can have written anything.
+	if s.epoch.number > 1 {
+		if err := s.ix.SetTakeover(s.opened); err != nil {
+			return err
+		}
+	}
+	return s.compare(ctx, reconcileOptions{takeover: true})
 }
 
 // Damaged reports whether the index is damaged. Open the store again to rebuild the index.
@@ -137,21 +155,35 @@ func (s *Store) Close() error { return s.ix.Close() }
 // Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads. In
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.
 func (s *Store) Tidy(ctx context.Context) {
-	err := errors.Join(s.resolveMatching(ctx, func(index.Intent) bool { return true }), s.expireUploads(ctx))
-	err = errors.Join(err, s.reconcileStrays(ctx, time.Now().Add(-LateAfter)))
-	if now := time.Now().Round(0); now.Sub(s.tidied).Abs() >= 24*time.Hour { // the monotonic clock stops during sleep
-		daily := errors.Join(s.Compare(ctx, nil), s.sweepUploads(ctx))
-		err = errors.Join(err, daily)
-		s.tidied = now
+	// Each task runs even if an earlier one has failed.
+	intentsErr := s.resolveAll(ctx)
+	uploadsErr := s.expireUploads(ctx)
+	straysErr := s.reconcileStrays(ctx, time.Now().Add(-LateAfter))
+	dailyErr := s.tidyDaily(ctx)
 
-		// Try again in an hour, because a listing is too expensive to repeat every minute.
-		if daily != nil || !s.compared.Load() {
-			s.tidied = now.Add(LateAfter - 24*time.Hour)
-		}
-	}
+	err := errors.Join(intentsErr, uploadsErr, straysErr, dailyErr)
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("tidying the store failed; it is tried again", zap.Error(err))
 	}
+}
+
+// tidyDaily runs the tasks that list the storage, if they are due.
+func (s *Store) tidyDaily(ctx context.Context) error {
+	// Use the wall clock, because the monotonic clock stops during sleep.
+	now := time.Now().Round(0)
+	if now.Sub(s.tidied).Abs() < 24*time.Hour {
+		return nil
+	}
+
+	compareErr := s.Compare(ctx, nil)
+	err := errors.Join(compareErr, s.sweepUploads(ctx))
+	s.tidied = now
+
+	// Try again in an hour, because a listing is too expensive to repeat every minute.
+	if err != nil || !s.compared.Load() {
+		s.tidied = now.Add(LateAfter - 24*time.Hour)
+	}
+	return err
 }
 
 // A write needs this many free bytes on the disk of the state folder, because the index stops the process if it cannot
@@ -167,6 +199,7 @@ func (s *Store) CheckRoom(removal bool) error {
 	if removal {
 		need = roomToRemove
 	}
+
 	free, _, err := disk.Room(s.dir)
 	if err != nil {
 		return fmt.Errorf("checking free space in the state folder: %w", err)
@@ -180,9 +213,17 @@ func (s *Store) CheckRoom(removal bool) error {
 // damaged reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
-	if errors.Is(err, syscall.EIO) { // a bad sector, unless the whole disk is gone
+	// EIO means a bad sector, unless the whole disk is gone.
+	if errors.Is(err, syscall.EIO) {
 		_, err := s.backend.Head(ctx, s.prefix()+"none")
 		return errors.Is(err, upstream.ErrNotExist)
 	}
-	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion) || errors.Is(err, upstream.ErrDamaged)
+
+	doesNotOpen := errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion)
+	return doesNotOpen || errors.Is(err, upstream.ErrDamaged)
+}
+
+// missingOrDamaged reports whether err means that a file does not exist, or is [Store.damaged].
+func (s *Store) missingOrDamaged(ctx context.Context, err error) bool {
+	return s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist)
 }

@@ -49,6 +49,7 @@ func (t *transfer) abort(err error) error {
 	if t.ended {
 		return err
 	}
+
 	t.w.CloseWithError(fmt.Errorf("the client's upload failed: %w", errAborted))
 	if result := t.wait(); result != nil && !errors.Is(result, errAborted) {
 		return result
@@ -58,9 +59,11 @@ func (t *transfer) abort(err error) error {
 
 var errAborted = errors.New("upload is aborted")
 
+// wait returns the result of the request, once it has ended.
 func (t *transfer) wait() error {
 	if !t.ended {
-		t.result, t.ended = <-t.done, true
+		t.result = <-t.done
+		t.ended = true
 	}
 	return t.result
 }

@@ -32,7 +32,6 @@ func uploadEnding(object seal.ObjectID) string { return hex.EncodeToString(objec
 
 // StartUpload starts a multipart upload. The algorithm and type of the object's checksum may be "".
 func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind string) (*index.Upload, error) {
-	o := w.object()
 	at, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
@@ -41,23 +40,35 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	if err != nil {
 		return nil, err
 	}
-	if o.Envelope, err = s.ix.Next(); err != nil {
-		return nil, err
-	}
-	o.ID, o.Header, o.Version = key.ID(), key.Header(), w.version
-	meta, err := s.envelope(at, o, false) // the backend does not allow a change later
+
+	o := w.object()
+	o.ID = key.ID()
+	o.Header = key.Header()
+	o.Version = w.version
+	o.Envelope, err = s.ix.Next()
 	if err != nil {
 		return nil, err
 	}
-	defer s.keepBucket(w.Bucket)()
+
+	// The envelope is sent now, because the storage does not allow a change later.
+	options, err := s.options(at, o, false)
+	if err != nil {
+		return nil, err
+	}
+
+	release := s.keepBucket(w.Bucket)
+	defer release()
 	if _, err := s.ix.Bucket(w.Bucket); err != nil {
 		return nil, err
 	}
-	u := &index.Upload{ID: newUploadID(time.Now(), o.ID), Started: time.Now().UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
-	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.Envelope), upstream.PutOptions{Meta: meta})
+
+	now := time.Now()
+	u := &index.Upload{ID: newUploadID(now, o.ID), Started: now.UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
+	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.Envelope), options)
 	if err != nil {
 		return nil, err
 	}
+
 	c := s.ix.Change()
 	c.PutUpload(w.Bucket, w.Key, u)
 	return u, c.Commit()
@@ -93,6 +104,7 @@ func (s *Store) AbortUpload(ctx context.Context, bucket, key, id string) error {
 		return err
 	}
 	defer unlock()
+
 	u, err := s.Upload(bucket, key, id)
 	if err != nil {
 		return err
@@ -109,6 +121,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err := s.backend.AbortMultipart(ctx, at.file(u.Object.Envelope), u.BackendID); err != nil {
 		return err
 	}
+
 	parts, err := s.ix.UploadedParts(u.ID)
 	if err != nil {
 		return err
@@ -138,7 +151,9 @@ func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *ind
 
 // expireUploads removes uploads that nobody completed.
 func (s *Store) expireUploads(ctx context.Context) error {
-	return s.endUploads(ctx, func(_ string, u *index.Upload) bool { return time.Since(time.Unix(0, u.Started)) >= uploadAge })
+	return s.endUploads(ctx, func(_ string, u *index.Upload) bool {
+		return time.Since(time.Unix(0, u.Started)) >= uploadAge
+	})
 }
 
 // sweepUploads removes uploads from the backend that the index no longer knows, because of a crash.
@@ -171,6 +186,7 @@ func (s *Store) cleanSpool() error {
 	if err != nil {
 		return err
 	}
+
 	files, err := os.ReadDir(s.spoolDir())
 	if err != nil {
 		return fmt.Errorf("reading the spool: %w", err)
@@ -184,12 +200,14 @@ func (s *Store) cleanSpool() error {
 	return s.removeSpool(parts)
 }
 
+// removeSpool deletes the files of those parts that are in the spool.
 func (s *Store) removeSpool(parts []index.Part) error {
 	for _, part := range parts {
 		if part.Spool == "" {
 			continue
 		}
-		if err := os.Remove(filepath.Join(s.spoolDir(), part.Spool)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		err := os.Remove(filepath.Join(s.spoolDir(), part.Spool))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("removing a part from the spool: %w", err)
 		}
 	}

@@ -19,16 +19,25 @@ const (
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
+// storageFunc changes the files of one location in the storage.
+type storageFunc func(context.Context) error
+
 // replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
 // assigns a generation, calls do to change the backend, and commits the change of the index. A null version replaces
 // the previous null version.
-func (s *Store) replace(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
-	defer s.keepBucket(w.Bucket)()
+func (s *Store) replace(
+	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do storageFunc,
+) error {
+	release := s.keepBucket(w.Bucket)
+	defer release()
 	return s.locked(ctx, at, func() error { return s.replaceLocked(ctx, w, at, o, parts, do) })
 }
 
-func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do func(context.Context) error) error {
-	b, err := s.ix.Bucket(w.Bucket)
+// replaceLocked is like replace. The caller has called keepBucket, and holds the lock of the key.
+func (s *Store) replaceLocked(
+	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do storageFunc,
+) error {
+	bucket, err := s.ix.Bucket(w.Bucket)
 	if err != nil {
 		return err
 	}
@@ -40,37 +49,55 @@ func (s *Store) replaceLocked(ctx context.Context, w *Write, at location, o *ind
 			return err
 		}
 	}
-	newest, err := s.ix.Newest(w.Bucket, w.Key)
-	if err == nil && w.Check != nil {
-		err = w.Check(newest)
-	}
+
+	newest, err := s.checkWrite(w)
 	if err != nil {
 		return err
 	}
-	old := newest
-	if newest != nil && newest.Version != at.version {
-		old = nil // o replaces nothing, or an older null version
-		if at.version == "" {
-			if old, err = s.ix.Version(w.Bucket, w.Key, index.NullVersion); err != nil {
-				return err
-			}
-		}
+	old, err := s.replacedVersion(at, newest)
+	if err != nil {
+		return err
 	}
-	if old != nil && at.version == "" && b.Versioning == "Enabled" {
+	replacesNullVersion := old != nil && at.version == ""
+	if replacesNullVersion && bucket.Versioning == "Enabled" {
 		return ErrVersioning
 	}
+
 	o.Version = at.version
-	if o.Generation, err = s.ix.Next(); err != nil {
+	o.Generation, err = s.ix.Next()
+	if err != nil {
 		return err
 	}
 	o.Envelope = cmp.Or(o.Envelope, o.Generation)
 	return s.writeVersion(ctx, at, old, o, parts, do)
 }
 
+// checkWrite calls the check of w with the newest version of its key, and returns this version or nil.
+func (s *Store) checkWrite(w *Write) (newest *index.Object, err error) {
+	newest, err = s.ix.Newest(w.Bucket, w.Key)
+	if err != nil || w.Check == nil {
+		return newest, err
+	}
+	return newest, w.Check(newest)
+}
+
+// replacedVersion returns the version that a write to a location replaces, or nil. newest is the newest version of
+// its key, or nil.
+func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Object, error) {
+	switch {
+	case newest == nil, newest.Version == at.version:
+		return newest, nil
+	case at.version == "":
+		return s.ix.Version(at.bucket, at.key, index.NullVersion)
+	default:
+		return nil, nil
+	}
+}
+
 // writeVersion calls do to create the file of o, whose envelope has a new generation. Then o replaces old in the index,
 // and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called resolve.
 func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
-	do func(context.Context) error) error {
+	do storageFunc) error {
 	var replaced []uint64
 	if old != nil {
 		replaced = []uint64{old.Envelope}
@@ -84,11 +111,11 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 		replaced = withFiles(replaced, listed)
 	}
 
-	// All attempts to complete an upload have the same file, and the index may have learned an earlier one.
+	// All attempts to complete an upload have the same file, and the index may have adopted an earlier one.
 	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.Envelope })
 
-	err := s.write(ctx, at, o.Envelope, do, func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) })
-	if err != nil {
+	keep := func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) }
+	if err := s.write(ctx, at, o.Envelope, do, keep); err != nil {
 		return err
 	}
 
@@ -101,48 +128,62 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 // intent and calls do. Then it calls keep, which adds the result to a change of the index, and commits this change.
 // The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even if
 // the client is gone.
-func (s *Store) write(ctx context.Context, at location, generation uint64, do func(context.Context) error,
-	keep func(*index.Change)) error {
+func (s *Store) write(
+	ctx context.Context, at location, generation uint64, do storageFunc, keep func(*index.Change),
+) error {
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
-	in := index.Intent{Name: at.Name(), File: generation}
-	if err := s.ix.Begin(at.name, in); err != nil {
+	intent := index.Intent{Name: at.Name(), File: generation}
+	if err := s.ix.Begin(at.name, intent); err != nil {
 		return err
 	}
-	err := s.inEpoch(ctx, do)
-	if err == nil {
-		err = s.CheckEpoch(ctx) // if another endpoint has taken over during a long write, its index may lack this object
-	}
-	if err != nil {
-		s.ix.MarkUnresolved(at.name, in)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
-		defer cancel()
-		_ = s.resolve(ctx, at) // if this fails, the write is resolved before the name is used again
+
+	if err := s.inEpoch(ctx, do); err != nil {
+		s.resolveFailed(ctx, at, intent)
 		return err
 	}
+
+	// If another endpoint has taken over during a long write, its index may lack this object.
+	if err := s.CheckEpoch(ctx); err != nil {
+		s.resolveFailed(ctx, at, intent)
+		return err
+	}
+
 	c := s.ix.Change()
 	keep(c)
 	c.Resolve(at.name)
 	return c.Commit()
 }
 
-// resolve asks the backend for the result of an unfinished write, and corrects the index. The caller holds the lock of
+// resolveFailed tries to find out whether the storage has accepted a write that has just failed.
+func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Intent) {
+	s.ix.MarkUnresolved(at.name, intent)
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
+	defer cancel()
+
+	// If this fails, the write is resolved before the name is used again.
+	_ = s.resolve(ctx, at)
+}
+
+// resolve asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
 // the key, or of the bucket.
 func (s *Store) resolve(ctx context.Context, at location) error {
-	in, ok := s.ix.Unresolved(at.name)
+	intent, ok := s.ix.Unresolved(at.name)
 	if !ok {
 		return nil
 	}
 
+	isDeletion := intent.File == 0
 	var files []file
-	if in.File != 0 {
-		files = []file{{generation: in.File}}
+	if !isDeletion {
+		files = []file{{generation: intent.File}}
 
 		// If the file is missing now, it may still arrive.
-		s.strays.add(at, in.File)
+		s.strays.add(at, intent.File)
 	}
-	if err := s.reconcile(ctx, at, files, reconcileOptions{deleted: in.File == 0}); err != nil {
+	if err := s.reconcile(ctx, at, files, reconcileOptions{deleted: isDeletion}); err != nil {
 		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 
@@ -158,6 +199,7 @@ func (s *Store) locked(ctx context.Context, at location, do func() error) error 
 		return err
 	}
 	defer unlock()
+
 	if err := s.resolve(ctx, at); err != nil {
 		return err
 	}
@@ -169,23 +211,33 @@ func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
 	return s.resolveMatching(ctx, func(in index.Intent) bool { return in.Bucket == bucket && in.Key == key })
 }
 
-// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the backend does not answer, the
-// listing ignores these writes. This is correct, because no client was told that they succeeded.
+// resolveAll resolves the unfinished writes of all buckets.
+func (s *Store) resolveAll(ctx context.Context) error {
+	return s.resolveMatching(ctx, func(index.Intent) bool { return true })
+}
+
+// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the storage does not answer,
+// the listing ignores these writes. This is correct, because no client was told that they succeeded.
 func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
-	within, cancel := context.WithTimeout(ctx, listingTimeout)
+	limited, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()
-	err := s.resolveMatching(within, func(in index.Intent) bool { return in.Bucket == bucket })
-	if errors.Is(err, upstream.ErrUnavailable) || within.Err() != nil {
+
+	err := s.resolveMatching(limited, func(in index.Intent) bool { return in.Bucket == bucket })
+	if errors.Is(err, upstream.ErrUnavailable) || limited.Err() != nil {
 		return ctx.Err()
 	}
 	return err
 }
 
-func (s *Store) resolveMatching(ctx context.Context, some func(index.Intent) bool) error {
-	waiting := s.ix.AllUnresolved(some)
-	for _, name := range slices.Sorted(maps.Keys(waiting)) {
-		in := waiting[name]
-		if err := s.locked(ctx, location{in.Bucket, in.Key, in.Version, name}, func() error { return nil }); err != nil {
+// resolveMatching resolves the unfinished writes that match accepts.
+func (s *Store) resolveMatching(ctx context.Context, match func(index.Intent) bool) error {
+	unresolved := s.ix.AllUnresolved(match)
+	for _, name := range slices.Sorted(maps.Keys(unresolved)) {
+		intent := unresolved[name]
+		at := location{bucket: intent.Bucket, key: intent.Key, version: intent.Version, name: name}
+
+		// locked resolves the write, so nothing else is left to do.
+		if err := s.locked(ctx, at, func() error { return nil }); err != nil {
 			return err
 		}
 	}
