@@ -140,7 +140,7 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	})
 }
 
-// reconcileListing reconciles the files that the storage lists. Those of one location are neighbours in the listing.
+// reconcileListing reconciles the files that the backend lists. Those of one location are neighbours in the listing.
 func (c *comparison) reconcileListing(ctx context.Context) error {
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
@@ -240,7 +240,7 @@ func (s *Store) parallel(
 	return err
 }
 
-// mendBuckets reconciles the settings of all buckets, and writes those again that the storage has lost.
+// mendBuckets reconciles the settings of all buckets, and writes those again that the backend has lost.
 func (c *comparison) mendBuckets(ctx context.Context) error {
 	err := c.ix.Buckets(func(name string, _ *index.Bucket) bool {
 		c.bucket(name)

@@ -76,7 +76,7 @@ func (w *Write) copyOf(source *index.Object) *index.Object {
 	return o
 }
 
-// copyFile lets the storage copy the file of src. The envelope of the copy contains the attributes of o.
+// copyFile lets the backend copy the file of src. The envelope of the copy contains the attributes of o.
 func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
 	options, err := s.options(at, o, true)
 	if err != nil {

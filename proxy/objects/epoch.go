@@ -47,7 +47,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	return err
 }
 
-// watchEpoch calls cancel when another endpoint takes over the storage. It returns when ctx is done.
+// watchEpoch calls cancel when another endpoint takes over the backend. It returns when ctx is done.
 func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(s.epoch.fresh)
 	defer tick.Stop()
@@ -64,7 +64,7 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 	}
 }
 
-// CheckEpoch returns an error if another endpoint has written to the storage since the store was opened, or is writing
+// CheckEpoch returns an error if another endpoint has written to the backend since the store was opened, or is writing
 // now.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	age := time.Duration(time.Now().UnixNano() - s.epoch.asked.Load())

@@ -72,7 +72,7 @@ func (s *Store) sweep(ctx context.Context, at location, generations []uint64) er
 	return nil
 }
 
-// deleteFile deletes a file, unless another endpoint has taken over the storage.
+// deleteFile deletes a file, unless another endpoint has taken over the backend.
 func (s *Store) deleteFile(ctx context.Context, name string) error {
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err

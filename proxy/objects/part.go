@@ -33,7 +33,7 @@ func (s *Store) PutPart(
 	part := &index.Part{Number: number}
 	in := &incomingPart{bucket: bucket, key: key, upload: u, objectKey: objectKey, body: body, part: part}
 
-	// Spool small parts, because the storage accepts a small part only as the last one. Also spool part 10,000: no part
+	// Spool small parts, because the backend accepts a small part only as the last one. Also spool part 10,000: no part
 	// can follow it, so the footer must be added to it.
 	if body.Size() < upstream.MinPart || number == upstream.MaxParts {
 		return part, s.spoolPart(ctx, in)
@@ -60,8 +60,8 @@ func describePart(part *index.Part, d Digests, sealer *seal.PartWriter) {
 	part.Modified = time.Now().UnixNano()
 }
 
-// streamPart sends a part to the storage while it arrives. It sends the last chunk only while it holds the lock of the
-// part. So if two attempts run at the same time, the storage and the index keep the same one.
+// streamPart sends a part to the backend while it arrives. It sends the last chunk only while it holds the lock of the
+// part. So if two attempts run at the same time, the backend and the index keep the same one.
 func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	upload := in.upload
 	part := in.part
@@ -271,7 +271,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 	o := &u.Object
 	table := describeParts(u, chosen)
 
-	// An earlier call may have completed the upload in the storage without receiving the result.
+	// An earlier call may have completed the upload in the backend without receiving the result.
 	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 		return nil, err
 	}

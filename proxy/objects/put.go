@@ -85,7 +85,7 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 func (w *Write) object() *index.Object { return &index.Object{Headers: w.Headers, Meta: w.Meta} }
 
 // Put stores an object. It encrypts the body, and calls [Store.replace] only after it is complete and correct.
-// When Put returns nil, the storage has the object and the index knows it.
+// When Put returns nil, the backend has the object and the index knows it.
 func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, error) {
 	// Refuse early, before the client sends the content. The check is repeated under the lock.
 	if w.Check != nil {
@@ -202,7 +202,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 }
 
 // streamSize returns the size of the sealed object. It returns -1 if the size is unknown or larger than onePut: the
-// storage client then sends parts.
+// backend client then sends parts.
 func streamSize(body Body, o *index.Object, at location) (int64, error) {
 	if body.Size() < 0 || body.Size() > onePut {
 		return -1, nil
@@ -224,7 +224,7 @@ func setContent(o *index.Object, d Digests) {
 	o.Modified = time.Now().UnixNano()
 }
 
-// setSealing records what the index needs to open the object, and its size in the storage.
+// setSealing records what the index needs to open the object, and its size in the backend.
 func setSealing(o *index.Object, sealer *seal.Writer, size int64) {
 	o.ID = sealer.ObjectKey().ID()
 	o.Header = sealer.ObjectKey().Header()

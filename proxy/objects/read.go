@@ -89,7 +89,7 @@ func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (ag
 		return false, err
 	}
 
-	// The storage may have a newer file instead.
+	// The backend may have a newer file instead.
 	if known != nil && errors.Is(failed, upstream.ErrNotExist) {
 		if err := s.reconcileListed(ctx, v.at); err != nil {
 			return false, err

@@ -38,7 +38,7 @@ type survey struct {
 }
 
 // reconcile compares one version in the index with its file, and with the given files of its location. It is the only way
-// by which the index imports facts from the storage:
+// by which the index imports facts from the backend:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
 //   - It drops a version without a file only if an endpoint may have deleted it.
@@ -166,7 +166,7 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 	return c.CommitLater()
 }
 
-// leaveForeign reports a file that belongs to no version, and leaves it in the storage.
+// leaveForeign reports a file that belongs to no version, and leaves it in the backend.
 func (s *Store) leaveForeign(name string, how reconcileOptions) {
 	s.log.Warn("a file in the storage belongs to no object", zap.String("name", name))
 	if how.foreign != nil {

@@ -167,7 +167,7 @@ func (s *Store) Tidy(ctx context.Context) {
 	}
 }
 
-// tidyDaily runs the tasks that list the storage, if they are due.
+// tidyDaily runs the tasks that list the backend, if they are due.
 func (s *Store) tidyDaily(ctx context.Context) error {
 	// Use the wall clock, because the monotonic clock stops during sleep.
 	now := time.Now().Round(0)

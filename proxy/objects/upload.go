@@ -50,7 +50,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 
-	// The envelope is sent now, because the storage does not allow a change later.
+	// The envelope is sent now, because the backend does not allow a change later.
 	options, err := s.options(at, o, false)
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ const (
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
-// storageFunc changes the files of one location in the storage.
+// storageFunc changes the files of one location in the backend.
 type storageFunc func(context.Context) error
 
 // replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
@@ -156,7 +156,7 @@ func (s *Store) write(
 	return c.Commit()
 }
 
-// resolveFailed tries to find out whether the storage has accepted a write that has just failed.
+// resolveFailed tries to find out whether the backend has accepted a write that has just failed.
 func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Intent) {
 	s.ix.MarkUnresolved(at.name, intent)
 
@@ -167,7 +167,7 @@ func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Int
 	_ = s.resolve(ctx, at)
 }
 
-// resolve asks the storage for the result of an unfinished write, and corrects the index. The caller holds the lock of
+// resolve asks the backend for the result of an unfinished write, and corrects the index. The caller holds the lock of
 // the key, or of the bucket.
 func (s *Store) resolve(ctx context.Context, at location) error {
 	intent, ok := s.ix.Unresolved(at.name)
@@ -216,7 +216,7 @@ func (s *Store) resolveAll(ctx context.Context) error {
 	return s.resolveMatching(ctx, func(index.Intent) bool { return true })
 }
 
-// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the storage does not answer,
+// resolveBeforeListing resolves the unfinished writes of a bucket before it is listed. If the backend does not answer,
 // the listing ignores these writes. This is correct, because no client was told that they succeeded.
 func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
 	limited, cancel := context.WithTimeout(ctx, listingTimeout)

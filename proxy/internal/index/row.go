@@ -28,9 +28,9 @@ type Object struct {
 	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
 	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
 	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
-	Lost       bool              `cbor:"16,keyasint,omitempty"` // the storage does not return this version
+	Lost       bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
 
-	// Stamp is how a listing of the storage showed the file when it was last verified.
+	// Stamp is how a listing of the backend showed the file when it was last verified.
 	Stamp string `cbor:"17,keyasint,omitempty"`
 
 	// Deleting means that a deletion has failed. The backend may still execute it, and then the version is not lost.
