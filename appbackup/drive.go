@@ -56,7 +56,7 @@ const listingLasts = 10 * time.Minute
 // driveBackend is a Drive as an [upstream.Backend], during one call. It answers Head and List from one listing.
 type driveBackend struct {
 	drive  Drive
-	policy retry.Policy
+	policy retry.RetryPolicy
 	failed func(error) // gets the error of each request that has failed for good, unless the drive is only full
 
 	mu      sync.Mutex // protects the following fields
@@ -69,7 +69,7 @@ type driveBackend struct {
 func newDriveBackend(drive Drive, recentFile string, failed func(error)) *driveBackend {
 	return &driveBackend{
 		drive:  drive,
-		policy: retry.Policy{Retries: retry.Default},
+		policy: retry.RetryPolicy{Retries: retry.DefaultRetries},
 		failed: failed,
 		recent: recentChanges{file: recentFile},
 	}

@@ -35,12 +35,12 @@ func runResticIn(t *testing.T, dir string, env []string, args ...string) {
 	}
 }
 
-func (f *fixture) importRestic(files restic.Files, password string) (transfer.Report, error) {
+func (f *fixture) importRestic(files restic.Files, password string) (transfer.ImportReport, error) {
 	from, err := restic.Open(f.tb.Context(), files, password)
 	if err != nil {
-		return transfer.Report{}, err
+		return transfer.ImportReport{}, err
 	}
-	return transfer.Restic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
+	return transfer.ImportRestic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
 }
 
 // A repository that restic has written to S3 can be imported. If the import fails at any request, the

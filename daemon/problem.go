@@ -101,7 +101,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	}
 	if t.Silent {
 		p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
-		p.Hint = share.Hint
+		p.Hint = share.SilentHint
 		p.After = failingTold
 		return p, true
 	}

@@ -136,7 +136,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 
 	defer t.work()()
 	r := t.record(task)
-	ctx, cancel := context.WithCancelCause(retry.Long(ctx))
+	ctx, cancel := context.WithCancelCause(retry.LongTask(ctx))
 	defer cancel(nil)
 	t.setTask(task.Name, cancel)
 	log := t.d.log.With(zap.String("task", task.Name), zap.String("target", t.c.Name))

@@ -99,7 +99,7 @@ func (t *Target) CheckPrograms() string {
 	}
 
 	// The backups and the status report a share that does not answer.
-	text, _ := share.Ask(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
+	text, _ := share.Guarded(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
 	return text
 }
 

@@ -264,7 +264,7 @@ func (t *Target) explainMissing(ctx context.Context, err error) error {
 	}
 
 	// err may be another error if the folder was deleted while it was open.
-	_, gone := share.Ask(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
+	_, gone := share.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
 	if errors.Is(gone, fs.ErrNotExist) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist) {
 		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
 		return errhint.With(errhint.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))

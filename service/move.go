@@ -325,7 +325,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 		v.stop = stop
 	})
 
-	err := v.advance(retry.Long(ctx), e)
+	err := v.advance(retry.LongTask(ctx), e)
 	if err == errSwitched || errors.Is(ctx.Err(), context.Canceled) {
 		// Whoever has interrupted the steps starts the next attempt.
 		v.update(func(s *MoveStatus) { *s = MoveStatus{Running: true} })

@@ -117,7 +117,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	x := &checkProgress{options: o, started: time.Now()}
 	defer report.Every(o.Progress, x.progress)()
 	defer m.storage.DropSegments()
-	ctx = retry.Long(ctx)
+	ctx = retry.LongTask(ctx)
 	before, _ := m.catalog.ReadTombstones(ctx) // run reads them again, and returns the error
 	for range 5 {
 		c := m.newChecker(x)

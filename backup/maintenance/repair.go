@@ -42,7 +42,7 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	for _, step := range []func(context.Context, *RepairOptions, *RepairReport) error{
 		m.repairDocuments, m.repairPacks, m.repairChunks,
 	} {
-		if err := step(retry.Long(ctx), &o, &rep); err != nil {
+		if err := step(retry.LongTask(ctx), &o, &rep); err != nil {
 			return rep, fmt.Errorf("repairing: %w", err)
 		}
 	}

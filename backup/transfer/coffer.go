@@ -15,12 +15,12 @@ import (
 	"coffer/backup/tree"
 )
 
-// Coffer copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies
+// Import copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies
 // forgotten snapshots whose data is still there, for example after a theft. progress may be nil.
-func Coffer(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress)) (Report, error) {
+func Import(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress)) (ImportReport, error) {
 	copies, problem := from.Copies(ctx, forgotten) // after a problem, the readable snapshots are still copied
 	if err := from.Store.Refresh(ctx); err != nil {
-		return Report{}, fmt.Errorf("copying: %w", err)
+		return ImportReport{}, fmt.Errorf("copying: %w", err)
 	}
 	f := fromRepo{from.Store}
 	var all []*foreignSnapshot

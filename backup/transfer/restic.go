@@ -40,10 +40,10 @@ func (r resticBackend) List(ctx context.Context, folder string, fn func(string) 
 	return r.b.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
 }
 
-// Restic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes
+// ImportRestic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes
 // a snapshot of its own. source returns the name of the source for a path. Restic skips snapshots that were imported
 // before, even if their tags have changed since. progress may be nil.
-func Restic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, source func(path string) string, progress func(report.Progress)) (rep Report, err error) {
+func ImportRestic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, source func(path string) string, progress func(report.Progress)) (rep ImportReport, err error) {
 	f := &fromRestic{from}
 	all, err := f.snapshots(ctx, source)
 	if err == nil {

@@ -19,8 +19,8 @@ import (
 	"coffer/upstream/retry"
 )
 
-// Report is the result of an import.
-type Report struct {
+// ImportReport is the result of an import.
+type ImportReport struct {
 	Snapshots []*snapshot.Snapshot `json:"snapshots"` // snapshots that were copied
 	Present   int                  `json:"present"`   // snapshots that an earlier run had copied
 	Partial   []string             `json:"partial"`   // IDs of earlier copies that lack files, because that run could not read them
@@ -63,7 +63,7 @@ type importer struct {
 	log      report.Log
 	progress func(report.Progress)
 	started  time.Time
-	rep      Report
+	rep      ImportReport
 	stat     report.Statistics // of the current snapshot
 	dirs     map[string]knownDir
 	files    map[string]content
@@ -89,9 +89,9 @@ func contentOf(e *tree.Entry) content {
 
 // importSnapshots imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
 // snapshots stay, and the next run imports the others.
-func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (Report, error) {
+func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (ImportReport, error) {
 	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
-	err := b.all(retry.Long(ctx), there)
+	err := b.all(retry.LongTask(ctx), there)
 	b.rep.Failed = b.log.Report(report.Statistics{}).Failed
 	return b.rep, err
 }

@@ -110,7 +110,7 @@ func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 		a := &app{out: out, err: out, configFile: configFile, page: explainingFace{f}}
 
 		nameSettings := a.watchSettings()
-		err := do(a, retry.Long(ctx))
+		err := do(a, retry.LongTask(ctx))
 		nameSettings()
 
 		return resultFor(err)

@@ -96,7 +96,7 @@ type friendShown struct {
 
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
-	r, found := vault.Check(ctx, m, 0)
+	r, found := vault.Vault(ctx, m, 0)
 	return a.printReport(r, found, table)
 }
 
@@ -180,7 +180,7 @@ func (a *app) joinFlow(ctx context.Context) error {
 }
 
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
-	v := vault.Client(m)
+	v := vault.VaultClient(m)
 	staleBefore := sheet.Check(m)
 	switch {
 	case a.interactive():
@@ -295,7 +295,7 @@ type invited struct {
 }
 
 func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.Client(m)
+	v := vault.VaultClient(m)
 	i, err := v.Invite(ctx, name, func() (string, error) {
 		if !a.interactive() {
 			return "", nil
@@ -322,7 +322,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 }
 
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.Client(m)
+	v := vault.VaultClient(m)
 	staleBefore := sheet.Check(m)
 	before, err := v.Check(ctx)
 	if err != nil {
@@ -349,7 +349,7 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 	}
 
 	a.done("You have voted for %s.", name)
-	after, found := vault.Check(ctx, m, 0)
+	after, found := vault.Vault(ctx, m, 0)
 	if after != nil && after.Password != nil && len(after.Friends) > len(before.Friends) {
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
 			"coffer password --card")
@@ -423,7 +423,7 @@ func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, 
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.Client(m)
+	v := vault.VaultClient(m)
 	staleBefore := sheet.Check(m)
 	name, err := v.Remove(ctx, name)
 	var r *client.Report

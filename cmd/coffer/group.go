@@ -27,7 +27,7 @@ type groupShown struct {
 }
 
 func (a *app) printGroup(ctx context.Context, m *machine.Machine, _ []string) error {
-	group, err := vault.Client(m).Group(ctx)
+	group, err := vault.VaultClient(m).Group(ctx)
 	if err != nil {
 		return err
 	}

@@ -120,10 +120,10 @@ type heir struct {
 }
 
 func (a *app) heirsList(m *machine.Machine) error {
-	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.Findings(m)}, a.table()
+	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.HeirsFindings(m)}, a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
-		p, asked := heir{name, heirs.Asked(m)[i]}, "not asked yet"
+		p, asked := heir{name, heirs.HeirsAsked(m)[i]}, "not asked yet"
 		if s.People = append(s.People, p); !p.Asked.IsZero() {
 			asked = "asked " + shownTime(p.Asked)
 		}
@@ -136,7 +136,7 @@ func (a *app) heirsList(m *machine.Machine) error {
 // heirsMake makes new sheets. Nothing changes until the owner has them.
 func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) error {
 	key := m.Ring.Key()
-	disks, err := heirs.Disks(m)
+	disks, err := heirs.HeirsDisks(m)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 		a.note("! The letter to your family was not written: %v", err)
 		letter = ""
 	}
-	if err := heirs.Set(ctx, m, named, way); err != nil {
+	if err := heirs.SetHeirs(ctx, m, named, way); err != nil {
 		return err
 	}
 
@@ -185,8 +185,8 @@ func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string)
 
 	var gaps []report.Gap
 	var others []machine.Finding
-	for _, f := range heirs.Findings(m) {
-		if f.Check == heirs.Outdated {
+	for _, f := range heirs.HeirsFindings(m) {
+		if f.Check == heirs.OutdatedSheets {
 			gaps = append(gaps, report.Gap{Kind: f.Check, Text: human.Sentence(f.Text)})
 		} else {
 			others = append(others, f)
@@ -394,7 +394,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 			whose = names[s.Person()-1] + "'s sheet"
 		}
 		a.done("This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
-		return heirs.Remember(m, s.Person(), now())
+		return heirs.RememberAsked(m, s.Person(), now())
 	}
 	switch {
 	case kit == nil:
@@ -416,7 +416,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {
 	if p := m.Ring.Profile(); p.Heirs().Kit != nil || !p.Has(keyring.MethodHeirs) || len(m.Settings.Heirs.People) > 0 {
-		if err := heirs.Set(ctx, m, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
+		if err := heirs.SetHeirs(ctx, m, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
 			return err
 		}
 	}

@@ -161,7 +161,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 
 // noteOldVote tells a friend of a vault that the new key does not have his vote yet.
 func (a *app) noteOldVote(m *machine.Machine) error {
-	votes, err := vault.Client(m).OldKeyVotes()
+	votes, err := vault.VaultClient(m).OldKeyVotes()
 	if errors.Is(err, client.ErrNoVault) {
 		return nil
 	}

@@ -68,7 +68,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	root.SetArgs(args)
 	nameSettings := func() {}
 	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
-	err := root.ExecuteContext(retry.Long(ctx))
+	err := root.ExecuteContext(retry.LongTask(ctx))
 	nameSettings()
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled

@@ -227,7 +227,7 @@ func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Mac
 		return nil
 	}
 
-	if err := f.recovery.Save(vault.Client(m)); err != nil || !f.got.Strangers {
+	if err := f.recovery.Save(vault.VaultClient(m)); err != nil || !f.got.Strangers {
 		return err
 	}
 	card, err := vault.Card(ctx, m, true)
@@ -394,7 +394,7 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 	// The servers would count an interrupted try of the right password as a wrong one.
 	ask.Settle(ctx)
 	a.working("Trying the password")
-	if err := vault.Client(m).Try(context.WithoutCancel(ctx), password); err != nil {
+	if err := vault.VaultClient(m).Try(context.WithoutCancel(ctx), password); err != nil {
 		return err
 	}
 	a.done("Correct.")
@@ -402,10 +402,10 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 }
 
 func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
-	if err := vault.Client(m).Renew(ctx); err != nil {
+	if err := vault.VaultClient(m).Renew(ctx); err != nil {
 		return err
 	}
-	_, found := vault.Check(ctx, m, 0)
+	_, found := vault.Vault(ctx, m, 0)
 	a.printFriends(found)
 	return a.answer(passwordSet{OK: true})
 }

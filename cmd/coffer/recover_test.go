@@ -220,7 +220,7 @@ func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	m, err := machine.Open(filepath.Join(old.home, ".config/coffer/coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 	share := []keyring.MetadataTarget{{Name: "his", Path: "/" + his}}
-	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), vault.Client(m), nil, share, nil))
+	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), vault.VaultClient(m), nil, share, nil))
 
 	found := newComputer(t)
 	found.recovers(card, []string{"unconfirmed address"}, "--rewind", "yesterday")

@@ -40,7 +40,7 @@ var _ interface {
 	open.Env
 	osfs.Env
 	service.Env
-	share.Env
+	share.ShareEnv
 } = (*simulation)(nil)
 
 // simulation is the computer around coffer. It is safe for concurrent use.

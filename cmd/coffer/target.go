@@ -288,12 +288,12 @@ func (a *app) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 	if err != nil {
 		return err
 	}
-	if !vault.Client(m).Joined() || !m.Ring.Profile().Has(keyring.MethodPassword) {
+	if !vault.VaultClient(m).Joined() || !m.Ring.Profile().Has(keyring.MethodPassword) {
 		return nil
 	}
 
 	// Another machine with the same key may have added it to the note.
-	if err := vault.Claim(m, []config.Target{t.Target}); err != nil {
+	if err := vault.ClaimMetadata(m, []config.Target{t.Target}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)

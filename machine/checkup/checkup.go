@@ -47,7 +47,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	}
 	f.Findings = append(f.Findings, DiskRisks(m)...)
 	f.Findings = append(f.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
-	_, found := vault.Check(ctx, m, 0)
+	_, found := vault.Vault(ctx, m, 0)
 	f.Findings = append(f.Findings, found...)
 	f.Findings = append(f.Findings, Rounds(m)...)
 	f.secrets()
@@ -193,7 +193,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 		f.Warn("endpoint key", "Encrypt its objects with the new key: coffer s3 move",
 			"the S3 endpoint still has the old key, which also opens its new objects")
 	}
-	return append(f.Findings, heirs.Reminders(m, time.Now())...)
+	return append(f.Findings, heirs.HeirsReminders(m, time.Now())...)
 }
 
 // Undumped warns of the servers that [apps.Undumped] finds.

@@ -23,9 +23,9 @@ import (
 	"coffer/machine"
 )
 
-// Disks returns the disks that are plugged in and that every computer can read. If there is none, the error says
+// HeirsDisks returns the disks that are plugged in and that every computer can read. If there is none, the error says
 // why.
-func Disks(m *machine.Machine) (all []*machine.Target, err error) {
+func HeirsDisks(m *machine.Machine) (all []*machine.Target, err error) {
 	err = errhint.With(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
 		"These are deleted when nobody pays for them any more. Add a disk: coffer target add FOLDER")
 	var away error
@@ -50,15 +50,15 @@ func Disks(m *machine.Machine) (all []*machine.Target, err error) {
 	return all, nil
 }
 
-// Set makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
+// SetHeirs makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
 // Targets that do not answer follow with their next backup.
-func Set(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyring.Method) error {
+func SetHeirs(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyring.Method) error {
 	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
 		return err
 	}
 	m.Settings.Heirs = heirs
 	err := m.AddWay(ctx, way)
-	disks, _ := Disks(m)
+	disks, _ := HeirsDisks(m)
 	for _, t := range disks {
 		if way.Kit != nil {
 			err = errors.Join(err, t.AddPrograms())
@@ -67,19 +67,19 @@ func Set(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyrin
 	return err
 }
 
-// Outdated is the check of a finding about a target that lacks the last change of the sheets.
-const Outdated = "outdated sheets"
+// OutdatedSheets is the check of a finding about a target that lacks the last change of the sheets.
+const OutdatedSheets = "outdated sheets"
 
-// Findings says which targets accept the sheets. It sends no request.
-func Findings(m *machine.Machine) []machine.Finding {
+// HeirsFindings says which targets accept the sheets. It sends no request.
+func HeirsFindings(m *machine.Machine) []machine.Finding {
 	f, p, disks := machine.Findings{}, m.Ring.Profile(), 0
 	for _, t := range m.Targets() {
 		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
 		switch current := t.State().Sheets == machine.Sheets(p); {
 		case !current && p.Heirs().Kit == nil:
-			f.Warn(Outdated, "", "%q still accepts the sheets until its next backup", t.Name)
+			f.Warn(OutdatedSheets, "", "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
-			f.Warn(Outdated, "", "%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
+			f.Warn(OutdatedSheets, "", "%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
 		case usable && p.Heirs().Kit != nil:
 			f.OK("heirs", "%q accepts the sheets", t.Name)
 		}
@@ -93,8 +93,8 @@ func Findings(m *machine.Machine) []machine.Finding {
 	return f
 }
 
-// Reminders says whether the owner must print new sheets, or ask the heirs about theirs.
-func Reminders(m *machine.Machine, now time.Time) []machine.Finding {
+// HeirsReminders says whether the owner must print new sheets, or ask the heirs about theirs.
+func HeirsReminders(m *machine.Machine, now time.Time) []machine.Finding {
 	f, way, names := machine.Findings{}, m.Ring.Profile().Heirs(), m.Settings.Heirs.Names()
 	if way.Kind == "" && len(names) > 0 {
 		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups", human.And(names))
@@ -105,7 +105,7 @@ func Reminders(m *machine.Machine, now time.Time) []machine.Finding {
 		day = day.AddDate(-1, 0, 0)
 	}
 	var due []string
-	for i, asked := range Asked(m) {
+	for i, asked := range HeirsAsked(m) {
 		if way.Kit != nil && day.After(way.Since) && i < len(names) && asked.Before(day.AddDate(0, -3, 0)) {
 			due = append(due, names[i])
 		}
@@ -124,8 +124,8 @@ type askedHeirs struct {
 	Asked  [keyring.Heirs]time.Time `json:"asked"`
 }
 
-// Asked returns when each person last read number 1 of the current sheet to the owner; zero if never.
-func Asked(m *machine.Machine) (never [keyring.Heirs]time.Time) {
+// HeirsAsked returns when each person last read number 1 of the current sheet to the owner; zero if never.
+func HeirsAsked(m *machine.Machine) (never [keyring.Heirs]time.Time) {
 	var a askedHeirs
 	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, askedFile))
 	if json.Unmarshal(raw, &a) != nil || a.Sheets != machine.Sheets(m.Ring.Profile()) {
@@ -134,9 +134,9 @@ func Asked(m *machine.Machine) (never [keyring.Heirs]time.Time) {
 	return a.Asked
 }
 
-// Remember records that person 1, 2 or 3 still has the sheet.
-func Remember(m *machine.Machine, person int, now time.Time) error {
-	a := askedHeirs{machine.Sheets(m.Ring.Profile()), Asked(m)}
+// RememberAsked records that person 1, 2 or 3 still has the sheet.
+func RememberAsked(m *machine.Machine, person int, now time.Time) error {
+	a := askedHeirs{machine.Sheets(m.Ring.Profile()), HeirsAsked(m)}
 	a.Asked[person-1] = now
 	raw, err := json.Marshal(a)
 	if err != nil {

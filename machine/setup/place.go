@@ -55,7 +55,7 @@ func NewTarget(address string) (config.Target, error) {
 
 	path := filepath.Clean(address)
 	guard := share.NewGuard(path)
-	return share.Ask(context.Background(), guard, func() (config.Target, error) { return folderTarget(path) })
+	return share.Guarded(context.Background(), guard, func() (config.Target, error) { return folderTarget(path) })
 }
 
 // folderTarget makes the settings of a target in the folder or on the disk at path.

@@ -17,15 +17,15 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Check looks after the vault, and stores the card on the disks. It returns what the user should know, the most
+// Vault looks after the vault, and stores the card on the disks. It returns what the user should know, the most
 // urgent first. Servers may be silent for the time of patience without a warning. With any patience, their silence is
 // a failure only after a week, and only without a paper key. Both results are nil if this machine uses no vault.
-func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
-	v := Client(m)
+func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
+	v := VaultClient(m)
 	if !v.Joined() {
 		return nil, nil
 	}
-	f := &findings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
+	f := &vaultFindings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
 		f.Fail("vault", err, "")
@@ -49,8 +49,8 @@ func Check(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	return r, f.Findings
 }
 
-// Used returns when a process has last used the vault on this machine.
-func Used(m *machine.Machine) time.Time {
+// VaultUsed returns when a process has last used the vault on this machine.
+func VaultUsed(m *machine.Machine) time.Time {
 	info, err := os.Stat(keyring.Vault(m.Settings.StateDir).Path)
 	if err != nil {
 		return time.Time{}
@@ -58,8 +58,8 @@ func Used(m *machine.Machine) time.Time {
 	return info.ModTime()
 }
 
-// findings collects the results of checks.
-type findings struct {
+// vaultFindings collects the results of checks.
+type vaultFindings struct {
 	*machine.Machine
 	machine.Findings
 	hasPaper bool // a paper key opens the backups, too
@@ -89,7 +89,7 @@ func Protection(r *client.Report) string {
 }
 
 // blocked names the friends whose servers prevent a renewal.
-func (f *findings) blocked(r *client.Report, blocked *client.Blocked) {
+func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
 	for _, name := range blocked.Names {
 		text := "prevents the renewal of your password"
 		if reason := blocked.Reasons[name]; reason != nil {
@@ -110,7 +110,7 @@ func (f *findings) blocked(r *client.Report, blocked *client.Blocked) {
 	}
 }
 
-func (f *findings) password(r *client.Report, patience time.Duration) {
+func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
 	p := r.Password
 	switch {
 	case p.Guesses == protocol.Budget:
@@ -175,7 +175,7 @@ const longestSilence = 7 * 24 * time.Hour
 
 // mayBeAway reports whether the password lacks only silent servers for which its owner can still wait. A laptop cannot
 // tell a dead server from a holiday without a network.
-func (f *findings) mayBeAway(r *client.Report) bool {
+func (f *vaultFindings) mayBeAway(r *client.Report) bool {
 	possible := r.Password.Working
 	for _, o := range r.Friends {
 		if !o.Silent.IsZero() && (f.hasPaper || time.Since(o.Silent) < longestSilence) {
@@ -186,7 +186,7 @@ func (f *findings) mayBeAway(r *client.Report) bool {
 }
 
 // servers reports only what each server says about itself, and whether it answers.
-func (f *findings) servers(r *client.Report, patience time.Duration) {
+func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 	for _, o := range r.Friends {
 		whose, call := o.Name+"'s server", "Call "+o.Name+"."
 		mine := r.IsMember && o.Name == r.Name
@@ -230,7 +230,7 @@ func (f *findings) servers(r *client.Report, patience time.Duration) {
 }
 
 // votes reports changes of the membership that are not in force yet.
-func (f *findings) votes(r *client.Report) {
+func (f *vaultFindings) votes(r *client.Report) {
 	for _, o := range r.Removals {
 		if o.By == r.Name {
 			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. If you invite %[1]s again, your vote ends with the next change of the friends", o.Name, len(r.Friends)/2+1, len(r.Friends))
@@ -281,7 +281,7 @@ func InviteAgain(r *client.Report, name string) string {
 }
 
 // voted says why a person is no friend yet, although this friend has voted.
-func (f *findings) voted(r *client.Report, l client.SentInvitation) {
+func (f *vaultFindings) voted(r *client.Report, l client.SentInvitation) {
 	needed := len(r.Friends)/2 + 1
 	switch {
 	case len(r.Friends) == 1:
@@ -299,7 +299,7 @@ func (f *findings) voted(r *client.Report, l client.SentInvitation) {
 const Joining = "joining"
 
 // candidacy says what a person with a server must do to become a friend.
-func (f *findings) candidacy(r *client.Report) {
+func (f *vaultFindings) candidacy(r *client.Report) {
 	c := r.Candidacy
 	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
 	firstFriends := fmt.Sprintf("It takes part when %s has the codes of two friends", r.Friends[0].Name)

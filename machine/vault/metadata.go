@@ -18,9 +18,9 @@ import (
 	"coffer/machine"
 )
 
-// ownFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine. Other
+// ownTargetsFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine. Other
 // machines with the same key share the metadata, so a machine removes only its own addresses.
-const ownFile = "metadata-targets.json"
+const ownTargetsFile = "metadata-targets.json"
 
 // KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. With this
 // metadata, a new machine needs only card and password to find the targets. After an error, the next call completes the
@@ -42,7 +42,7 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	}
 
 	// The addresses are recorded first, because the vault may store the metadata although its answer is lost.
-	own, err := claim(m, m.Settings.Targets)
+	own, err := claimMetadata(m, m.Settings.Targets)
 	if err != nil {
 		return errors.Join(unreadable, err)
 	}
@@ -51,27 +51,27 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
 		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
 	}
-	if err := keyring.UpdateMetadata(ctx, Client(m), own, targets, refused); err != nil {
+	if err := keyring.UpdateMetadata(ctx, VaultClient(m), own, targets, refused); err != nil {
 		return errors.Join(unreadable, err)
 	}
 
-	present := addresses(m.Settings.Targets)
+	present := metadataTargets(m.Settings.Targets)
 	if len(own) == len(present) {
 		return unreadable
 	}
-	return errors.Join(unreadable, saveOwn(m, present))
+	return errors.Join(unreadable, saveOwnTargets(m, present))
 }
 
-// Claim records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the settings
+// ClaimMetadata records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the settings
 // lack them.
-func Claim(m *machine.Machine, targets []config.Target) error {
-	_, err := claim(m, targets)
+func ClaimMetadata(m *machine.Machine, targets []config.Target) error {
+	_, err := claimMetadata(m, targets)
 	return err
 }
 
-// claim is like [Claim], and returns all addresses that belong to m.
-func claim(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarget, error) {
-	file := filepath.Join(m.Settings.StateDir, ownFile)
+// claimMetadata is like [Claim], and returns all addresses that belong to m.
+func claimMetadata(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarget, error) {
+	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)
 	var own []keyring.MetadataTarget
 	raw, err := os.ReadFile(file)
 	if err == nil {
@@ -82,7 +82,7 @@ func claim(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarge
 	}
 
 	known := len(own)
-	for _, address := range addresses(targets) {
+	for _, address := range metadataTargets(targets) {
 		if !slices.Contains(own, address) {
 			own = append(own, address)
 		}
@@ -90,19 +90,19 @@ func claim(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarge
 	if len(own) == known {
 		return own, nil
 	}
-	return own, saveOwn(m, own)
+	return own, saveOwnTargets(m, own)
 }
 
-func saveOwn(m *machine.Machine, own []keyring.MetadataTarget) error {
+func saveOwnTargets(m *machine.Machine, own []keyring.MetadataTarget) error {
 	raw, err := json.Marshal(own)
 	if err != nil {
 		return fmt.Errorf("encoding the addresses of the targets: %w", err)
 	}
-	return durable.WriteFile(filepath.Join(m.Settings.StateDir, ownFile), raw, 0o600)
+	return durable.WriteFile(filepath.Join(m.Settings.StateDir, ownTargetsFile), raw, 0o600)
 }
 
-// addresses returns the targets without their names and access keys.
-func addresses(targets []config.Target) (all []keyring.MetadataTarget) {
+// metadataTargets returns the targets without their names and access keys.
+func metadataTargets(targets []config.Target) (all []keyring.MetadataTarget) {
 	for _, t := range targets {
 		all = append(all, keyring.MetadataTarget{Disk: t.Disk, Path: t.Path, URL: t.URL})
 	}

@@ -18,8 +18,8 @@ import (
 	"coffer/vault/client"
 )
 
-// Client returns the access to the vault.
-func Client(m *machine.Machine) *client.Client {
+// VaultClient returns the access to the vault.
+func VaultClient(m *machine.Machine) *client.Client {
 	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
@@ -57,7 +57,7 @@ func saveCard(ctx context.Context, t *machine.Target, card client.Card, trust ti
 
 // OldCards returns a warning for each disk that has another card than this one.
 func OldCards(m *machine.Machine, card client.Card) []machine.Finding {
-	f := &findings{Machine: m}
+	f := &vaultFindings{Machine: m}
 	for _, t := range m.Targets() {
 		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
 			f.Warn("vault", "Plug it in. If it is lost: coffer target remove "+human.ShellWord(t.Name), "%q still has the old card", t.Name)
@@ -69,7 +69,7 @@ func OldCards(m *machine.Machine, card client.Card) []machine.Finding {
 // Card returns the card, and stores it on connected disks. The hourly check stores it on the others. If renew is set,
 // Card makes a new card, and the old one stops working.
 func Card(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
-	v := Client(m)
+	v := VaultClient(m)
 	card, err := v.Card(ctx, renew)
 	if err != nil {
 		return client.Card{}, err

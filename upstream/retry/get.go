@@ -17,9 +17,9 @@ const progress = 64 << 10
 // Opener makes one attempt of [upstream.Backend.Get].
 type Opener func(off, n int64) (io.ReadCloser, upstream.Info, error)
 
-// Get is like [Policy.Do] for open. If a read fails with [upstream.ErrUnavailable], the reader opens the rest of the
+// Get is like [RetryPolicy.Do] for open. If a read fails with [ErrUnavailable], the reader opens the rest of the
 // range, unless the object has been replaced.
-func (p *Policy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, upstream.Info, error) {
+func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, upstream.Info, error) {
 	d := &download{p: p, ctx: ctx, open: open}
 	info, err := d.request(off, n)
 	if err != nil {
@@ -33,7 +33,7 @@ func (p *Policy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadClo
 
 type download struct {
 	io.ReadCloser // the current answer
-	p             *Policy
+	p             *RetryPolicy
 	ctx           context.Context
 	open          Opener
 	info          upstream.Info
@@ -45,7 +45,7 @@ type download struct {
 }
 
 func (d *download) request(off, n int64) (info upstream.Info, err error) {
-	err = d.p.Do(d.ctx, Always, func() error {
+	err = d.p.Do(d.ctx, RetryAlways, func() error {
 		body, found, err := d.open(off, n)
 		if err == nil {
 			d.ReadCloser, info = body, found

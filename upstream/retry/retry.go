@@ -19,37 +19,37 @@ import (
 	"coffer/upstream"
 )
 
-// Policy limits the repetitions of a request. Each backend has a Policy of its own.
-type Policy struct {
+// RetryPolicy limits the repetitions of a request. Each backend has a RetryPolicy of its own.
+type RetryPolicy struct {
 	Retries int         // after the first attempt
 	Log     *zap.Logger // nil logs nothing
 }
 
-// Default is the usual number of retries. The delays between them add up to at most 7 seconds. See also [Long].
-const Default = 5
+// DefaultRetries is the usual number of retries. The delays between them add up to at most 7 seconds. See also [LongTask].
+const DefaultRetries = 5
 
 // outage is how long a long task waits for a backend that has answered before. A router restarts in this time.
 const outage = 5 * time.Minute
 
-// longKey is the key of a [sync.Map] in a context. It contains the *Policy of each backend that has answered.
+// longKey is the key of a [sync.Map] in a context. It contains the *RetryPolicy of each backend that has answered.
 type longKey struct{}
 
-// Long marks the context of a long task. Once a backend has answered, a short failure of the network does not end the
+// LongTask marks the context of a long task. Once a backend has answered, a short failure of the network does not end the
 // task. A task within another one shares its mark. Each command and each job of the service is marked as a whole, so
 // the first and the last request of a backup are as patient as the others.
-func Long(ctx context.Context) context.Context {
+func LongTask(ctx context.Context) context.Context {
 	if ctx.Value(longKey{}) != nil {
 		return ctx
 	}
 	return context.WithValue(ctx, longKey{}, new(sync.Map))
 }
 
-// Always is for requests that may be repeated after any error.
-func Always(error) bool { return true }
+// RetryAlways is for requests that may be repeated after any error.
+func RetryAlways(error) bool { return true }
 
-// Put is like [Policy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
+// Put is like [RetryPolicy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
 // with a condition may find the object of an attempt whose answer was lost. This counts as success.
-func (p *Policy) Put(ctx context.Context, b upstream.Backend, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
+func (p *RetryPolicy) Put(ctx context.Context, b upstream.Backend, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
 	rewind, repeated := upstream.Rewinder(body), false
 	err = p.Do(ctx, func(error) bool {
 		repeated = rewind != nil && rewind() == nil
@@ -64,11 +64,11 @@ func (p *Policy) Put(ctx context.Context, b upstream.Backend, name string, body 
 	if err := rewind(); err != nil {
 		return upstream.Info{}, err
 	}
-	return compare(ctx, b, name, body)
+	return compareObject(ctx, b, name, body)
 }
 
-// compare describes the object at name if its content is body. Otherwise, it returns [upstream.ErrExists].
-func compare(ctx context.Context, b upstream.Backend, name string, body io.Reader) (upstream.Info, error) {
+// compareObject describes the object at name if its content is body. Otherwise, it returns [ErrExists].
+func compareObject(ctx context.Context, b upstream.Backend, name string, body io.Reader) (upstream.Info, error) {
 	there, info, err := b.Get(ctx, name, 0, -1)
 	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 		err = upstream.ErrExists
@@ -88,9 +88,9 @@ func compare(ctx context.Context, b upstream.Backend, name string, body io.Reade
 	return info, err
 }
 
-// Do calls try until it succeeds or fails for good. It repeats only after [upstream.ErrUnavailable], and only if again
+// Do calls try until it succeeds or fails for good. It repeats only after [ErrUnavailable], and only if again
 // returns true.
-func (p *Policy) Do(ctx context.Context, again func(error) bool, try func() error) error {
+func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func() error) error {
 	answered, long := ctx.Value(longKey{}).(*sync.Map)
 	var failed time.Time // since when
 	for n := 0; ; n++ {
@@ -118,15 +118,15 @@ func (p *Policy) Do(ctx context.Context, again func(error) bool, try func() erro
 			p.Log.Debug("request failed, trying again", zap.Int("tries", n+1), zap.Error(err))
 		}
 		select {
-		case <-time.After(delay(n)):
+		case <-time.After(retryDelay(n)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w; last: %w", ctx.Err(), err)
 		}
 	}
 }
 
-// delay returns the time to wait after attempt n failed. It is random, so that clients
+// retryDelay returns the time to wait after attempt n failed. It is random, so that clients
 // do not return all at once. Its limit doubles from 200 ms to 10 s.
-func delay(n int) time.Duration {
+func retryDelay(n int) time.Duration {
 	return rand.N(min(200*time.Millisecond<<min(n, 10), 10*time.Second)) + time.Millisecond
 }

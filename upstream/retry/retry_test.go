@@ -24,15 +24,15 @@ func TestDo(t *testing.T) {
 		want  error
 		tries int
 	}{
-		{"succeeds", []error{nil}, Always, nil, 1},
-		{"recovers", []error{unavailable, unavailable, nil}, Always, nil, 3},
-		{"always unavailable", []error{unavailable}, Always, unavailable, 6},
+		{"succeeds", []error{nil}, RetryAlways, nil, 1},
+		{"recovers", []error{unavailable, unavailable, nil}, RetryAlways, nil, 3},
+		{"always unavailable", []error{unavailable}, RetryAlways, unavailable, 6},
 		{"may not repeat", []error{unavailable}, never, unavailable, 1},
-		{"refuses", []error{upstream.ErrFull}, Always, upstream.ErrFull, 1},
+		{"refuses", []error{upstream.ErrFull}, RetryAlways, upstream.ErrFull, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, tries := time.Now(), 0
-			err := (&Policy{Retries: Default}).Do(t.Context(), tt.again, func() error {
+			err := (&RetryPolicy{Retries: DefaultRetries}).Do(t.Context(), tt.again, func() error {
 				tries++
 				return tt.errs[min(tries, len(tt.errs))-1]
 			})
@@ -47,14 +47,14 @@ func TestDo(t *testing.T) {
 // backend.
 func TestLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		task, known, other := Long(t.Context()), &Policy{Retries: Default}, &Policy{Retries: Default}
-		_ = known.Do(Long(task), Always, func() error { return upstream.ErrNotExist })
+		task, known, other := LongTask(t.Context()), &RetryPolicy{Retries: DefaultRetries}, &RetryPolicy{Retries: DefaultRetries}
+		_ = known.Do(LongTask(task), RetryAlways, func() error { return upstream.ErrNotExist })
 		for i, tt := range []struct {
-			p          *Policy
+			p          *RetryPolicy
 			away, wait time.Duration
 		}{{other, time.Minute, 0}, {known, 4 * time.Minute, 4 * time.Minute}, {known, time.Hour, outage}, {known, time.Minute, 0}} {
 			began := time.Now()
-			err := tt.p.Do(Long(task), Always, func() error {
+			err := tt.p.Do(LongTask(task), RetryAlways, func() error {
 				if time.Since(began) < tt.away {
 					return upstream.ErrUnavailable
 				}
@@ -69,7 +69,7 @@ func TestLong(t *testing.T) {
 
 func TestDoCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	err := (&Policy{Retries: Default}).Do(ctx, Always, func() error {
+	err := (&RetryPolicy{Retries: DefaultRetries}).Do(ctx, RetryAlways, func() error {
 		cancel()
 		return upstream.ErrUnavailable
 	})
@@ -84,7 +84,7 @@ func TestGetRefusedIsNotTruncated(t *testing.T) {
 		{io.EOF, nil}, {context.Canceled, nil}, {upstream.ErrUnavailable, upstream.ErrDenied},
 	} {
 		var refusal error
-		r, _, _ := (&Policy{Retries: 1}).Get(t.Context(), 0, -1, func(_, _ int64) (io.ReadCloser, upstream.Info, error) {
+		r, _, _ := (&RetryPolicy{Retries: 1}).Get(t.Context(), 0, -1, func(_, _ int64) (io.ReadCloser, upstream.Info, error) {
 			defer func() { refusal = tt.reopen }()
 			return io.NopCloser(iotest.ErrReader(tt.read)), upstream.Info{Size: 1}, refusal
 		})

@@ -28,7 +28,7 @@ var (
 
 // do sends a request that may be repeated after any failure.
 func (s *Backend) do(ctx context.Context, try func() error) error {
-	return s.retry.Do(ctx, retry.Always, func() error { return classify(ctx, try()) })
+	return s.retry.Do(ctx, retry.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
 // noEffect reports whether the store has certainly not carried out the request.

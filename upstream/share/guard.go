@@ -1,7 +1,7 @@
 // Package share gives each access to a folder on a network share a deadline.
 //
 // A system call on a share that hangs may never return, and nothing can cancel it. A [Guard] makes the call in another
-// goroutine, and abandons this goroutine if the share stops answering. [Backend] does this for all calls of a target.
+// goroutine, and abandons this goroutine if the share stops answering. [GuardedFolder] does this for all calls of a target.
 package share
 
 import (
@@ -37,8 +37,8 @@ const (
 // ErrSilent means that a share does not answer. It is an [upstream.ErrUnavailable].
 var ErrSilent = errhint.Reword(upstream.ErrUnavailable, "the share does not answer")
 
-// Hint is the remedy for [ErrSilent].
-const Hint = "Check its server and the network. If you mount it again, restart the service, too."
+// SilentHint is the remedy for [ErrSilent].
+const SilentHint = "Check its server and the network. If you mount it again, restart the service, too."
 
 // Guard watches the calls to one folder. It is safe for concurrent use.
 //
@@ -70,14 +70,14 @@ func NewGuard(dir string) *Guard {
 	}
 }
 
-// Env lets a share hang. See package env.
-type Env interface {
+// ShareEnv lets a share hang. See package env.
+type ShareEnv interface {
 	AwaitShare() // returns when the share answers
 }
 
 // probe asks two questions that no cache of this machine can answer: the free space, and a name that nobody has used.
 func probe(dir string) bool {
-	if e, simulated := env.As[Env](); simulated {
+	if e, simulated := env.As[ShareEnv](); simulated {
 		e.AwaitShare()
 	}
 
@@ -86,16 +86,16 @@ func probe(dir string) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
 }
 
-// Do is like [Ask], but fn returns only an error.
+// Do is like [Guarded], but fn returns only an error.
 func (g *Guard) Do(ctx context.Context, fn func() error) error {
-	_, err := Ask(ctx, g, func() (struct{}, error) { return struct{}{}, fn() })
+	_, err := Guarded(ctx, g, func() (struct{}, error) { return struct{}{}, fn() })
 	return err
 }
 
-// Ask returns the results of fn, which accesses the folder of g. If the share stops answering, the error is
+// Guarded returns the results of fn, which accesses the folder of g. If the share stops answering, the error is
 // [ErrSilent]. Then fn may still run, so it must not use memory of the caller. If its late result is an [io.Closer],
 // Ask closes it.
-func Ask[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, error) {
+func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, error) {
 	if !g.active() {
 		return fn()
 	}
@@ -136,7 +136,7 @@ func (g *Guard) Answers() bool {
 		return true
 	}
 
-	answered, err := Ask(impatient(), g, func() (bool, error) { return g.probe(), nil })
+	answered, err := Guarded(impatient(), g, func() (bool, error) { return g.probe(), nil })
 	return answered && err == nil
 }
 
@@ -256,7 +256,7 @@ func (g *Guard) overdue(ctx context.Context) error {
 	}
 
 	err := errhint.Reword(errors.Join(ErrSilent, ctx.Err()), g.dir+" does not answer")
-	return errhint.With(err, Hint)
+	return errhint.With(err, SilentHint)
 }
 
 // startProbe probes the share in the background, unless the last probe still waits.

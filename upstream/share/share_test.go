@@ -28,7 +28,7 @@ type server struct {
 }
 
 // newShare returns a server, and its backend behind a guard.
-func newShare(t *testing.T) (*server, *Backend) {
+func newShare(t *testing.T) (*server, *GuardedFolder) {
 	dir := t.TempDir()
 	s := &server{Later: folder.NewLater(func() (string, error) { return dir, nil }), awake: make(chan struct{})}
 	close(s.awake)

@@ -17,97 +17,99 @@ type Folder interface {
 	CreateFolders(ctx context.Context, names []string) error
 }
 
-// Backend makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
+// GuardedFolder makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
 // the deadline.
-type Backend struct {
+type GuardedFolder struct {
 	folder Folder
 	guard  *Guard
 }
 
 // NewBackend returns folder with the deadlines of guard.
-func NewBackend(folder Folder, guard *Guard) *Backend { return &Backend{folder: folder, guard: guard} }
+func NewBackend(folder Folder, guard *Guard) *GuardedFolder {
+	return &GuardedFolder{folder: folder, guard: guard}
+}
 
-func (s *Backend) ListsLate() bool { return s.folder.ListsLate() }
+func (s *GuardedFolder) ListsLate() bool { return s.folder.ListsLate() }
 
-func (s *Backend) Locker() upstream.Locker { return s.folder.Locker() }
+func (s *GuardedFolder) Locker() upstream.Locker { return s.folder.Locker() }
 
-func (s *Backend) Open(ctx context.Context) error {
+func (s *GuardedFolder) Open(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Open(ctx) })
 }
 
-func (s *Backend) Create(ctx context.Context) error {
+func (s *GuardedFolder) Create(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
 }
 
-func (s *Backend) CreateFolders(ctx context.Context, names []string) error {
+func (s *GuardedFolder) CreateFolders(ctx context.Context, names []string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.CreateFolders(ctx, names) })
 }
 
 // Close waits only a few seconds for a share that does not answer, because the program may be stopping.
-func (s *Backend) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
+func (s *GuardedFolder) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
 
-func (s *Backend) Free(ctx context.Context) (int64, error) {
-	return Ask(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
+func (s *GuardedFolder) Free(ctx context.Context) (int64, error) {
+	return Guarded(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
 }
 
-func (s *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
-	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
+func (s *GuardedFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
+	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
 }
 
-func (s *Backend) Delete(ctx context.Context, name string) error {
+func (s *GuardedFolder) Delete(ctx context.Context, name string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
 }
 
-func (s *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *GuardedFolder) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
 		return s.folder.Put(ctx, name, body, size, o)
 	})
 }
 
-func (s *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s *GuardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !s.guard.active() {
 		return s.folder.Get(ctx, name, off, n)
 	}
 
-	d, err := Ask(ctx, s.guard, func() (*download, error) {
+	d, err := Guarded(ctx, s.guard, func() (*download, error) {
 		file, info, err := s.folder.Get(ctx, name, off, n)
 		return &download{ReadCloser: file, info: info}, err
 	})
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	return &reader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
+	return &guardedReader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
 }
 
-func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (s *GuardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
 }
 
-func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
+func (s *GuardedFolder) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
 }
 
-func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	return Ask(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
+func (s *GuardedFolder) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	return Guarded(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
 }
 
-func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *GuardedFolder) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
 		return s.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
 
-func (s *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	return Ask(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
+func (s *GuardedFolder) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *GuardedFolder) AbortMultipart(ctx context.Context, name, id string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
 }
 
-func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (s *GuardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })
@@ -119,8 +121,8 @@ type download struct {
 	info upstream.Info
 }
 
-// reader reads an object through a guard.
-type reader struct {
+// guardedReader reads an object through a guard.
+type guardedReader struct {
 	ctx    context.Context
 	guard  *Guard
 	file   io.ReadCloser
@@ -131,7 +133,7 @@ type reader struct {
 // maxRead limits the buffer of a reader.
 const maxRead = 1 << 20
 
-func (r *reader) Read(p []byte) (int, error) {
+func (r *guardedReader) Read(p []byte) (int, error) {
 	if r.silent != nil {
 		return 0, r.silent
 	}
@@ -141,7 +143,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		r.buffer = make([]byte, size)
 	}
 
-	n, err := Ask(r.ctx, r.guard, func() (int, error) { return r.file.Read(r.buffer[:size]) })
+	n, err := Guarded(r.ctx, r.guard, func() (int, error) { return r.file.Read(r.buffer[:size]) })
 	if errors.Is(err, ErrSilent) {
 		r.silent = err
 		return 0, err
@@ -149,7 +151,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	return copy(p, r.buffer[:n]), err
 }
 
-func (r *reader) Close() error {
+func (r *guardedReader) Close() error {
 	closeFile := sync.OnceValue(r.file.Close)
 	err := r.guard.Do(r.ctx, closeFile)
 	if errors.Is(err, ErrSilent) {
@@ -197,7 +199,7 @@ func write[T any](ctx context.Context, g *Guard, body io.Reader, fn func(io.Read
 
 	lent := &lentBody{body: body}
 	defer lent.end()
-	return Ask(ctx, g, func() (T, error) { return fn(lent) })
+	return Guarded(ctx, g, func() (T, error) { return fn(lent) })
 }
 
 // lentBody is the body of a write that may be abandoned.

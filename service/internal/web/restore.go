@@ -135,7 +135,7 @@ func (w *Web) undo(*http.Request) error {
 
 // download sends one file as it is, and anything else as a zip archive.
 func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
-	ctx := retry.Long(r.Context())
+	ctx := retry.LongTask(r.Context())
 	all, err := w.picked(r)
 	if err != nil {
 		return err

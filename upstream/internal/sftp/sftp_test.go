@@ -216,7 +216,7 @@ func TestReadContinues(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	data := buckettest.Bytes(10 << 20)
 	buckettest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
-	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: retry.Policy{Retries: retry.Default}})
+	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: retry.RetryPolicy{Retries: retry.DefaultRetries}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
 		t.Fatal(err)
