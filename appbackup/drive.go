@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // Drive is the backend of one user. It sees only encrypted data, sizes and times.
@@ -56,7 +55,7 @@ const listingLasts = 10 * time.Minute
 // driveBackend is a Drive as an [upstream.Backend], during one call. It answers Head and List from one listing.
 type driveBackend struct {
 	drive  Drive
-	policy retry.RetryPolicy
+	policy upstream.RetryPolicy
 	failed func(error) // gets the error of each request that has failed for good, unless the drive is only full
 
 	mu      sync.Mutex // protects the following fields
@@ -69,7 +68,7 @@ type driveBackend struct {
 func newDriveBackend(drive Drive, recentFile string, failed func(error)) *driveBackend {
 	return &driveBackend{
 		drive:  drive,
-		policy: retry.RetryPolicy{Retries: retry.DefaultRetries},
+		policy: upstream.RetryPolicy{Retries: upstream.DefaultRetries},
 		failed: failed,
 		recent: recentChanges{file: recentFile},
 	}

@@ -33,7 +33,6 @@ import (
 	"coffer/internal/metric"
 	"coffer/seal"
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // Config describes a repository. Backend and Keys are required.
@@ -89,7 +88,7 @@ func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Opti
 	if o.To == "" {
 		return report.Report{}, errors.New("restoring: To is required")
 	}
-	ctx = retry.LongTask(ctx)
+	ctx = upstream.LongTask(ctx)
 	o.To = filepath.ToSlash(o.To)
 	if err := r.NoteTombstones(ctx); err != nil { // so that Restore avoids packs that a prune will delete
 		r.Log.Warn("some packs may be about to be removed", zap.Error(err))

@@ -10,7 +10,7 @@ import (
 
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/disk"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 const (
@@ -136,7 +136,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 
 	defer t.work()()
 	r := t.record(task)
-	ctx, cancel := context.WithCancelCause(retry.LongTask(ctx))
+	ctx, cancel := context.WithCancelCause(upstream.LongTask(ctx))
 	defer cancel(nil)
 	t.setTask(task.Name, cancel)
 	log := t.d.log.With(zap.String("task", task.Name), zap.String("target", t.c.Name))

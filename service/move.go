@@ -17,7 +17,6 @@ import (
 	"coffer/proxy/objects"
 	"coffer/seal"
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // rekeyPatience is how long programs wait at a start while an empty endpoint gets the newest key.
@@ -325,7 +324,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 		v.stop = stop
 	})
 
-	err := v.advance(retry.LongTask(ctx), e)
+	err := v.advance(upstream.LongTask(ctx), e)
 	if err == errSwitched || errors.Is(ctx.Err(), context.Canceled) {
 		// Whoever has interrupted the steps starts the next attempt.
 		v.update(func(s *MoveStatus) { *s = MoveStatus{Running: true} })

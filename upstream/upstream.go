@@ -5,6 +5,8 @@
 // the stores that are none.
 // Methods that protect data belong to Bucket, so every store and every wrapper has them.
 //
+// A backend repeats each failed request with a [RetryPolicy]. So a long upload repeats only the part that failed.
+//
 // Package buckettest tests this contract. Every store passes it.
 package upstream
 

@@ -21,7 +21,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // CheckOptions say how thorough a check is. By default, Check opens all snapshots, directories and
@@ -117,7 +117,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	x := &checkProgress{options: o, started: time.Now()}
 	defer report.Every(o.Progress, x.progress)()
 	defer m.storage.DropSegments()
-	ctx = retry.LongTask(ctx)
+	ctx = upstream.LongTask(ctx)
 	before, _ := m.catalog.ReadTombstones(ctx) // run reads them again, and returns the error
 	for range 5 {
 		c := m.newChecker(x)

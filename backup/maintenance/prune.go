@@ -18,7 +18,6 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // PruneOptions say how to prune.
@@ -72,7 +71,7 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (rep PruneReport
 	var full error
 	for n := 1; n <= passes; n++ {
 		p, before := m.newPass(wait, &rep), rep.Marked+rep.Removed
-		if err = p.run(retry.LongTask(ctx)); err != nil {
+		if err = p.run(upstream.LongTask(ctx)); err != nil {
 			return rep, err
 		}
 		if full = p.full; o.Now && full != nil && rep.Marked+rep.Removed > before {

@@ -12,7 +12,7 @@ import (
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // RepairOptions say how thorough a repair is.
@@ -42,7 +42,7 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	for _, step := range []func(context.Context, *RepairOptions, *RepairReport) error{
 		m.repairDocuments, m.repairPacks, m.repairChunks,
 	} {
-		if err := step(retry.LongTask(ctx), &o, &rep); err != nil {
+		if err := step(upstream.LongTask(ctx), &o, &rep); err != nil {
 			return rep, fmt.Errorf("repairing: %w", err)
 		}
 	}

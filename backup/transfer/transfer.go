@@ -16,7 +16,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // ImportReport is the result of an import.
@@ -91,7 +91,7 @@ func contentOf(e *tree.Entry) content {
 // snapshots stay, and the next run imports the others.
 func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (ImportReport, error) {
 	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
-	err := b.all(retry.LongTask(ctx), there)
+	err := b.all(upstream.LongTask(ctx), there)
 	b.rep.Failed = b.log.Report(report.Statistics{}).Failed
 	return b.rep, err
 }

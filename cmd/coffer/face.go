@@ -11,7 +11,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // question asks with the face of this run.
@@ -110,7 +110,7 @@ func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 		a := &app{out: out, err: out, configFile: configFile, page: explainingFace{f}}
 
 		nameSettings := a.watchSettings()
-		err := do(a, retry.LongTask(ctx))
+		err := do(a, upstream.LongTask(ctx))
 		nameSettings()
 
 		return resultFor(err)

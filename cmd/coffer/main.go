@@ -19,7 +19,7 @@ import (
 
 	"coffer/internal/collector"
 	"coffer/service"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 func main() {
@@ -68,7 +68,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	root.SetArgs(args)
 	nameSettings := func() {}
 	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
-	err := root.ExecuteContext(retry.LongTask(ctx))
+	err := root.ExecuteContext(upstream.LongTask(ctx))
 	nameSettings()
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled

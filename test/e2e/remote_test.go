@@ -16,7 +16,7 @@ import (
 	"coffer/test/testminio"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // TestRemoteTargets backs up to an SFTP server and over rclone. It kills coffer, the
@@ -85,7 +85,7 @@ func TestOutageAtBothEnds(t *testing.T) {
 		mu.Lock()
 		saved = saved || r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/snapshots/")
 		if down == 0 && len(begins) > 0 && begins[0](r) {
-			down, begins = retry.DefaultRetries+1, begins[1:]
+			down, begins = upstream.DefaultRetries+1, begins[1:]
 		}
 		fail := down > 0
 		down = max(down-1, 0)

@@ -17,7 +17,6 @@ import (
 
 	"coffer/internal/errhint"
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 var (
@@ -28,7 +27,7 @@ var (
 
 // do sends a request that may be repeated after any failure.
 func (s *Backend) do(ctx context.Context, try func() error) error {
-	return s.retry.Do(ctx, retry.RetryAlways, func() error { return classify(ctx, try()) })
+	return s.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
 // noEffect reports whether the store has certainly not carried out the request.

@@ -14,7 +14,6 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/upstream"
-	"coffer/upstream/retry"
 )
 
 // Backend is an [upstream.ObjectBackend] in a bucket of an S3 service. It repeats failed
@@ -30,7 +29,7 @@ type Backend struct {
 	bucket   string
 	prefix   string
 	region   string
-	retry    retry.RetryPolicy
+	retry    upstream.RetryPolicy
 	maxCopy  int64
 	refused  atomic.Uint32 // features; see negotiate
 	verifies atomic.Bool   // the service has returned the checksum of an upload
@@ -63,7 +62,7 @@ func New(c Config) (_ *Backend, err error) {
 	}
 	return &Backend{
 		core: *core, class: c.Class, lock: c.Lock, bucket: c.Bucket, prefix: c.Prefix, region: c.Region,
-		retry: retry.RetryPolicy{Retries: max(cmp.Or(c.Retries, retry.DefaultRetries), 0), Log: c.Log}, maxCopy: maxCopy,
+		retry: upstream.RetryPolicy{Retries: max(cmp.Or(c.Retries, upstream.DefaultRetries), 0), Log: c.Log}, maxCopy: maxCopy,
 	}, nil
 }
 
@@ -124,7 +123,7 @@ func (s *Backend) ListsLate() bool { return false }
 func (s *Backend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
 func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
-	err = s.retry.Do(ctx, retry.RetryAlways, func() error {
+	err = s.retry.Do(ctx, upstream.RetryAlways, func() error {
 		info, err = s.stat(ctx, name)
 		return err
 	})

@@ -28,7 +28,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/history"
-	"coffer/upstream/retry"
+	"coffer/upstream"
 )
 
 // restoredView is the result of a restore.
@@ -135,7 +135,7 @@ func (w *Web) undo(*http.Request) error {
 
 // download sends one file as it is, and anything else as a zip archive.
 func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
-	ctx := retry.LongTask(r.Context())
+	ctx := upstream.LongTask(r.Context())
 	all, err := w.picked(r)
 	if err != nil {
 		return err

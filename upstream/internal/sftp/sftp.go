@@ -26,7 +26,6 @@ import (
 
 	"coffer/upstream"
 	"coffer/upstream/layout"
-	"coffer/upstream/retry"
 )
 
 // Config describes a folder on an SFTP server.
@@ -41,7 +40,7 @@ type Config struct {
 	// changes of other processes may be invisible for some seconds.
 	Drive bool
 
-	Retry retry.RetryPolicy
+	Retry upstream.RetryPolicy
 
 	// Folders are created once, by Create. If two machines created the same folder at the same time, a cloud drive
 	// would have two folders of this name, and show the files of only one. If Folders is empty, Put creates the folders
@@ -166,7 +165,7 @@ func (b *Backend) mounted(ctx context.Context, s *session) error {
 
 // do calls fn with a connection, and describes its error. If the backend was unavailable, it repeats the call.
 func (b *Backend) do(ctx context.Context, verb, name string, fn func(*session) error) error {
-	return b.describeError(verb, name, b.c.Retry.Do(ctx, retry.RetryAlways, func() error {
+	return b.describeError(verb, name, b.c.Retry.Do(ctx, upstream.RetryAlways, func() error {
 		s, err := b.connect(ctx)
 		if err != nil {
 			return err

@@ -20,7 +20,6 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/folder"
 	"coffer/upstream/internal/sftp"
-	"coffer/upstream/retry"
 )
 
 // startServer starts a server at which ssh can log in.
@@ -216,7 +215,7 @@ func TestReadContinues(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	data := buckettest.Bytes(10 << 20)
 	buckettest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
-	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: retry.RetryPolicy{Retries: retry.DefaultRetries}})
+	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: upstream.RetryPolicy{Retries: upstream.DefaultRetries}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package retry
+package upstream
 
 import (
 	"context"
@@ -9,13 +9,11 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
-
-	"coffer/upstream"
 )
 
 // Requests to a backend that always fails end soon, with an error.
 func TestDo(t *testing.T) {
-	unavailable := fmt.Errorf("test: %w", upstream.ErrUnavailable)
+	unavailable := fmt.Errorf("test: %w", ErrUnavailable)
 	never := func(error) bool { return false }
 	for _, tt := range []struct {
 		name  string
@@ -28,7 +26,7 @@ func TestDo(t *testing.T) {
 		{"recovers", []error{unavailable, unavailable, nil}, RetryAlways, nil, 3},
 		{"always unavailable", []error{unavailable}, RetryAlways, unavailable, 6},
 		{"may not repeat", []error{unavailable}, never, unavailable, 1},
-		{"refuses", []error{upstream.ErrFull}, RetryAlways, upstream.ErrFull, 1},
+		{"refuses", []error{ErrFull}, RetryAlways, ErrFull, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, tries := time.Now(), 0
@@ -48,7 +46,7 @@ func TestDo(t *testing.T) {
 func TestLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		task, known, other := LongTask(t.Context()), &RetryPolicy{Retries: DefaultRetries}, &RetryPolicy{Retries: DefaultRetries}
-		_ = known.Do(LongTask(task), RetryAlways, func() error { return upstream.ErrNotExist })
+		_ = known.Do(LongTask(task), RetryAlways, func() error { return ErrNotExist })
 		for i, tt := range []struct {
 			p          *RetryPolicy
 			away, wait time.Duration
@@ -56,7 +54,7 @@ func TestLong(t *testing.T) {
 			began := time.Now()
 			err := tt.p.Do(LongTask(task), RetryAlways, func() error {
 				if time.Since(began) < tt.away {
-					return upstream.ErrUnavailable
+					return ErrUnavailable
 				}
 				return nil
 			})
@@ -71,9 +69,9 @@ func TestDoCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	err := (&RetryPolicy{Retries: DefaultRetries}).Do(ctx, RetryAlways, func() error {
 		cancel()
-		return upstream.ErrUnavailable
+		return ErrUnavailable
 	})
-	if !errors.Is(err, context.Canceled) || !errors.Is(err, upstream.ErrUnavailable) {
+	if !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -81,12 +79,12 @@ func TestDoCancelled(t *testing.T) {
 // Callers take io.ErrUnexpectedEOF for a truncated object, unless the backend is unavailable. A repair would remove it.
 func TestGetRefusedIsNotTruncated(t *testing.T) {
 	for _, tt := range []struct{ read, reopen error }{
-		{io.EOF, nil}, {context.Canceled, nil}, {upstream.ErrUnavailable, upstream.ErrDenied},
+		{io.EOF, nil}, {context.Canceled, nil}, {ErrUnavailable, ErrDenied},
 	} {
 		var refusal error
-		r, _, _ := (&RetryPolicy{Retries: 1}).Get(t.Context(), 0, -1, func(_, _ int64) (io.ReadCloser, upstream.Info, error) {
+		r, _, _ := (&RetryPolicy{Retries: 1}).Get(t.Context(), 0, -1, func(_, _ int64) (io.ReadCloser, Info, error) {
 			defer func() { refusal = tt.reopen }()
-			return io.NopCloser(iotest.ErrReader(tt.read)), upstream.Info{Size: 1}, refusal
+			return io.NopCloser(iotest.ErrReader(tt.read)), Info{Size: 1}, refusal
 		})
 		if _, err := io.ReadAll(r); err == nil || errors.Is(err, io.ErrUnexpectedEOF) != (tt.read == io.EOF) {
 			t.Errorf("%v: got %v", tt, err)

@@ -1,7 +1,4 @@
-// Package retry repeats requests that failed because the backend was unavailable.
-//
-// Stores call it for each request. So a long upload repeats only the part that failed.
-package retry
+package upstream
 
 import (
 	"bytes"
@@ -15,8 +12,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"coffer/upstream"
 )
 
 // RetryPolicy limits the repetitions of a request. Each backend has a RetryPolicy of its own.
@@ -49,8 +44,8 @@ func RetryAlways(error) bool { return true }
 
 // Put is like [RetryPolicy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
 // with a condition may find the object of an attempt whose answer was lost. This counts as success.
-func (p *RetryPolicy) Put(ctx context.Context, b upstream.Backend, name string, body io.Reader, try func() (upstream.Info, error)) (info upstream.Info, err error) {
-	rewind, repeated := upstream.Rewinder(body), false
+func (p *RetryPolicy) Put(ctx context.Context, b Backend, name string, body io.Reader, try func() (Info, error)) (info Info, err error) {
+	rewind, repeated := Rewinder(body), false
 	err = p.Do(ctx, func(error) bool {
 		repeated = rewind != nil && rewind() == nil
 		return repeated
@@ -58,23 +53,23 @@ func (p *RetryPolicy) Put(ctx context.Context, b upstream.Backend, name string, 
 		info, err = try()
 		return err
 	})
-	if !repeated || !errors.Is(err, upstream.ErrExists) {
+	if !repeated || !errors.Is(err, ErrExists) {
 		return info, err
 	}
 	if err := rewind(); err != nil {
-		return upstream.Info{}, err
+		return Info{}, err
 	}
 	return compareObject(ctx, b, name, body)
 }
 
 // compareObject describes the object at name if its content is body. Otherwise, it returns [ErrExists].
-func compareObject(ctx context.Context, b upstream.Backend, name string, body io.Reader) (upstream.Info, error) {
+func compareObject(ctx context.Context, b Backend, name string, body io.Reader) (Info, error) {
 	there, info, err := b.Get(ctx, name, 0, -1)
-	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
-		err = upstream.ErrExists
+	if errors.Is(err, ErrNotExist) || errors.Is(err, ErrDamaged) {
+		err = ErrExists
 	}
 	if err != nil {
-		return upstream.Info{}, err
+		return Info{}, err
 	}
 	defer there.Close()
 	want, got := sha256.New(), sha256.New()
@@ -83,7 +78,7 @@ func compareObject(ctx context.Context, b upstream.Backend, name string, body io
 		_, err = io.Copy(got, io.LimitReader(there, n+1))
 	}
 	if err == nil && !bytes.Equal(want.Sum(nil), got.Sum(nil)) {
-		return upstream.Info{}, upstream.ErrExists
+		return Info{}, ErrExists
 	}
 	return info, err
 }
@@ -95,7 +90,7 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 	var failed time.Time // since when
 	for n := 0; ; n++ {
 		err := try()
-		if !errors.Is(err, upstream.ErrUnavailable) {
+		if !errors.Is(err, ErrUnavailable) {
 			if long && ctx.Err() == nil {
 				answered.LoadOrStore(p, nil)
 			}

@@ -1,4 +1,4 @@
-package retry
+package upstream
 
 import (
 	"cmp"
@@ -6,27 +6,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"coffer/upstream"
 )
 
 // progress is the number of bytes after which a broken download does not count as a failed attempt. Some networks cut
 // every long answer.
 const progress = 64 << 10
 
-// Opener makes one attempt of [upstream.Backend.Get].
-type Opener func(off, n int64) (io.ReadCloser, upstream.Info, error)
+// Opener makes one attempt of [Backend.Get].
+type Opener func(off, n int64) (io.ReadCloser, Info, error)
 
 // Get is like [RetryPolicy.Do] for open. If a read fails with [ErrUnavailable], the reader opens the rest of the
 // range, unless the object has been replaced.
-func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, upstream.Info, error) {
+func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, Info, error) {
 	d := &download{p: p, ctx: ctx, open: open}
 	info, err := d.request(off, n)
 	if err != nil {
-		return nil, upstream.Info{}, err
+		return nil, Info{}, err
 	}
 	d.info = info
-	d.off, d.left = upstream.CutRange(off, n, info.Size)
+	d.off, d.left = CutRange(off, n, info.Size)
 	d.from = d.off
 	return d, info, nil
 }
@@ -36,7 +34,7 @@ type download struct {
 	p             *RetryPolicy
 	ctx           context.Context
 	open          Opener
-	info          upstream.Info
+	info          Info
 
 	from      int64 // offset at which the current answer began
 	off, left int64
@@ -44,7 +42,7 @@ type download struct {
 	err       error // returned by all further reads
 }
 
-func (d *download) request(off, n int64) (info upstream.Info, err error) {
+func (d *download) request(off, n int64) (info Info, err error) {
 	err = d.p.Do(d.ctx, RetryAlways, func() error {
 		body, found, err := d.open(off, n)
 		if err == nil {
@@ -80,14 +78,14 @@ func (d *download) resume(cause error) error {
 	if d.off-d.from >= progress {
 		d.breaks = 0
 	}
-	if d.breaks++; d.breaks > d.p.Retries || !errors.Is(cause, upstream.ErrUnavailable) {
+	if d.breaks++; d.breaks > d.p.Retries || !errors.Is(cause, ErrUnavailable) {
 		return cause
 	}
 	_ = d.Close() // it is broken anyway
 	d.ReadCloser, d.from = io.NopCloser(nil), d.off
 	info, err := d.request(d.off, d.left)
 	if err == nil && (info.ETag != d.info.ETag || info.Size != d.info.Size) {
-		err = fmt.Errorf("the object was replaced: %w", upstream.ErrUnavailable)
+		err = fmt.Errorf("the object was replaced: %w", ErrUnavailable)
 	}
 	return err
 }
