@@ -27,7 +27,6 @@ import (
 	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/upstream"
-	"coffer/upstream/share"
 )
 
 func init() { time.Local = time.UTC } // some texts contain times
@@ -52,7 +51,7 @@ func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
 		return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrAway)
 	}
 	if s.silent.Load() {
-		return nil, share.ErrSilent
+		return nil, upstream.ErrSilent
 	}
 	return nil, nil
 }

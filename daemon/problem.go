@@ -14,7 +14,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/notify"
-	"coffer/upstream/share"
+	"coffer/upstream/open"
 )
 
 // Problem is something that needs the user's attention.
@@ -101,7 +101,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	}
 	if t.Silent {
 		p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
-		p.Hint = share.SilentHint
+		p.Hint = open.SilentHint
 		p.After = failingTold
 		return p, true
 	}

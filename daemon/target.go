@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/disk"
-	"coffer/upstream/share"
+	"coffer/upstream"
 )
 
 // errRoom stops a long backup so that another folder gets its turn.
@@ -236,7 +236,7 @@ func (t *target) look() {
 
 // noAnswer reports whether err means that a share does not answer. Some shares have a deadline of their own.
 func noAnswer(err error) bool {
-	causes := []error{share.ErrSilent, syscall.EHOSTDOWN, syscall.ETIMEDOUT, syscall.ENOTCONN}
+	causes := []error{upstream.ErrSilent, syscall.EHOSTDOWN, syscall.ETIMEDOUT, syscall.ENOTCONN}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"coffer/internal/human"
-	"coffer/upstream/share"
+	"coffer/upstream/open"
 )
 
 // Headline is one sentence about all backups. The command, the page and systemd show the same words.
@@ -167,7 +167,7 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 			return Headline{State: "waiting", Text: fmt.Sprintf("The folder of %q is missing", t.Name), Hint: t.hint()}, true
 		}
 		if t.Silent {
-			return Headline{State: "waiting", Text: fmt.Sprintf("%q does not answer", t.Name), Hint: share.SilentHint}, true
+			return Headline{State: "waiting", Text: fmt.Sprintf("%q does not answer", t.Name), Hint: open.SilentHint}, true
 		}
 		for _, b := range t.Backups {
 			if t.Here && b.Failures > 0 {

@@ -18,7 +18,7 @@ import (
 	"coffer"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
-	"coffer/upstream/share"
+	"coffer/upstream/open"
 )
 
 // programsNote is a file in the folder of a target on a disk. It explains the folder. If the folder also contains
@@ -99,7 +99,7 @@ func (t *Target) CheckPrograms() string {
 	}
 
 	// The backups and the status report a share that does not answer.
-	text, _ := share.Guarded(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
+	text, _ := open.Guarded(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
 	return text
 }
 

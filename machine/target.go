@@ -29,7 +29,6 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/open"
-	"coffer/upstream/share"
 )
 
 // Target is a disk, folder, bucket or server with backups. Its backups do not depend on other targets. It is safe for
@@ -40,7 +39,7 @@ type Target struct {
 	Machine *Machine
 
 	backend open.Backend
-	guard   *share.Guard // for each access to the folder that does not use backend
+	guard   *open.Guard // for each access to the folder that does not use backend
 	metrics telemetry.Lease
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
@@ -259,12 +258,12 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 // explainMissing returns a clearer error than err if the folder of the target does not exist. err is the result of a
 // request.
 func (t *Target) explainMissing(ctx context.Context, err error) error {
-	if t.Kind() != "folder" || errors.Is(err, share.ErrSilent) {
+	if t.Kind() != "folder" || errors.Is(err, upstream.ErrSilent) {
 		return err
 	}
 
 	// err may be another error if the folder was deleted while it was open.
-	_, gone := share.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
+	_, gone := open.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
 	if errors.Is(gone, fs.ErrNotExist) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist) {
 		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
 		return errhint.With(errhint.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))

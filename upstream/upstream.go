@@ -281,3 +281,6 @@ func Describe(err *error, format string, args ...any) {
 
 // ErrHidden means that a backend has accepted an object, but still denies that it exists. It is an [ErrUnavailable].
 var ErrHidden = errhint.Reword(ErrUnavailable, "does not show it yet")
+
+// ErrSilent means that a share does not answer. It is an [ErrUnavailable].
+var ErrSilent = errhint.Reword(ErrUnavailable, "the share does not answer")

@@ -29,7 +29,6 @@ import (
 	"coffer/service"
 	"coffer/upstream"
 	"coffer/upstream/open"
-	"coffer/upstream/share"
 )
 
 var _ interface {
@@ -40,7 +39,7 @@ var _ interface {
 	open.Env
 	osfs.Env
 	service.Env
-	share.ShareEnv
+	open.ShareEnv
 } = (*simulation)(nil)
 
 // simulation is the computer around coffer. It is safe for concurrent use.
@@ -296,12 +295,12 @@ func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name:
 // simulatedBackend is the backend on a disk. It has the fake clock, can be full, and can kill a command at a write. On
 // the share, it can hang.
 type simulatedBackend struct {
-	share.Folder
+	open.Folder
 	sim  *simulation
 	disk string
 }
 
-func (s *simulation) WrapBackend(uuid string, real share.Folder) share.Folder {
+func (s *simulation) WrapBackend(uuid string, real open.Folder) open.Folder {
 	return simulatedBackend{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
 }
 

@@ -16,7 +16,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/udisks"
 	"coffer/machine"
-	"coffer/upstream/share"
+	"coffer/upstream/open"
 )
 
 // targetFolder is the name of the folder that coffer creates for backups on a disk, or next to other files.
@@ -54,8 +54,8 @@ func NewTarget(address string) (config.Target, error) {
 	}
 
 	path := filepath.Clean(address)
-	guard := share.NewGuard(path)
-	return share.Guarded(context.Background(), guard, func() (config.Target, error) { return folderTarget(path) })
+	guard := open.NewGuard(path)
+	return open.Guarded(context.Background(), guard, func() (config.Target, error) { return folderTarget(path) })
 }
 
 // folderTarget makes the settings of a target in the folder or on the disk at path.

@@ -1,4 +1,4 @@
-package share
+package open
 
 import (
 	"context"
@@ -28,7 +28,7 @@ type server struct {
 }
 
 // newShare returns a server, and its backend behind a guard.
-func newShare(t *testing.T) (*server, *GuardedFolder) {
+func newShare(t *testing.T) (*server, *guardedFolder) {
 	dir := t.TempDir()
 	s := &server{Later: folder.NewLater(func() (string, error) { return dir, nil }), awake: make(chan struct{})}
 	close(s.awake)
@@ -41,7 +41,7 @@ func newShare(t *testing.T) (*server, *GuardedFolder) {
 		s.wait()
 		return probe(dir)
 	}
-	return s, NewBackend(s, g)
+	return s, guardFolder(s, g)
 }
 
 // hang stops the server until wake is called.
@@ -101,7 +101,7 @@ func wantSilent(t *testing.T, limit time.Duration, call func() error) {
 	began := time.Now()
 	err := call()
 	took := time.Since(began)
-	if !errors.Is(err, ErrSilent) || !errors.Is(err, upstream.ErrUnavailable) || took != limit {
+	if !errors.Is(err, upstream.ErrSilent) || !errors.Is(err, upstream.ErrUnavailable) || took != limit {
 		t.Errorf("got %v after %v, want no answer after %v", err, took, limit)
 	}
 }

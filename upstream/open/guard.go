@@ -1,8 +1,4 @@
-// Package share gives each access to a folder on a network share a deadline.
-//
-// A system call on a share that hangs may never return, and nothing can cancel it. A [Guard] makes the call in another
-// goroutine, and abandons this goroutine if the share stops answering. [GuardedFolder] does this for all calls of a target.
-package share
+package open
 
 import (
 	"context"
@@ -34,10 +30,7 @@ const (
 	mountsAge  = time.Second // a Guard reads the mount table again after this time
 )
 
-// ErrSilent means that a share does not answer. It is an [upstream.ErrUnavailable].
-var ErrSilent = errhint.Reword(upstream.ErrUnavailable, "the share does not answer")
-
-// SilentHint is the remedy for [ErrSilent].
+// SilentHint is the remedy for [upstream.ErrSilent].
 const SilentHint = "Check its server and the network. If you mount it again, restart the service, too."
 
 // Guard watches the calls to one folder. It is safe for concurrent use.
@@ -93,7 +86,7 @@ func (g *Guard) Do(ctx context.Context, fn func() error) error {
 }
 
 // Guarded returns the results of fn, which accesses the folder of g. If the share stops answering, the error is
-// [ErrSilent]. Then fn may still run, so it must not use memory of the caller. If its late result is an [io.Closer],
+// [upstream.ErrSilent]. Then fn may still run, so it must not use memory of the caller. If its late result is an [io.Closer],
 // Ask closes it.
 func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, error) {
 	if !g.active() {
@@ -255,7 +248,7 @@ func (g *Guard) overdue(ctx context.Context) error {
 		return nil
 	}
 
-	err := errhint.Reword(errors.Join(ErrSilent, ctx.Err()), g.dir+" does not answer")
+	err := errhint.Reword(errors.Join(upstream.ErrSilent, ctx.Err()), g.dir+" does not answer")
 	return errhint.With(err, SilentHint)
 }
 

@@ -1,4 +1,4 @@
-package share
+package open
 
 import (
 	"context"
@@ -17,56 +17,56 @@ type Folder interface {
 	CreateFolders(ctx context.Context, names []string) error
 }
 
-// GuardedFolder makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
+// guardedFolder makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
 // the deadline.
-type GuardedFolder struct {
+type guardedFolder struct {
 	folder Folder
 	guard  *Guard
 }
 
-// NewBackend returns folder with the deadlines of guard.
-func NewBackend(folder Folder, guard *Guard) *GuardedFolder {
-	return &GuardedFolder{folder: folder, guard: guard}
+// guardFolder returns folder with the deadlines of guard.
+func guardFolder(folder Folder, guard *Guard) *guardedFolder {
+	return &guardedFolder{folder: folder, guard: guard}
 }
 
-func (s *GuardedFolder) ListsLate() bool { return s.folder.ListsLate() }
+func (s *guardedFolder) ListsLate() bool { return s.folder.ListsLate() }
 
-func (s *GuardedFolder) Locker() upstream.Locker { return s.folder.Locker() }
+func (s *guardedFolder) Locker() upstream.Locker { return s.folder.Locker() }
 
-func (s *GuardedFolder) Open(ctx context.Context) error {
+func (s *guardedFolder) Open(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Open(ctx) })
 }
 
-func (s *GuardedFolder) Create(ctx context.Context) error {
+func (s *guardedFolder) Create(ctx context.Context) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
 }
 
-func (s *GuardedFolder) CreateFolders(ctx context.Context, names []string) error {
+func (s *guardedFolder) CreateFolders(ctx context.Context, names []string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.CreateFolders(ctx, names) })
 }
 
 // Close waits only a few seconds for a share that does not answer, because the program may be stopping.
-func (s *GuardedFolder) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
+func (s *guardedFolder) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
 
-func (s *GuardedFolder) Free(ctx context.Context) (int64, error) {
+func (s *guardedFolder) Free(ctx context.Context) (int64, error) {
 	return Guarded(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
 }
 
-func (s *GuardedFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (s *guardedFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
 	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
 }
 
-func (s *GuardedFolder) Delete(ctx context.Context, name string) error {
+func (s *guardedFolder) Delete(ctx context.Context, name string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
 }
 
-func (s *GuardedFolder) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *guardedFolder) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
 		return s.folder.Put(ctx, name, body, size, o)
 	})
 }
 
-func (s *GuardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s *guardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !s.guard.active() {
 		return s.folder.Get(ctx, name, off, n)
 	}
@@ -81,35 +81,35 @@ func (s *GuardedFolder) Get(ctx context.Context, name string, off, n int64) (io.
 	return &guardedReader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
 }
 
-func (s *GuardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (s *guardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
 }
 
-func (s *GuardedFolder) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (s *guardedFolder) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
 }
 
-func (s *GuardedFolder) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (s *guardedFolder) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	return Guarded(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
 }
 
-func (s *GuardedFolder) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *guardedFolder) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
 		return s.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
 
-func (s *GuardedFolder) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *guardedFolder) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
 	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-func (s *GuardedFolder) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *guardedFolder) AbortMultipart(ctx context.Context, name, id string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
 }
 
-func (s *GuardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (s *guardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var l loan
 	defer l.end()
 	return s.guard.Do(ctx, func() error { return s.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })
@@ -144,7 +144,7 @@ func (r *guardedReader) Read(p []byte) (int, error) {
 	}
 
 	n, err := Guarded(r.ctx, r.guard, func() (int, error) { return r.file.Read(r.buffer[:size]) })
-	if errors.Is(err, ErrSilent) {
+	if errors.Is(err, upstream.ErrSilent) {
 		r.silent = err
 		return 0, err
 	}
@@ -154,7 +154,7 @@ func (r *guardedReader) Read(p []byte) (int, error) {
 func (r *guardedReader) Close() error {
 	closeFile := sync.OnceValue(r.file.Close)
 	err := r.guard.Do(r.ctx, closeFile)
-	if errors.Is(err, ErrSilent) {
+	if errors.Is(err, upstream.ErrSilent) {
 		// The guard may not have begun the call.
 		go closeFile()
 	}
@@ -172,7 +172,7 @@ func (l *loan) use(fn func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
-		return ErrSilent
+		return upstream.ErrSilent
 	}
 	return fn()
 }
