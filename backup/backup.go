@@ -10,9 +10,12 @@
 //	snapshots/NAME  one backup: time, machine, source, the id of the root directory
 //	tombstones/NAME   names of packs and snapshots that count as deleted
 //
-// This package makes backups (create.go) and restores them. Package snapshot lists, publishes and forgets them, and
-// reads their files. Package maintenance prunes, checks and repairs, and package transfer imports. FORMAT.md specifies
-// the bytes, and proves that no saved data is lost.
+// This package makes backups (create.go) and restores them. It also imports the snapshots of restic, and those of
+// coffer with another key (import.go). An import cuts and encrypts all data again, so the backend cannot see which data
+// the two repositories share.
+//
+// Package snapshot lists, publishes and forgets backups, and reads their files. Package maintenance prunes, checks and
+// repairs. FORMAT.md specifies the bytes, and proves that no saved data is lost.
 package backup
 
 import (

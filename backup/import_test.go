@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/backup/transfer"
 	"coffer/internal/restic"
 	"coffer/test/testminio"
 	"coffer/upstream"
@@ -35,12 +34,12 @@ func runResticIn(t *testing.T, dir string, env []string, args ...string) {
 	}
 }
 
-func (f *fixture) importRestic(files restic.Files, password string) (transfer.ImportReport, error) {
+func (f *fixture) importRestic(files restic.Files, password string) (ImportReport, error) {
 	from, err := restic.Open(f.tb.Context(), files, password)
 	if err != nil {
-		return transfer.ImportReport{}, err
+		return ImportReport{}, err
 	}
-	return transfer.ImportRestic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
+	return ImportRestic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
 }
 
 // A repository that restic has written to S3 can be imported. If the import fails at any request, the
@@ -62,7 +61,7 @@ func TestImportResticS3(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := transfer.ResticBackend(backend)
+	files := ResticBackend(backend)
 	mem, most := f.backend, 0
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
 		d := &dying{Backend: mem}

@@ -20,10 +20,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"coffer/backup"
 	"coffer/backup/loss"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/internal/limit"
@@ -150,7 +150,7 @@ func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalo
 }
 
 // CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(report.Progress)) (all transfer.ImportReport, err error) {
+func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(report.Progress)) (all backup.ImportReport, err error) {
 	to, err := t.Open(ctx)
 	if err != nil {
 		return all, err

@@ -9,7 +9,6 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/transfer"
 	"coffer/internal/telemetry"
 	"coffer/seal"
 	"coffer/upstream"
@@ -121,9 +120,9 @@ func (r *Repository) Delete(ctx context.Context, all []*snapshot.Snapshot, chose
 }
 
 // Copy copies the backups in several repositories to another one, those with the oldest key first.
-func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress)) (all transfer.ImportReport, err error) {
+func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress)) (all backup.ImportReport, err error) {
 	for _, repo := range slices.Backward(from) {
-		r, e := transfer.Import(ctx, repo.Catalog, to.Catalog, forgotten, progress)
+		r, e := backup.Import(ctx, repo.Catalog, to.Catalog, forgotten, progress)
 		r.Snapshots, r.Failed, r.Partial = append(all.Snapshots, r.Snapshots...), append(all.Failed, r.Failed...), append(all.Partial, r.Partial...)
 		r.Present, r.Uploaded = r.Present+all.Present, r.Uploaded+all.Uploaded
 		all, err = r, errors.Join(err, e)

@@ -14,7 +14,6 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/transfer"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/restic"
@@ -63,13 +62,13 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (transfer.ImportReport, error) {
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
 		return machine.Copy(ctx, repos, to, forgotten, progress)
 	})
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
-func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (transfer.ImportReport, error)) error {
+func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (backup.ImportReport, error)) error {
 	var failed error
 	for _, t := range m.Targets() {
 		repo, err := t.OpenNewest(ctx)
@@ -91,7 +90,7 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 }
 
 // copyGaps returns what the copies of backups lack.
-func copyGaps(r transfer.ImportReport) (gaps []report.Gap) {
+func copyGaps(r backup.ImportReport) (gaps []report.Gap) {
 	for _, f := range r.Failed {
 		gaps = append(gaps, report.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
 	}
@@ -131,8 +130,8 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (transfer.ImportReport, error) {
-		return transfer.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
+		return backup.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
 	})
 }
 
@@ -147,5 +146,5 @@ func resticFiles(ctx context.Context, place string) (restic.Files, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", place, err)
 	}
-	return transfer.ResticBackend(b), nil
+	return backup.ResticBackend(b), nil
 }

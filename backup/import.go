@@ -1,6 +1,4 @@
-// Package transfer imports snapshots from another repository: one of restic, or one of coffer with another key. It cuts
-// and encrypts all data again, so the backend cannot see which data the two repositories share.
-package transfer
+package backup
 
 import (
 	"context"
