@@ -5,7 +5,6 @@
 //   - history: lists, searches and restores backups
 //   - vault: the password, the card and the friends
 //   - sheet: the record of the recovery sheet, and the reasons for a new one
-//   - heirs: the sheets and the letter for the family
 //   - apps: Docker projects, database servers, and commands from the settings
 //   - checkup: finds what is wrong
 package machine

@@ -22,7 +22,6 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/heirs"
 	"coffer/machine/sheet"
 )
 
@@ -120,10 +119,10 @@ type heir struct {
 }
 
 func (a *app) heirsList(m *machine.Machine) error {
-	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: heirs.HeirsFindings(m)}, a.table()
+	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.HeirsFindings()}, a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
-		p, asked := heir{name, heirs.HeirsAsked(m)[i]}, "not asked yet"
+		p, asked := heir{name, m.HeirsAsked()[i]}, "not asked yet"
 		if s.People = append(s.People, p); !p.Asked.IsZero() {
 			asked = "asked " + shownTime(p.Asked)
 		}
@@ -136,7 +135,7 @@ func (a *app) heirsList(m *machine.Machine) error {
 // heirsMake makes new sheets. Nothing changes until the owner has them.
 func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) error {
 	key := m.Ring.Key()
-	disks, err := heirs.HeirsDisks(m)
+	disks, err := m.HeirsDisks()
 	if err != nil {
 		return err
 	}
@@ -160,12 +159,12 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 
 	ask.Settle(ctx)
 	a.working("Preparing your disks")
-	letter, err := heirs.WriteLetter(m)
+	letter, err := m.WriteLetter()
 	if err != nil {
 		a.note("! The letter to your family was not written: %v", err)
 		letter = ""
 	}
-	if err := heirs.SetHeirs(ctx, m, named, way); err != nil {
+	if err := m.SetHeirs(ctx, named, way); err != nil {
 		return err
 	}
 
@@ -185,8 +184,8 @@ func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string)
 
 	var gaps []report.Gap
 	var others []machine.Finding
-	for _, f := range heirs.HeirsFindings(m) {
-		if f.Check == heirs.OutdatedSheets {
+	for _, f := range m.HeirsFindings() {
+		if f.Check == machine.OutdatedSheets {
 			gaps = append(gaps, report.Gap{Kind: f.Check, Text: human.Sentence(f.Text)})
 		} else {
 			others = append(others, f)
@@ -394,7 +393,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 			whose = names[s.Person()-1] + "'s sheet"
 		}
 		a.done("This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
-		return heirs.RememberAsked(m, s.Person(), now())
+		return m.RememberAsked(s.Person(), now())
 	}
 	switch {
 	case kit == nil:
@@ -416,7 +415,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {
 	if p := m.Ring.Profile(); p.Heirs().Kit != nil || !p.Has(keyring.MethodHeirs) || len(m.Settings.Heirs.People) > 0 {
-		if err := heirs.SetHeirs(ctx, m, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
+		if err := m.SetHeirs(ctx, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,6 @@ import (
 	"coffer/internal/secret"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/heirs"
 	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/upstream"
@@ -193,7 +192,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 		f.Warn("endpoint key", "Encrypt its objects with the new key: coffer s3 move",
 			"the S3 endpoint still has the old key, which also opens its new objects")
 	}
-	return append(f.Findings, heirs.HeirsReminders(m, time.Now())...)
+	return append(f.Findings, m.HeirsReminders(time.Now())...)
 }
 
 // Undumped warns of the servers that [apps.Undumped] finds.

@@ -1,6 +1,4 @@
-// Package heirs prepares the backups for the owner's family: the disks that accept their sheets, the letter, and the
-// yearly reminder. The package keyring makes the sheets.
-package heirs
+package machine
 
 import (
 	"cmp"
@@ -20,12 +18,11 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
-	"coffer/machine"
 )
 
 // HeirsDisks returns the disks that are plugged in and that every computer can read. If there is none, the error says
 // why.
-func HeirsDisks(m *machine.Machine) (all []*machine.Target, err error) {
+func (m *Machine) HeirsDisks() (all []*Target, err error) {
 	err = errhint.With(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
 		"These are deleted when nobody pays for them any more. Add a disk: coffer target add FOLDER")
 	var away error
@@ -44,7 +41,7 @@ func HeirsDisks(m *machine.Machine) (all []*machine.Target, err error) {
 	if len(all) == 0 {
 		return nil, cmp.Or(away, err)
 	}
-	if machine.Programs() == "" {
+	if Programs() == "" {
 		return nil, errhint.With(errors.New("this installation lacks the restore programs"), "Install a release of coffer, or build them: make restore")
 	}
 	return all, nil
@@ -52,13 +49,13 @@ func HeirsDisks(m *machine.Machine) (all []*machine.Target, err error) {
 
 // SetHeirs makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
 // Targets that do not answer follow with their next backup.
-func SetHeirs(ctx context.Context, m *machine.Machine, heirs config.Heirs, way keyring.Method) error {
+func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.Method) error {
 	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
 		return err
 	}
 	m.Settings.Heirs = heirs
 	err := m.AddWay(ctx, way)
-	disks, _ := HeirsDisks(m)
+	disks, _ := m.HeirsDisks()
 	for _, t := range disks {
 		if way.Kit != nil {
 			err = errors.Join(err, t.AddPrograms())
@@ -71,11 +68,11 @@ func SetHeirs(ctx context.Context, m *machine.Machine, heirs config.Heirs, way k
 const OutdatedSheets = "outdated sheets"
 
 // HeirsFindings says which targets accept the sheets. It sends no request.
-func HeirsFindings(m *machine.Machine) []machine.Finding {
-	f, p, disks := machine.Findings{}, m.Ring.Profile(), 0
+func (m *Machine) HeirsFindings() []Finding {
+	f, p, disks := Findings{}, m.Ring.Profile(), 0
 	for _, t := range m.Targets() {
 		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
-		switch current := t.State().Sheets == machine.Sheets(p); {
+		switch current := t.State().Sheets == Sheets(p); {
 		case !current && p.Heirs().Kit == nil:
 			f.Warn(OutdatedSheets, "", "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
@@ -94,8 +91,8 @@ func HeirsFindings(m *machine.Machine) []machine.Finding {
 }
 
 // HeirsReminders says whether the owner must print new sheets, or ask the heirs about theirs.
-func HeirsReminders(m *machine.Machine, now time.Time) []machine.Finding {
-	f, way, names := machine.Findings{}, m.Ring.Profile().Heirs(), m.Settings.Heirs.Names()
+func (m *Machine) HeirsReminders(now time.Time) []Finding {
+	f, way, names := Findings{}, m.Ring.Profile().Heirs(), m.Settings.Heirs.Names()
 	if way.Kind == "" && len(names) > 0 {
 		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups", human.And(names))
 	}
@@ -105,7 +102,7 @@ func HeirsReminders(m *machine.Machine, now time.Time) []machine.Finding {
 		day = day.AddDate(-1, 0, 0)
 	}
 	var due []string
-	for i, asked := range HeirsAsked(m) {
+	for i, asked := range m.HeirsAsked() {
 		if way.Kit != nil && day.After(way.Since) && i < len(names) && asked.Before(day.AddDate(0, -3, 0)) {
 			due = append(due, names[i])
 		}
@@ -125,18 +122,18 @@ type askedHeirs struct {
 }
 
 // HeirsAsked returns when each person last read number 1 of the current sheet to the owner; zero if never.
-func HeirsAsked(m *machine.Machine) (never [keyring.Heirs]time.Time) {
+func (m *Machine) HeirsAsked() (never [keyring.Heirs]time.Time) {
 	var a askedHeirs
 	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, askedFile))
-	if json.Unmarshal(raw, &a) != nil || a.Sheets != machine.Sheets(m.Ring.Profile()) {
+	if json.Unmarshal(raw, &a) != nil || a.Sheets != Sheets(m.Ring.Profile()) {
 		return never
 	}
 	return a.Asked
 }
 
 // RememberAsked records that person 1, 2 or 3 still has the sheet.
-func RememberAsked(m *machine.Machine, person int, now time.Time) error {
-	a := askedHeirs{machine.Sheets(m.Ring.Profile()), HeirsAsked(m)}
+func (m *Machine) RememberAsked(person int, now time.Time) error {
+	a := askedHeirs{Sheets(m.Ring.Profile()), m.HeirsAsked()}
 	a.Asked[person-1] = now
 	raw, err := json.Marshal(a)
 	if err != nil {
@@ -147,11 +144,11 @@ func RememberAsked(m *machine.Machine, person int, now time.Time) error {
 
 // WriteLetter creates the letter to the heirs, unless it exists, and returns its path. It is at the top of a folder
 // that is backed up, where recover.html looks for it. The path is "" if there is no such folder.
-func WriteLetter(m *machine.Machine) (string, error) {
+func (m *Machine) WriteLetter() (string, error) {
 	var places []string
 	for _, f := range m.Settings.Folders {
 		file := filepath.Join(f.Path, keyring.LetterFolder, keyring.LetterFile)
-		if info, err := os.Stat(f.Path); err == nil && info.IsDir() && machine.BackedUpIn(m.Settings, file) != "" {
+		if info, err := os.Stat(f.Path); err == nil && info.IsDir() && BackedUpIn(m.Settings, file) != "" {
 			places = append(places, file)
 		}
 	}

@@ -1,4 +1,4 @@
-package heirs
+package machine
 
 import (
 	"testing"
@@ -6,7 +6,6 @@ import (
 
 	"coffer/internal/config"
 	"coffer/keyring"
-	"coffer/machine"
 	"coffer/seal"
 )
 
@@ -22,17 +21,17 @@ func TestHeirsReminder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &machine.Machine{Ring: ring, Settings: &config.User{StateDir: dir, Heirs: config.Heirs{People: []string{"Ben, 030", "Clara 040", "Emma"}}}}
+	m := &Machine{Ring: ring, Settings: &config.User{StateDir: dir, Heirs: config.Heirs{People: []string{"Ben, 030", "Clara 040", "Emma"}}}}
 	for _, tt := range []struct {
 		now   time.Time
 		asked int
 		due   string
 	}{{day(2020, 1), 0, ""}, {day(2027, 11), 1, ""}, {day(2027, 12), 3, "Clara and Emma"}, {day(2028, 2), 2, "Clara"}, {day(2028, 11), 0, ""}, {day(2029, 1), 0, "Ben, Clara and Emma"}} {
-		if got := HeirsReminders(m, tt.now); (len(got) == 0) != (tt.due == "") || len(got) > 0 && got[0].Text != "it is time to ask "+tt.due+" about the sheet" {
+		if got := m.HeirsReminders(tt.now); (len(got) == 0) != (tt.due == "") || len(got) > 0 && got[0].Text != "it is time to ask "+tt.due+" about the sheet" {
 			t.Errorf("%v: got %v, want %q", tt.now, got, tt.due)
 		}
 		if tt.asked > 0 {
-			if err := RememberAsked(m, tt.asked, tt.now); err != nil {
+			if err := m.RememberAsked(tt.asked, tt.now); err != nil {
 				t.Fatal(err)
 			}
 		}
