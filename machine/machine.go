@@ -1,9 +1,9 @@
 // Package machine opens the targets and the key that the settings of this computer describe, and backs up folders to
-// them. The command, the service and the page all use it. Each of its other subjects has a package:
+// them. It keeps the card and the metadata in the vault up to date (card.go), and prepares the backups for the owner's
+// family (heirs.go). The command, the service and the page all use it. Each of its other subjects has a package:
 //
 //   - setup: the first start, new folders and targets, and the recovery on a new computer
 //   - history: lists, searches and restores backups
-//   - vault: the password, the card and the friends
 //   - sheet: the record of the recovery sheet, and the reasons for a new one
 //   - apps: Docker projects, database servers, and commands from the settings
 //   - checkup: finds what is wrong

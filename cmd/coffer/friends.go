@@ -17,8 +17,8 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/machine/sheet"
-	"coffer/machine/vault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
@@ -96,7 +96,7 @@ type friendShown struct {
 
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
-	r, found := vault.Vault(ctx, m, 0)
+	r, found := checkup.Vault(ctx, m, 0)
 	return a.printReport(r, found, table)
 }
 
@@ -153,7 +153,7 @@ func (a *app) printReport(r *client.Report, found []machine.Finding, table bool)
 // markOf returns the sign that stands before a finding.
 func markOf(f machine.Finding) string {
 	switch {
-	case f.Check == vault.Joining:
+	case f.Check == checkup.Joining:
 		return "○"
 	case f.State == "ok":
 		return tick
@@ -164,7 +164,7 @@ func markOf(f machine.Finding) string {
 func (a *app) printFriends(found []machine.Finding) {
 	for _, f := range found {
 		a.printText("%s %s", markOf(f), human.Sentence(f.Text))
-		for line := range strings.Lines(strings.TrimSuffix(f.Fix, vault.SeeFriends)) {
+		for line := range strings.Lines(strings.TrimSuffix(f.Fix, checkup.SeeFriends)) {
 			a.printText("  %s", strings.TrimSpace(line))
 		}
 	}
@@ -180,7 +180,7 @@ func (a *app) joinFlow(ctx context.Context) error {
 }
 
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
-	v := vault.VaultClient(m)
+	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
 	switch {
 	case a.interactive():
@@ -257,9 +257,9 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		a.done("This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
 	case j.Password != nil:
 	case j.Own:
-		a.done("%s", vault.Protection(j.Report))
+		a.done("%s", checkup.Protection(j.Report))
 	default:
-		a.done("Hello %s. %s", j.Name, vault.Protection(j.Report))
+		a.done("Hello %s. %s", j.Name, checkup.Protection(j.Report))
 		if j.Server == "" {
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
@@ -295,7 +295,7 @@ type invited struct {
 }
 
 func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.VaultClient(m)
+	v := m.VaultClient()
 	i, err := v.Invite(ctx, name, func() (string, error) {
 		if !a.interactive() {
 			return "", nil
@@ -322,7 +322,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 }
 
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.VaultClient(m)
+	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
 	before, err := v.Check(ctx)
 	if err != nil {
@@ -343,13 +343,13 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 		return hint(err, "Ask for "+name+"'s code again. If it is the same, your lines were mixed up.\n"+
 			"Then invite both again.")
 	case errors.Is(err, client.ErrFriendCode):
-		return hint(err, vault.InviteAgain(before, name))
+		return hint(err, checkup.InviteAgain(before, name))
 	case err != nil:
 		return err
 	}
 
 	a.done("You have voted for %s.", name)
-	after, found := vault.Vault(ctx, m, 0)
+	after, found := checkup.Vault(ctx, m, 0)
 	if after != nil && after.Password != nil && len(after.Friends) > len(before.Friends) {
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
 			"coffer password --card")
@@ -371,7 +371,7 @@ func candidateName(r *client.Report, name string) (string, error) {
 		for _, f := range r.Friends {
 			silent.Missing = append(silent.Missing, f.Name)
 		}
-		return "", hint(silent, "Try later. "+vault.SeeFriends)
+		return "", hint(silent, "Try later. "+checkup.SeeFriends)
 	}
 
 	invite := "coffer friends invite " + human.ShellWord(name)
@@ -389,7 +389,7 @@ func candidateName(r *client.Report, name string) (string, error) {
 		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
 		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)
 	case line.Users > 1:
-		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), vault.InviteAgain(r, line.Name))
+		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), checkup.InviteAgain(r, line.Name))
 	case !line.Server:
 		err := fmt.Errorf("%s has no server, and needs no vote without one", line.Name)
 		return "", hint(err, "With a server, "+line.Name+` types its line into "coffer friends join", and gets a code.`)
@@ -423,7 +423,7 @@ func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, 
 }
 
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
-	v := vault.VaultClient(m)
+	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
 	name, err := v.Remove(ctx, name)
 	var r *client.Report

@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/machine"
-	"coffer/machine/vault"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -27,7 +26,7 @@ type groupShown struct {
 }
 
 func (a *app) printGroup(ctx context.Context, m *machine.Machine, _ []string) error {
-	group, err := vault.VaultClient(m).Group(ctx)
+	group, err := m.VaultClient().Group(ctx)
 	if err != nil {
 		return err
 	}

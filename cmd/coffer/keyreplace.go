@@ -18,7 +18,6 @@ import (
 	"coffer/machine/checkup"
 	"coffer/machine/history"
 	"coffer/machine/setup"
-	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -161,7 +160,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 
 // noteOldVote tells a friend of a vault that the new key does not have his vote yet.
 func (a *app) noteOldVote(m *machine.Machine) error {
-	votes, err := vault.VaultClient(m).OldKeyVotes()
+	votes, err := m.VaultClient().OldKeyVotes()
 	if errors.Is(err, client.ErrNoVault) {
 		return nil
 	}

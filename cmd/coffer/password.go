@@ -16,8 +16,8 @@ import (
 	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/machine/sheet"
-	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
 )
@@ -201,7 +201,7 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 		f.set, err = v.Register(ctx, password, true)
 	}
 	if errors.As(err, &missing) {
-		err = hint(err, "Try later. "+vault.SeeFriends)
+		err = hint(err, "Try later. "+checkup.SeeFriends)
 	}
 	if err != nil {
 		return way, err
@@ -217,20 +217,20 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	if f.set != nil {
 		// After an error, the password works, and the hourly check tries again.
-		if err := vault.KeepCard(ctx, m, f.set.Card); err != nil {
+		if err := m.KeepCard(ctx, f.set.Card); err != nil {
 			a.note("! %s", human.Sentence(err.Error()))
 		}
-		a.warn(vault.OldCards(m, f.set.Card))
+		a.warn(m.OldCards(f.set.Card))
 		return nil
 	}
 	if f.got == nil {
 		return nil
 	}
 
-	if err := f.recovery.Save(vault.VaultClient(m)); err != nil || !f.got.Strangers {
+	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.got.Strangers {
 		return err
 	}
-	card, err := vault.Card(ctx, m, true)
+	card, err := m.Card(ctx, true)
 	if err != nil {
 		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
 	}
@@ -285,7 +285,7 @@ func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 // presentCard asks the vault for the card. With renew, it makes a new card.
 func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
 	a.working("Asking the servers for your card")
-	card, err := vault.Card(ctx, m, renew)
+	card, err := m.Card(ctx, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
 		err = errors.New("this machine does not know the card, because it got the key from paper")
 		return card, hint(err, "Your card and password still work. To find your vault again: coffer friends join")
@@ -304,7 +304,7 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 	}
 
 	a.printText("Your card:   %s", card)
-	a.warn(vault.OldCards(m, card))
+	a.warn(m.OldCards(card))
 	if err := a.answer(passwordSet{OK: true, Card: card.String()}); err != nil {
 		return err
 	}
@@ -318,7 +318,7 @@ func (a *app) giveCard(ctx context.Context, m *machine.Machine, renew bool) erro
 		return err
 	}
 
-	a.warn(vault.OldCards(m, card))
+	a.warn(m.OldCards(card))
 	if renew {
 		return a.completeSheet(ctx, m, &card)
 	}
@@ -394,7 +394,7 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 	// The servers would count an interrupted try of the right password as a wrong one.
 	ask.Settle(ctx)
 	a.working("Trying the password")
-	if err := vault.VaultClient(m).Try(context.WithoutCancel(ctx), password); err != nil {
+	if err := m.VaultClient().Try(context.WithoutCancel(ctx), password); err != nil {
 		return err
 	}
 	a.done("Correct.")
@@ -402,10 +402,10 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 }
 
 func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
-	if err := vault.VaultClient(m).Renew(ctx); err != nil {
+	if err := m.VaultClient().Renew(ctx); err != nil {
 		return err
 	}
-	_, found := vault.Vault(ctx, m, 0)
+	_, found := checkup.Vault(ctx, m, 0)
 	a.printFriends(found)
 	return a.answer(passwordSet{OK: true})
 }

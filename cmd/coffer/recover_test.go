@@ -14,7 +14,6 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/vault"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/test/testvault"
@@ -220,7 +219,7 @@ func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	m, err := machine.Open(filepath.Join(old.home, ".config/coffer/coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 	share := []keyring.MetadataTarget{{Name: "his", Path: "/" + his}}
-	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), vault.VaultClient(m), nil, share, nil))
+	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), m.VaultClient(), nil, share, nil))
 
 	found := newComputer(t)
 	found.recovers(card, []string{"unconfirmed address"}, "--rewind", "yesterday")

@@ -21,7 +21,6 @@ import (
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/setup"
-	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
@@ -318,7 +317,7 @@ func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]confi
 	if f.password.got == nil {
 		return nil, nil
 	}
-	noted, err := vault.TargetsOfMetadata(f.password.got.Metadata, known...)
+	noted, err := machine.TargetsOfMetadata(f.password.got.Metadata, known...)
 	if err != nil || a.visiting {
 		return noted, err
 	}

@@ -18,7 +18,6 @@ import (
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/sheet"
-	"coffer/machine/vault"
 	"coffer/seal"
 )
 
@@ -288,17 +287,17 @@ func (a *app) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 	if err != nil {
 		return err
 	}
-	if !vault.VaultClient(m).Joined() || !m.Ring.Profile().Has(keyring.MethodPassword) {
+	if !m.VaultClient().Joined() || !m.Ring.Profile().Has(keyring.MethodPassword) {
 		return nil
 	}
 
 	// Another machine with the same key may have added it to the note.
-	if err := vault.ClaimMetadata(m, []config.Target{t.Target}); err != nil {
+	if err := m.ClaimMetadata([]config.Target{t.Target}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	if err := vault.KeepMetadata(ctx, m); err != nil {
+	if err := m.KeepMetadata(ctx); err != nil {
 		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s", t.Name, human.Sentence(err.Error()))
 	}
 	return nil

@@ -18,7 +18,6 @@ import (
 	"coffer/internal/secret"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/vault"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -46,7 +45,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	}
 	f.Findings = append(f.Findings, DiskRisks(m)...)
 	f.Findings = append(f.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
-	_, found := vault.Vault(ctx, m, 0)
+	_, found := Vault(ctx, m, 0)
 	f.Findings = append(f.Findings, found...)
 	f.Findings = append(f.Findings, Rounds(m)...)
 	f.secrets()

@@ -1,4 +1,4 @@
-package vault
+package machine
 
 import (
 	"context"
@@ -15,7 +15,6 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/secret"
 	"coffer/keyring"
-	"coffer/machine"
 )
 
 // ownTargetsFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine. Other
@@ -25,7 +24,7 @@ const ownTargetsFile = "metadata-targets.json"
 // KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. With this
 // metadata, a new machine needs only card and password to find the targets. After an error, the next call completes the
 // work.
-func KeepMetadata(ctx context.Context, m *machine.Machine) error {
+func (m *Machine) KeepMetadata(ctx context.Context) error {
 	// A thief with this key can read its metadata.
 	if m.Ring.State().Ending() {
 		return nil
@@ -42,16 +41,16 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	}
 
 	// The addresses are recorded first, because the vault may store the metadata although its answer is lost.
-	own, err := claimMetadata(m, m.Settings.Targets)
+	own, err := m.claimMetadata(m.Settings.Targets)
 	if err != nil {
 		return errors.Join(unreadable, err)
 	}
 
 	refused := func(old keyring.MetadataTarget) bool {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
-		return old.URL != "" && machine.TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
+		return old.URL != "" && TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
 	}
-	if err := keyring.UpdateMetadata(ctx, VaultClient(m), own, targets, refused); err != nil {
+	if err := keyring.UpdateMetadata(ctx, m.VaultClient(), own, targets, refused); err != nil {
 		return errors.Join(unreadable, err)
 	}
 
@@ -59,18 +58,18 @@ func KeepMetadata(ctx context.Context, m *machine.Machine) error {
 	if len(own) == len(present) {
 		return unreadable
 	}
-	return errors.Join(unreadable, saveOwnTargets(m, present))
+	return errors.Join(unreadable, m.saveOwnTargets(present))
 }
 
 // ClaimMetadata records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the settings
 // lack them.
-func ClaimMetadata(m *machine.Machine, targets []config.Target) error {
-	_, err := claimMetadata(m, targets)
+func (m *Machine) ClaimMetadata(targets []config.Target) error {
+	_, err := m.claimMetadata(targets)
 	return err
 }
 
 // claimMetadata is like [Claim], and returns all addresses that belong to m.
-func claimMetadata(m *machine.Machine, targets []config.Target) ([]keyring.MetadataTarget, error) {
+func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarget, error) {
 	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)
 	var own []keyring.MetadataTarget
 	raw, err := os.ReadFile(file)
@@ -90,10 +89,10 @@ func claimMetadata(m *machine.Machine, targets []config.Target) ([]keyring.Metad
 	if len(own) == known {
 		return own, nil
 	}
-	return own, saveOwnTargets(m, own)
+	return own, m.saveOwnTargets(own)
 }
 
-func saveOwnTargets(m *machine.Machine, own []keyring.MetadataTarget) error {
+func (m *Machine) saveOwnTargets(own []keyring.MetadataTarget) error {
 	raw, err := json.Marshal(own)
 	if err != nil {
 		return fmt.Errorf("encoding the addresses of the targets: %w", err)

@@ -1,4 +1,4 @@
-package vault
+package checkup
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 // urgent first. Servers may be silent for the time of patience without a warning. With any patience, their silence is
 // a failure only after a week, and only without a paper key. Both results are nil if this machine uses no vault.
 func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
-	v := VaultClient(m)
+	v := m.VaultClient()
 	if !v.Joined() {
 		return nil, nil
 	}
@@ -32,11 +32,11 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 		return nil, f.Findings
 	}
 	if p := r.Password; p != nil {
-		if err = keepCard(ctx, m, p.Card, patience); errors.As(err, new(*client.Unreachable)) {
+		if err = m.RefreshCard(ctx, p.Card, patience); errors.As(err, new(*client.Unreachable)) {
 			err = nil
 		}
 		f.password(r, patience)
-		f.Findings = append(f.Findings, OldCards(m, p.Card)...)
+		f.Findings = append(f.Findings, m.OldCards(p.Card)...)
 	}
 	if err != nil {
 		f.Warn("vault", "", "storing the card and the metadata: %v", err)
