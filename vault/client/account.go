@@ -8,13 +8,13 @@ import (
 	"coffer/vault/protocol"
 )
 
-// accountState is all that a machine has learnt about an account. It keeps this for ever, and sends it to each server
+// accountState is all that a machine knows about an account. It keeps this for ever, and sends it to each server
 // that lacks it. So a new or restored server knows all guesses, and brings no old password back.
 type accountState struct {
 	_        struct{} `cbor:",toarray"`
 	Owner    protocol.PublicKey
 	Parts    [protocol.Kinds]protocol.Part // the newest ones
-	Guesses  []protocol.Guess              // signed by the present card, in the present reset; at most ten
+	Guesses  []protocol.Guess              // signed by the present card since the last reset; at most ten
 	Password []byte                        // a sealed [stretched]; nil: this machine does not know the password
 	Renewed  int64                         // when this machine last renewed the record by itself, in Unix time
 	Replaced int64                         // when it last replaced the card by itself
@@ -30,34 +30,47 @@ type accountState struct {
 	ticketErr error            // why the app's server has given no ticket
 }
 
-func (b *accountState) numbers() (n protocol.Numbers) {
-	for kind, p := range b.Parts {
-		n[kind] = p.Number
+// numbers returns the numbers of all parts.
+func (a *accountState) numbers() (n protocol.Numbers) {
+	for kind, part := range a.Parts {
+		n[kind] = part.Number
 	}
 	return n
 }
 
+// number returns the number of one part, or 0 if there is none.
+func (a *accountState) number(kind protocol.Kind) uint64 { return a.Parts[kind].Number }
+
 // add keeps the parts and guesses that are new, and that the owner or the card has signed.
-func (b *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
-	for _, p := range parts {
-		if p.Kind < protocol.Kinds && p.Number > b.Parts[p.Kind].Number && b.genuine(&p) {
-			b.Parts[p.Kind] = p
+func (a *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
+	for _, part := range parts {
+		isNewer := part.Kind < protocol.Kinds && part.Number > a.number(part.Kind)
+		if isNewer && a.genuine(&part) {
+			a.Parts[part.Kind] = part
 		}
 	}
-	at := b.numbers().At()
-	b.Guesses = slices.DeleteFunc(slices.Clone(b.Guesses), func(g protocol.Guess) bool { return !g.At.SameBudget(at) })
-	card, err := b.Parts[protocol.KindCard].Card()
+
+	// A new card or reset clears the guesses.
+	at := a.numbers().At()
+	a.Guesses = slices.DeleteFunc(slices.Clone(a.Guesses), func(g protocol.Guess) bool { return !g.At.SameBudget(at) })
+
+	card, err := a.Parts[protocol.KindCard].Card()
+	if err != nil {
+		// Without a card, no guess can be verified.
+		return
+	}
 	for _, g := range guesses {
-		if err == nil && !b.spent() && g.Account == b.Owner.AccountID() && g.At.SameBudget(at) && !contains(b.Guesses, g) && g.Verify(card.Key) {
-			b.Guesses = append(b.Guesses, g)
+		counts := !a.spent() && g.Account == a.Owner.AccountID() && g.At.SameBudget(at)
+		if counts && !containsGuess(a.Guesses, g) && g.Verify(card.Key) {
+			a.Guesses = append(a.Guesses, g)
 		}
 	}
 }
 
 // genuine reports whether a part comes from the owner. That includes a record of a newer version, so that this machine
 // never falls back to an older record.
-func (b *accountState) genuine(p *protocol.Part) bool {
-	return p.Verify(b.Owner) || (p.SignedBy(b.Owner) && isNewerRecord(p))
+func (a *accountState) genuine(p *protocol.Part) bool {
+	return p.Verify(a.Owner) || (p.SignedBy(a.Owner) && isNewerRecord(p))
 }
 
 func isNewerRecord(p *protocol.Part) bool {
@@ -66,56 +79,67 @@ func isNewerRecord(p *protocol.Part) bool {
 }
 
 // tooNew reports whether a newer version of coffer has made the record.
-func (b *accountState) tooNew() bool { return isNewerRecord(&b.Parts[protocol.KindRecord]) }
+func (a *accountState) tooNew() bool { return isNewerRecord(&a.Parts[protocol.KindRecord]) }
 
-func contains(all []protocol.Guess, g protocol.Guess) bool {
+// containsGuess ignores signatures, because the card can sign one guess in many ways.
+func containsGuess(all []protocol.Guess, g protocol.Guess) bool {
 	return slices.ContainsFunc(all, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
 
 // spent reports whether the card has signed ten guesses.
-func (b *accountState) spent() bool { return len(b.Guesses) >= protocol.Budget }
+func (a *accountState) spent() bool { return len(a.Guesses) >= protocol.Budget }
 
 // record returns the record of the account, or nil.
-func (b *accountState) record() *protocol.Record {
-	if r, err := b.Parts[protocol.KindRecord].Record(); err == nil {
+func (a *accountState) record() *protocol.Record {
+	if r, err := a.Parts[protocol.KindRecord].Record(); err == nil {
 		return r
 	}
 	return nil
 }
 
-// lacking returns what a server lacks.
-func (b *accountState) lacking(state protocol.State) *protocol.Puts {
-	p := &protocol.Puts{Owner: b.Owner}
-	for kind, part := range b.Parts {
+// lacking returns the parts and guesses that a server in this state lacks.
+func (a *accountState) lacking(state protocol.State) *protocol.Puts {
+	puts := &protocol.Puts{Owner: a.Owner}
+	for kind, part := range a.Parts {
 		if part.Number > state.Numbers[kind] {
-			p.Parts = append(p.Parts, part)
+			puts.Parts = append(puts.Parts, part)
 		}
 	}
-	full := len(state.Guesses) >= protocol.Budget && state.Numbers.At().SameBudget(b.numbers().At())
-	for _, g := range b.Guesses {
-		if !full && !contains(state.Guesses, g) {
-			p.Guesses = append(p.Guesses, g)
+
+	countsNoMore := len(state.Guesses) >= protocol.Budget && state.Numbers.At().SameBudget(a.numbers().At())
+	if countsNoMore {
+		return puts
+	}
+	for _, g := range a.Guesses {
+		if !containsGuess(state.Guesses, g) {
+			puts.Guesses = append(puts.Guesses, g)
 		}
 	}
-	return p
+	return puts
 }
+
+func isEmpty(puts *protocol.Puts) bool { return len(puts.Parts) == 0 && len(puts.Guesses) == 0 }
 
 // sync reads the account from all servers, and sends each server what it lacks.
 func (s *session) sync(ctx context.Context) error {
-	b := s.account
-	b.states = make(map[protocol.ServerID]protocol.State)
-	for a := range askAll(s.servers(), func(to server) (*protocol.Contents, error) {
-		c := new(protocol.Contents)
-		return c, to.Call(ctx, protocol.PathRead, &protocol.Read{Account: b.Owner.AccountID()}, c)
-	}) {
+	account := s.account
+	read := func(from server) (*protocol.Contents, error) {
+		contents := new(protocol.Contents)
+		err := from.Call(ctx, protocol.PathRead, &protocol.Read{Account: account.Owner.AccountID()}, contents)
+		return contents, err
+	}
+
+	account.states = make(map[protocol.ServerID]protocol.State)
+	for a := range askAll(s.servers(), read) {
 		if a.err != nil && reason(a.err) != protocol.Unknown {
-			b.cause = a.err
+			account.cause = a.err
 			continue
 		}
-		b.add(a.value.Parts, a.value.State.Guesses)
-		b.states[a.ID] = a.value.State
+		account.add(a.value.Parts, a.value.State.Guesses)
+		account.states[a.ID] = a.value.State
 	}
-	if b.tooNew() {
+
+	if account.tooNew() {
 		return protocol.ErrRecordVersion
 	}
 	return s.send(ctx)
@@ -126,71 +150,88 @@ func (s *session) sync(ctx context.Context) error {
 func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 	defer s.updateHeldCard()
 
-	b := s.account
-	b.add(parts, nil)
+	account := s.account
+	account.add(parts, nil)
 	if len(parts) > 0 {
 		if err := s.save(); err != nil {
 			return err
 		}
 	}
-	var to []server
-	puts := make(map[protocol.ServerID]*protocol.Puts)
-	for _, o := range s.servers() {
-		state, answers := b.states[o.ID]
-		p := b.lacking(state)
-		if s.Keys == nil {
-			p.Guesses = nil
-		} else if len(p.Guesses) > 0 {
-			p.Sign(s.owner())
-		}
-		if answers && len(p.Parts)+len(p.Guesses) > 0 {
-			to, puts[o.ID] = append(to, o), p
-		}
-	}
-	b.refusals = make(map[string]error)
-	if len(to) == 0 {
+
+	outdated, requests := s.pendingPuts()
+	account.refusals = make(map[string]error)
+	if len(outdated) == 0 {
 		return nil
 	}
 
 	ticket, err := s.ticket(ctx)
-
-	// The operation continues with the servers that lack nothing. The owner needs enough of them, or he could get a
-	// card that no server knows. A recovery counts its servers itself.
-	enough := s.Keys == nil || len(s.upToDate()) >= s.Vault.Membership().Threshold()
-	if err != nil && len(parts) == 0 && enough {
-		b.cause = err
+	if err != nil {
+		// The operation continues with the servers that lack nothing. The owner needs enough of them, or he could get a
+		// card that no server knows. A recovery counts its servers itself.
+		isRecovery := s.Keys == nil
+		enough := isRecovery || len(s.upToDate()) >= s.Vault.Membership().Threshold()
+		if len(parts) > 0 || !enough {
+			return err
+		}
+		account.cause = err
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	for _, p := range puts {
-		p.Ticket = ticket
+	for _, request := range requests {
+		request.Ticket = ticket
 	}
 
-	for a := range askAll(to, func(to server) (*protocol.State, error) {
+	put := func(to server) (*protocol.State, error) {
 		state := new(protocol.State)
-		return state, to.Call(ctx, protocol.PathPut, puts[to.ID], state)
-	}) {
+		err := to.Call(ctx, protocol.PathPut, requests[to.ID], state)
+		return state, err
+	}
+	for a := range askAll(outdated, put) {
 		if a.err != nil {
-			b.cause = a.err
+			account.cause = a.err
 			s.recordRefusal(a.server, a.err)
-		} else {
-			b.states[a.ID] = *a.value
+			continue
 		}
+		account.states[a.ID] = *a.value
 	}
 	return nil
 }
 
+// pendingPuts returns the servers that have answered and lack something, and a request for each of them.
+func (s *session) pendingPuts() (outdated []server, requests map[protocol.ServerID]*protocol.Puts) {
+	requests = make(map[protocol.ServerID]*protocol.Puts)
+	for _, to := range s.servers() {
+		state, answered := s.account.states[to.ID]
+		if !answered {
+			continue
+		}
+
+		// Guesses need the owner's signature.
+		request := s.account.lacking(state)
+		if s.Keys == nil {
+			request.Guesses = nil
+		}
+		if len(request.Guesses) > 0 {
+			request.Sign(s.owner())
+		}
+
+		if !isEmpty(request) {
+			outdated = append(outdated, to)
+			requests[to.ID] = request
+		}
+	}
+	return outdated, requests
+}
+
 // updateHeldCard records the newest card as held, if enough servers say that they have it.
 func (s *session) updateHeldCard() {
-	number := s.account.numbers()[protocol.KindCard]
+	number := s.account.number(protocol.KindCard)
 	holders := 0
 	for _, state := range s.account.states {
 		if state.Numbers[protocol.KindCard] == number {
 			holders++
 		}
 	}
+
 	if holders >= s.Vault.Membership().Threshold() {
 		s.account.HeldCard = number
 	}
@@ -199,16 +240,16 @@ func (s *session) updateHeldCard() {
 // upToDate returns the servers that say that they have all parts and guesses.
 func (s *session) upToDate() []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
-		state, answers := s.account.states[o.ID]
-		p := s.account.lacking(state)
-		return !answers || len(p.Parts)+len(p.Guesses) > 0
+		state, answered := s.account.states[o.ID]
+		return !answered || !isEmpty(s.account.lacking(state))
 	})
 }
 
 // working returns the servers that say that they can return their part of the key.
-func (s *session) working(r *protocol.Record) []server {
+func (s *session) working(record *protocol.Record) []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
 		state := s.account.states[o.ID]
-		return r.ShareIndex(o.ID) < 0 || !state.Key || state.Numbers[protocol.KindRecord] != s.account.Parts[protocol.KindRecord].Number
+		hasRecord := state.Numbers[protocol.KindRecord] == s.account.number(protocol.KindRecord)
+		return !record.HasShare(o.ID) || !hasRecord || !state.Key
 	})
 }

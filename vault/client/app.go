@@ -32,7 +32,7 @@ func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
 }
 
 // JoinGroup makes a group the vault of this machine. It asks no server. If the machine uses this vault already, it only
-// learns the addresses. The error is [ErrOtherVault] if the machine uses another vault.
+// adds the addresses. The error is [ErrOtherVault] if the machine uses another vault.
 func (c *Client) JoinGroup(text string) error {
 	group, err := protocol.ParseGroup(text)
 	if err != nil {
@@ -57,17 +57,18 @@ func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.a
 
 // ticket returns the ticket for the account, or nil if this client belongs to no app.
 func (s *session) ticket(ctx context.Context) ([]byte, error) {
-	b := s.account
-	if s.Ticket == nil || b.ticket != nil || b.ticketErr != nil {
-		return b.ticket, b.ticketErr
+	account := s.account
+	askedBefore := account.ticket != nil || account.ticketErr != nil
+	if s.Ticket == nil || askedBefore {
+		return account.ticket, account.ticketErr
 	}
 
-	ticket, err := s.Ticket(ctx, s.Vault.Membership().Vault, b.Owner)
+	ticket, err := s.Ticket(ctx, s.Vault.Membership().Vault, account.Owner)
 	if err != nil {
-		b.ticketErr = fmt.Errorf("getting a ticket from the app's server: %w", err)
-		return nil, b.ticketErr
+		account.ticketErr = fmt.Errorf("getting a ticket from the app's server: %w", err)
+		return nil, account.ticketErr
 	}
-	b.ticket = ticket
+	account.ticket = ticket
 	return ticket, nil
 }
 
@@ -96,10 +97,10 @@ func joinReasons(reasons []error) string {
 
 // recordRefusal remembers the error of a server, if the server has refused parts, guesses or a key request.
 func (s *session) recordRefusal(by server, err error) {
-	switch why := reason(err); {
-	case why == 0:
+	if reason(err) == notRefused {
 		return
-	case why == protocol.NotAdmitted && s.Ticket != nil:
+	}
+	if reason(err) == protocol.NotAdmitted && s.Ticket != nil {
 		err = ErrTicket
 	}
 	s.account.refusals[by.Name] = err

@@ -27,12 +27,10 @@ func (e *OtherCode) Unwrap() error { return ErrFriendCode }
 
 // Code returns the code that this person reads out to the friends. It asks no server.
 func (c *Client) Code() (protocol.Code, error) {
-	known, err := c.load(c.Path)
+	s, err := c.offlineSession()
 	if err != nil {
 		return "", err
 	}
-
-	s := &session{Client: *c, saved: known}
 	return protocol.FriendCode(s.Vault.Membership().Vault, s.candidate()), nil
 }
 
@@ -54,16 +52,16 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 			return s.unreachable(nil, 1, "Nothing has changed.")
 		}
 
-		line, err := s.newestInvitation(name)
+		invitation, err := s.newestInvitation(name)
 		if err != nil {
 			return err
 		}
-		spelling = line.Name
+		spelling = invitation.Name
 
 		vault := s.Vault.Membership().Vault
-		users, _ := s.Vault.Users(line.Key)
+		users, _ := s.Vault.Users(invitation.Key)
 		if len(users) == 0 {
-			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", line.Name)
+			return fmt.Errorf("nobody has used your newest line for %s. %[1]s must type it first", invitation.Name)
 		}
 		if len(users) > 1 {
 			return ErrFriendCode
@@ -72,7 +70,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 			return s.wrongCode(code)
 		}
 
-		s.Vault.Add(s.now(), true, protocol.Item{Vote: protocol.NewVote(s.self(), vault, line.Key, users[0])})
+		s.addItem(protocol.Item{Vote: protocol.NewVote(s.self(), vault, invitation.Key, users[0])})
 		return s.announce(ctx)
 	})
 	return spelling, err
@@ -82,9 +80,9 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
-	for _, line := range s.Vault.NewestInvitations(protocol.Public(s.self())) {
-		if users, _ := s.Vault.Users(line.Key); slices.ContainsFunc(users, hasCode) {
-			return &OtherCode{Name: line.Name}
+	for _, invitation := range s.Vault.NewestInvitations(protocol.Public(s.self())) {
+		if users, _ := s.Vault.Users(invitation.Key); slices.ContainsFunc(users, hasCode) {
+			return &OtherCode{Name: invitation.Name}
 		}
 	}
 	return ErrFriendCode
@@ -97,9 +95,9 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 		return nil, err
 	}
 
-	admits := func(line protocol.Invitation) bool {
-		users, open := known.Vault.Users(line.Key)
-		return line.Name == name && open && (len(users) > 0 || c.now().Before(line.Expires()))
+	admits := func(invitation protocol.Invitation) bool {
+		users, open := known.Vault.Users(invitation.Key)
+		return invitation.Name == name && open && (len(users) > 0 || c.now().Before(invitation.Expires()))
 	}
 	for _, f := range known.Vault.Membership().Friends {
 		if slices.ContainsFunc(known.Vault.Invitations(f.Key), admits) {
@@ -112,12 +110,10 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 // OldKeyVotes reports whether the membership has an older key of this person, and not the newest one. It asks no
 // server.
 func (c *Client) OldKeyVotes() (bool, error) {
-	known, err := c.load(c.Path)
+	s, err := c.offlineSession()
 	if err != nil {
 		return false, err
 	}
-
-	s := &session{Client: *c, saved: known}
 	return s.oldKeyVotes(), nil
 }
 
@@ -133,9 +129,9 @@ func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 		return nil, ErrNoVote
 	}
 
-	for _, word := range s.Vault.NewestInvitations(me) {
-		if strings.EqualFold(word.Name, name) && !word.IsRemoval() {
-			return &word, nil
+	for _, invitation := range s.Vault.NewestInvitations(me) {
+		if strings.EqualFold(invitation.Name, name) && !invitation.IsRemoval() {
+			return &invitation, nil
 		}
 	}
 	return nil, fmt.Errorf("you have not invited %q. Send a line first", name)
@@ -143,12 +139,12 @@ func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 
 // hasOpenVote reports whether this friend has voted for a person of this name who is not in the membership yet.
 func (s *session) hasOpenVote(name string) bool {
-	line, err := s.newestInvitation(name)
+	invitation, err := s.newestInvitation(name)
 	if err != nil {
 		return false
 	}
-	users, _ := s.Vault.Users(line.Key)
-	return s.Vault.HasVote(line) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
+	users, _ := s.Vault.Users(invitation.Key)
+	return s.Vault.HasVote(invitation) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
 }
 
 // Candidacy is the state of a person who has a server, but whose key is not in the membership.

@@ -208,6 +208,9 @@ func (r *Record) ShareIndex(server ServerID) int {
 	return slices.IndexFunc(r.Shares, func(s RecordShare) bool { return s.Server == server })
 }
 
+// HasShare reports whether the record contains a share for a server.
+func (r *Record) HasShare(server ServerID) bool { return r.ShareIndex(server) >= 0 }
+
 // NamesKey reports whether the record contains a share for the key of a server.
 func (r *Record) NamesKey(public Element) bool {
 	return slices.ContainsFunc(r.Shares, func(s RecordShare) bool { return s.Public == public })
