@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -50,6 +51,7 @@ func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: 
 func (p *Endpoint) authenticate(rq *request) error {
 	access := *p.access.Load()
 	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
+
 	var signed sign.Signed
 	var err error
 	if rq.op.name == "PostObject" {
@@ -62,22 +64,32 @@ func (p *Endpoint) authenticate(rq *request) error {
 	}
 
 	who := access[signed.Key.ID]
-	rq.who, rq.payload = &who, signed.Payload
+	rq.who = &who
+	rq.payload = signed.Payload
 	if rq.bucket != "" && !who.mayUse(rq.bucket) {
 		return s3.ErrAccessDenied.WithMessage("The access key does not open the bucket '%s'. %s", rq.bucket, hostHint)
 	}
 	if rq.op.write && who.Rights == "read" {
 		return s3.ErrAccessDenied
 	}
-	for name, values := range rq.Header { // a signature is the same for "a,b" and for two headers "a" and "b"
-		if len(values) > 1 {
-			rq.Header.Set(name, strings.Join(values, ","))
-		}
-	}
-	for name, values := range signed.Headers {
-		if len(rq.Header.Values(name)) == 0 {
-			rq.Header[name] = values
-		}
-	}
+
+	completeHeaders(rq.Header, signed.Headers)
 	return nil
+}
+
+// completeHeaders gives h the form that the signature covers. It adds the signed headers from a query or a form, unless
+// h has them.
+func completeHeaders(h, signed http.Header) {
+	// A signature is the same for "a,b" and for two headers "a" and "b".
+	for name, values := range h {
+		if len(values) > 1 {
+			h.Set(name, strings.Join(values, ","))
+		}
+	}
+
+	for name, values := range signed {
+		if len(h.Values(name)) == 0 {
+			h[name] = values
+		}
+	}
 }

@@ -42,10 +42,13 @@ type measured struct {
 func (m *measured) Read(b []byte) (int, error) {
 	n, err := m.r.Read(b)
 	m.read += int64(n)
+
+	tooLong := m.size >= 0 && m.read > m.size
+	tooShort := err == io.EOF && m.read < m.size
 	switch {
 	case m.read > m.limit:
 		return n, s3.ErrEntityTooLarge
-	case m.size >= 0 && m.read > m.size, err == io.EOF && m.read < m.size:
+	case tooLong, tooShort:
 		return n, s3.ErrIncompleteBody
 	}
 	return n, err
@@ -70,42 +73,69 @@ type body struct {
 // or part. Then its checksum is computed even if the client declares none. Any other body may have at most maxXML
 // bytes.
 func openBody(rq *request, content bool) (*body, error) {
-	b := &body{size: rq.ContentLength, payload: rq.payload}
-	src := io.Reader(rq.Body)
-	if decoded := rq.Header.Get("X-Amz-Decoded-Content-Length"); decoded != "" || rq.payload.Chunked() {
-		size, err := strconv.ParseInt(decoded, 10, 64)
-		if err != nil || size < 0 {
-			return nil, s3.ErrMissingLength
-		}
-		b.size = size // also for a plain body, so that chunks which the hash does not announce are too long
+	size, err := declaredSize(rq)
+	if err != nil {
+		return nil, err
 	}
-	switch {
-	case rq.payload.Chunked():
-		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
-		src = b.chunked
-	case rq.payload.Kind == sign.Hashed:
-		b.sha = sha256.New()
-	}
-	if content && b.size == 0 && rq.Header.Get("Content-Length") == "" && b.chunked == nil {
+	lacksLength := size == 0 && rq.Header.Get("Content-Length") == "" && !rq.payload.Chunked()
+	if content && lacksLength {
 		return nil, s3.ErrMissingLength
 	}
-	limit := int64(maxObjectPut)
-	if !content {
-		limit = maxXML
+	limit := int64(maxXML)
+	if content {
+		limit = maxObjectPut
 	}
-	if b.size > limit {
+	if size > limit {
 		return nil, s3.ErrEntityTooLarge
 	}
-	b.src = measured{r: src, size: b.size, limit: limit}
-	var err error
-	if b.md5Want, err = contentMD5(rq.Header); err != nil {
+
+	b := &body{src: measured{r: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
+	if rq.payload.Chunked() {
+		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
+		b.src.r = b.chunked
+	}
+	if err := b.prepareHashes(rq.Header, content); err != nil {
 		return nil, err
 	}
-	if b.declared, err = s3.DeclaredChecksum(rq.Header); err != nil {
-		return nil, err
+
+	if content && size < 0 {
+		return b, b.peek()
+	}
+	return b, nil
+}
+
+// declaredSize returns the size of the plain content according to the headers, or -1 if it is unknown.
+func declaredSize(rq *request) (int64, error) {
+	// The header also counts for a plain body, so that chunks which the hash does not announce are too long.
+	decoded := rq.Header.Get("X-Amz-Decoded-Content-Length")
+	if decoded == "" && !rq.payload.Chunked() {
+		return rq.ContentLength, nil
+	}
+
+	size, err := strconv.ParseInt(decoded, 10, 64)
+	if err != nil || size < 0 {
+		return 0, s3.ErrMissingLength
+	}
+	return size, nil
+}
+
+// prepareHashes reads the digests that the headers declare, and creates the hashes that b needs. content is as for
+// [openBody].
+func (b *body) prepareHashes(h http.Header, content bool) (err error) {
+	b.md5Want, err = contentMD5(h)
+	if err != nil {
+		return err
+	}
+	b.declared, err = s3.DeclaredChecksum(h)
+	if err != nil {
+		return err
 	}
 	if b.declared.Trailer && b.chunked == nil {
-		return nil, s3.ErrInvalidRequest.WithMessage("x-amz-trailer needs a chunked body.")
+		return s3.ErrInvalidRequest.WithMessage("x-amz-trailer needs a chunked body.")
+	}
+
+	if b.payload.Kind == sign.Hashed {
+		b.sha = sha256.New()
 	}
 	if content || b.md5Want != nil {
 		b.md5 = md5.New()
@@ -113,17 +143,17 @@ func openBody(rq *request, content bool) (*body, error) {
 	if content || b.declared.Value != "" || b.declared.Trailer {
 		b.check = b.declared.Algorithm.Hasher()
 	}
-	if content && b.size < 0 {
-		return b, b.peek()
-	}
-	return b, nil
+	return nil
 }
 
 // copiedBody returns a body for content that a copy encrypts again.
-func copiedBody(src io.Reader, size int64, a s3.Algorithm) *body {
+func copiedBody(src io.Reader, size int64, algorithm s3.Algorithm) *body {
 	return &body{
-		src: measured{r: src, size: size, limit: size}, size: size, declared: s3.Declared{Algorithm: a},
-		check: a.Hasher(), md5: md5.New(),
+		src:      measured{r: src, size: size, limit: size},
+		size:     size,
+		md5:      md5.New(),
+		declared: s3.Declared{Algorithm: algorithm},
+		check:    algorithm.Hasher(),
 	}
 }
 
@@ -150,7 +180,8 @@ func (b *body) Digests() objects.Digests {
 	}
 	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.check)}
 	if b.crc != nil {
-		d.Checksum.Algo, d.Checksum.Value = s3.DefaultAlgorithm.String(), s3.Encode(b.crc)
+		d.Checksum.Algo = s3.DefaultAlgorithm.String()
+		d.Checksum.Value = s3.Encode(b.crc)
 	}
 	return d
 }
@@ -178,15 +209,18 @@ func (b *body) verify() error {
 	if b.check == nil {
 		return nil
 	}
+
 	b.sum = s3.Encode(b.check)
+	algorithm := b.declared.Algorithm
 	want := b.declared.Value
 	if b.declared.Trailer {
-		if want = b.chunked.Trailer(b.declared.Algorithm.Key()); want == "" {
+		want = b.chunked.Trailer(algorithm.Key())
+		if want == "" {
 			return s3.ErrMalformedTrailer
 		}
 	}
 	if want != "" && want != b.sum {
-		return s3.ErrBadDigest.WithMessage("The %s you specified did not match the calculated checksum.", b.declared.Algorithm)
+		return s3.ErrBadDigest.WithMessage("The %s you specified did not match the calculated checksum.", algorithm)
 	}
 	return nil
 }
@@ -194,17 +228,12 @@ func (b *body) verify() error {
 // CopyTo implements [objects.Body]. It hashes a long body in a separate goroutine, because MD5 takes longer than all
 // other steps together.
 func (b *body) CopyTo(w io.Writer) error {
-	var hashes []io.Writer
-	for _, h := range []hash.Hash{b.sha, b.md5, b.check, b.crc} {
-		if h != nil {
-			hashes = append(hashes, h)
-		}
-	}
 	var err error
 	if b.size < 0 || b.size > readAhead {
-		err = copyHashing(w, &b.src, io.MultiWriter(hashes...))
+		err = copyHashing(w, &b.src, b.hashes())
 	} else {
-		_, err = io.CopyBuffer(w, io.TeeReader(&b.src, io.MultiWriter(hashes...)), make([]byte, min(b.size+1, seal.ChunkSize)))
+		buffer := make([]byte, min(b.size+1, seal.ChunkSize))
+		_, err = io.CopyBuffer(w, io.TeeReader(&b.src, b.hashes()), buffer)
 	}
 	if err != nil {
 		return fmt.Errorf("reading the body: %w", err)
@@ -212,35 +241,54 @@ func (b *body) CopyTo(w io.Writer) error {
 	return b.verify()
 }
 
+// hashes returns a writer that feeds all hashes of b.
+func (b *body) hashes() io.Writer {
+	var all []io.Writer
+	for _, h := range []hash.Hash{b.sha, b.md5, b.check, b.crc} {
+		if h != nil {
+			all = append(all, h)
+		}
+	}
+	return io.MultiWriter(all...)
+}
+
 // copyHashing copies src to w, and at the same time to hashes.
 func copyHashing(w io.Writer, src io.Reader, hashes io.Writer) error {
+	// Each channel has room for all buffers, so a send never blocks.
 	free := make(chan []byte, pipeBuffers)
 	hashing := make(chan []byte, pipeBuffers)
-	hashed := make(chan struct{})
 	for range pipeBuffers {
 		free <- make([]byte, pipeBuffer)
 	}
+
+	hashed := make(chan struct{})
 	go func() {
 		defer close(hashed)
 		for buf := range hashing {
-			_, _ = hashes.Write(buf) // a hash returns no error
-			free <- buf[:cap(buf)]   // never blocks: there are only as many buffers as places
+			// A hash returns no error.
+			_, _ = hashes.Write(buf)
+			free <- buf[:cap(buf)]
 		}
 	}()
+	defer func() {
+		close(hashing)
+		<-hashed
+	}()
+
 	// A buffer is written and hashed at the same time. It is refilled only after both have ended.
-	var err error
-	for end := false; !end && err == nil; {
+	for {
 		buf := <-free
-		var n int
-		n, end, err = upstream.Fill(src, buf)
+		n, end, readErr := upstream.Fill(src, buf)
 		hashing <- buf[:n]
-		if _, werr := w.Write(buf[:n]); err == nil {
-			err = werr
+		_, writeErr := w.Write(buf[:n])
+
+		if readErr != nil {
+			return readErr
+		}
+		if writeErr != nil || end {
+			return writeErr
 		}
 	}
-	close(hashing)
-	<-hashed
-	return err
 }
 
 // readDocument reads and verifies a whole body of at most maxXML bytes.

@@ -19,7 +19,8 @@ func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
 		if rq.who.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
 			created := s3.Timestamp(time.Unix(0, b.Created))
-			out.Buckets = append(out.Buckets, s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: p.config.Region})
+			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: p.config.Region}
+			out.Buckets = append(out.Buckets, entry)
 		}
 		return true
 	})
@@ -50,19 +51,29 @@ func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 
 	err = rq.store.CreateBucket(rq.Context(), rq.bucket, tags)
 
-	// In this region, S3 lets the owner create a bucket again. Nothing changes, so other tags are refused.
+	// In this region, S3 lets the owner create a bucket again.
 	if errors.Is(err, objects.ErrBucketExists) && p.config.Region == defaultRegion {
-		existing, failed := rq.store.Bucket(rq.bucket)
-		if failed != nil || tags == "" || tags == existing.Tags {
-			err = failed
-		}
 		rq.fromIndex = true
+		err = checkSameTags(rq, tags)
 	}
 	if err != nil {
 		return err
 	}
 
 	w.Header().Set("Location", "/"+rq.bucket)
+	return nil
+}
+
+// checkSameTags returns [objects.ErrBucketExists] if a client that creates a bucket again asks for other tags, because
+// such a request changes nothing.
+func checkSameTags(rq *request, tags string) error {
+	existing, err := rq.store.Bucket(rq.bucket)
+	if err != nil {
+		return err
+	}
+	if tags != "" && tags != existing.Tags {
+		return objects.ErrBucketExists
+	}
 	return nil
 }
 
@@ -74,7 +85,8 @@ func (p *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
 func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
 	if errors.Is(err, objects.ErrNotEmpty) && rq.found.Versioning != "" {
-		err = s3.ErrBucketNotEmpty.WithMessage("The bucket you tried to delete is not empty. You must delete all versions in the bucket.")
+		return s3.ErrBucketNotEmpty.WithMessage(
+			"The bucket you tried to delete is not empty. You must delete all versions in the bucket.")
 	}
 	return err
 }
@@ -88,7 +100,8 @@ func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 }
 
 func (p *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
-	return writeXML(w, http.StatusOK, s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.found.Versioning})
+	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.found.Versioning}
+	return writeXML(w, http.StatusOK, out)
 }
 
 func (p *Endpoint) putBucketVersioning(w http.ResponseWriter, rq *request) error {

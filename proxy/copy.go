@@ -22,6 +22,7 @@ func findSource(rq *request) (*objects.Version, error) {
 	if !ok && query != "" {
 		return nil, s3.ErrInvalidArgument.WithMessage("Unsupported copy source parameter.")
 	}
+
 	v, err := findSourceAt(rq, path, id)
 	if errors.Is(err, objects.ErrNoKey) && strings.Contains(path, "+") {
 		// Some clients, such as s5cmd, write a space as "+".
@@ -33,6 +34,7 @@ func findSource(rq *request) (*objects.Version, error) {
 	return v, s3.CheckCopySource(rq.Header, *entity(v.Object))
 }
 
+// findSourceAt finds a version by its escaped path, BUCKET/KEY, if the client may use this bucket.
 func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	path, err := url.PathUnescape(path)
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
@@ -47,7 +49,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 
 // copyObject lets the backend copy the encrypted object if possible; see copyVersion.
 func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
-	wr, err := newWrite(rq)
+	write, err := newWrite(rq)
 	if err != nil {
 		return err
 	}
@@ -55,23 +57,34 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	asked := *wr // the attributes in the request; the copy may get those of its source instead
+
+	// Remember the attributes in the request, because write may get those of the source instead.
+	asked := *write
+
 	var o *index.Object
-	err = reading(rq, func() (*objects.Version, error) { return findSource(rq) }, func(src *objects.Version) error {
-		describeWrite(w.Header(), wr.Version())
+	err = readingSource(rq, func(src *objects.Version) error {
+		describeWrite(w.Header(), write.Version())
 		describeSource(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
-			o, err = copyVersion(rq, wr, &asked, src, algorithm)
+			o, err = copyVersion(rq, write, &asked, src, algorithm)
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
+
 	return writeXML(w, http.StatusOK, s3.CopyResult{
-		XMLName: xmlName("CopyObjectResult"), LastModified: s3.Timestamp(o.ModTime()), ETag: s3.Quote(o.ETag),
-		Checksum: s3.ChecksumXML(o.Checksum.Algo, o.Checksum.Value, o.Checksum.Type),
+		XMLName:      xmlName("CopyObjectResult"),
+		LastModified: s3.Timestamp(o.ModTime()),
+		ETag:         s3.Quote(o.ETag),
+		Checksum:     s3.ChecksumXML(o.Checksum.Algo, o.Checksum.Value, o.Checksum.Type),
 	})
+}
+
+// readingSource is like [reading], for the source of a copy.
+func readingSource(rq *request, read func(*objects.Version) error) error {
+	return reading(rq, func() (*objects.Version, error) { return findSource(rq) }, read)
 }
 
 // describeSource sets the header with the version of a copy's source.
@@ -83,64 +96,88 @@ func describeSource(h http.Header, src *objects.Version) {
 
 // copyVersion copies src. The content is encrypted again only if the copy needs another checksum, or has attributes
 // that are too large for an envelope.
-func copyVersion(rq *request, wr, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm) (*index.Object, error) {
-	if !algorithm.IsSet() || src.Object.Checksum.Algo == algorithm.String() {
-		o, err := rq.store.Copy(rq.Context(), wr, src, func(now *index.Object) error { // another client may have replaced the source
-			if err := s3.CheckCopySource(rq.Header, *entity(now)); err != nil {
-				return err
-			}
-			return copyAttributes(wr, asked, rq, src, now)
-		})
-		if !errors.Is(err, seal.ErrTooLarge) {
-			return o, err
-		}
-		algorithm = s3.DefaultAlgorithm
+func copyVersion(
+	rq *request, write, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm,
+) (*index.Object, error) {
+	needsOtherChecksum := algorithm.IsSet() && src.Object.Checksum.Algo != algorithm.String()
+	if needsOtherChecksum {
+		return copyByEncrypting(rq, write, asked, src, algorithm)
 	}
-	if err := copyAttributes(wr, asked, rq, src, src.Object); err != nil {
+
+	o, err := rq.store.Copy(rq.Context(), write, src, func(current *index.Object) error {
+		// Another client may have replaced the source.
+		if err := s3.CheckCopySource(rq.Header, *entity(current)); err != nil {
+			return err
+		}
+		return copyAttributes(write, asked, rq, src, current)
+	})
+	if errors.Is(err, seal.ErrTooLarge) {
+		return copyByEncrypting(rq, write, asked, src, s3.DefaultAlgorithm)
+	}
+	return o, err
+}
+
+// copyByEncrypting reads src, and stores its content like the body of a PUT.
+func copyByEncrypting(
+	rq *request, write, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm,
+) (*index.Object, error) {
+	if err := copyAttributes(write, asked, rq, src, src.Object); err != nil {
 		return nil, err
 	}
+
 	content, err := openSource(rq, src, s3.Span{N: src.Object.Size, Whole: true})
 	if err != nil {
 		return nil, err
 	}
 	defer content.Close()
-	return rq.store.Put(rq.Context(), wr, copiedBody(content, src.Object.Size, algorithm))
+	return rq.store.Put(rq.Context(), write, copiedBody(content, src.Object.Size, algorithm))
 }
 
-// copyAttributes sets the attributes of wr, a copy of src. now contains the current attributes of src. asked contains
-// the attributes in the request.
-func copyAttributes(wr, asked *objects.Write, rq *request, src *objects.Version, now *index.Object) error {
-	// S3 refuses to copy an object to itself without a change. These headers count as a change, even if they repeat the
-	// current value.
-	replaces := rq.Header.Get("X-Amz-Server-Side-Encryption") != "" || rq.Header.Get("X-Amz-Storage-Class") != ""
-	switch d := rq.Header.Get("X-Amz-Metadata-Directive"); d {
+// copyAttributes sets the attributes of write, a copy of src. current contains the current attributes of src. asked
+// contains the attributes in the request.
+func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Version, current *index.Object) error {
+	switch rq.Header.Get("X-Amz-Metadata-Directive") {
 	case "", "COPY":
-		wr.Headers, wr.Meta = make(map[string]string), now.Meta
-		maps.Copy(wr.Headers, now.Headers)
-		if c := rq.Header.Get("X-Amz-Storage-Class"); c != "" {
-			wr.Headers["x-amz-storage-class"] = c
+		write.Meta = current.Meta
+		write.Headers = make(map[string]string)
+		maps.Copy(write.Headers, current.Headers)
+		if class := rq.Header.Get("X-Amz-Storage-Class"); class != "" {
+			write.Headers["x-amz-storage-class"] = class
 		}
 	case "REPLACE":
-		wr.Headers, wr.Meta, replaces = asked.Headers, asked.Meta, true
+		write.Meta = asked.Meta
+		write.Headers = asked.Headers
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown metadata directive.")
 	}
 
 	switch rq.Header.Get("X-Amz-Tagging-Directive") {
 	case "", "COPY":
-		wr.Headers = s3.SetTags(wr.Headers, now.Headers[s3.TagsAttribute])
+		write.Headers = s3.SetTags(write.Headers, current.Headers[s3.TagsAttribute])
 	case "REPLACE":
-		wr.Headers = s3.SetTags(wr.Headers, asked.Headers[s3.TagsAttribute])
+		write.Headers = s3.SetTags(write.Headers, asked.Headers[s3.TagsAttribute])
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown tagging directive.")
 	}
 
+	// S3 refuses to copy an object to itself without a change.
 	bucket, key := src.Key()
-	self := bucket == wr.Bucket && key == wr.Key && !strings.Contains(rq.Header.Get("X-Amz-Copy-Source"), "versionId=")
-	if self && !replaces && rq.Header.Get("X-Amz-Checksum-Algorithm") == "" {
-		return s3.ErrInvalidRequest.WithMessage("This copy request is illegal because it is trying to copy an object to itself without changing the object's metadata, storage class, website redirect location or encryption attributes.")
+	namesVersion := strings.Contains(rq.Header.Get("X-Amz-Copy-Source"), "versionId=")
+	toItself := bucket == write.Bucket && key == write.Key && !namesVersion
+	if toItself && !asksForChange(rq.Header) {
+		return s3.ErrInvalidRequest.WithMessage("This copy request is illegal because it is trying to copy an object " +
+			"to itself without changing the object's metadata, storage class, website redirect location or " +
+			"encryption attributes.")
 	}
 	return nil
+}
+
+// asksForChange reports whether a copy has a header that counts as a change, even if it repeats the current value.
+func asksForChange(h http.Header) bool {
+	return h.Get("X-Amz-Metadata-Directive") == "REPLACE" ||
+		h.Get("X-Amz-Server-Side-Encryption") != "" ||
+		h.Get("X-Amz-Storage-Class") != "" ||
+		h.Get("X-Amz-Checksum-Algorithm") != ""
 }
 
 // newChecksum returns the algorithm that the client chooses for the checksum of a new object, if it chooses one.
@@ -156,7 +193,8 @@ func newChecksum(h http.Header) (s3.Algorithm, error) {
 // openSource opens content that will be encrypted again.
 func openSource(rq *request, v *objects.Version, span s3.Span) (io.ReadCloser, error) {
 	if span.N > maxObjectPut {
-		return nil, s3.ErrInvalidRequest.WithMessage("The specified copy source is larger than the maximum allowable size for a copy source: 5368709120")
+		return nil, s3.ErrInvalidRequest.WithMessage(
+			"The specified copy source is larger than the maximum allowable size for a copy source: 5368709120")
 	}
 	return rq.store.Open(rq.Context(), v, span.Off, span.N)
 }
@@ -168,37 +206,43 @@ func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	var u *index.Upload
+
+	var upload *index.Upload
 	var part *index.Part
-	err = reading(rq, func() (*objects.Version, error) { return findSource(rq) }, func(src *objects.Version) (err error) {
-		if u, err = rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId")); err != nil {
+	err = readingSource(rq, func(src *objects.Version) (err error) {
+		upload, err = rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId"))
+		if err != nil {
 			return err
 		}
 		describeSource(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
-			part, err = copyPart(rq, u, number, src)
+			part, err = copyPart(rq, upload, number, src)
 			return err
 		})
 	})
 	if err != nil {
 		return err
 	}
-	out := s3.CopyResult{XMLName: xmlName("CopyPartResult"), LastModified: s3.Timestamp(time.Now()), ETag: s3.Quote(part.ETag)}
-	if u.Algorithm != "" {
-		out.Checksum = s3.ChecksumXML(part.Checksum.Algo, part.Checksum.Value, "")
-	}
-	return writeXML(w, http.StatusOK, out)
+
+	return writeXML(w, http.StatusOK, s3.CopyResult{
+		XMLName:      xmlName("CopyPartResult"),
+		LastModified: s3.Timestamp(time.Now()),
+		ETag:         s3.Quote(part.ETag),
+		Checksum:     partChecksumXML(upload, part),
+	})
 }
 
 // copyPart stores v, or the range of it that the request names, as a part.
 func copyPart(rq *request, u *index.Upload, number int, v *objects.Version) (*index.Part, error) {
 	span := s3.Span{N: v.Object.Size, Whole: true}
-	if r := rq.Header.Get("X-Amz-Copy-Source-Range"); r != "" {
+	if header := rq.Header.Get("X-Amz-Copy-Source-Range"); header != "" {
 		var err error
-		if span, err = s3.ParseCopyRange(r, v.Object.Size); err != nil {
+		span, err = s3.ParseCopyRange(header, v.Object.Size)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	content, err := openSource(rq, v, span)
 	if err != nil {
 		return nil, err

@@ -8,8 +8,8 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// corsRule applies to all buckets. It allows any origin, because a page can do nothing without a signature. The endpoint
-// uses no cookies, so it does not allow requests with the credentials of a browser.
+// corsRule applies to all buckets. It allows any origin, because a page can do nothing without a signature. The
+// endpoint uses no cookies, so it does not allow requests with the credentials of a browser.
 var corsRule = s3.CORS{
 	Origin:  "*",
 	Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},

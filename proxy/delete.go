@@ -28,77 +28,99 @@ func remove(rq *request, key, id string, c s3.WriteCondition) (objects.Deleted, 
 }
 
 func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
-	d, err := remove(rq, rq.key, rq.query.Get("versionId"), s3.WriteCondition{
-		Match: rq.Header.Get("If-Match"), Size: rq.Header.Get("X-Amz-If-Match-Size"), Modified: rq.Header.Get("X-Amz-If-Match-Last-Modified-Time"),
-	})
+	condition := s3.WriteCondition{
+		Match:    rq.Header.Get("If-Match"),
+		Size:     rq.Header.Get("X-Amz-If-Match-Size"),
+		Modified: rq.Header.Get("X-Amz-If-Match-Last-Modified-Time"),
+	}
+	deleted, err := remove(rq, rq.key, rq.query.Get("versionId"), condition)
 	if err != nil {
 		return err
 	}
-	h := w.Header()
-	if d.Version != "" {
-		h.Set("X-Amz-Version-Id", d.Version)
+
+	if deleted.Version != "" {
+		w.Header().Set("X-Amz-Version-Id", deleted.Version)
 	}
-	if d.Marker {
-		h.Set("X-Amz-Delete-Marker", "true")
+	if deleted.Marker {
+		w.Header().Set("X-Amz-Delete-Marker", "true")
 	}
 	return nil
 }
 
-// deleteObjects deletes many keys. The client must send a digest of the list, because a damaged list would delete other
-// objects.
+// deleteObjects deletes many keys. The response has a result for each of them.
 func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
-	want, err := s3.DeclaredChecksum(rq.Header)
+	in, err := readDeleteRequest(rq)
 	if err != nil {
 		return err
 	}
-	unsigned := rq.payload.Kind == sign.Unsigned || rq.payload.Kind == sign.UnsignedTrailer
-	if unsigned && rq.Header.Get("Content-Md5") == "" && want.Value == "" && !want.Trailer {
-		return s3.ErrMissingDigest
-	}
-	var in s3.DeleteRequest
-	if err := readXML(rq, &in); err != nil {
-		return err
-	}
-	if len(in.Objects) > maxDeletes {
-		return s3.ErrMalformedXML
-	}
+
 	results := make([]objects.Deleted, len(in.Objects))
-	failures := make([]*s3.Error, len(in.Objects))
-	var g errgroup.Group
-	g.SetLimit(parallelDeletes)
+	failures := make([]error, len(in.Objects))
+	var group errgroup.Group
+	group.SetLimit(parallelDeletes)
 	for i, o := range in.Objects {
-		g.Go(func() error {
-			var err error
-			if o.Key == "" || len(o.Key) > maxKey {
-				err = s3.ErrKeyTooLong
-			} else {
-				results[i], err = remove(rq, o.Key, o.VersionID, s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified})
-			}
-			if err != nil {
-				failures[i] = errorResponse(err)
-			}
+		group.Go(func() error {
+			results[i], failures[i] = removeListed(rq, o)
 			return nil
 		})
 	}
-	_ = g.Wait() // the errors are in failures
+
+	// The errors are in failures.
+	_ = group.Wait()
+
 	var out s3.DeleteResult
 	for i, o := range in.Objects {
-		if f := failures[i]; f != nil {
-			out.Errors = append(out.Errors, s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: f.Code, Message: f.Message})
-			continue
+		switch {
+		case failures[i] != nil:
+			failure := errorResponse(failures[i])
+			entry := s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: failure.Code, Message: failure.Message}
+			out.Errors = append(out.Errors, entry)
+		case !in.Quiet:
+			out.Deleted = append(out.Deleted, newDeletedEntry(o, results[i]))
 		}
-		if in.Quiet {
-			continue
-		}
-		d := results[i]
-		entry := s3.Deleted{Key: o.Key, VersionID: o.VersionID}
-		if d.Version != "" {
-			entry.DeleteMarker = &d.Marker
-		}
-		if d.Marker {
-			entry.MarkerVersionID = d.Version
-		}
-		out.Deleted = append(out.Deleted, entry)
 	}
 	return writeXML(w, http.StatusOK, out)
+}
+
+// readDeleteRequest reads the list of keys to delete. The client must send a digest of the list, because a damaged list
+// would delete other objects.
+func readDeleteRequest(rq *request) (*s3.DeleteRequest, error) {
+	checksum, err := s3.DeclaredChecksum(rq.Header)
+	if err != nil {
+		return nil, err
+	}
+	unsigned := rq.payload.Kind == sign.Unsigned || rq.payload.Kind == sign.UnsignedTrailer
+	hasDigest := rq.Header.Get("Content-Md5") != "" || checksum.Value != "" || checksum.Trailer
+	if unsigned && !hasDigest {
+		return nil, s3.ErrMissingDigest
+	}
+
+	var in s3.DeleteRequest
+	if err := readXML(rq, &in); err != nil {
+		return nil, err
+	}
+	if len(in.Objects) > maxDeletes {
+		return nil, s3.ErrMalformedXML
+	}
+	return &in, nil
+}
+
+// removeListed deletes one entry of such a list.
+func removeListed(rq *request, o s3.DeleteEntry) (objects.Deleted, error) {
+	if o.Key == "" || len(o.Key) > maxKey {
+		return objects.Deleted{}, s3.ErrKeyTooLong
+	}
+	return remove(rq, o.Key, o.VersionID, s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified})
+}
+
+// newDeletedEntry describes the result of a deletion to the client.
+func newDeletedEntry(asked s3.DeleteEntry, result objects.Deleted) s3.Deleted {
+	entry := s3.Deleted{Key: asked.Key, VersionID: asked.VersionID}
+	if result.Version != "" {
+		entry.DeleteMarker = &result.Marker
+	}
+	if result.Marker {
+		entry.MarkerVersionID = result.Version
+	}
+	return entry
 }

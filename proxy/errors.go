@@ -15,7 +15,12 @@ import (
 // statusHungUp is the status in the log if the client closed the connection.
 const statusHungUp = 499
 
-var errStateFull = s3.ErrFull.WithMessage("The disk of coffer's state folder is full. Free some space on this machine and try again. Nothing was written.")
+var (
+	errStateFull = s3.ErrFull.WithMessage("The disk of coffer's state folder is full. " +
+		"Free some space on this machine and try again. Nothing was written.")
+	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage(
+		`Another machine's S3 endpoint uses this target. "coffer status" says more.`)
+)
 
 // responses translates the errors of the packages below into those of S3. If several match, the
 // first one counts. So ErrUnavailable precedes ErrNotExist: if the backend does not answer, the
@@ -33,15 +38,18 @@ var responses = []struct {
 	{objects.ErrNotEmpty, s3.ErrBucketNotEmpty},
 	{objects.ErrVersioning, s3.ErrVersioningBegan},
 	{objects.ErrStateFull, errStateFull},
-	{objects.ErrEpoch, s3.ErrServiceUnavailable.WithMessage("Another machine's S3 endpoint uses this target. \"coffer status\" says more.")},
+	{objects.ErrEpoch, errOtherEndpoint},
 
 	{upstream.ErrOtherTarget, s3.ErrServiceUnavailable.WithMessage("Another disk is in the place of the target.")},
 	{upstream.ErrUnavailable, s3.ErrSlowDown},
-	{seal.ErrCorrupt, s3.ErrCorrupt}, // not 5xx: clients would try again, with the same result
+
+	// Damage has no status of 5xx, because clients would try again, with the same result.
+	{seal.ErrCorrupt, s3.ErrCorrupt},
 	{seal.ErrKey, s3.ErrCorrupt},
 	{seal.ErrVersion, s3.ErrCorrupt},
 	{upstream.ErrDamaged, s3.ErrCorrupt},
 	{upstream.ErrNotExist, s3.ErrCorrupt},
+
 	{context.DeadlineExceeded, s3.ErrSlowDown},
 	{upstream.ErrFull, s3.ErrFull},
 	{syscall.ENOSPC, errStateFull},
@@ -52,13 +60,13 @@ var responses = []struct {
 // errorResponse translates an error. An unknown error becomes InternalError, because its text may contain names that
 // the client must not see.
 func errorResponse(err error) *s3.Error {
-	var e *s3.Error
-	switch {
-	case errors.As(err, &e):
-		return e
-	case errors.Is(err, context.Canceled):
+	if known, ok := errors.AsType[*s3.Error](err); ok {
+		return known
+	}
+	if errors.Is(err, context.Canceled) {
 		return &s3.Error{Code: "RequestCanceled", Status: statusHungUp, Message: "The client hung up.", Cause: err}
 	}
+
 	for _, r := range responses {
 		if errors.Is(err, r.err) {
 			return r.response.WithCause(err)

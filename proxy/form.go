@@ -71,8 +71,9 @@ func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed
 
 // readForm reads the fields that precede the file.
 func (p *Endpoint) readForm(rq *request) (*form, error) {
+	unverified := p.unverifiedForms.Add(1)
 	defer p.unverifiedForms.Add(-1)
-	if p.unverifiedForms.Add(1) > maxUnverifiedForms {
+	if unverified > maxUnverifiedForms {
 		return nil, s3.ErrSlowDown.WithMessage("Too many forms arrive at once. Please try again later.")
 	}
 

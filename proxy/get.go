@@ -32,6 +32,7 @@ func find(h http.Header, rq *request) (*objects.Version, error) {
 	return findVersion(h, rq, rq.bucket, rq.key, rq.query.Get("versionId"))
 }
 
+// findVersion is like find, for any version.
 func findVersion(h http.Header, rq *request, bucket, key, id string) (*objects.Version, error) {
 	v, err := rq.store.Find(rq.Context(), bucket, key, id)
 	switch {
@@ -61,63 +62,80 @@ func describeVersion(h http.Header, v *objects.Version) {
 // reading calls find, and then read with the version that find returned. If the target has a newer object than the
 // index, reading repeats both calls, unless the response has begun.
 func reading(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
-	for try := 0; ; try++ {
+	const maxTries = 3
+	for try := 1; ; try++ {
 		v, err := find()
 		if err != nil {
 			return err
 		}
-		if err = read(v); err == nil || try == 2 {
-			return err
+		readErr := read(v)
+		if readErr == nil || try == maxTries {
+			return readErr
 		}
-		again, rerr := rq.store.Refresh(rq.Context(), v, err)
+
+		again, err := rq.store.Refresh(rq.Context(), v, readErr)
 		if !again {
-			return rerr
-		}
-		if rq.answer.status != 0 || rq.answer.late.Load() {
 			return err
+		}
+		begun := rq.answer.status != 0 || rq.answer.late.Load()
+		if begun {
+			return readErr
 		}
 	}
 }
 
 // getObject answers GET and HEAD.
 func (p *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
-	return reading(rq, func() (*objects.Version, error) { return find(w.Header(), rq) }, func(v *objects.Version) error { return sendObject(w, rq, v) })
+	findObject := func() (*objects.Version, error) { return find(w.Header(), rq) }
+	return reading(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
 
+// sendObject checks the conditions of a GET or HEAD, and sends the range of v that the request wants.
 func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 	o := v.Object
-	if err := s3.CheckRead(rq.Header, *entity(o)); err != nil {
-		if errors.Is(err, s3.ErrNotModified) {
-			w.Header().Set("Etag", s3.Quote(o.ETag))
-			w.Header().Set("Last-Modified", s3.HTTPTime(o.ModTime()))
-		}
-		return err
+	err := s3.CheckRead(rq.Header, *entity(o))
+	if errors.Is(err, s3.ErrNotModified) {
+		w.Header().Set("Etag", s3.Quote(o.ETag))
+		w.Header().Set("Last-Modified", s3.HTTPTime(o.ModTime()))
 	}
-	span, err := wantedSpan(w.Header(), rq, v)
 	if err != nil {
-		if errors.Is(err, s3.ErrInvalidRange) {
-			w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", o.Size))
-		}
 		return err
 	}
-	a := &delayed{w: w, begin: func() { describeSpan(w, rq, v, span) }}
+
+	span, err := wantedSpan(w.Header(), rq, v)
+	if errors.Is(err, s3.ErrInvalidRange) {
+		w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", o.Size))
+	}
+	if err != nil {
+		return err
+	}
+
 	if rq.Method == http.MethodHead {
-		a.start()
+		describeSpan(w, rq, v, span)
 		return nil
 	}
-	body, err := rq.store.Open(rq.Context(), v, span.Off, span.N)
+	return sendSpan(w, rq, v, span)
+}
+
+// sendSpan sends a range of v with its header. After an error, sendError closes the connection if anything was sent.
+func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Span) error {
+	content, err := rq.store.Open(rq.Context(), v, span.Off, span.N)
 	if err != nil {
 		return err
 	}
-	defer body.Close()
-	n, err := copyContent(a, body, span.N)
+	defer content.Close()
+
+	response := &delayed{w: w, begin: func() { describeSpan(w, rq, v, span) }}
+	n, err := copyContent(response, content, span.N)
 	if err != nil {
 		return err
 	}
-	if n != span.N { // sendError closes the connection if anything was sent
+	if n != span.N {
 		return fmt.Errorf("%d bytes of %d: %w", n, span.N, seal.ErrCorrupt)
 	}
-	a.start()
+
+	// An empty range has not caused a write, so its header is still missing.
+	response.start()
 	return nil
 }
 
@@ -150,6 +168,7 @@ func describeSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s
 		describeChecksum(h, v.Object)
 	}
 	h.Set("Content-Length", strconv.FormatInt(span.N, 10))
+
 	status := http.StatusOK
 	if !span.Whole || rq.query.Has("partNumber") {
 		status = http.StatusPartialContent
@@ -183,14 +202,17 @@ func describeObject(h http.Header, rq *request, v *objects.Version) {
 	if o.Headers["content-type"] == "" {
 		h.Set("Content-Type", "binary/octet-stream")
 	}
+
+	// Send these names in lower case, as S3 does, because boto3 keeps the case.
 	for name, value := range o.Meta {
-		h["x-amz-meta-"+name] = []string{value} // in lower case, as S3 does, because boto3 keeps the case
+		h["x-amz-meta-"+name] = []string{value}
 	}
 	for name, header := range overrides {
 		if value := rq.query.Get(name); value != "" {
 			h.Set(header, value)
 		}
 	}
+
 	h.Set("Etag", s3.Quote(o.ETag))
 	h.Set("Last-Modified", s3.HTTPTime(o.ModTime()))
 	h.Set("Accept-Ranges", "bytes")
@@ -235,6 +257,7 @@ func (d *delayed) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// partNumber parses the number of a part.
 func partNumber(s string) (int, error) {
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 1 || n > upstream.MaxParts {
@@ -245,13 +268,20 @@ func partNumber(s string) (int, error) {
 
 // wantedSpan returns the range of bytes that a request wants, according to its Range header or its partNumber.
 func wantedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error) {
-	o := v.Object
 	if !rq.query.Has("partNumber") {
-		return s3.ParseRange(s3.WantedRange(rq.Header, *entity(o)), o.Size)
+		return s3.ParseRange(s3.WantedRange(rq.Header, *entity(v.Object)), v.Object.Size)
 	}
 	if rq.Header.Get("Range") != "" {
-		return s3.Span{}, s3.ErrInvalidRequest.WithMessage("Cannot specify both Range header and partNumber query parameter")
+		return s3.Span{}, s3.ErrInvalidRequest.WithMessage(
+			"Cannot specify both Range header and partNumber query parameter")
 	}
+	return partSpan(h, rq, v)
+}
+
+// partSpan returns the range of the part that a request names, and describes this part in h. Like S3, it numbers the
+// parts of a finished object from 1.
+func partSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error) {
+	o := v.Object
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return s3.Span{}, err
@@ -260,22 +290,24 @@ func wantedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error)
 	if err != nil {
 		return s3.Span{}, err
 	}
-	if parts == nil {
-		if number != 1 {
-			return s3.Span{}, s3.ErrInvalidPartNumber
-		}
+
+	// An object that was not uploaded in parts is its own part 1.
+	if parts == nil && number == 1 {
 		return s3.Span{N: o.Size, Whole: true}, nil
 	}
-	if number > len(parts) { // like S3, number the parts of a finished object from 1
+	if number > len(parts) {
 		return s3.Span{}, s3.ErrInvalidPartNumber
 	}
-	span := s3.Span{N: parts[number-1].Size}
-	for _, part := range parts[:number-1] {
-		span.Off += part.Size
+
+	part := parts[number-1]
+	span := s3.Span{N: part.Size}
+	for _, earlier := range parts[:number-1] {
+		span.Off += earlier.Size
 	}
+
 	h.Set("X-Amz-Mp-Parts-Count", strconv.Itoa(len(parts)))
-	if sum := parts[number-1].Checksum; len(sum) > 0 && wantsChecksum(rq) {
-		h.Set("X-Amz-Checksum-"+o.Checksum.Algo, base64.StdEncoding.EncodeToString(sum))
+	if len(part.Checksum) > 0 && wantsChecksum(rq) {
+		h.Set("X-Amz-Checksum-"+o.Checksum.Algo, base64.StdEncoding.EncodeToString(part.Checksum))
 		h.Set("X-Amz-Checksum-Type", o.Checksum.Type)
 	}
 	return span, nil

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxRequests is the number of requests that run at once. Each needs up to 1.5 MiB. Waiting requests need memory only
-	// for their headers.
+	// maxRequests is the number of requests that run at once. Each needs up to 1.5 MiB. Waiting requests need memory
+	// only for their headers.
 	maxRequests = 256
 
 	// maxWait is how long a request waits before the client is told to try again.
@@ -21,7 +21,7 @@ const (
 )
 
 // admission limits the requests that run at once. A client may start another request only if it has fewer running
-// requests than there are free places. So one client uses at most half of the places.
+// requests than there are free slots. So one client uses at most half of the slots.
 type admission struct {
 	mu      sync.Mutex
 	free    int
@@ -29,24 +29,21 @@ type admission struct {
 	left    chan struct{} // closed when a request ends
 }
 
-func newAdmission(places int) *admission {
-	return &admission{free: places, running: make(map[string]int), left: make(chan struct{})}
+func newAdmission(slots int) *admission {
+	return &admission{free: slots, running: make(map[string]int), left: make(chan struct{})}
 }
 
-// enter waits for a free place. client is the id of the access key.
+// enter waits for a free slot. client is the id of the access key.
 func (a *admission) enter(ctx context.Context, client string) (leave func(), err error) {
 	timer := time.NewTimer(maxWait)
 	defer timer.Stop()
+
 	for {
-		a.mu.Lock()
-		if a.running[client] < a.free {
-			a.running[client]++
-			a.free--
-			a.mu.Unlock()
+		entered, left := a.tryEnter(client)
+		if entered {
 			return func() { a.leave(client) }, nil
 		}
-		left := a.left
-		a.mu.Unlock()
+
 		select {
 		case <-left:
 		case <-timer.C:
@@ -57,13 +54,30 @@ func (a *admission) enter(ctx context.Context, client string) (leave func(), err
 	}
 }
 
+// tryEnter takes a slot if the client may have one. Otherwise, it returns a channel that is closed when a request ends.
+func (a *admission) tryEnter(client string) (entered bool, left <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.running[client] >= a.free {
+		return false, a.left
+	}
+	a.running[client]++
+	a.free--
+	return true, nil
+}
+
+// leave frees a slot of the client, and wakes the waiting requests.
 func (a *admission) leave(client string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.free++
-	if a.running[client]--; a.running[client] == 0 {
+	a.running[client]--
+	if a.running[client] == 0 {
 		delete(a.running, client)
 	}
+
 	close(a.left)
 	a.left = make(chan struct{})
 }
@@ -82,7 +96,8 @@ func (c *clientBody) Read(b []byte) (int, error) {
 		c.ended = true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = s3.ErrRequestTimeout.WithCause(err)
-	case err != nil: // the connection broke, or the framing is wrong
+	case err != nil:
+		// The connection broke, or the framing is wrong.
 		err = s3.ErrIncompleteBody.WithCause(err)
 	}
 	return n, err

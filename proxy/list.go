@@ -25,22 +25,30 @@ type listing struct {
 // readListing reads the parameters of a list operation. The parameter called limit contains the number of names in a
 // page. The parameter called marker contains the name after which the page begins.
 func readListing(q url.Values, limit, marker string) (listing, error) {
-	l := listing{Query: index.Query{Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter")}, encoding: q.Get("encoding-type")}
-	var err error
-	if l.After, err = readToken(q.Get(marker)); err != nil {
-		l.After = q.Get(marker)
+	// A marker is a token or a plain name.
+	after, err := readToken(q.Get(marker))
+	if err != nil {
+		after = q.Get(marker)
 	}
-	if l.encode, err = s3.Encoder(l.encoding); err != nil {
-		return l, err
+
+	encoding := q.Get("encoding-type")
+	encode, err := s3.Encoder(encoding)
+	if err != nil {
+		return listing{}, err
 	}
-	l.Max, err = readCount(q, limit, maxListed)
-	l.Max = min(l.Max, maxListed)
-	return l, err
+	count, err := readCount(q, limit, maxListed)
+	if err != nil {
+		return listing{}, err
+	}
+
+	query := index.Query{Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Max: min(count, maxListed)}
+	return listing{Query: query, encoding: encoding, encode: encode}, nil
 }
 
 // marker returns the marker of the page that follows name. It is a token if XML cannot contain the name.
 func (l *listing) marker(name string) string {
-	if l.encoding == "" && strings.ContainsFunc(name, func(c rune) bool { return c < ' ' || c == 0xfffe || c == 0xffff }) {
+	unfitForXML := func(c rune) bool { return c < ' ' || c == 0xfffe || c == 0xffff }
+	if l.encoding == "" && strings.ContainsFunc(name, unfitForXML) {
 		return newToken(name)
 	}
 	return l.encode(name)
@@ -48,7 +56,12 @@ func (l *listing) marker(name string) string {
 
 // result returns what all responses have in common.
 func (l *listing) result(page index.Page) s3.Listing {
-	out := s3.Listing{Prefix: l.encode(l.Prefix), Delimiter: l.encode(l.Delimiter), EncodingType: l.encoding, IsTruncated: page.Truncated}
+	out := s3.Listing{
+		Prefix:       l.encode(l.Prefix),
+		Delimiter:    l.encode(l.Delimiter),
+		EncodingType: l.encoding,
+		IsTruncated:  page.Truncated,
+	}
 	for _, name := range page.Prefixes {
 		out.CommonPrefixes = append(out.CommonPrefixes, s3.CommonPrefix{Prefix: l.encode(name)})
 	}
@@ -78,6 +91,7 @@ func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
+
 	result := newObjectList(rq, l, page, true)
 	marker := l.encode(l.After)
 	result.Marker = &marker
@@ -115,16 +129,19 @@ func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	startAfter := l.After
 	after, err := readToken(rq.query.Get("continuation-token"))
 	if err != nil {
 		return err
 	}
-	l.After = cmp.Or(after, startAfter) // clients repeat start-after with each token
+
+	// The token counts first, because clients repeat start-after with each token.
+	startAfter := l.After
+	l.After = cmp.Or(after, startAfter)
 	page, err := rq.store.List(rq.Context(), rq.bucket, l.Query)
 	if err != nil {
 		return err
 	}
+
 	result := newObjectList(rq, l, page, rq.query.Get("fetch-owner") == "true")
 	count := len(page.Entries) + len(page.Prefixes)
 	result.KeyCount = &count
@@ -144,8 +161,13 @@ func newObjectList(rq *request, l listing, page index.Page, withOwner bool) s3.O
 	for _, e := range page.Entries {
 		o := e.Object
 		entry := s3.ObjectEntry{
-			Key: l.encode(e.Key), LastModified: s3.Timestamp(o.ModTime()), ETag: s3.Quote(o.ETag), Size: o.Size, StorageClass: storageClass(o.Headers),
-			ChecksumAlgorithm: o.Checksum.Algo, ChecksumType: o.Checksum.Type,
+			Key:               l.encode(e.Key),
+			LastModified:      s3.Timestamp(o.ModTime()),
+			ETag:              s3.Quote(o.ETag),
+			Size:              o.Size,
+			StorageClass:      storageClass(o.Headers),
+			ChecksumAlgorithm: o.Checksum.Algo,
+			ChecksumType:      o.Checksum.Type,
 		}
 		if withOwner {
 			entry.Owner = rq.who.owner()
@@ -178,12 +200,20 @@ func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	out := s3.VersionList{Listing: l.result(page), Name: rq.bucket, KeyMarker: l.encode(l.After), VersionIDMarker: idMarker, MaxKeys: l.Max}
+
+	out := s3.VersionList{
+		Listing:         l.result(page),
+		Name:            rq.bucket,
+		KeyMarker:       l.encode(l.After),
+		VersionIDMarker: idMarker,
+		MaxKeys:         l.Max,
+	}
 	for _, e := range page.Entries {
 		out.Versions = append(out.Versions, newVersionEntry(rq, l, e))
 	}
 	if page.Truncated {
-		out.NextKeyMarker, out.NextVersionIDMarker = l.marker(page.Last), page.LastID
+		out.NextKeyMarker = l.marker(page.Last)
+		out.NextVersionIDMarker = page.LastID
 	}
 	return writeXML(w, http.StatusOK, out)
 }
@@ -198,7 +228,11 @@ func newVersionEntry(rq *request, l listing, e index.Entry) s3.VersionEntry {
 		out.XMLName.Local = "DeleteMarker"
 		return out
 	}
-	out.Algorithm, out.Type = o.Checksum.Algo, o.Checksum.Type
-	out.ETag, out.Size, out.StorageClass = s3.Quote(o.ETag), &o.Size, storageClass(o.Headers)
+
+	out.Algorithm = o.Checksum.Algo
+	out.Type = o.Checksum.Type
+	out.ETag = s3.Quote(o.ETag)
+	out.Size = &o.Size
+	out.StorageClass = storageClass(o.Headers)
 	return out
 }

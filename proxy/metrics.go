@@ -32,7 +32,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "answers_cut_total", Help: "Responses that were cut off by an error after their first byte.",
 		}),
 		corrupt: f.NewCounter(prometheus.CounterOpts{
-			Name: "corrupt_objects_total", Help: "Requests that failed because the target returned other data than was written.",
+			Name: "corrupt_objects_total",
+			Help: "Requests that failed because the target returned other data than was written.",
 		}),
 	}
 }

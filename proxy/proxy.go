@@ -37,7 +37,7 @@ type Keys interface {
 type Config struct {
 	Backend  upstream.ObjectBackend // required: where the encrypted objects are stored
 	Keys     Keys                   // required
-	Epoch    objects.Epoch          // nil: nobody else writes to Bucket
+	Epoch    objects.Epoch          // nil: nobody else writes to Backend
 	StateDir string                 // required: folder for the index and the spool
 	Access   []AccessKey            // keys of programs; see SetAccess
 
@@ -51,7 +51,7 @@ type Config struct {
 	Metrics prometheus.Registerer // nil registers nothing
 }
 
-// Endpoint is the endpoint: an [http.Handler].
+// Endpoint is an [http.Handler] that answers S3 requests.
 type Endpoint struct {
 	config  Config
 	access  atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
@@ -82,17 +82,23 @@ type Endpoint struct {
 // New checks the configuration. It does not open the store. Run or the first request opens it.
 func New(c Config) (*Endpoint, error) {
 	if c.Backend == nil || c.Keys == nil || c.StateDir == "" {
-		return nil, errors.New("endpoint: Bucket, Keys and StateDir are required")
+		return nil, errors.New("endpoint: Backend, Keys and StateDir are required")
 	}
+
+	c.Domain = strings.ToLower(c.Domain)
 	if c.Region == "" {
 		c.Region = defaultRegion
 	}
-	c.Domain = strings.ToLower(c.Domain)
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
+
 	p := &Endpoint{
-		config: c, log: c.Log, metrics: newMetrics(c.Metrics), lateAfter: lateAfter, admit: newAdmission(maxRequests),
+		config:    c,
+		log:       c.Log,
+		metrics:   newMetrics(c.Metrics),
+		admit:     newAdmission(maxRequests),
+		lateAfter: lateAfter,
 	}
 	p.SetAccess(c.Access)
 	p.ending, p.end = context.WithCancel(context.Background())
@@ -104,13 +110,16 @@ func New(c Config) (*Endpoint, error) {
 func (p *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
+
 	for {
 		p.follow(ctx)
-		if s, err := p.store(ctx); err == nil {
+		s, err := p.store(ctx)
+		if err == nil {
 			s.Tidy(ctx)
 		} else if ctx.Err() == nil {
 			p.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
 		}
+
 		select {
 		case <-ctx.Done():
 			return p.close()
@@ -119,24 +128,33 @@ func (p *Endpoint) Run(ctx context.Context) error {
 	}
 }
 
-// follow closes the store if another endpoint has used the target, or if the index is damaged. The next request opens it
-// again.
+// follow closes the store if another endpoint has used the target, or if the index is damaged. The next request opens
+// it again.
 func (p *Endpoint) follow(ctx context.Context) {
-	if s := p.open.Load(); s == nil || !s.Damaged() && !errors.Is(s.CheckEpoch(ctx), objects.ErrEpoch) {
+	s := p.open.Load()
+	if s == nil {
 		return
 	}
-	p.life.Lock() // waits for running requests
+	stale := s.Damaged() || errors.Is(s.CheckEpoch(ctx), objects.ErrEpoch)
+	if !stale {
+		return
+	}
+
+	// The lock waits for running requests.
+	p.life.Lock()
 	defer p.life.Unlock()
 	if err := p.closeStore(); err != nil {
 		p.log.Warn("closing the store", zap.Error(err))
 	}
 }
 
+// closeStore closes the store if it is open. The caller holds the write lock.
 func (p *Endpoint) closeStore() error {
-	if s := p.open.Swap(nil); s != nil {
-		return s.Close()
+	s := p.open.Swap(nil)
+	if s == nil {
+		return nil
 	}
-	return nil
+	return s.Close()
 }
 
 // store returns the open store. The first call opens it. This takes long if the index must be rebuilt, so it continues
@@ -145,9 +163,11 @@ func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
 	if s := p.open.Load(); s != nil {
 		return s, nil
 	}
+
+	opened := p.opening.DoChan("", func() (any, error) { return nil, p.openStore() })
 	select {
-	case opened := <-p.opening.DoChan("", func() (any, error) { return nil, p.openStore() }):
-		return p.open.Load(), opened.Err
+	case result := <-opened:
+		return p.open.Load(), result.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -161,6 +181,7 @@ func (p *Endpoint) openStore() error {
 	if p.open.Load() != nil {
 		return nil
 	}
+
 	keys, err := p.config.Keys.Keys()
 	if err != nil {
 		return s3.ErrSlowDown.WithCause(err)
@@ -168,10 +189,11 @@ func (p *Endpoint) openStore() error {
 	s, err := objects.Open(p.ending, objects.Config{
 		Backend: p.config.Backend, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
 	})
-	if err == nil {
-		p.open.Store(s)
+	if err != nil {
+		return err
 	}
-	return err
+	p.open.Store(s)
+	return nil
 }
 
 // close closes the store. It cannot be opened again.
@@ -179,6 +201,8 @@ func (p *Endpoint) close() error {
 	p.end()
 	p.life.Lock()
 	defer p.life.Unlock()
-	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil }) // waits until nobody opens the store
+
+	// Wait until nobody opens the store.
+	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil })
 	return p.closeStore()
 }

@@ -9,6 +9,7 @@ import (
 	"coffer/proxy/objects"
 )
 
+// putObject answers a PUT. [objects.Store.Put] encrypts and stores the body.
 func (p *Endpoint) putObject(w http.ResponseWriter, rq *request) error {
 	_, err := storeBody(w.Header(), rq)
 	return err
@@ -17,20 +18,20 @@ func (p *Endpoint) putObject(w http.ResponseWriter, rq *request) error {
 // storeBody stores the body of a request as an object, and describes the object in h. The store reads the body while it
 // arrives, and the body verifies itself at its end.
 func storeBody(h http.Header, rq *request) (*index.Object, error) {
-	wr, err := newWrite(rq)
+	write, err := newWrite(rq)
 	if err != nil {
 		return nil, err
 	}
-	b, err := openBody(rq, true)
+	content, err := openBody(rq, true)
 	if err != nil {
 		return nil, err
 	}
-	o, err := rq.store.Put(rq.Context(), wr, b)
+	o, err := rq.store.Put(rq.Context(), write, content)
 	if err != nil {
 		return nil, err
 	}
 
-	describeWrite(h, wr.Version())
+	describeWrite(h, write.Version())
 	h.Set("Etag", s3.Quote(o.ETag))
 	h.Set("X-Amz-Object-Size", strconv.FormatInt(o.Size, 10))
 	describeChecksum(h, o)
@@ -39,16 +40,17 @@ func storeBody(h http.Header, rq *request) (*index.Object, error) {
 
 // newWrite prepares the write that a request asks for, with its attributes and conditions.
 func newWrite(rq *request) (*objects.Write, error) {
-	a, err := s3.ReadAttributes(rq.Header)
+	attributes, err := s3.ReadAttributes(rq.Header)
 	if err != nil {
 		return nil, err
 	}
-	w := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: a.Headers, Meta: a.Meta}
-	if c := s3.ReadWriteCondition(rq.Header); c != (s3.WriteCondition{}) {
-		w.Absent = c.Absent()
-		w.Check = func(newest *index.Object) error { return c.Check(entity(newest)) }
+
+	write := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: attributes.Headers, Meta: attributes.Meta}
+	if condition := s3.ReadWriteCondition(rq.Header); condition != (s3.WriteCondition{}) {
+		write.Absent = condition.Absent()
+		write.Check = func(newest *index.Object) error { return condition.Check(entity(newest)) }
 	}
-	return w, rq.store.Begin(rq.Context(), w)
+	return write, rq.store.Begin(rq.Context(), write)
 }
 
 // describeWrite sets the headers that the responses to all writes share. The version is "" in a bucket that keeps no

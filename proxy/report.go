@@ -21,10 +21,12 @@ func (p *Endpoint) report(rq *request, err error) {
 	}
 
 	failure, failed := errors.AsType[*s3.Error](err)
+	ourFault := failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
+	provesBackend := err == nil && rq.op.proof && !rq.fromIndex
 	switch {
-	case failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil:
+	case ourFault:
 		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
-	case err == nil && rq.op.proof && !rq.fromIndex:
+	case provesBackend:
 		p.config.Report(Result{Write: rq.op.write})
 	}
 }

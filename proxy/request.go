@@ -19,7 +19,8 @@ import (
 	"coffer/proxy/objects"
 )
 
-var errReopening = s3.ErrServiceUnavailable.WithMessage("The endpoint waits for running requests, and then opens its index again. Try again later.")
+var errReopening = s3.ErrServiceUnavailable.WithMessage(
+	"The endpoint waits for running requests, and then opens its index again. Try again later.")
 
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
@@ -80,30 +81,30 @@ func (a *answer) Write(b []byte) (int, error) {
 func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
 	continueEmpty(w, r)
-	received := &clientBody{ReadCloser: r.Body, ended: r.ContentLength == 0}
-	a := &answer{ResponseWriter: w, body: received}
-	r = r.WithContext(r.Context()) // net/http must see its own body
-	r.Body = received
-	rq := &request{Request: r, id: newRequestID(), op: &operation{name: "Unknown"}, answer: a}
-	h := w.Header()
-	h.Set("X-Amz-Request-Id", rq.id)
-	h.Set("X-Amz-Id-2", rq.id)
-	h.Set("Server", "coffer")
-	allowAnyOrigin(h)
+	rq := newRequest(w, r)
+	a := rq.answer
+	setCommonHeaders(w.Header(), rq.id)
 	p.metrics.running.Inc()
 	defer p.metrics.running.Dec()
+
+	// The lock is not available while the store is being closed.
 	var err error = errReopening
 	if p.life.TryRLock() {
 		defer p.life.RUnlock()
 		err = p.serve(a, rq)
 	}
-	if err != nil {
+
+	switch {
+	case err != nil:
 		err = p.sendError(a, rq, err)
-	} else if a.status == 0 && rq.Method == http.MethodDelete {
+	case a.status != 0:
+		// The handler has sent the response.
+	case rq.Method == http.MethodDelete:
 		a.WriteHeader(http.StatusNoContent)
-	} else if a.status == 0 {
+	default:
 		a.WriteHeader(http.StatusOK)
 	}
+
 	p.account(a, rq, time.Since(start), err)
 	p.report(rq, err)
 	if err != nil && a.status == statusHungUp {
@@ -111,11 +112,36 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// newRequest returns a request whose operation is not known yet. Its answer writes to w.
+func newRequest(w http.ResponseWriter, r *http.Request) *request {
+	body := &clientBody{ReadCloser: r.Body, ended: r.ContentLength == 0}
+
+	// Change only a copy of r, because net/http must see its own body.
+	r = r.WithContext(r.Context())
+	r.Body = body
+
+	return &request{
+		Request: r,
+		id:      newRequestID(),
+		op:      &operation{name: "Unknown"},
+		answer:  &answer{ResponseWriter: w, body: body},
+	}
+}
+
+// setCommonHeaders sets the headers that all responses have.
+func setCommonHeaders(h http.Header, requestID string) {
+	h.Set("X-Amz-Request-Id", requestID)
+	h.Set("X-Amz-Id-2", requestID)
+	h.Set("Server", "coffer")
+	allowAnyOrigin(h)
+}
+
 // continueEmpty sends 100 Continue to a client that waits for it before it sends an empty body. net/http sends 100
 // Continue only when a handler reads the body, but no handler reads an empty body. Without 100 Continue, botocore would
 // misread the next response on the connection, and wait for a minute.
 func continueEmpty(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength == 0 && r.ProtoMajor == 1 && r.ProtoMinor > 0 && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
+	isHTTP11 := r.ProtoMajor == 1 && r.ProtoMinor > 0
+	if r.ContentLength == 0 && isHTTP11 && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 		w.WriteHeader(http.StatusContinue)
 	}
 }
@@ -127,7 +153,7 @@ func newRequestID() string {
 }
 
 // serve takes a request through the steps that all operations share, and then calls its handler.
-func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
+func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	if rq.Method == http.MethodOptions {
 		return preflight(w, rq)
 	}
@@ -145,35 +171,50 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
 	if err := s3.CheckFeatures(rq.Header); err != nil {
 		return err
 	}
+
 	leave, err := p.admit.enter(rq.Context(), rq.who.ID)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	serve.Trust(rq.Request) // only now, or waiting requests with one presigned link could use all connections
+
+	// Trust the connection only now. Otherwise, waiting requests with one presigned link could use all connections.
+	serve.Trust(rq.Request)
+	return p.serveAdmitted(w, rq)
+}
+
+// serveAdmitted finds the store and the bucket of a request that may run now, and calls its handler.
+func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if !rq.op.body {
 		if err := refuseBody(rq); err != nil {
 			return err
 		}
 	}
-	if rq.store, err = p.store(rq.Context()); err != nil {
+
+	rq.store, err = p.store(rq.Context())
+	if err != nil {
 		return err
 	}
 	if err := p.checkHost(rq); err != nil {
 		return err
 	}
+
 	if rq.op.write {
+		// Count the write before the check, so that Freeze cannot miss it.
 		p.writing.Add(1)
 		defer p.writing.Add(-1)
 		if p.frozen.Load() {
 			return errFrozen
 		}
-		if err := rq.store.CheckRoom(rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"); err != nil {
+		removal := rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"
+		if err := rq.store.CheckRoom(removal); err != nil {
 			return err
 		}
 	}
+
 	if rq.bucket != "" && rq.op.name != "CreateBucket" {
-		if rq.found, err = rq.store.Bucket(rq.bucket); err != nil {
+		rq.found, err = rq.store.Bucket(rq.bucket)
+		if err != nil {
 			return err
 		}
 	}
@@ -183,10 +224,13 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) (err error) {
 // account counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
 func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
+
+	serverError := a.status >= http.StatusInternalServerError
 	level := zap.InfoLevel
-	if a.status >= 500 && a.status != http.StatusNotImplemented {
+	if serverError && a.status != http.StatusNotImplemented {
 		level = zap.WarnLevel
 	}
+
 	fields := []zap.Field{
 		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", a.status),
 		zap.Int64("sent", a.sent), zap.Duration("took", took),
@@ -194,10 +238,10 @@ func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error
 	if rq.who != nil {
 		fields = append(fields, zap.String("access_key", rq.who.ID))
 	}
-	var e *s3.Error
-	if errors.As(err, &e) {
-		fields = append(fields, zap.String("code", e.Code))
-		if e.Cause != nil && a.status >= 500 || e.Code == s3.ErrCorrupt.Code {
+	if failure, ok := errors.AsType[*s3.Error](err); ok {
+		fields = append(fields, zap.String("code", failure.Code))
+		ourFault := (serverError && failure.Cause != nil) || failure.Code == s3.ErrCorrupt.Code
+		if ourFault {
 			fields = append(fields, zap.Error(err), zap.String("bucket", rq.bucket), zap.String("key", rq.key))
 		}
 	}

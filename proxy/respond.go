@@ -21,24 +21,27 @@ func xmlName(local string) xml.Name { return xml.Name{Space: s3.Namespace, Local
 
 // writeXML sends v as the whole response.
 func writeXML(w http.ResponseWriter, status int, v any) error {
-	var b bytes.Buffer
+	// If keepAlive has begun the response, it has sent the header and the XML declaration.
 	a, ok := w.(*answer)
 	late := ok && a.late.Load()
+
+	var document bytes.Buffer
 	if !late {
-		b.WriteString(xml.Header)
+		document.WriteString(xml.Header)
 	}
-	if err := xml.NewEncoder(&b).Encode(v); err != nil {
+	if err := xml.NewEncoder(&document).Encode(v); err != nil {
 		return fmt.Errorf("encoding a response: %w", err)
 	}
+
 	if late {
-		a.status = status // for the log: the client has received 200
-		_, err := a.Write(b.Bytes())
-		return err
+		// This status is only for the log. The client has received 200.
+		a.status = status
+	} else {
+		w.Header().Set("Content-Type", "application/xml")
+		w.Header().Set("Content-Length", strconv.Itoa(document.Len()))
+		w.WriteHeader(status)
 	}
-	w.Header().Set("Content-Type", "application/xml")
-	w.Header().Set("Content-Length", strconv.Itoa(b.Len()))
-	w.WriteHeader(status)
-	_, err := w.Write(b.Bytes())
+	_, err := w.Write(document.Bytes())
 	return err
 }
 
@@ -51,8 +54,10 @@ func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 	stop := make(chan struct{})
 	var waiting sync.WaitGroup
 	waiting.Go(func() { rq.answer.waitFor(stop, p.lateAfter) })
-	defer waiting.Wait()
-	defer close(stop) // before Wait: defers run backwards
+	defer func() {
+		close(stop)
+		waiting.Wait()
+	}()
 	return work()
 }
 
@@ -61,12 +66,14 @@ func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-stop:
 			return
 		case <-tick.C:
 		}
+
 		text := " "
 		if !a.late.Load() {
 			a.Header().Set("Content-Type", "application/xml")
@@ -82,36 +89,58 @@ func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
 // sendError tells the client what failed. If a part of the response is already sent, the connection must be closed
 // instead, so that the client does not take the part for a complete response.
 func (p *Endpoint) sendError(a *answer, rq *request, err error) *s3.Error {
-	e := errorResponse(err)
-	if e.Code == s3.ErrCorrupt.Code {
+	failure := errorResponse(err)
+	corrupt := failure.Code == s3.ErrCorrupt.Code
+	if corrupt {
 		p.metrics.corrupt.Inc()
 	}
-	if a.status != 0 || e.Status == statusHungUp {
-		a.status = statusHungUp
-		if e.Status >= 500 || e.Code == s3.ErrCorrupt.Code {
-			p.metrics.cut.Inc()
-		}
-		return e
+
+	begun := a.status != 0
+	if !begun && failure.Status != statusHungUp {
+		writeError(a, rq, failure)
+		return failure
 	}
+
+	// This status makes ServeHTTP close the connection.
+	a.status = statusHungUp
+	if corrupt || failure.Status >= http.StatusInternalServerError {
+		p.metrics.cut.Inc()
+	}
+	return failure
+}
+
+// contentHeaders describe the content of an object, so they are wrong for an error.
+var contentHeaders = []string{
+	"Content-Length", "Content-Encoding", "Content-Range", "Accept-Ranges", "Cache-Control", "Content-Disposition",
+}
+
+// writeError sends an error as the whole response.
+func writeError(a *answer, rq *request, failure *s3.Error) {
 	h := a.Header()
-	for _, name := range []string{"Content-Length", "Content-Encoding", "Content-Range", "Accept-Ranges", "Cache-Control", "Content-Disposition"} {
+	for _, name := range contentHeaders {
 		h.Del(name)
 	}
-	if e.Status == http.StatusNotModified || rq.Method == http.MethodHead {
-		if e.Status != http.StatusNotModified {
-			h.Set("Content-Type", "application/xml")
-		}
-		a.WriteHeader(e.Status)
-		return e
+
+	// These two responses have no body.
+	if failure.Status == http.StatusNotModified {
+		a.WriteHeader(failure.Status)
+		return
 	}
+	if rq.Method == http.MethodHead {
+		h.Set("Content-Type", "application/xml")
+		a.WriteHeader(failure.Status)
+		return
+	}
+
 	h.Del("Etag")
 	h.Del("Last-Modified")
-	if e.Status == http.StatusServiceUnavailable {
+	if failure.Status == http.StatusServiceUnavailable {
 		h.Set("Retry-After", "1")
 	}
-	_ = writeXML(a, e.Status, s3.ErrorResponse{ // fails only if the client is gone; the log has e
-		Code: e.Code, Message: e.Message, Key: rq.key, BucketName: rq.bucket,
+
+	// This fails only if the client is gone. The log has the failure in any case.
+	_ = writeXML(a, failure.Status, s3.ErrorResponse{
+		Code: failure.Code, Message: failure.Message, Key: rq.key, BucketName: rq.bucket,
 		Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
 	})
-	return e
 }

@@ -129,6 +129,7 @@ func (rq *request) route(domain string) (err error) {
 		resource = bucket + "/" + resource
 	}
 	rq.bucket, rq.key, _ = strings.Cut(resource, "/")
+
 	level := onObject
 	switch {
 	case rq.bucket == "" && rq.key == "":
@@ -143,11 +144,12 @@ func (rq *request) route(domain string) (err error) {
 	if i := slices.IndexFunc(subresources, rq.query.Has); i >= 0 {
 		wanted += "?" + subresources[i]
 	}
-	switch {
-	case routes[wanted] != nil:
-		rq.op = routes[wanted]
+	if op := routes[wanted]; op != nil {
+		rq.op = op
 		return checkKey(rq.key)
-	case level == onService:
+	}
+
+	if level == onService {
 		return s3.ErrNotImplemented.WithMessage("The operation %q is not implemented. %s", wanted, hostHint)
 	}
 	return s3.ErrNotImplemented.WithMessage("The operation %q is not implemented.", wanted)

@@ -43,7 +43,8 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 // This copies the object, which may take longer than the client waits. keepAlive cannot help, because clients do not
 // look for an error in the body of this response. So the copy continues without the client, whose next try finds it.
 func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
-	return reading(rq, func() (*objects.Version, error) { return find(h, rq) }, func(v *objects.Version) error {
+	findObject := func() (*objects.Version, error) { return find(h, rq) }
+	return reading(rq, findObject, func(v *objects.Version) error {
 		ctx, cancel := context.WithCancel(p.ending)
 		defer cancel()
 		detach := context.AfterFunc(rq.Context(), cancel)

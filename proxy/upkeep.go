@@ -21,9 +21,11 @@ type Damage struct {
 func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(p.ending, cancel)()
+	detach := context.AfterFunc(p.ending, cancel)
+	defer detach()
 
 	s, err := p.store(ctx)
 	if err != nil {

@@ -16,14 +16,15 @@ func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	wr, err := newWrite(rq)
+	write, err := newWrite(rq)
 	if err != nil {
 		return err
 	}
-	u, err := rq.store.StartUpload(rq.Context(), wr, algorithm, kind)
+	u, err := rq.store.StartUpload(rq.Context(), write, algorithm, kind)
 	if err != nil {
 		return err
 	}
+
 	h := w.Header()
 	h.Set("X-Amz-Server-Side-Encryption", "AES256")
 	if u.Algorithm != "" {
@@ -33,23 +34,30 @@ func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, s3.InitiateResult{Bucket: rq.bucket, Key: rq.key, UploadID: u.ID})
 }
 
-// uploadChecksum reads the algorithm and type of the object's checksum.
+// uploadChecksum reads the algorithm and type of the object's checksum. Both are "" if the client chooses neither.
 func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
-	kind = strings.ToUpper(h.Get("X-Amz-Checksum-Type"))
-	a, err := newChecksum(h)
-	if err != nil || !a.IsSet() && kind == "" {
+	chosen, err := newChecksum(h)
+	if err != nil {
 		return "", "", err
 	}
+	kind = strings.ToUpper(h.Get("X-Amz-Checksum-Type"))
+	if kind == "" && !chosen.IsSet() {
+		return "", "", nil
+	}
+
 	if kind == "" {
 		kind = s3.FullObject
-		if a.CanComposite() {
+		if chosen.CanComposite() {
 			kind = s3.Composite
 		}
 	}
-	if kind == s3.FullObject && a.CanMergeCRC() || kind == s3.Composite && a.CanComposite() {
-		return a.String(), kind, nil
+
+	possible := (kind == s3.FullObject && chosen.CanMergeCRC()) || (kind == s3.Composite && chosen.CanComposite())
+	if !possible {
+		return "", "", s3.ErrInvalidRequest.WithMessage(
+			"The %s checksum type cannot be used with the %s checksum algorithm.", kind, strings.ToLower(chosen.String()))
 	}
-	return "", "", s3.ErrInvalidRequest.WithMessage("The %s checksum type cannot be used with the %s checksum algorithm.", kind, strings.ToLower(a.String()))
+	return chosen.String(), kind, nil
 }
 
 func (p *Endpoint) abortUpload(w http.ResponseWriter, rq *request) error {
@@ -74,23 +82,36 @@ func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
+
 	parts, err := rq.store.UploadedParts(u)
 	if err != nil {
 		return err
 	}
+	parts = slices.DeleteFunc(parts, func(part index.Part) bool { return part.Number <= marker })
+	limit = min(limit, maxListed)
+
+	// S3 writes "null" for an upload without a checksum.
 	out := s3.PartList{
-		Bucket: rq.bucket, Key: encode(rq.key), UploadID: u.ID, Initiator: rq.who.owner(), Owner: rq.who.owner(),
-		StorageClass: storageClass(u.Object.Headers), PartNumberMarker: marker, MaxParts: min(limit, maxListed),
-		ChecksumAlgorithm: cmp.Or(u.Algorithm, "null"), ChecksumType: cmp.Or(u.Type, "null"), // as S3 does
+		Bucket:            rq.bucket,
+		Key:               encode(rq.key),
+		UploadID:          u.ID,
+		Initiator:         rq.who.owner(),
+		Owner:             rq.who.owner(),
+		StorageClass:      storageClass(u.Object.Headers),
+		PartNumberMarker:  marker,
+		MaxParts:          limit,
+		IsTruncated:       len(parts) > limit,
+		ChecksumAlgorithm: cmp.Or(u.Algorithm, "null"),
+		ChecksumType:      cmp.Or(u.Type, "null"),
 	}
-	parts = slices.DeleteFunc(parts, func(p index.Part) bool { return p.Number <= marker })
-	out.IsTruncated = len(parts) > out.MaxParts
-	for _, part := range parts[:min(len(parts), out.MaxParts)] {
-		entry := s3.PartEntry{PartNumber: part.Number, LastModified: s3.Timestamp(time.Unix(0, part.Modified)), ETag: s3.Quote(part.ETag), Size: part.Size}
-		if u.Algorithm != "" {
-			entry.Checksum = s3.ChecksumXML(part.Checksum.Algo, part.Checksum.Value, "")
-		}
-		out.Parts = append(out.Parts, entry)
+	for _, part := range parts[:min(len(parts), limit)] {
+		out.Parts = append(out.Parts, s3.PartEntry{
+			PartNumber:   part.Number,
+			LastModified: s3.Timestamp(time.Unix(0, part.Modified)),
+			ETag:         s3.Quote(part.ETag),
+			Size:         part.Size,
+			Checksum:     partChecksumXML(u, &part),
+		})
 		out.NextMarker = part.Number
 	}
 	return writeXML(w, http.StatusOK, out)
@@ -107,16 +128,30 @@ func (p *Endpoint) listUploads(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	out := s3.UploadList{Listing: l.result(page), Bucket: rq.bucket, KeyMarker: l.encode(l.After), UploadIDMarker: idMarker, MaxUploads: l.Max}
+
+	out := s3.UploadList{
+		Listing:        l.result(page),
+		Bucket:         rq.bucket,
+		KeyMarker:      l.encode(l.After),
+		UploadIDMarker: idMarker,
+		MaxUploads:     l.Max,
+	}
 	for _, e := range page.Entries {
 		u := e.Upload
 		out.Uploads = append(out.Uploads, s3.UploadEntry{
-			Key: l.encode(e.Key), UploadID: u.ID, Initiator: rq.who.owner(), Owner: rq.who.owner(),
-			StorageClass: storageClass(u.Object.Headers), Initiated: s3.Timestamp(time.Unix(0, u.Started)), ChecksumAlgorithm: u.Algorithm, ChecksumType: u.Type,
+			Key:               l.encode(e.Key),
+			UploadID:          u.ID,
+			Initiator:         rq.who.owner(),
+			Owner:             rq.who.owner(),
+			StorageClass:      storageClass(u.Object.Headers),
+			Initiated:         s3.Timestamp(time.Unix(0, u.Started)),
+			ChecksumAlgorithm: u.Algorithm,
+			ChecksumType:      u.Type,
 		})
 	}
 	if page.Truncated {
-		out.NextKeyMarker, out.NextUploadIDMarker = l.marker(page.Last), page.LastID
+		out.NextKeyMarker = l.marker(page.Last)
+		out.NextUploadIDMarker = page.LastID
 	}
 	return writeXML(w, http.StatusOK, out)
 }

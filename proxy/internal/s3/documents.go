@@ -118,13 +118,16 @@ type CopyResult struct {
 type DeleteRequest struct {
 	XMLName xml.Name `xml:"Delete"`
 	Quiet   bool
-	Objects []struct {
-		Key       string
-		VersionID string `xml:"VersionId"`
-		ETag      string
-		Size      string
-		Modified  string `xml:"LastModifiedTime"`
-	} `xml:"Object"`
+	Objects []DeleteEntry `xml:"Object"`
+}
+
+// DeleteEntry names a version to delete. The last three fields are conditions.
+type DeleteEntry struct {
+	Key       string
+	VersionID string `xml:"VersionId"`
+	ETag      string
+	Size      string
+	Modified  string `xml:"LastModifiedTime"`
 }
 
 type DeleteResult struct {
