@@ -15,7 +15,8 @@ const (
 
 // stored are the headers of a PUT that a GET returns.
 var stored = []string{
-	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires", "X-Amz-Storage-Class",
+	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires",
+	"X-Amz-Storage-Class",
 }
 
 // CheckBucketName refuses names that S3 does not allow for buckets.
@@ -36,23 +37,24 @@ type Attributes struct {
 func ReadAttributes(h http.Header) (Attributes, error) {
 	a := Attributes{Headers: make(map[string]string), Meta: make(map[string]string)}
 	for _, name := range stored {
-		v := h.Get(name)
-		if name == "Content-Encoding" { // aws-chunked describes the request, not the object
-			v = strings.Join(slices.DeleteFunc(SplitList(v), func(s string) bool { return strings.EqualFold(s, "aws-chunked") }), ", ")
+		value := h.Get(name)
+		if name == "Content-Encoding" {
+			value = withoutChunked(value)
 		}
-		if v != "" {
-			a.Headers[strings.ToLower(name)] = v
+		if value != "" {
+			a.Headers[strings.ToLower(name)] = value
 		}
 	}
+
 	size := 0
-	for name, values := range h {
-		rest, ok := strings.CutPrefix(name, metaPrefix)
-		if !ok {
+	for header, values := range h {
+		name, isMeta := strings.CutPrefix(header, metaPrefix)
+		if !isMeta {
 			continue
 		}
-		v := strings.Join(values, ",")
-		a.Meta[strings.ToLower(rest)] = v
-		size += len(rest) + len(v)
+		value := strings.Join(values, ",")
+		a.Meta[strings.ToLower(name)] = value
+		size += len(name) + len(value)
 	}
 	if size > maxUserMeta {
 		return a, ErrMetadataTooLarge
@@ -63,11 +65,23 @@ func ReadAttributes(h http.Header) (Attributes, error) {
 		return a, err
 	}
 	tags, err := tagging.Encode(MaxObjectTags)
+	if err != nil {
+		return a, err
+	}
 	if tags != "" {
 		a.Headers[TagsAttribute] = tags
 	}
-	return a, err
+	return a, nil
 }
+
+// withoutChunked removes aws-chunked from a list of encodings, because it describes the request, not the object.
+func withoutChunked(encodings string) string {
+	isChunked := func(encoding string) bool { return strings.EqualFold(encoding, "aws-chunked") }
+	return strings.Join(slices.DeleteFunc(SplitList(encodings), isChunked), ", ")
+}
+
+// privateACLs are the canned ACLs that give access only to the owner.
+var privateACLs = []string{"private", "bucket-owner-read", "bucket-owner-full-control"}
 
 // features lists the headers that ask for a feature which the endpoint does not have. A header with one of the harmless
 // values asks for nothing more than the endpoint does anyway.
@@ -79,7 +93,7 @@ var features = []struct {
 	{"X-Amz-Server-Side-Encryption", []string{"AES256"}, "Encryption with other keys than your backup key"},
 	{"X-Amz-Server-Side-Encryption-Customer-", nil, "Encryption with other keys than your backup key"},
 	{"X-Amz-Copy-Source-Server-Side-Encryption", nil, "Encryption with other keys than your backup key"},
-	{"X-Amz-Acl", []string{"private", "bucket-owner-read", "bucket-owner-full-control"}, "Access without an access key"},
+	{"X-Amz-Acl", privateACLs, "Access without an access key"},
 	{"X-Amz-Grant-", nil, "Access without an access key"},
 	{"X-Amz-Object-Lock-", nil, "Object lock"},
 	{"X-Amz-Bucket-Object-Lock-Enabled", []string{"false", "False"}, "Object lock"},
@@ -92,9 +106,14 @@ var features = []struct {
 // header would be dangerous: a client might rely on a lock that nobody enforces.
 func CheckFeatures(h http.Header) error {
 	for name := range h {
-		for _, f := range features {
-			if v := h.Get(name); strings.HasPrefix(name, f.prefix) && v != "" && !slices.Contains(f.harmless, v) {
-				return ErrNotImplemented.WithMessage("%s is not implemented, but the header %s asks for it.", f.missing, name)
+		value := h.Get(name)
+		if value == "" {
+			continue
+		}
+		for _, feature := range features {
+			if strings.HasPrefix(name, feature.prefix) && !slices.Contains(feature.harmless, value) {
+				return ErrNotImplemented.WithMessage(
+					"%s is not implemented, but the header %s asks for it.", feature.missing, name)
 			}
 		}
 	}

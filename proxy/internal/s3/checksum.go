@@ -43,7 +43,8 @@ func ParseAlgorithm(s string) Algorithm {
 func Encode(h hash.Hash) string { return base64.StdEncoding.EncodeToString(h.Sum(nil)) }
 
 // ErrUnknownAlgorithm names the algorithms that S3 has.
-var ErrUnknownAlgorithm = ErrInvalidRequest.WithMessage("Checksum Algorithm provided is unsupported. Please try again with any of the valid types: %v", Algorithms)
+var ErrUnknownAlgorithm = ErrInvalidRequest.WithMessage(
+	"Checksum Algorithm provided is unsupported. Please try again with any of the valid types: %v", Algorithms)
 
 // Declared is the checksum that a request declares about its body.
 type Declared struct {
@@ -56,32 +57,43 @@ type Declared struct {
 // DeclaredChecksum reads x-amz-checksum-*, x-amz-trailer and x-amz-sdk-checksum-algorithm.
 func DeclaredChecksum(h http.Header) (Declared, error) {
 	d := Declared{Algorithm: DefaultAlgorithm}
+
+	// A request can name an algorithm in a header with a value, in the list of trailers, and in the header of the SDK.
 	var names []string
-	for name := range h {
-		if algorithm, ok := strings.CutPrefix(name, "X-Amz-Checksum-"); ok && !slices.Contains([]string{"Mode", "Type", "Algorithm"}, algorithm) {
-			names, d.Value = append(names, algorithm), h.Get(name)
+	for header := range h {
+		name, ok := strings.CutPrefix(header, "X-Amz-Checksum-")
+		isOption := name == "Mode" || name == "Type" || name == "Algorithm"
+		if ok && !isOption {
+			names = append(names, name)
+			d.Value = h.Get(header)
 		}
 	}
-	sent := len(names) > 0
-	for _, name := range SplitList(strings.ToLower(h.Get("X-Amz-Trailer"))) {
-		if algorithm, ok := strings.CutPrefix(name, "x-amz-checksum-"); ok {
-			names, d.Trailer = append(names, algorithm), true
+	hasValue := len(names) > 0
+	for _, trailer := range SplitList(strings.ToLower(h.Get("X-Amz-Trailer"))) {
+		if name, ok := strings.CutPrefix(trailer, "x-amz-checksum-"); ok {
+			names = append(names, name)
+			d.Trailer = true
 		}
 	}
 	if name := h.Get("X-Amz-Sdk-Checksum-Algorithm"); name != "" {
 		names = append(names, name)
 	}
+
+	// All names must mean the same algorithm.
 	for _, name := range names {
-		a := ParseAlgorithm(name)
-		if !a.IsSet() {
+		algorithm := ParseAlgorithm(name)
+		if !algorithm.IsSet() {
 			return d, ErrUnknownAlgorithm
 		}
-		if d.Chosen && a != d.Algorithm {
-			return d, ErrInvalidRequest.WithMessage("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")
+		if d.Chosen && algorithm != d.Algorithm {
+			return d, ErrInvalidRequest.WithMessage(
+				"Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")
 		}
-		d.Algorithm, d.Chosen = a, true
+		d.Algorithm = algorithm
+		d.Chosen = true
 	}
-	if sent && !minio.NewChecksumString(d.Algorithm, d.Value).IsSet() {
+
+	if hasValue && !minio.NewChecksumString(d.Algorithm, d.Value).IsSet() {
 		return d, ErrInvalidRequest.WithMessage("Value for %s header is invalid.", d.Algorithm.Key())
 	}
 	return d, nil
@@ -91,7 +103,8 @@ func DeclaredChecksum(h http.Header) (Declared, error) {
 func SplitList(s string) []string {
 	var out []string
 	for part := range strings.SplitSeq(s, ",") {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			out = append(out, part)
 		}
 	}
@@ -114,9 +127,14 @@ func Combine(a Algorithm, kind string, parts []PartSum) (string, error) {
 		}
 		return Encode(h), nil
 	}
+
+	// Set the fields of all CRCs. The library reads only that of the algorithm.
 	list := make([]minio.ObjectPart, len(parts))
-	for i, part := range parts { // the library reads only the field of the algorithm
-		list[i] = minio.ObjectPart{PartNumber: i + 1, Size: part.Size, ChecksumCRC32: part.Sum, ChecksumCRC32C: part.Sum, ChecksumCRC64NVME: part.Sum}
+	for i, part := range parts {
+		list[i] = minio.ObjectPart{
+			PartNumber: i + 1, Size: part.Size,
+			ChecksumCRC32: part.Sum, ChecksumCRC32C: part.Sum, ChecksumCRC64NVME: part.Sum,
+		}
 	}
 	sum, err := a.FullObjectChecksum(list)
 	if err != nil {

@@ -42,30 +42,41 @@ func CheckCopySource(h http.Header, e Entity) error {
 	return checkConditions(h, "X-Amz-Copy-Source-", e, ErrPreconditionFailed)
 }
 
+// checkConditions checks the four conditional headers, whose names begin with prefix. notModified is the error for
+// If-None-Match and If-Modified-Since.
 func checkConditions(h http.Header, prefix string, e Entity, notModified *Error) error {
-	modified := e.Modified.Truncate(time.Second)
-	if v := h.Get(prefix + "If-Match"); v != "" {
-		if !etagIn(v, e.ETag) {
-			return ErrPreconditionFailed
-		}
-	} else if t, err := http.ParseTime(h.Get(prefix + "If-Unmodified-Since")); err == nil && modified.After(t) {
+	same, asked := isUnchanged(e, h.Get(prefix+"If-Match"), h.Get(prefix+"If-Unmodified-Since"))
+	if asked && !same {
 		return ErrPreconditionFailed
 	}
-	if v := h.Get(prefix + "If-None-Match"); v != "" {
-		if etagIn(v, e.ETag) {
-			return notModified
-		}
-	} else if t, err := http.ParseTime(h.Get(prefix + "If-Modified-Since")); err == nil && !modified.After(t) {
+
+	same, asked = isUnchanged(e, h.Get(prefix+"If-None-Match"), h.Get(prefix+"If-Modified-Since"))
+	if asked && same {
 		return notModified
 	}
 	return nil
+}
+
+// isUnchanged reports whether e has one of the ETags. Without ETags, it reports whether e is not newer than the date.
+// asked is false if there is neither an ETag nor a valid date.
+func isUnchanged(e Entity, etags, date string) (same, asked bool) {
+	if etags != "" {
+		return etagIn(etags, e.ETag), true
+	}
+	since, err := http.ParseTime(date)
+	if err != nil {
+		return false, false
+	}
+	return !e.Modified.Truncate(time.Second).After(since), true
 }
 
 // WantedRange returns the Range header of a GET. It returns "" if the object has changed since the
 // state that If-Range names. Otherwise, a client that continues a download would join parts of two
 // objects (RFC 9110, 13.1.5).
 func WantedRange(h http.Header, e Entity) string {
-	if v := h.Get("If-Range"); v != "" && v != Quote(e.ETag) && v != HTTPTime(e.Modified) {
+	state := h.Get("If-Range")
+	changed := state != "" && state != Quote(e.ETag) && state != HTTPTime(e.Modified)
+	if changed {
 		return ""
 	}
 	return h.Get("Range")

@@ -15,52 +15,65 @@ type Span struct {
 // ParseRange reads the Range header for an object of size bytes. Like S3, it ignores a header with several ranges, or
 // with another unit than bytes.
 func ParseRange(header string, size int64) (Span, error) {
-	all := Span{N: size, Whole: true}
+	whole := Span{N: size, Whole: true}
 	spec, ok := strings.CutPrefix(header, "bytes=")
 	if !ok || strings.Contains(spec, ",") {
-		return all, nil
+		return whole, nil
 	}
 	first, last, ok := strings.Cut(spec, "-")
 	if !ok {
-		return all, nil
+		return whole, nil
 	}
 	if first == "" {
-		n, err := strconv.ParseUint(last, 10, 63)
-		switch {
-		case err != nil:
-			return all, nil
-		case n == 0:
-			return all, ErrInvalidRange
-		case size == 0:
-			return all, nil // RFC 9110 returns the whole object, and no Content-Range can describe an empty one
-		}
-		n = min(n, uint64(size))
-		return Span{Off: size - int64(n), N: int64(n)}, nil
+		return parseSuffixRange(last, size)
 	}
-	off, err := strconv.ParseUint(first, 10, 63)
+
+	start, err := strconv.ParseUint(first, 10, 63)
 	if err != nil {
-		return all, nil
+		return whole, nil
 	}
 	end := uint64(size)
 	if last != "" {
-		n, err := strconv.ParseUint(last, 10, 63)
-		if err != nil || n < off {
-			return all, nil
+		lastByte, err := strconv.ParseUint(last, 10, 63)
+		if err != nil || lastByte < start {
+			return whole, nil
 		}
-		end = min(end, n+1)
+		end = min(end, lastByte+1)
 	}
-	if off >= uint64(size) {
-		return all, ErrInvalidRange
+
+	if start >= uint64(size) {
+		return whole, ErrInvalidRange
 	}
-	return Span{Off: int64(off), N: int64(end - off)}, nil
+	return Span{Off: int64(start), N: int64(end - start)}, nil
+}
+
+// parseSuffixRange reads the N of "bytes=-N", which means the last N bytes.
+func parseSuffixRange(length string, size int64) (Span, error) {
+	whole := Span{N: size, Whole: true}
+	n, err := strconv.ParseUint(length, 10, 63)
+	switch {
+	case err != nil:
+		return whole, nil
+	case n == 0:
+		return whole, ErrInvalidRange
+	case size == 0:
+		// RFC 9110 returns the whole object, and no Content-Range can describe an empty one.
+		return whole, nil
+	}
+
+	n = min(n, uint64(size))
+	return Span{Off: size - int64(n), N: int64(n)}, nil
 }
 
 // ParseCopyRange reads the range of a copied part: "bytes=first-last", within the object.
-func ParseCopyRange(v string, size int64) (Span, error) {
+func ParseCopyRange(header string, size int64) (Span, error) {
 	var first, last int64
-	_, err := fmt.Sscanf(v, "bytes=%d-%d", &first, &last)
-	if err != nil || v != fmt.Sprintf("bytes=%d-%d", first, last) || first < 0 || first > last || last >= size {
-		return Span{}, ErrInvalidArgument.WithMessage("The x-amz-copy-source-range value must be of the form bytes=first-last, within the source object of size: %d", size)
+	_, err := fmt.Sscanf(header, "bytes=%d-%d", &first, &last)
+	wellFormed := err == nil && header == fmt.Sprintf("bytes=%d-%d", first, last)
+	within := 0 <= first && first <= last && last < size
+	if !wellFormed || !within {
+		return Span{}, ErrInvalidArgument.WithMessage("The x-amz-copy-source-range value must be of the form "+
+			"bytes=first-last, within the source object of size: %d", size)
 	}
 	return Span{Off: first, N: last - first + 1}, nil
 }

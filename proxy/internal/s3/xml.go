@@ -48,6 +48,8 @@ func ParseXML(data []byte, v any) error {
 	if err := d.Decode(v); err != nil {
 		return ErrMalformedXML.WithCause(err)
 	}
+
+	// Only comments, processing instructions and white space may follow. After an error, token is nil.
 	for {
 		token, err := d.Token()
 		if err == io.EOF {

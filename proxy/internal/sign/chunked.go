@@ -31,7 +31,8 @@ type chunkSigner struct {
 
 // verify verifies the signature of a chunk or of the trailer.
 func (s *chunkSigner) verify(kind, body, got string) error {
-	want := hex.EncodeToString(hmacSHA256(s.key, "AWS4-HMAC-SHA256-"+kind+"\n"+s.date+"\n"+s.scope+"\n"+s.previous+"\n"+body))
+	text := "AWS4-HMAC-SHA256-" + kind + "\n" + s.date + "\n" + s.scope + "\n" + s.previous + "\n" + body
+	want := hex.EncodeToString(hmacSHA256(s.key, text))
 	if !hmac.Equal([]byte(want), []byte(got)) {
 		return s3.ErrSignatureMismatch
 	}
@@ -59,7 +60,12 @@ type ChunkReader struct {
 
 // NewChunkReader decodes the body of a request whose payload is Chunked.
 func NewChunkReader(r io.Reader, p Payload) *ChunkReader {
-	c := &ChunkReader{r: bufio.NewReaderSize(r, 64<<10), signer: p.signer, trailing: p.Kind != SignedChunks, trailer: make(map[string]string)}
+	c := &ChunkReader{
+		r:        bufio.NewReaderSize(r, 64<<10),
+		signer:   p.signer,
+		trailing: p.Kind != SignedChunks,
+		trailer:  make(map[string]string),
+	}
 	if c.signer != nil {
 		c.sum = sha256.New()
 	}
@@ -74,18 +80,21 @@ func (c *ChunkReader) Read(b []byte) (int, error) {
 		return 0, c.err
 	}
 	if c.left == 0 {
-		if c.err = c.next(); c.err != nil {
+		c.err = c.next()
+		if c.err != nil {
 			return 0, c.err
 		}
 	}
 	if len(b) == 0 {
 		return 0, nil
 	}
+
 	n, err := c.r.Read(b[:min(int64(len(b)), c.left)])
 	c.left -= int64(n)
 	if c.sum != nil {
 		c.sum.Write(b[:n])
 	}
+
 	if err == nil && c.left == 0 {
 		err = c.endChunk()
 	}
@@ -106,10 +115,14 @@ func (c *ChunkReader) next() error {
 	if err != nil {
 		return errIncompleteBody
 	}
-	c.left, c.given = int64(left), strings.TrimPrefix(extension, "chunk-signature=")
+
+	c.left = int64(left)
+	c.given = strings.TrimPrefix(extension, "chunk-signature=")
 	if c.left > 0 {
 		return nil
 	}
+
+	// An empty chunk is the last one.
 	if err := c.verify(); err != nil {
 		return err
 	}
@@ -128,6 +141,7 @@ func (c *ChunkReader) verify() error {
 	return c.signer.verify("PAYLOAD", sha256Hex("")+"\n"+hex.EncodeToString(c.sum.Sum(nil)), c.given)
 }
 
+// endChunk reads the CRLF after the bytes of a chunk, and verifies the chunk.
 func (c *ChunkReader) endChunk() error {
 	line, err := c.line()
 	if err != nil {
@@ -197,6 +211,7 @@ func (c *ChunkReader) line() (string, error) {
 			return "", cut(err)
 		}
 	}
+
 	line, ok := strings.CutSuffix(string(b), "\r\n")
 	if !ok {
 		return "", errIncompleteBody

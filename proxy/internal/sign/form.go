@@ -27,6 +27,7 @@ func (v *Verifier) VerifyForm(fields map[string]string) (*Key, error) {
 		return nil, err
 	}
 
+	// Compute the signature also for an unknown key, so that both errors take the same time.
 	key := v.Key(s.accessKey)
 	matches := hmac.Equal(hmacSHA256(signingKey(key.reveal(), s.scope), fields["policy"]), s.value)
 	switch {

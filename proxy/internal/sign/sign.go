@@ -63,13 +63,15 @@ type Payload struct {
 // Chunked reports whether the body needs a [ChunkReader].
 func (p Payload) Chunked() bool { return p.Kind >= SignedChunks }
 
+// parsePayload reads the value of x-amz-content-sha256.
 func parsePayload(value string) (Payload, error) {
 	if kind, ok := payloadKinds[value]; ok {
 		return Payload{Kind: kind}, nil
 	}
 	sum, err := hex.DecodeString(value)
 	if err != nil || len(sum) != 32 {
-		return Payload{}, s3.ErrInvalidArgument.WithMessage("x-amz-content-sha256 must be a SHA-256 in hex, UNSIGNED-PAYLOAD, or the name of a signed or unsigned chunked payload.")
+		return Payload{}, s3.ErrInvalidArgument.WithMessage("x-amz-content-sha256 must be a SHA-256 in hex, " +
+			"UNSIGNED-PAYLOAD, or the name of a signed or unsigned chunked payload.")
 	}
 	return Payload{Kind: Hashed, SHA256: sum}, nil
 }
@@ -120,7 +122,9 @@ func queryHeaders(q url.Values) http.Header {
 	for name, values := range q {
 		lower := strings.ToLower(name)
 		switch lower {
-		case "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature", "x-amz-content-sha256":
+		case "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders",
+			"x-amz-signature", "x-amz-content-sha256":
+			// These parameters belong to the signature.
 			continue
 		}
 		if strings.HasPrefix(lower, "x-amz-") && len(values) == 1 {

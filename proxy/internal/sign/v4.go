@@ -58,9 +58,12 @@ func parseAuthorization(h http.Header) (*signature, error) {
 	algorithm, rest, _ := strings.Cut(h.Get("Authorization"), " ")
 	if algorithm == "AWS" {
 		return nil, errVersion2
-	} else if algorithm != sigV4Algorithm {
-		return nil, s3.ErrInvalidRequest.WithMessage("The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.")
 	}
+	if algorithm != sigV4Algorithm {
+		return nil, s3.ErrInvalidRequest.WithMessage(
+			"The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.")
+	}
+
 	fields := make(map[string]string, 3)
 	for field := range strings.SplitSeq(rest, ",") {
 		name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
@@ -70,11 +73,13 @@ func parseAuthorization(h http.Header) (*signature, error) {
 	if err != nil {
 		return nil, s3.ErrAccessDenied.WithMessage("AWS authentication requires a valid Date or x-amz-date header.")
 	}
+
 	s, err := parseSignature(fields["Credential"], fields["Signature"], signed, errHeaderMalformed)
 	if err != nil {
 		return nil, err
 	}
-	s.headers, s.expires = strings.Split(fields["SignedHeaders"], ";"), maxSkew
+	s.headers = strings.Split(fields["SignedHeaders"], ";")
+	s.expires = maxSkew
 	return s, nil
 }
 
@@ -99,17 +104,21 @@ func parseDate(s string) (time.Time, error) {
 
 // parsePresigned reads the X-Amz-* parameters of a presigned URL.
 func parsePresigned(q url.Values) (*signature, error) {
-	signed, err := time.Parse(amzDateLayout, q.Get("X-Amz-Date"))
-	seconds, serr := strconv.ParseUint(q.Get("X-Amz-Expires"), 10, 32)
+	signed, dateErr := time.Parse(amzDateLayout, q.Get("X-Amz-Date"))
+	seconds, expiresErr := strconv.ParseUint(q.Get("X-Amz-Expires"), 10, 32)
 	expires := time.Duration(seconds) * time.Second
-	if q.Get("X-Amz-Algorithm") != sigV4Algorithm || err != nil || serr != nil || expires > maxExpires {
-		return nil, errQueryMalformed.WithMessage("X-Amz-Algorithm must be AWS4-HMAC-SHA256, X-Amz-Date a time such as 20060102T150405Z, and X-Amz-Expires a number of seconds up to a week.")
+	if q.Get("X-Amz-Algorithm") != sigV4Algorithm || dateErr != nil || expiresErr != nil || expires > maxExpires {
+		return nil, errQueryMalformed.WithMessage("X-Amz-Algorithm must be AWS4-HMAC-SHA256, " +
+			"X-Amz-Date a time such as 20060102T150405Z, and X-Amz-Expires a number of seconds up to a week.")
 	}
+
 	s, err := parseSignature(q.Get("X-Amz-Credential"), q.Get("X-Amz-Signature"), signed, errQueryMalformed)
 	if err != nil {
 		return nil, err
 	}
-	s.headers, s.expires, s.presigned = strings.Split(q.Get("X-Amz-SignedHeaders"), ";"), expires, true
+	s.headers = strings.Split(q.Get("X-Amz-SignedHeaders"), ";")
+	s.expires = expires
+	s.presigned = true
 	return s, nil
 }
 
@@ -124,7 +133,8 @@ func parseSignature(credential, value string, signed time.Time, malformed *s3.Er
 			"\"<YOUR-AKID>/%s/REGION/s3/aws4_request\".", day)
 	}
 
-	raw, _ := hex.DecodeString(value) // a malformed signature matches nothing
+	// A malformed signature matches nothing.
+	raw, _ := hex.DecodeString(value)
 	return &signature{accessKey: accessKey, scope: scope, value: raw, time: signed}, nil
 }
 
@@ -136,32 +146,43 @@ func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Sign
 	if err := s.checkHeaders(r.Header); err != nil {
 		return Signed{}, err
 	}
-	p, err := parsePayload(payload)
+	body, err := parsePayload(payload)
 	if err != nil {
 		return Signed{}, err
 	}
-	k := v.Key(s.accessKey)
-	key := signingKey(k.reveal(), s.scope)
-	if match := s.matches(r, key, payload); k == nil {
+
+	// Compute the signature also for an unknown key, so that both errors take the same time.
+	accessKey := v.Key(s.accessKey)
+	key := signingKey(accessKey.reveal(), s.scope)
+	matches := s.matches(r, key, payload)
+	if accessKey == nil {
 		return Signed{}, s3.ErrInvalidAccessKey
-	} else if !match {
+	}
+	if !matches {
 		return Signed{}, s3.ErrSignatureMismatch
 	}
-	if p.Kind == SignedChunks || p.Kind == SignedChunksTrailer {
-		p.signer = &chunkSigner{key: key, date: s.time.UTC().Format(amzDateLayout), scope: s.scope, previous: hex.EncodeToString(s.value)}
+
+	if body.Kind == SignedChunks || body.Kind == SignedChunksTrailer {
+		body.signer = &chunkSigner{key: key, date: s.date(), scope: s.scope, previous: hex.EncodeToString(s.value)}
 	}
-	return Signed{Key: k, Payload: p}, nil
+	return Signed{Key: accessKey, Payload: body}, nil
 }
+
+// date returns the time of the signature in the form of X-Amz-Date.
+func (s *signature) date() string { return s.time.UTC().Format(amzDateLayout) }
 
 // checkTime refuses a signature that is too old or lies in the future.
 func (s *signature) checkTime(now time.Time) error {
+	tooEarly := now.Before(s.time.Add(-maxSkew))
+	tooLate := now.After(s.time.Add(s.expires))
 	switch {
-	case !now.Before(s.time.Add(-maxSkew)) && !now.After(s.time.Add(s.expires)):
+	case !tooEarly && !tooLate:
 		return nil
 	case s.presigned:
 		return errExpired
+	default:
+		return errTimeSkewed
 	}
-	return errTimeSkewed
 }
 
 // checkHeaders refuses a request with an X-Amz- header that is not signed, because someone else may have added it.
@@ -169,10 +190,13 @@ func (s *signature) checkTime(now time.Time) error {
 func (s *signature) checkHeaders(h http.Header) error {
 	for name := range h {
 		name = strings.ToLower(name)
-		if strings.HasPrefix(name, "x-amz-") && !slices.Contains(s.headers, name) && name != "x-amz-content-sha256" {
-			return s3.ErrAccessDenied.WithMessage("There were headers present in the request which were not signed: %s", name)
+		mustBeSigned := strings.HasPrefix(name, "x-amz-") && name != "x-amz-content-sha256"
+		if mustBeSigned && !slices.Contains(s.headers, name) {
+			return s3.ErrAccessDenied.WithMessage(
+				"There were headers present in the request which were not signed: %s", name)
 		}
 	}
+
 	if !slices.Contains(s.headers, "host") {
 		return s3.ErrAccessDenied.WithMessage("The host header is not signed.")
 	}
@@ -181,15 +205,20 @@ func (s *signature) checkHeaders(h http.Header) error {
 
 // matches reports whether r was signed with key, the signing key of its scope. payload is the hash that the request
 // declares.
-func (s *signature) matches(r *http.Request, key []byte, payload string) (ok bool) {
+func (s *signature) matches(r *http.Request, key []byte, payload string) bool {
+	query := canonicalQuery(r.URL)
+	headers := canonicalHeaders(r, s.headers)
+	names := strings.Join(s.headers, ";")
+
+	found := false
 	for _, path := range canonicalPaths(r.URL) {
-		request := strings.Join([]string{
-			r.Method, path, canonicalQuery(r.URL), canonicalHeaders(r, s.headers), strings.Join(s.headers, ";"), payload,
-		}, "\n")
-		text := sigV4Algorithm + "\n" + s.time.UTC().Format(amzDateLayout) + "\n" + s.scope + "\n" + sha256Hex(request)
-		ok = hmac.Equal(hmacSHA256(key, text), s.value) || ok
+		request := strings.Join([]string{r.Method, path, query, headers, names, payload}, "\n")
+		text := sigV4Algorithm + "\n" + s.date() + "\n" + s.scope + "\n" + sha256Hex(request)
+		if hmac.Equal(hmacSHA256(key, text), s.value) {
+			found = true
+		}
 	}
-	return ok
+	return found
 }
 
 // canonicalPaths returns the forms of the path that the client may have signed: encoded as AWS
@@ -208,7 +237,8 @@ func canonicalPaths(u *url.URL) []string {
 
 // canonicalQuery sorts the parameters by name and value, without the signature.
 func canonicalQuery(u *url.URL) string {
-	q := u.Query() // the endpoint refuses a query that does not parse
+	// Query drops malformed parameters, but the endpoint refuses such a request.
+	q := u.Query()
 	q.Del("X-Amz-Signature")
 	for _, values := range q {
 		slices.Sort(values)
@@ -220,25 +250,36 @@ func canonicalQuery(u *url.URL) string {
 func canonicalHeaders(r *http.Request, signed []string) string {
 	var b strings.Builder
 	for _, name := range signed {
-		values := r.Header.Values(name)
-		switch {
-		case name == "host":
-			values = []string{r.Host}
-		case name == "content-length" && len(values) == 0 && r.ContentLength >= 0:
-			values = []string{strconv.FormatInt(r.ContentLength, 10)}
-		case name == "transfer-encoding" && len(values) == 0:
-			values = r.TransferEncoding
-		case name == "expect" && len(values) == 0: // net/http removes it from a request with HTTP/2
-			values = []string{"100-continue"}
-		}
 		b.WriteString(name + ":")
-		for i, v := range values {
+		for i, value := range sentValues(r, name) {
 			if i > 0 {
 				b.WriteByte(',')
 			}
-			b.WriteString(strings.Join(strings.Fields(v), " "))
+			b.WriteString(strings.Join(strings.Fields(value), " "))
 		}
 		b.WriteByte('\n')
 	}
 	return b.String()
+}
+
+// sentValues returns the values of a header, also if net/http has removed it from r.Header.
+func sentValues(r *http.Request, name string) []string {
+	if name == "host" {
+		return []string{r.Host}
+	}
+	if values := r.Header.Values(name); len(values) > 0 {
+		return values
+	}
+
+	switch {
+	case name == "content-length" && r.ContentLength >= 0:
+		return []string{strconv.FormatInt(r.ContentLength, 10)}
+	case name == "transfer-encoding":
+		return r.TransferEncoding
+	case name == "expect":
+		// net/http removes it from a request with HTTP/2.
+		return []string{"100-continue"}
+	default:
+		return nil
+	}
 }
