@@ -37,8 +37,8 @@ type dir struct {
 }
 
 // Open returns a bucket as a source of backups.
-func Open(ctx context.Context, g config.S3, name string) (tree.SourceDir, error) {
-	c, err := connect(ctx, g, name, false)
+func Open(ctx context.Context, settings config.S3, name string) (tree.SourceDir, error) {
+	c, err := connect(ctx, settings, name, false)
 	if err != nil {
 		return nil, err
 	}
@@ -49,19 +49,22 @@ func Open(ctx context.Context, g config.S3, name string) (tree.SourceDir, error)
 	return c.list(ctx, "")
 }
 
+// list returns the folder of the keys that begin with prefix.
 func (c *client) list(ctx context.Context, prefix string) (tree.SourceDir, error) {
-	d := &dir{ctx, c, make(map[string]minio.ObjectInfo), make(map[string]string)}
+	d := &dir{ctx: ctx, client: c, files: make(map[string]minio.ObjectInfo), folders: make(map[string]string)}
 	var files []minio.ObjectInfo
 	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix, WithMetadata: true}) {
 		if o.Err != nil {
 			return nil, fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
 		}
-		if segment, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); ok {
+		if segment, isFolder := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); isFolder {
 			d.folders[escape(segment)] = o.Key
 		} else {
 			files = append(files, o)
 		}
 	}
+
+	// The name of a file depends on whether a folder has the same name, so the files come last.
 	for _, o := range files {
 		name := escape(strings.TrimPrefix(o.Key, prefix))
 		if d.folders[name] != "" {
@@ -69,7 +72,9 @@ func (c *client) list(ctx context.Context, prefix string) (tree.SourceDir, error
 		}
 		d.files[name] = o
 	}
-	return d, ctx.Err() // a listing ends without an error when ctx is done
+
+	// A listing ends without an error when ctx is done.
+	return d, ctx.Err()
 }
 
 func (d *dir) Names() ([]string, error) {
@@ -85,8 +90,16 @@ func (d *dir) Stat(name string, e *tree.Entry) error {
 	if name != "" && d.folders[name] == "" {
 		return fs.ErrNotExist
 	}
-	e.Type, e.Mode, e.UID, e.GID = tree.Dir, 0o700, uint32(os.Getuid()), uint32(os.Getgid())
+	e.Type = tree.Dir
+	e.Mode = 0o700
+	setOwner(e)
 	return nil
+}
+
+// setOwner makes the current user the owner of e.
+func setOwner(e *tree.Entry) {
+	e.UID = uint32(os.Getuid())
+	e.GID = uint32(os.Getgid())
 }
 
 func (d *dir) Details(string, *tree.Entry) error { return nil }
@@ -103,7 +116,9 @@ func (d *dir) File(name string) (tree.SourceFile, error) {
 	if !ok {
 		return nil, fs.ErrNotExist
 	}
-	body, info, header, err := minio.Core{Client: d.client.Client}.GetObject(d.ctx, d.client.bucket, o.Key, reading())
+
+	core := minio.Core{Client: d.client.Client}
+	body, info, header, err := core.GetObject(d.ctx, d.client.bucket, o.Key, getOptions())
 	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil, fs.ErrNotExist
 	}
@@ -129,17 +144,23 @@ type file struct {
 // not change the time.
 func (f file) Stat(e *tree.Entry) error {
 	modified := tree.Time{Sec: f.info.LastModified.Unix()}
-	e.Type, e.Mode, e.UID, e.GID = tree.File, 0o600, uint32(os.Getuid()), uint32(os.Getgid())
-	e.Size, e.Mtime, e.Ctime = f.info.Size, modified, modified
+	e.Type = tree.File
+	e.Mode = 0o600
+	setOwner(e)
+	e.Size = f.info.Size
+	e.Mtime = modified
+	e.Ctime = modified
 	e.Inode = crc64.Checksum([]byte(f.info.ETag+encodeTags(f.info.UserTags)), crc64.MakeTable(crc64.ISO))
 	return nil
 }
 
 // stored are the headers that a backup keeps, besides the metadata.
 var stored = []string{
-	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "X-Amz-Storage-Class",
+	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type",
+	"X-Amz-Storage-Class",
 }
 
+// Details puts the headers, metadata and tags of the object into an extended attribute.
 func (f file) Details(e *tree.Entry) error {
 	headers := make(map[string]string)
 	for name := range f.header {
@@ -150,6 +171,7 @@ func (f file) Details(e *tree.Entry) error {
 	if len(f.info.UserTags) > 0 {
 		headers[tagsHeader] = encodeTags(f.info.UserTags)
 	}
+
 	value, err := json.Marshal(headers)
 	e.Xattrs = []tree.Xattr{{Name: attribute, Value: value}}
 	return err

@@ -33,33 +33,29 @@ type client struct {
 }
 
 // connect returns a client with the first access key that may read the bucket, or with write, also change it.
-func connect(ctx context.Context, g config.S3, bucket string, write bool) (*client, error) {
-	address, err := url.Parse(g.URL())
+func connect(ctx context.Context, settings config.S3, bucket string, write bool) (*client, error) {
+	address, err := url.Parse(settings.URL())
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
-	if g.TLSCert != "" {
-		transport.TLSClientConfig = pinned(g.TLSCert)
-	} else if runtime.GOOS == "linux" {
-		transport.DialContext = dialOwn
-	}
-	for _, k := range g.Keys {
-		if write && k.Rights == "read" {
+	transport := newTransport(settings)
+
+	for _, key := range settings.Keys {
+		if write && key.Rights == "read" {
 			continue
 		}
-		key, err := secret.Read(k.SecretFile)
+		secretKey, err := secret.Read(key.SecretFile)
 		if err != nil {
-			return nil, fmt.Errorf("secret of access key %s: %w", k.AccessKey, err)
+			return nil, fmt.Errorf("secret of access key %s: %w", key.AccessKey, err)
 		}
-		c := &client{transport: transport, bucket: bucket}
-		c.Client, err = minio.New(address.Host, &minio.Options{
-			Creds: credentials.NewStaticV4(k.AccessKey, key, ""), Region: g.Region, Secure: g.TLSCert != "",
-			Transport: transport, BucketLookup: minio.BucketLookupPath,
+
+		c, err := newClient(ctx, address.Host, bucket, &minio.Options{
+			Creds:        credentials.NewStaticV4(key.AccessKey, secretKey, ""),
+			Region:       settings.Region,
+			Secure:       settings.TLSCert != "",
+			Transport:    transport,
+			BucketLookup: minio.BucketLookupPath,
 		})
-		if err == nil {
-			c.exists, err = c.BucketExists(ctx, bucket)
-		}
 		if err == nil {
 			return c, nil
 		}
@@ -68,51 +64,83 @@ func connect(ctx context.Context, g config.S3, bucket string, write bool) (*clie
 			return nil, errhint.With(err, "The service must run. To see why it does not answer: coffer status")
 		}
 	}
+
 	err = fmt.Errorf("no access key of the S3 endpoint opens bucket %q", bucket)
 	return nil, errhint.With(err, "coffer s3 key add --bucket "+bucket)
+}
+
+// newClient returns a client that has asked whether its bucket exists.
+func newClient(ctx context.Context, host, bucket string, options *minio.Options) (*client, error) {
+	api, err := minio.New(host, options)
+	if err != nil {
+		return nil, err
+	}
+	exists, err := api.BucketExists(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	return &client{Client: api, transport: options.Transport, bucket: bucket, exists: exists}, nil
+}
+
+// newTransport returns a transport that checks the identity of the endpoint: by its certificate, or on Linux by the
+// owner of its port.
+func newTransport(settings config.S3) *http.Transport {
+	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
+	if settings.TLSCert != "" {
+		transport.TLSClientConfig = pinned(settings.TLSCert)
+	} else if runtime.GOOS == "linux" {
+		transport.DialContext = dialOwn
+	}
+	return transport
 }
 
 // dialOwn connects only to a program of this user. While the service is stopped, another user can open its port. He
 // must neither receive the objects of a restore, nor put his own into a backup.
 func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // minio-go tries again
+	// After this time, minio-go tries again.
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	c, err := new(net.Dialer).DialContext(ctx, network, address)
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
+
 	for wait := time.Millisecond; ctx.Err() == nil; wait = min(2*wait, time.Second) {
-		switch owner := serve.Owner(c.LocalAddr().String(), c.RemoteAddr().String()); owner {
+		owner := serve.Owner(conn.LocalAddr().String(), conn.RemoteAddr().String())
+		switch owner {
 		case strconv.Itoa(os.Geteuid()):
-			return c, nil
-		case "": // not accepted yet
+			return conn, nil
+		case "":
+			// The program has not accepted the connection yet.
 			time.Sleep(wait)
 		default:
-			c.Close()
+			conn.Close()
 			return nil, fmt.Errorf("the program at %s belongs to another user (ID %s)", address, owner)
 		}
 	}
-	c.Close()
+
+	conn.Close()
 	return nil, fmt.Errorf("no program of yours answers at %s: %w", address, ctx.Err())
 }
 
 // pinned accepts only the certificates in a PEM file. The usual check would fail, because the certificate
 // names the machine as other machines know it.
 func pinned(file string) *tls.Config {
-	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(s tls.ConnectionState) error {
+	verify := func(state tls.ConnectionState) error {
 		text, err := os.ReadFile(file)
 		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-			if bytes.Equal(block.Bytes, s.PeerCertificates[0].Raw) {
+			if bytes.Equal(block.Bytes, state.PeerCertificates[0].Raw) {
 				return nil
 			}
 		}
 		return errors.Join(fmt.Errorf("the server does not have the certificate in %s", file), err)
-	}}
+	}
+	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify}
 }
 
-// reading returns the options of a GET or HEAD. They replace the header Expires, because minio-go refuses an object
+// getOptions returns the options of a GET or HEAD. They replace the header Expires, because minio-go refuses an object
 // with the common value "0". So backups do not keep this header.
-func reading() (o minio.GetObjectOptions) {
+func getOptions() (o minio.GetObjectOptions) {
 	o.SetReqParam("response-expires", "Thu, 01 Jan 1970 00:00:00 GMT")
 	return o
 }

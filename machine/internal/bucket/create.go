@@ -9,9 +9,9 @@ import (
 	"coffer/internal/config"
 )
 
-// Create creates a bucket, unless it exists. It uses the first access key of g that may change the bucket.
-func Create(ctx context.Context, g config.S3, name string) error {
-	c, err := connect(ctx, g, name, true)
+// Create creates a bucket, unless it exists. It uses the first access key that may change the bucket.
+func Create(ctx context.Context, settings config.S3, name string) error {
+	c, err := connect(ctx, settings, name, true)
 	if err != nil {
 		return err
 	}

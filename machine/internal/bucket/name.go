@@ -23,6 +23,7 @@ func escape(segment string) string {
 	case "..":
 		return "%2e%2e"
 	}
+
 	name := strings.NewReplacer("%", "%25", "\x00", "%00").Replace(segment)
 	if rest, ok := strings.CutSuffix(name, "="); ok {
 		name = rest + "%3d"
@@ -44,7 +45,8 @@ func unescape(name string) (segment string, ok bool) {
 func keyOf(path string) (key string, ok bool) {
 	segments := strings.Split(path, "/")
 	for i, name := range segments {
-		if segments[i], ok = unescape(name); !ok {
+		segments[i], ok = unescape(name)
+		if !ok {
 			return "", false
 		}
 	}

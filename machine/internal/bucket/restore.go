@@ -27,21 +27,24 @@ const (
 // Restore puts the objects of a backup back into a bucket, which it creates if necessary. It replaces only objects that
 // are lost. It returns the number of objects that it has written, and the objects that the backup lacks or has
 // only in damaged form.
-func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s *snapshot.Snapshot) (n int64, failed []report.FileError, err error) {
-	c, err := connect(ctx, g, name, true)
+func Restore(
+	ctx context.Context, settings config.S3, name string, repo *backup.Repo, s *snapshot.Snapshot,
+) (n int64, failed []report.FileError, err error) {
+	c, err := connect(ctx, settings, name, true)
 	if err != nil {
 		return 0, nil, err
 	}
 	if err := c.create(ctx); err != nil {
 		return 0, nil, err
 	}
+
 	err = repo.Walk(ctx, s, "", func(file string, e snapshot.Entry) error {
 		if e.Dir() && !e.Missing {
 			return nil
 		}
 		file = strings.TrimPrefix(path.Clean(file), "/")
 		written, err := c.restore(ctx, repo, s, file, e)
-		if errors.Is(err, report.ErrNeverSaved) || errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) {
+		if isGap(err) {
 			failed = append(failed, report.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
 		} else if err != nil {
 			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
@@ -54,8 +57,17 @@ func Restore(ctx context.Context, g config.S3, name string, repo *backup.Repo, s
 	return n, failed, err
 }
 
+// isGap reports whether err means that the backup lacks a file, or has it only in damaged form.
+func isGap(err error) bool {
+	return errors.Is(err, report.ErrNeverSaved) ||
+		errors.Is(err, report.ErrCorrupt) ||
+		errors.Is(err, report.ErrNotExist)
+}
+
 // restore writes the object of one file, unless the bucket has it.
-func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e snapshot.Entry) (written bool, err error) {
+func (c *client) restore(
+	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e snapshot.Entry,
+) (written bool, err error) {
 	if e.Missing {
 		return false, report.ErrNeverSaved
 	}
@@ -63,34 +75,40 @@ func (c *client) restore(ctx context.Context, repo *backup.Repo, s *snapshot.Sna
 	if !ok || e.Type != "file" {
 		return false, fs.ErrInvalid
 	}
-	o, err := writing(e)
+	options, err := putOptions(e)
 	if err != nil {
 		return false, err
 	}
-	switch now, err := c.StatObject(ctx, c.bucket, key, reading()); { // the conditions protect a write that comes between
+
+	// The conditions protect an object that a program writes between this HEAD and the PUT.
+	current, err := c.StatObject(ctx, c.bucket, key, getOptions())
+	switch {
 	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
-		o.SetMatchETagExcept("*")
-	case err == nil && now.Headers.Get(lostHeader) != "":
-		o.SetMatchETag(now.ETag)
-	default:
+		options.SetMatchETagExcept("*")
+	case err != nil:
 		return false, err
+	case current.Headers.Get(lostHeader) != "":
+		options.SetMatchETag(current.ETag)
+	default:
+		return false, nil
 	}
+
 	content, err := repo.ReadFile(ctx, s, file)
 	if err != nil {
 		return false, err
 	}
-	_, err = c.PutObject(ctx, c.bucket, key, content, e.Size, o)
+	_, err = c.PutObject(ctx, c.bucket, key, content, e.Size, options)
 	if minio.ToErrorResponse(err).Code == minio.PreconditionFailed {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	return true, c.completeTags(ctx, key, o.UserTags)
+	return true, c.completeTags(ctx, key, options.UserTags)
 }
 
-// writing returns the options of the PUT that restores a file with its headers.
-func writing(e snapshot.Entry) (minio.PutObjectOptions, error) {
+// putOptions returns the options of the PUT that restores a file with its headers.
+func putOptions(e snapshot.Entry) (minio.PutObjectOptions, error) {
 	var h map[string]string
 	if value, ok := e.Xattrs[attribute]; ok {
 		if err := json.Unmarshal(value, &h); err != nil {
@@ -104,12 +122,20 @@ func writing(e snapshot.Entry) (minio.PutObjectOptions, error) {
 	delete(h, tagsHeader)
 
 	o := minio.PutObjectOptions{
-		CacheControl: h["Cache-Control"], ContentDisposition: h["Content-Disposition"], ContentEncoding: h["Content-Encoding"],
-		ContentLanguage: h["Content-Language"], ContentType: h["Content-Type"], StorageClass: h["X-Amz-Storage-Class"],
-		UserMetadata: h, UserTags: userTags, DisableMultipart: e.Size <= maxPut,
+		CacheControl:       h["Cache-Control"],
+		ContentDisposition: h["Content-Disposition"],
+		ContentEncoding:    h["Content-Encoding"],
+		ContentLanguage:    h["Content-Language"],
+		ContentType:        h["Content-Type"],
+		StorageClass:       h["X-Amz-Storage-Class"],
+		UserTags:           userTags,
+		DisableMultipart:   e.Size <= maxPut,
 	}
+
+	// The remaining headers are the metadata.
 	for _, name := range stored {
 		delete(h, name)
 	}
+	o.UserMetadata = h
 	return o, nil
 }
