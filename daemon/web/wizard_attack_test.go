@@ -91,6 +91,11 @@ func TestAttacksOnWizard(t *testing.T) {
 func (c *scene) signInAtSetup() {
 	c.visit("about:blank")
 	c.visit(c.setup.NewLoginURL())
+	c.waitForScript()
+}
+
+// waitForScript waits until the script of the wizard has got its first event. The text of a screen appears earlier.
+func (c *scene) waitForScript() {
 	c.wait(`document.title === "stolen" ||
 		performance.getEntriesByType("resource").some((e) => e.name.endsWith("/flow/live"))`)
 }
@@ -175,6 +180,7 @@ func oldTabHidesKey(c *scene) {
 
 	c.click(".back")
 	c.sees(secretLine)
+	c.waitForScript()
 	c.port.giveTo(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	c.wait(hidden)
 }
