@@ -152,8 +152,12 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 		return err
 	}
 
-	if a.asksAboutCard(f) && sheet.Check(m).Card != sheet.NewCard {
+	switch stale := sheet.Check(m).Card; {
+	case !a.asksAboutCard(f), stale == sheet.NewCard:
+	case stale == "":
 		a.done("Your new password is ready. Your card stays the same.")
+	default:
+		a.done("Your new password is ready.")
 	}
 	return a.showCard(ctx, f, m)
 }

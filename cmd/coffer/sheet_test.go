@@ -360,6 +360,30 @@ func TestFoundersCard(t *testing.T) {
 	anna.sheetIs("")
 }
 
+// The only server dies, and the new one has another address. The code stays, but the old card leads nowhere.
+func TestCardOfReplacedServer(t *testing.T) {
+	v, p := testvault.New(t, 0), ready(t)
+	first, second := v.NewServer(), v.NewServer()
+	p.flow(invitedBy(first.Line().String(), newNotepad(t)), "page", "friends", "join").ends(t, exitOK)
+	p.sheetIs("")
+
+	first.Stop()
+	sc := invitedBy(second.Line().String(), nil)
+	sc["Put your card on paper"] = clicks("Not now")
+	run := p.flow(sc, "page", "friends", "join").ends(t, exitOK)
+	if strings.Contains(run.told(), "stays the same") || !strings.Contains(run.words(), string(sheet.NoAnswer)) {
+		t.Errorf("the user sees\n%s", run.words())
+	}
+	p.sheetIs(warns(sheet.NoAnswer))
+
+	var paper printer
+	p.flow(script{"": paper.answers}, "key", "print").ends(t, exitOK)
+	p.sheetIs("")
+	if !strings.HasPrefix(paper.last.card(), second.Line().Address) {
+		t.Errorf("the paper is %q", paper.last)
+	}
+}
+
 // Scripts get a good sheet. A new machine knows only the page that the owner has used, and that is enough.
 func TestSheetOfScripts(t *testing.T) {
 	v, place, old := testvault.New(t, 3), t.TempDir(), newComputer(t)

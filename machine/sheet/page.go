@@ -36,6 +36,7 @@ type Place struct {
 
 // Server is a server of the vault that a page names.
 type Server struct {
+	ID      string `json:"id,omitempty"`    // "" if only the address is known
 	Owner   string `json:"owner,omitempty"` // "" if only the address is known
 	Address string `json:"address"`
 }
@@ -47,6 +48,12 @@ func (s Server) same(other Server) bool {
 
 func (p Page) hasAddress(address string) bool {
 	return slices.ContainsFunc(p.Servers, func(s Server) bool { return s.Address == address })
+}
+
+// lacks reports whether p has certainly neither the server s, nor another one at its address.
+func (p Page) lacks(s Server) bool {
+	hasID := slices.ContainsFunc(p.Servers, func(other Server) bool { return other.ID == s.ID })
+	return s.ID != "" && !hasID && !p.hasAddress(s.Address)
 }
 
 // KeyPage returns the facts of a page with key that names targets.
@@ -62,6 +69,7 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 	for address := range strings.SplitSeq(card.Address, ",") {
 		s := Server{Address: address}
 		if i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address }); i >= 0 {
+			s.ID = hex.EncodeToString(known[i].ID[:])
 			s.Owner = known[i].Owner
 		}
 		if address != "" {
@@ -117,7 +125,7 @@ func (p Page) Text(settings *config.User) keyring.Sheet {
 		})
 	}
 	for _, server := range p.Servers {
-		s.Servers = append(s.Servers, keyring.SheetServer(server))
+		s.Servers = append(s.Servers, keyring.SheetServer{Owner: server.Owner, Address: server.Address})
 	}
 	return s
 }

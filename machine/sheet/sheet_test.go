@@ -25,13 +25,17 @@ var (
 	nas        = config.Target{Name: "nas", URL: "sftp://nas/backups"}
 )
 
-// cardAt returns a page with a code. Each server has the form OWNER=ADDRESS.
+// cardAt returns a page with a code. Each server has the form OWNER=ADDRESS. A * after the owner means a second server.
 func cardAt(code protocol.Code, servers string, targets ...config.Target) Page {
 	var known []client.CardServer
 	var addresses []string
 	for server := range strings.FieldsSeq(servers) {
 		owner, address, _ := strings.Cut(server, "=")
-		known = append(known, client.CardServer{Owner: owner, Address: address})
+		if owner != "" {
+			s := client.CardServer{Owner: strings.TrimSuffix(owner, "*"), Address: address}
+			copy(s.ID[:], owner)
+			known = append(known, s)
+		}
 		addresses = append(addresses, address)
 	}
 	return CardPage(client.Card{Address: strings.Join(addresses, ","), Code: code}, known, targets)
@@ -95,6 +99,12 @@ func TestStale(t *testing.T) {
 		{"two friends have left", card(three), withPassword("Anna=a Dora=d Emil=e", disk), Reasons{Card: FewFriends}},
 		{"new addresses", card(three), withPassword("Anna=x Ben=y Cleo=z", disk), Reasons{}},
 		{"typed addresses", card("=a =b"), withPassword(three, disk), Reasons{}},
+		{"another spelling of the address", card("=a"), withPassword("Anna=x", disk), Reasons{}},
+
+		{"the only server has left", card("Anna=a"), withPassword("Ben=b", disk), Reasons{Card: NoAnswer}},
+		{"the only server is replaced", card("Anna=a"), withPassword("Anna*=x", disk), Reasons{Card: NoAnswer}},
+		{"a new server has the old address", card("Anna=a"), withPassword("Anna*=a", disk), Reasons{}},
+		{"one of three is replaced", card(three), withPassword("Anna*=x Ben=b Cleo=c", disk), Reasons{}},
 
 		{"silent for 29 days", silent(29), withPassword("Anna=x", disk), Reasons{}},
 		{"silent for 30 days", silent(30), withPassword("Anna=x", disk), Reasons{Card: NoAnswer}},

@@ -112,12 +112,16 @@ func staleCard(printed Page, now Present) Reason {
 		hasOtherAddress = hasOtherAddress || !printed.hasAddress(s.Address)
 	}
 
+	// A server that has left the vault, or was replaced, does not come back. So there is nothing to wait for.
+	remaining := slices.DeleteFunc(slices.Clone(printed.Servers), now.Card.lacks)
+	allGone := len(remaining) == 0
+
 	// If a new page had no other address, it would not help. The check of the vault reports such servers.
 	isSilent := !printed.Silent.IsZero() && now.Time.Sub(printed.Silent) >= longestSilence
 	switch {
 	case len(now.Card.Servers) > 1 && named < 2:
 		return FewFriends
-	case isSilent && hasOtherAddress:
+	case (isSilent || allGone) && hasOtherAddress:
 		return NoAnswer
 	}
 	return ""
