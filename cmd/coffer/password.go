@@ -293,6 +293,9 @@ func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (
 		err = errors.New("this machine does not know the card, because it got the key from paper")
 		return card, hint(err, "Your card and password still work. To find your vault again: coffer friends join")
 	}
+	if errors.Is(err, client.ErrSpent) {
+		return card, hint(err, "Your password stays the same. Make a new card: coffer password --new-card")
+	}
 	if err == nil && renew {
 		a.done("The old card no longer works.")
 	}

@@ -211,7 +211,9 @@ func (w *world) printSheet(n int) {
 		return d.answers(s)
 	})
 	w.judgeDesk("key print", d, run)
-	if run.Status != exitOK && (n < 7 || run.Status != exitInterrupted) && !w.vault.down {
+	cancelled := n >= 7 && run.Status == exitInterrupted
+	spent := w.vault.spent() && run.Status == exitDestroyed
+	if run.Status != exitOK && !cancelled && !spent && !w.vault.down {
 		w.complain("key print fails without a cause", "%s", run.words())
 	}
 
@@ -231,6 +233,8 @@ func (w *world) printSheet(n int) {
 func (w *world) keepCard(card string) {
 	v := &w.vault
 	switch {
+	case card == v.card && v.spent() && !v.down:
+		w.complain("coffer prints a card without tries", "%s", card)
 	case card == v.card, v.spent() && !v.down:
 		v.noteCard(card)
 	case !v.down:

@@ -352,7 +352,7 @@ func (w *world) getCard(flag string) {
 
 	v := &w.vault
 	r := w.coffer("password", flag, "--json")
-	w.requireCause(r, v.down)
+	w.requireCause(r, v.down || (flag == "--card" && v.spent()))
 	if r.status != exitOK {
 		return
 	}
@@ -362,6 +362,8 @@ func (w *world) getCard(flag string) {
 	switch renew := flag == "--new-card"; {
 	case renew && (card == v.card || v.down):
 		w.complain("--new-card succeeds, but the old card stays", "%s", r)
+	case card == v.card && v.spent() && !v.down:
+		w.complain("coffer shows a card without tries", "%s", r)
 	case !renew && card != v.card && !v.spent():
 		w.complain("the card has changed without a cause", "%s, not %s", card, v.card)
 	}
@@ -541,6 +543,7 @@ func (w *world) unlock(n int) {
 	onDisks := n%5 == 4 && w.keepsPassword() && !v.down && !w.anyDrive((*drive).faulty) && !w.lacksBackup()
 	if onDisks {
 		w.getCard("--card")
+		onDisks = !v.spent()
 	}
 
 	v.keyFlags = []string{"--password-file", w.secretFile(v.password)}
