@@ -153,8 +153,12 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 		return err
 	}
 
-	if a.asksAboutCard(f) && sheet.Check(m).Card != sheet.NewCard {
+	switch stale := sheet.Check(m).Card; {
+	case !a.asksAboutCard(f), stale == sheet.NewCard:
+	case stale == "":
 		a.done("Your new password is ready. Your card stays the same.")
+	default:
+		a.done("Your new password is ready.")
 	}
 	return a.showCard(ctx, f, m)
 }
@@ -289,6 +293,9 @@ func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
 		err = errors.New("this machine does not know the card, because it got the key from paper")
 		return card, hint(err, "Your card and password still work. To find your vault again: coffer friends join")
+	}
+	if errors.Is(err, client.ErrSpent) {
+		return card, hint(err, "Your password stays the same. Make a new card: coffer password --new-card")
 	}
 	if err == nil && renew {
 		a.done("The old card no longer works.")

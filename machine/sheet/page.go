@@ -35,6 +35,7 @@ type PrintedTarget struct {
 
 // Server is a server of the vault that a page names.
 type Server struct {
+	ID      string `json:"id,omitempty"`    // "" if only the address is known
 	Owner   string `json:"owner,omitempty"` // "" if only the address is known
 	Address string `json:"address"`
 }
@@ -56,6 +57,12 @@ func (p Page) hasAddress(address string) bool {
 	return slices.ContainsFunc(p.Servers, func(s Server) bool { return s.Address == address })
 }
 
+// lacks reports whether p has certainly neither the server s, nor another one at its address.
+func (p Page) lacks(s Server) bool {
+	hasID := slices.ContainsFunc(p.Servers, func(other Server) bool { return other.ID == s.ID })
+	return s.ID != "" && !hasID && !p.hasAddress(s.Address)
+}
+
 // KeyPage returns the facts of a page with key that names targets.
 func KeyPage(key seal.Key, targets []config.Target) Page {
 	// The ID of a repository is public, and depends on the key.
@@ -69,6 +76,7 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 	for address := range strings.SplitSeq(card.Address, ",") {
 		s := Server{Address: address}
 		if i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address }); i >= 0 {
+			s.ID = hex.EncodeToString(known[i].ID[:])
 			s.Owner = known[i].Owner
 		}
 		if address != "" {

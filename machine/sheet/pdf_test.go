@@ -24,7 +24,11 @@ func usualSheet() Text {
 			{Text: "https://s3.example.org/anna-backups", Online: true, InVault: true},
 			{Text: "sftp://anna@nas.example.org/backups", Online: true},
 		},
-		Servers: []Server{{"Anna", "anna.example.org"}, {"Ben", "203.0.113.7:7443"}, {"", "cleo.example.org"}},
+		Servers: []Server{
+			{Owner: "Anna", Address: "anna.example.org"},
+			{Owner: "Ben", Address: "203.0.113.7:7443"},
+			{Address: "cleo.example.org"},
+		},
 	}
 }
 
@@ -99,7 +103,8 @@ func TestFullSheet(t *testing.T) {
 		hasAll(t, keyText, append(texts, "123 456")...)
 
 		for i := range 7 {
-			server := Server{"Maximiliane-Wilhelmine von Hohenberg", fmt.Sprintf("[2001:db8:aaaa:bbbb:cccc::%d]:7443", i)}
+			address := fmt.Sprintf("[2001:db8:aaaa:bbbb:cccc::%d]:7443", i)
+			server := Server{Owner: "Maximiliane-Wilhelmine von Hohenberg", Address: address}
 			s.Servers = append(s.Servers, server)
 			texts = append(texts, server.Label()+server.Address)
 		}
